@@ -4,7 +4,7 @@
 //! data, backup and copy fit on the disk. `cp` copies the backup and syncs the copy. Each command
 //! begins with none of its input in the page cache.
 //!
-//! What it does not show: a network, and small values, which cost more processor time a byte.
+//! Not measured: a network, and small values, which cost more CPU time per byte.
 
 use std::fs::{self, File};
 use std::io;
@@ -25,12 +25,12 @@ use crate::report::{Columns, Section, float, show};
 struct Timed {
     name: &'static str,
     seconds: f64,
-    /// Most KiB in memory: of the command, and of a member.
+    /// Peak memory in KiB: of the command, and of a member.
     own: u64,
     member: u64,
 }
 
-/// Measures with so many bytes of values.
+/// Runs the benchmark with `bytes` of values.
 pub(crate) fn run(data: &Path, bytes: u64) -> Result<Section, String> {
     let (ring, dir) = (cluster::ring::build()?, Directory::new(data, "backup")?);
     let mut servers = cluster::ring::start(&ring, dir.path())?;

@@ -1,9 +1,10 @@
-//! `bench idle`: what a cluster costs that nobody calls.
+//! `bench idle`: the cost of an idle cluster.
 //!
-//! Three members as processes on this machine with 16 shards each, beside three nodes of etcd and one redis if they
-//! are there: all started, written to once, left alone until they have settled, then watched together.
+//! Three members as processes on this machine with 16 shards each, beside three nodes of etcd and
+//! one redis if they are there: all started, written to once, left alone until they have settled,
+//! then watched together.
 //!
-//! What it does not show: memory after long use, other numbers of shards.
+//! Not measured: memory after long use, other numbers of shards.
 
 use std::path::Path;
 use std::thread;
@@ -17,7 +18,7 @@ use crate::cluster::{self, Servers, System, Use};
 use crate::process::{Directory, Memory, Server};
 use crate::report::{Columns, Section, float, show};
 
-/// What is done with a cluster that shall be idle, beyond the write that showed it to be up.
+/// The empty task: an idle cluster gets only the write that shows it to be up.
 struct Nothing;
 
 impl Use for Nothing {
@@ -28,7 +29,7 @@ impl Use for Nothing {
     }
 }
 
-/// Watches for so long.
+/// Waits for `settle`, and then measures for `watch`.
 pub(crate) fn run(data: &Path, settle: Duration, watch: Duration) -> Result<Section, String> {
     let mut notes = Vec::new();
     let ring = cluster::ring::build()?;

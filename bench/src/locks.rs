@@ -1,23 +1,22 @@
 //! `bench locks`: what a lock costs beside a put, and beside a lock of etcd.
 //!
-//! *Free locks.* Each caller takes a lock that nobody else wants, gives it back, and begins again:
-//! both together count as one call. In turns with these callers, as many others put values of 64
-//! bytes. A put goes to the shard in which the lock of the same caller lives, so that both find the
-//! same batches. `libring` has all locks in one shard. `libring, spread` has them in the shards of
-//! 64 partitions, as locks with plain names are. All callers share one client process.
+//! *Free locks.* Each caller repeatedly acquires and releases an uncontended lock; the pair counts
+//! as one call. In alternate turns, the same number of callers put values of 64 bytes. A put goes
+//! to the shard of the same caller's lock, so that both are batched alike. `libring` has all locks
+//! in one shard. `libring, spread` has them in the shards of 64 partitions, like locks with plain
+//! names. All callers share one client process.
 //!
-//! etcd does what its client for Go does, `Session` and `Mutex` of the package `concurrency`:
-//! `locks/etcd.rs` lists the calls. In both systems a lock is two writes, and if its holder dies it
-//! is free after a while.
+//! etcd is called as by `Session` and `Mutex` in the package `concurrency` of its Go client;
+//! `locks/etcd.rs` lists the calls. In both systems a lock costs two writes, and is freed some time
+//! after its holder dies.
 //!
-//! *Hand-over.* Two client nodes pass one lock on. The time runs from the moment at which one of
-//! them begins to release it until the other, which waits for it, has it. Before that, the node
-//! that holds the lock puts a value to the same shard.
+//! *Handover.* Two client nodes pass one lock back and forth. The time runs from the start of the
+//! release until the waiter has the lock. Before that, the holder puts a value to the same shard.
 //!
-//! *A held lock.* Processor time of a cluster that nobody calls, in turns without a lock and with
-//! one held. The system counts it in hundredths of a second a process.
+//! *A held lock.* The CPU time of an idle cluster, alternately with and without a held lock. The
+//! system counts it per process, in units of 10 ms.
 //!
-//! What it does not show: a network, locks for which many wait, leases that end.
+//! Not measured: a network, locks with many waiters, leases that expire.
 
 #[cfg(feature = "peers")]
 mod etcd;
@@ -39,7 +38,7 @@ use crate::cluster::{self, FILLERS, Measured, Place, Results, SPREAD, Servers, S
 use crate::process::{Directory, Server, own_cpu};
 use crate::report::{Columns, Section, median, range, show};
 
-/// How it is measured.
+/// The parameters of the benchmark.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) callers: Vec<usize>,
@@ -50,7 +49,7 @@ pub(crate) struct Plan {
     pub(crate) hand_overs: usize,
     /// How long the cluster is left alone before a lock is held.
     pub(crate) settle: Duration,
-    /// How often a lock is held, and not, and for how long each.
+    /// The number of measurements with and without a held lock, and the length of each.
     pub(crate) watches: usize,
     pub(crate) watch: Duration,
     /// Where data directories are made.
@@ -59,9 +58,9 @@ pub(crate) struct Plan {
 
 /// A client whose callers have a lock each.
 trait Locks: Client {
-    /// To call it is to take the lock and to give it back.
+    /// A lock. One call acquires and releases it.
     type Lock: Caller + Clone;
-    /// A lock that nobody else wants, in the shard to which `put` brings the key of this number.
+    /// An uncontended lock in the same shard as the key with this number.
     fn own_lock(&self, number: u64) -> impl Future<Output = Result<Self::Lock, String>> + Send;
 }
 
@@ -95,7 +94,7 @@ impl<C: Client> Caller for Writer<C> {
     }
 }
 
-/// Times of single calls in ms, from least to most.
+/// Latencies of single calls in ms, ascending.
 #[derive(Debug, Default)]
 struct HandOvers {
     puts: Vec<f64>,
@@ -105,7 +104,7 @@ struct HandOvers {
 /// Shares of a core in percent: of all members together, and of the client's process.
 type Cores = [f64; 2];
 
-/// What a cluster used, each time without a lock and with one held.
+/// The CPU use of a cluster in each turn, without and with a held lock.
 type Held = Vec<[Cores; 2]>;
 
 /// Measures, round by round.
@@ -158,7 +157,7 @@ async fn start(ring: &Path, dir: &Path, partitions: u64) -> Result<(Servers, Rin
     let addresses = servers.addresses.clone();
     let open = || async {
         let client = Ring::connect(&addresses, partitions).await?;
-        // Refused until the members know of each other that all of them have locks.
+        // Refused until the members know that all of them support locks.
         client.lock(0).call().await.map(|()| client)
     };
     let client = cluster::connect(&mut servers, open).await?;
@@ -204,7 +203,7 @@ async fn free_locks<C: Locks>(
     Ok(all)
 }
 
-/// One lock: how it changes hands, and what it costs to hold it.
+/// Measures the handover of one lock, and the cost of holding it.
 fn run_one_lock(plan: &Plan, ring: &Path) -> Result<(HandOvers, Held), String> {
     let dir = Directory::new(&plan.data, "locks-one")?;
     let runtime = Runtime::new().map_err(|e| format!("no runtime: {e}"))?;
@@ -233,8 +232,8 @@ async fn pass_on(count: usize, mut holder: Ring, mut waiter: Ring) -> Result<Han
             let lease = acquire(&lock).await?;
             Ok::<_, String>((lease, Instant::now()))
         });
-        // The waiter's own node asks. When it hears that somebody waits, it has heard of its place
-        // before, and its wish to be told of its turn is on the way.
+        // Query through the waiter's own node. By the time that it sees a waiter, it has learned
+        // its place in the queue and has sent its request to be notified of its turn.
         let lock = waiter.lock(0);
         loop {
             let info = lock.read().await.map_err(|e| e.to_string())?;
@@ -359,7 +358,7 @@ fn costs(results: &Results) -> Columns {
     table
 }
 
-/// How one lock changes hands, and what it costs to hold it.
+/// The tables for the handover of one lock and the cost of holding it.
 fn one_lock(times: &HandOvers, held: &Held) -> ([Columns; 2], Value) {
     let HandOvers { puts, hand_overs } = times;
     let place = |times: &[f64], permille: usize| {

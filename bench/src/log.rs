@@ -1,12 +1,13 @@
-//! `bench log`: appending to the log durably, through libring's log thread, beside a bare loop of write and
+//! `bench log`: durable appends through libring's WAL thread, beside a bare loop of write and
 //! `fdatasync`.
 //!
-//! So many writers each append one entry and wait until it is durable, again and again. As in a node, the entries of
-//! all that wait make one batch, which the log thread encodes, writes and syncs. The bare loop writes as many
-//! bytes from a ready buffer and syncs, in this thread: what it reaches is what the disk allows. A third loop does
-//! the same into a file whose blocks were written before: what a log could gain that recycles its files.
+//! Each writer repeatedly appends one entry and waits until it is durable. As in a node, the
+//! entries of all waiting writers form one batch, which the WAL thread encodes, writes and syncs.
+//! The bare loop writes the same number of bytes from a prepared buffer and syncs, on this thread,
+//! which shows the limit of the disk. A third loop does the same in a file whose blocks were
+//! written before, which shows the gain from recycling WAL files.
 //!
-//! What it does not show: the core thread's work, the store, segments that end (each costs two more syncs in 64 MiB).
+//! Not measured: the core thread's work, the store, segment rollover (two more syncs per 64 MiB).
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Seek, SeekFrom, Write};
@@ -24,7 +25,7 @@ use serde_json::json;
 use crate::process::Directory;
 use crate::report::{Columns, Section, float, median, show};
 
-/// How it is measured.
+/// The parameters of the benchmark.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) writers: Vec<u64>,
@@ -39,7 +40,7 @@ pub(crate) struct Plan {
 /// One measurement of one round.
 #[derive(Clone, Copy, Debug)]
 struct Measured {
-    /// Entries made durable a second.
+    /// Entries made durable per second.
     per_second: f64,
     /// Microseconds from append to durable.
     p50: f64,
@@ -111,7 +112,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
     })
 }
 
-/// Also says how many bytes a batch took.
+/// Measures appends through the WAL thread. Also returns the size of a batch in bytes.
 fn through_the_log(plan: &Plan, writers: u64) -> Result<(Measured, usize), String> {
     let dir = Directory::new(&plan.data, "log")?;
     let mut thread = LogThread::start(dir.path());
@@ -132,7 +133,7 @@ fn through_the_log(plan: &Plan, writers: u64) -> Result<(Measured, usize), Strin
     measured.map(|measured| (measured, len))
 }
 
-/// The same bytes, without anything around them.
+/// Measures plain writes and syncs of the same number of bytes.
 fn bare(plan: &Plan, writers: u64, len: usize, written_before: bool) -> io::Result<Measured> {
     let dir = Directory::new(&plan.data, "bare").map_err(io::Error::other)?;
     let mut file = create(&dir.path().join("log"), written_before)?;

@@ -1,4 +1,4 @@
-//! What the figures were measured on: without it they mean nothing.
+//! A description of the machine, which is needed to interpret the figures.
 
 use std::fs;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::thread;
 
 use serde::{Deserialize, Serialize};
 
-/// The machine, as far as it decides what is measured.
+/// The properties of the machine that affect the results.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Machine {
     cpu: String,
@@ -15,7 +15,8 @@ pub(crate) struct Machine {
     kernel: String,
     /// Of the data directories: file system, device, options.
     filesystem: String,
-    /// Of the last minute, before the benchmark began. Far above zero: others were at work.
+    /// The one-minute load average before the benchmark. A high value means that other processes
+    /// were running.
     load_average: String,
 }
 
@@ -60,7 +61,7 @@ fn field(text: &str, name: &str) -> Option<String> {
     })
 }
 
-/// Of the mounts that hold the path, the innermost.
+/// Describes the innermost mount that holds the path.
 fn filesystem(path: &Path, mounts: &str) -> String {
     let Ok(path) = path.canonicalize() else {
         return String::from("?");
@@ -76,7 +77,7 @@ fn filesystem(path: &Path, mounts: &str) -> String {
     holding.max_by_key(|(len, _)| *len).map_or_else(|| String::from("?"), |(_, text)| text)
 }
 
-/// From this load on the figures say so.
+/// The load average from which the report marks the machine as busy.
 const BUSY: f64 = 1.0;
 
 #[cfg(test)]

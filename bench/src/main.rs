@@ -1,4 +1,5 @@
-//! Benchmarks of libring: `cargo run --release -p bench -- <name>`. Each module says what it measures, and what not.
+//! Benchmarks of libring: `cargo run --release -p bench -- <name>`. Each module describes what it
+//! does and does not measure.
 
 mod backup;
 mod cluster;
@@ -46,7 +47,7 @@ struct Common {
     /// Also write everything as JSON to this file.
     #[arg(long, global = true, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Also write what is printed, Markdown, to this file.
+    /// Also write the printed Markdown to this file.
     #[arg(long, global = true, value_name = "FILE")]
     markdown: Option<PathBuf>,
     /// Fewer and shorter rounds.
@@ -64,7 +65,7 @@ enum What {
     All,
     /// Raft alone: three replicas in one thread, beside raft-rs.
     Raft(RaftArguments),
-    /// Durable appends through the log thread, beside write and fdatasync.
+    /// Durable appends through the WAL thread, beside write and fdatasync.
     Log,
     /// A cluster of three processes, beside etcd and redis.
     Cluster(ClusterArguments),
@@ -82,11 +83,11 @@ enum What {
     Requests(RequestsArguments),
     /// The failure detector, beside foca.
     Membership,
-    /// What a cluster costs that nobody calls.
+    /// The cost of an idle cluster.
     Idle,
-    /// From a long log to a member.
+    /// The time to start a member from a long WAL.
     Recovery {
-        /// MiB of the log.
+        /// MiB of the WAL.
         #[arg(long)]
         mib: Option<u64>,
     },
@@ -285,7 +286,7 @@ fn run(arguments: &Arguments) -> Result<(), String> {
     let parts = if parts.is_empty() { vec![&arguments.what] } else { parts.iter().collect() };
     for part in parts {
         report.sections.extend(common.measure(part)?);
-        // Each time: what is there stays when a later part fails.
+        // Write after each part, so that the results survive a failure of a later part.
         if let Some(path) = &common.json {
             write(path, &serde_json::to_string_pretty(&report).expect("plain data"))?;
         }

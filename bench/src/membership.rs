@@ -1,18 +1,22 @@
-//! `bench membership`: what it costs to know who is alive, beside the crate `foca`.
+//! `bench membership`: the cost of failure detection, beside the crate `foca`.
 //!
-//! All members in one thread, in virtual time: each machine gets the datagrams and timers that are due, one after
-//! another, and what it sends takes 0.5 to 5 ms. Members are told of all others at the start, then run as many
-//! periods as there are members, so that what was new is told and each has met each. Then a number of periods is
-//! timed: quiet, and with 5 % of the datagrams lost. Rounds take turns. Both have a period of a second; foca is
-//! configured as its manual proposes for a local network of that size (`Config::new_lan`) and sends an address and
-//! a generation of each member; ours has its defaults, and a name of some bytes.
+//! All members run in one thread, in virtual time. Each state machine in turn gets the datagrams
+//! and timers that are due, and a datagram takes 0.5 to 5 ms. Members start with the full member
+//! list, and warm up for as many periods as there are members, so that all updates have spread and
+//! every pair has met. Then a number of periods is timed, without loss and with 5% of the datagrams
+//! lost. The two implementations alternate by round.
 //!
-//! Processor time is that of the process: of the machines, and of the loop that carries datagrams, which is the same
-//! for both. Bytes are those of the datagrams with 28 bytes for the headers of UDP and IPv4, and without authentication,
-//! which foca leaves to others; and for ours those of comparisons, which are on connections.
+//! Both have a period of 1 s. foca is configured as its manual proposes for a local network of that
+//! size (`Config::new_lan`), and sends an address and a generation for each member. libring has its
+//! defaults, and names of a few bytes.
 //!
-//! What it does not show: sockets. A thousand members in one process share its caches, so a machine finds nothing
-//! of its own there; a small machine gains by that.
+//! CPU time is that of the process: the state machines, and the delivery loop, which is the same
+//! for both. Byte counts cover the datagrams, with 28 bytes each for the UDP and IPv4 headers, and
+//! exclude authentication, which foca does not provide. For libring they also cover the view
+//! comparisons, which use connections.
+//!
+//! Not measured: sockets. A thousand members in one process share the CPU caches, so each state
+//! machine runs with a cold cache. That favours one with little state.
 
 #[cfg(feature = "peers")]
 mod peer;
@@ -33,7 +37,7 @@ use serde_json::{Value, json};
 
 use crate::report::{Columns, Section, float, median, show};
 
-/// How it is measured.
+/// The parameters of the benchmark.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) members: Vec<usize>,
@@ -45,10 +49,10 @@ pub(crate) struct Plan {
 /// A failure detector.
 trait Machine: Sized {
     const NAME: &str;
-    /// What it is woken with.
+    /// The type of its timers.
     type Timer;
 
-    /// The machine of one of so many members. It knows all of them.
+    /// Creates the state machine of one of `members` members, which knows all of them.
     fn new(place: usize, members: usize, now: Instant, out: &mut Outbox<Self::Timer>) -> Self;
     fn on_datagram(
         &mut self,
@@ -60,11 +64,11 @@ trait Machine: Sized {
     /// Bytes of a comparison, over a connection.
     fn on_stream(&mut self, now: Instant, from: usize, bytes: &[u8], out: &mut Outbox<Self::Timer>);
     fn on_timer(&mut self, now: Instant, timer: Self::Timer, out: &mut Outbox<Self::Timer>);
-    /// Members that it holds for alive, itself included.
+    /// The number of members that it considers alive, including itself.
     fn present(&self) -> usize;
 }
 
-/// What a machine wants to have done.
+/// The outputs of a state machine.
 struct Outbox<T> {
     datagrams: Vec<(usize, Vec<u8>)>,
     streams: Vec<(usize, Vec<u8>)>,
@@ -104,7 +108,7 @@ struct Sent {
     stream_bytes: u64,
 }
 
-/// What one measurement gave, for each member and period.
+/// The results of one measurement, per member and period.
 #[derive(Clone, Copy, Debug)]
 struct Figures {
     nanos: f64,
@@ -113,7 +117,7 @@ struct Figures {
     stream_bytes: f64,
 }
 
-/// What was measured, round by round.
+/// The results, by round.
 #[derive(Debug, Default)]
 struct Turns {
     ours: Vec<Figures>,
@@ -201,7 +205,7 @@ impl<M: Machine> Cluster<M> {
         };
         let count = u32::try_from(members).expect("few members");
         for place in 0..members {
-            // They do not probe all at once.
+            // Stagger the probes.
             let started = cluster.now + PERIOD / count * u32::try_from(place).expect("few members");
             let machine = M::new(place, members, started, &mut cluster.out);
             cluster.machines.push(machine);
@@ -217,7 +221,7 @@ impl<M: Machine> Cluster<M> {
         let members = self.machines.len();
         let periods = u32::try_from((plan.member_periods / members).max(1)).expect("few periods");
         self.loss = loss;
-        // What was new before is told first.
+        // Let earlier updates spread first.
         self.run(PERIOD * 10);
         self.sent = Sent::default();
         let began = clock_gettime(ClockId::ProcessCPUTime);
@@ -304,7 +308,7 @@ impl<T> Ord for Happening<T> {
     }
 }
 
-/// Our machine.
+/// libring's state machine.
 struct Ours {
     machine: Membership,
     effects: Effects,
@@ -403,7 +407,7 @@ fn dice_of(place: usize) -> Rng {
     Rng::new(2).fork(number(place))
 }
 
-/// What a first start begins with.
+/// The incarnation of a first start.
 fn incarnation_of(place: usize) -> Incarnation {
     Incarnation::default().following(dice_of(place).next())
 }
@@ -413,7 +417,7 @@ fn number(place: usize) -> u64 {
 }
 
 fn id_of(place: usize) -> MemberId {
-    // As long as drawn ones.
+    // The same length as random ids.
     MemberId(0xA000_0000_0000_0001 + number(place))
 }
 

@@ -1,20 +1,22 @@
 //! `bench move`: what a cluster under load does while replicas move, and after its leaders die.
 //!
-//! Three members as processes, 16 shards, filled with values of 16 KiB spread over 64 partitions. Callers of one client
-//! process write small values to all partitions, one call after another each. Then a fourth member joins: a quarter
-//! of all replicas moves to it, while the load goes on. It is done when the directory says that nothing moves and the
-//! new member has applied, in each group that it holds, what was committed when that was first so. The bytes that moved are
-//! those of the filled values in the shards that it holds. The load is watched once more when all
-//! stores have merged: four members on the same cores are what the time of the move is to be
-//! compared with, beside three. Beside each rate stands the processor time that it took, of the
-//! three members, of the new one, and of the load's own process.
+//! Three member processes with 16 shards are filled with values of 16 KiB in 64 partitions. Callers
+//! in one client process write small values to all partitions, one call at a time each. Then a
+//! fourth member joins, and a quarter of all replicas move to it under load. The move is complete
+//! when the registry shows no moves and the new member has applied, in each of its groups, the
+//! entries committed by that time. The bytes moved are those of the filled values in its shards.
 //!
-//! Then, again and again, the member that leads most is killed (SIGKILL), and in each of the partitions that it led one
-//! write begins at once: how long after the kill it ends. The member is started again.
-//! Before the next kill it has caught up, and the second in which it does not vote is over.
+//! The load is measured again once all stores have merged, so that the rate during the move can be
+//! compared with that of four members on the same cores as well as three. Each rate is shown with
+//! the CPU time of the three members, the new member and the load's process.
 //!
-//! What it does not show: a network (all members share loopback, the disk and the cores, so that a move costs the
-//! load more than between machines), deletes of what has moved away, a leader that falls silent.
+//! Then the member that leads the most groups is repeatedly killed (SIGKILL). One write starts at
+//! once in each partition that it led, and the time from the kill to its completion is measured.
+//! The member is restarted. Before the next kill it has caught up, and the second in which it does
+//! not vote has passed.
+//!
+//! Not measured: a network (all members share loopback, the disk and the cores, so a move slows the
+//! load more than between machines), deletion of moved data, a leader that falls silent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -35,10 +37,10 @@ use crate::cluster::{self, Servers};
 use crate::process::{Directory, Server, free_ports, own_cpu};
 use crate::report::{Columns, Section, float, median, range, show};
 
-/// How it is measured.
+/// The parameters of the benchmark.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    /// Filled values that the new member is to get, about.
+    /// The approximate bytes of filled values that the new member gets.
     pub(crate) moved_bytes: u64,
     pub(crate) callers: usize,
     /// How long the load is watched before the join.
@@ -47,7 +49,7 @@ pub(crate) struct Plan {
     pub(crate) data: PathBuf,
 }
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
     let ring = cluster::ring::build()?;
     let dir = Directory::new(&plan.data, "move")?;
@@ -66,7 +68,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
     Ok(section(plan, &moved, &outages))
 }
 
-/// What the join of a fourth member did.
+/// The measurements of the fourth member's join.
 #[derive(Debug)]
 struct Moved {
     seconds: f64,
@@ -77,7 +79,7 @@ struct Moved {
     after: Rates,
 }
 
-/// What the load did in some time.
+/// The rates of the load in one interval.
 #[derive(Debug)]
 pub(crate) struct Rates {
     pub(crate) per_second: f64,
@@ -86,13 +88,13 @@ pub(crate) struct Rates {
     p50_micros: f64,
     p99_micros: f64,
     errors: u64,
-    /// Well ended ones of each whole second.
+    /// The successful writes in each whole second.
     seconds: Vec<f64>,
     /// Cores that were busy with it.
     cores: Cores,
 }
 
-/// Processor time of the processes, first in all, then as a share of the time that has passed.
+/// CPU time of the processes: first as totals, then as shares of the elapsed time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cores {
     /// The three members.
@@ -120,14 +122,14 @@ impl Cores {
     }
 }
 
-/// A moment, and what was used until then.
+/// A time, and the CPU time used until then.
 type Mark = (Instant, Cores);
 
 pub(crate) fn mark(servers: &Servers) -> Mark {
     (Instant::now(), Cores::used(servers))
 }
 
-/// Writes of the load that ended: when, after how long, and whether well.
+/// The completed writes of the load: end time, latency and success.
 type Ended = Vec<(Instant, Duration, bool)>;
 
 /// Callers that write until it is dropped.
@@ -163,7 +165,7 @@ impl Load {
         Self { callers: set, ended, error }
     }
 
-    /// What ended in this time.
+    /// The rates of the writes that completed in this interval.
     pub(crate) fn rates(
         &self,
         (from, used_before): Mark,
@@ -234,7 +236,7 @@ pub(crate) async fn connect(servers: &mut Servers) -> Result<Node, String> {
     }
 }
 
-/// Fills all partitions evenly; how many bytes each shard got.
+/// Fills all partitions evenly, and returns the bytes written to each shard.
 pub(crate) async fn fill(client: &Node, bytes: u64) -> Result<BTreeMap<GroupId, u64>, String> {
     let mut shards = BTreeMap::new();
     let each = bytes / PARTITIONS;
@@ -262,7 +264,7 @@ pub(crate) async fn fill(client: &Node, bytes: u64) -> Result<BTreeMap<GroupId, 
     Ok(shards)
 }
 
-/// Waits until the stores have merged what was filled in. That would slow what is measured.
+/// Waits until the stores have merged the filled data. Merging would slow the measurement.
 pub(crate) async fn come_to_rest(servers: &Servers) {
     let give_up = Instant::now() + PATIENCE * 2;
     while Instant::now() < give_up {
@@ -345,11 +347,11 @@ async fn arrived(client: &Node) -> Option<(MemberId, BTreeSet<GroupId>)> {
     is_settled.then_some((new, groups))
 }
 
-/// Waits until a member has applied, in each of its groups, what was committed when this was asked.
+/// Waits until a member has applied, in each of its groups, the entries committed before this call.
 async fn caught_up(client: &Node, member: MemberId) -> Result<(), String> {
     let mut wanted: BTreeMap<GroupId, LogIndex> = BTreeMap::new();
     for other in client.members() {
-        // One that has just died says nothing.
+        // A member that has just died does not respond.
         let Ok(status) = client.status(other.id).await else { continue };
         for replica in status.groups {
             let commit = wanted.entry(replica.group).or_default();
@@ -375,7 +377,8 @@ async fn caught_up(client: &Node, member: MemberId) -> Result<(), String> {
     }
 }
 
-/// Kills leaders; seconds from each kill until a write to each of the partitions that it led has ended well.
+/// Kills leaders. Returns the seconds from each kill until a write to each affected partition
+/// succeeded.
 async fn kills(
     plan: &Plan,
     ring: &Path,
@@ -419,7 +422,7 @@ async fn kills(
     Ok(outages)
 }
 
-/// Which server leads most groups, as which member, and which.
+/// Finds the server that leads the most groups. Returns its index, its member id and those groups.
 async fn busiest(client: &Node) -> Result<(usize, MemberId, BTreeSet<GroupId>), String> {
     let give_up = Instant::now() + MOVE_PATIENCE;
     loop {
@@ -434,7 +437,7 @@ async fn busiest(client: &Node) -> Result<(usize, MemberId, BTreeSet<GroupId>), 
         }
         let all: usize = found.iter().map(|(_, _, led)| led.len()).sum();
         let busiest = found.into_iter().max_by_key(|(_, _, led)| led.len());
-        // All groups and the directory have a leader.
+        // All groups, including the registry, have a leader.
         if let Some(busiest) =
             busiest.filter(|_| all > usize::try_from(SHARDS_DEFAULT).expect("few"))
         {

@@ -1,4 +1,4 @@
-//! Servers as processes that do not outlive the benchmark, and what they use.
+//! Server processes that do not outlive the benchmark, and their resource usage.
 
 use std::env;
 use std::ffi::OsStr;
@@ -31,7 +31,7 @@ pub(crate) struct Memory {
 }
 
 impl Server {
-    /// Starts a program, with what it says in `<name>.log` of the directory.
+    /// Starts a program, with its output in `<name>.log` in the directory.
     pub(crate) fn spawn(name: &str, words: &[String], dir: &Path) -> Result<Self, String> {
         let log = dir.join(format!("{name}.log"));
         let problem = |e: io::Error| format!("cannot start {}: {e}", words[0]);
@@ -48,7 +48,7 @@ impl Server {
         Ok(Self { name: String::from(name), child, log })
     }
 
-    /// Fails with what it said if it has ended.
+    /// Fails with the server's output if it has exited.
     pub(crate) fn check(&mut self) -> Result<(), String> {
         match self.child.try_wait() {
             Ok(None) => Ok(()),
@@ -59,7 +59,7 @@ impl Server {
         }
     }
 
-    /// Whether a command has ended well. Fails with what it said if it has ended otherwise.
+    /// Whether a command has exited successfully. Fails with its output if it exited with an error.
     pub(crate) fn has_succeeded(&mut self) -> Result<bool, String> {
         match self.child.try_wait() {
             Ok(None) => Ok(false),
@@ -68,7 +68,7 @@ impl Server {
         }
     }
 
-    /// Processor time that it used, in user and in kernel mode.
+    /// The CPU time used, in user and kernel mode.
     pub(crate) fn cpu(&self) -> Duration {
         cpu_of(&format!("/proc/{}/stat", self.child.id()))
     }
@@ -83,7 +83,7 @@ impl Server {
         Duration::from_nanos(threads.into_iter().flatten().flatten().filter_map(nanos).sum())
     }
 
-    /// The most that it has had in memory, in KiB.
+    /// The peak resident memory, in KiB.
     pub(crate) fn peak_rss(&self) -> u64 {
         let text = fs::read_to_string(format!("/proc/{}/status", self.child.id()));
         let (text, field) = (text.unwrap_or_default(), "VmHWM:");
@@ -110,7 +110,7 @@ impl Drop for Server {
     }
 }
 
-/// What this program does when it was started by [`Server::spawn`]: becomes the server.
+/// Replaces this process, started by [`Server::spawn`], with the server.
 pub(crate) fn run_server(words: &[String]) -> Result<(), String> {
     let bound = set_parent_process_death_signal(Some(Signal::KILL));
     bound.map_err(|e| format!("cannot bind this process to its parent: {e}"))?;
@@ -118,7 +118,7 @@ pub(crate) fn run_server(words: &[String]) -> Result<(), String> {
     Err(format!("cannot run {program}: {}", Command::new(program).args(words).exec()))
 }
 
-/// Processor time of this process.
+/// The CPU time of this process.
 pub(crate) fn own_cpu() -> Duration {
     clock_gettime(ClockId::ProcessCPUTime).try_into().expect("not negative")
 }
@@ -143,7 +143,7 @@ impl Directory {
         &self.0
     }
 
-    /// Removes what a benchmark left in `place` that was killed.
+    /// Removes the directories that a killed benchmark left in `place`.
     pub(crate) fn remove_orphans(place: &Path) -> Result<(), String> {
         let problem = |e| format!("cannot clear {}: {e}", place.display());
         for entry in fs::read_dir(place).map_err(problem)? {
@@ -165,8 +165,7 @@ impl Drop for Directory {
     }
 }
 
-/// Ports of 127.0.0.1 on which nobody listens, below those that the system gives to outgoing
-/// connections.
+/// Free ports of 127.0.0.1, below the system's ephemeral range.
 pub(crate) fn free_ports(count: usize) -> Result<Vec<u16>, String> {
     let begin = u16::try_from(process::id() % 10_000).expect("less than 10 000");
     let ports: Vec<u16> = (0..10_000)
@@ -207,14 +206,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn processor_time_is_read_whatever_the_name() {
+    fn cpu_time_is_read_whatever_the_name() {
         let stat = "12 (a b) c) S 1 2 3 4 5 6 7 8 9 10 70 30 0 0 20";
         assert_eq!(ticks(stat), Some(100));
         assert_eq!(ticks("12 (a"), None);
     }
 
     #[test]
-    fn only_what_the_dead_left_is_removed() {
+    fn only_directories_of_dead_processes_are_removed() {
         let place = tempfile::tempdir().expect("the temporary directory can be written");
         let own = Directory::new(place.path(), "own").expect("a new directory");
         let [orphan, other] = ["dead-4294967295", "other"].map(|name| place.path().join(name));

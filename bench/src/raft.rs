@@ -1,15 +1,17 @@
-//! `bench raft`: what one core can commit when network and disk cost nothing, beside the crate `raft` (raft-rs).
+//! `bench raft`: what one core can commit when network and disk cost nothing, beside the crate
+//! `raft` (raft-rs).
 //!
-//! Three replicas in one thread. A turn: the leader takes as many proposals as there is room for, every replica ends
-//! its turn, then all messages are encoded, decoded and handled. Records are durable at once, logs are in memory
-//! and are cut as a store that keeps up would have it. Every proposal is a fresh copy of its bytes.
+//! Three replicas run in one thread. In each turn the leader takes as many proposals as fit, every
+//! replica ends its turn, and all messages are encoded, decoded and handled. WAL records are
+//! durable at once. Raft logs are in memory, and are compacted as if the store kept up. Every
+//! proposal is a fresh copy of its bytes.
 //!
-//! Both are driven alike and set up alike: pre-vote and check-quorum on, appends of up to 1 MiB, 64 of them in
-//! flight; for raft-rs also what spares it messages here (`batch_append`, `skip_bcast_commit`, all proposals of a
-//! turn in one step, which is faster than one by one), and its own codec (rust-protobuf), while our frames carry a
-//! checksum too.
+//! Both are driven and configured alike: pre-vote and check-quorum on, appends of up to 1 MiB, 64
+//! of them in flight. raft-rs also gets the options that save messages here (`batch_append`,
+//! `skip_bcast_commit`), and all proposals of a turn in one step, which is faster. It uses its own
+//! codec (rust-protobuf), while libring's frames also carry a checksum.
 //!
-//! What it does not show: a disk, a network, many groups, snapshots, reads.
+//! Not measured: a disk, a network, many groups, snapshots, reads.
 
 #[cfg(feature = "peers")]
 mod peer;
@@ -33,7 +35,7 @@ use crate::report::{Columns, Section, float, median, range, show};
 const GROUP: GroupId = GroupId(1);
 const REPLICAS: u64 = 3;
 
-/// How it is measured.
+/// The parameters of the benchmark.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     /// Proposals in flight.
@@ -51,7 +53,7 @@ trait Commits {
     fn commit(&mut self, in_flight: usize, data: &[u8], proposals: u64);
 }
 
-/// Committed proposals a second, round by round.
+/// Committed proposals per second, by round.
 #[derive(Debug, Default)]
 struct Rates {
     ours: Vec<f64>,
@@ -114,8 +116,8 @@ pub(crate) fn run(plan: &Plan) -> Section {
     }
 }
 
-/// Proposals a second of the thread's processor time: it never waits, and others may be at work on
-/// the machine.
+/// Proposals per second of the thread's CPU time. The thread never waits, and other processes may
+/// be running.
 fn measure<G: Commits>(in_flight: usize, bytes: usize, proposals: u64) -> f64 {
     let mut group = G::elected();
     let data = vec![7; bytes];
@@ -227,7 +229,7 @@ impl Group {
         }
     }
 
-    /// Everyone ends a turn, then everything that was sent arrives.
+    /// Every replica ends its turn, and then all messages are delivered.
     fn turn(&mut self) {
         for from in 0..self.replicas.len() {
             self.replicas[from].flush(&mut self.fx);
@@ -240,7 +242,7 @@ impl Group {
         }
         for replica in &mut self.replicas {
             let committed = replica.take_committed(usize::MAX);
-            // What is applied is cut now and then, as a store that keeps up would have it.
+            // Compact the applied entries periodically, as if the store kept up.
             if let Some(last) = committed.last()
                 && last.index.0.is_multiple_of(64)
             {

@@ -1,12 +1,14 @@
-//! `bench recovery`: how long a member takes to know again what it promised, from a long log.
+//! `bench recovery`: the time that a member takes to recover from a long WAL.
 //!
-//! A cluster of one whose log is never cut is filled by 256 callers with values of 1 KiB, and killed. Then, each time
-//! in a new process: the log is read (all that Raft needs is in memory then), or the whole member is opened, until it
-//! is up and until it has answered linearizable reads of 256 partitions. Beside it the bare reading of the same files.
-//! Cold: every file of the directory was dropped from the system's page cache first (`posix_fadvise`); the disk's own
-//! caches, and those of a host under a virtual machine, are not ours to drop.
+//! A cluster of one whose WAL is never compacted is filled by 256 callers with values of 1 KiB, and
+//! killed. Each measurement then runs in a new process. It either reads the WAL, after which Raft's
+//! state is in memory, or opens the member, timed until it is up and until it has served
+//! linearizable reads of 256 partitions. A plain read of the same files is the baseline. *Cold*
+//! means that the files were first dropped from the page cache (`posix_fadvise`); the caches of the
+//! disk and of a hypervisor cannot be dropped.
 //!
-//! What it does not show: a usual log, which is cut at 256 MiB; a member that gets its state from others.
+//! Not measured: a normal WAL, which is compacted at 256 MiB; a member that gets its state from
+//! others.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -25,24 +27,24 @@ use serde_json::{Value, json};
 use crate::process::{Directory, Server};
 use crate::report::{Columns, Section, median, show};
 
-/// How it is measured.
+/// The parameters of the benchmark.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    /// How long the log becomes.
+    /// The target size of the WAL.
     pub(crate) log_bytes: u64,
     pub(crate) rounds: usize,
     /// Where data directories are made.
     pub(crate) data: PathBuf,
 }
 
-/// What is timed, in a process of its own.
+/// A step that is timed in its own process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Step {
     /// Write until killed.
     Fill,
     /// Read the files, and do nothing with them.
     Read,
-    /// Recover the log.
+    /// Recover the WAL.
     Recover,
     /// Open the member.
     Open,
@@ -76,7 +78,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
     Ok(section(&timed, plan))
 }
 
-/// Writes until the log is long enough, then kills the member.
+/// Writes until the WAL is long enough, then kills the member.
 fn fill(dir: &Path, member: &Path, bytes: u64) -> Result<(), String> {
     let own = env::current_exe().map_err(|e| e.to_string())?;
     let words =
@@ -93,12 +95,12 @@ fn fill(dir: &Path, member: &Path, bytes: u64) -> Result<(), String> {
     Ok(())
 }
 
-/// Runs one step in a process of its own; what it says is JSON.
+/// Runs one step in its own process, and parses its JSON output.
 fn time(step: Step, place: &Path, member: &Path, cold: bool) -> Result<Value, String> {
     let problem = |e: io::Error| format!("{step:?}: {e}");
     for path in files(member).map_err(problem)? {
         let file = File::open(&path).map_err(problem)?;
-        // Only what is on the disk can be dropped.
+        // Only clean pages can be dropped.
         file.sync_all().map_err(problem)?;
         if cold {
             fadvise(&file, 0, None, Advice::DontNeed).map_err(|e| problem(e.into()))?;
@@ -213,7 +215,7 @@ async fn fill_until_killed(dir: &Path) -> Result<Value, String> {
     Err(String::from("callers end only with this process"))
 }
 
-/// Of a member that never cuts its log.
+/// The options of a member that never compacts its WAL.
 fn options(dir: &Path) -> Options {
     let limits = Limits { log_bytes: 1 << 40, ..Limits::default() };
     Options { data: Data::Dir(dir.to_path_buf()), limits, ..Options::default() }

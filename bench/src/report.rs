@@ -13,15 +13,15 @@ pub(crate) struct Report {
     pub(crate) sections: Vec<Section>,
 }
 
-/// What one benchmark measured.
+/// The results of one benchmark.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Section {
     pub(crate) name: String,
     pub(crate) title: String,
-    /// What was done, in sentences.
+    /// A description of the method.
     pub(crate) about: Vec<String>,
     pub(crate) tables: Vec<Columns>,
-    /// What was left out and why, what went wrong.
+    /// Notes on omissions and errors.
     pub(crate) notes: Vec<String>,
     /// The figures behind the tables, round by round.
     pub(crate) figures: Value,
@@ -80,7 +80,7 @@ impl Columns {
     }
 }
 
-/// The middle one; of an even number the upper of the two.
+/// The median. For an even count, the upper of the two middle values.
 pub(crate) fn median(figures: impl IntoIterator<Item = f64>) -> f64 {
     let mut figures: Vec<f64> = figures.into_iter().collect();
     figures.sort_by(f64::total_cmp);

@@ -1,13 +1,18 @@
-//! `bench requests`: request and answer between two processes, beside a bare ping-pong over TCP and a server of NATS.
+//! `bench requests`: request and response between two processes, beside a bare TCP ping-pong and a
+//! NATS server.
 //!
-//! One process asks (this one, a client node with one connection), one answers (a member alone, in memory). *local*: a
-//! member asks itself. *tcp*: bytes there and back on one connection for each that is in flight, nothing around them: what
-//! sockets and the executor take. *nats*: one nats-server between a process that asks and one that answers, by its text
-//! protocol over one connection each, answers matched by their inbox.
+//! This process sends the requests, as a client node with one connection. A single in-memory member
+//! in another process responds. It is compared with:
+//!
+//! - *local*: a member sends requests to itself.
+//! - *tcp*: raw bytes are echoed, on one connection per request in flight. This shows the cost of
+//!   sockets and the executor.
+//! - *nats*: one nats-server relays between a caller and a responder process, over its text
+//!   protocol with one connection each. Responses are matched by inbox.
 //!
 //! Then a stream of 1 GiB each way.
 //!
-//! What it does not show: two machines, a network, TLS, handlers that do something.
+//! Not measured: two machines, a network, TLS, handlers that do work.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -30,7 +35,7 @@ use crate::report::{Columns, Section, float, median, show};
 
 pub(crate) mod nats;
 
-/// How it is measured.
+/// The parameters of the benchmark.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) systems: Vec<System>,
@@ -42,7 +47,7 @@ pub(crate) struct Plan {
     pub(crate) data: PathBuf,
 }
 
-/// Who answers.
+/// The responder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum System {
     /// A member in another process.
@@ -66,20 +71,20 @@ impl System {
     }
 }
 
-/// Somebody who answers a body with the same body. A clone is one more handle.
+/// A connection to a responder that echoes the body. Clones share the connection.
 trait Echo: Clone + Send + Sync + 'static {
     fn echo(&self, body: Bytes) -> impl Future<Output = Result<(), String>> + Send;
 }
 
-/// What one measurement saw.
+/// The result of one measurement.
 struct Seen {
     per_second: f64,
     micros: [f64; 2],
-    /// Processor time of both processes for each request.
+    /// CPU time of both processes per request.
     cpu_micros: f64,
 }
 
-/// Which measurement: bytes, requests in flight, and of whom.
+/// The key of a measurement: bytes, requests in flight, and system.
 type Place = (usize, usize, System);
 
 /// Measures. The rounds take turns, because the machine's speed changes.
@@ -222,7 +227,7 @@ fn measure(
     }
 }
 
-/// Asks until the window has passed, so many at once.
+/// Sends a fixed number of concurrent requests until the window ends.
 fn load(
     runtime: &Runtime,
     plan: &Plan,
@@ -290,7 +295,7 @@ fn stream(runtime: &Runtime, plan: &Plan, way: Way) -> Result<f64, String> {
         let request = request.body(plan.stream_bytes.to_string());
         let mut call = client.call("key", request).map_err(|e| e.to_string())?;
         let moved = pass(&mut call, way, plan.stream_bytes).await;
-        // It says more than what its stream says.
+        // The response has a more specific error than the stream.
         call.response().await.map_err(|e| e.to_string())?;
         moved?;
         let took = began.elapsed().as_secs_f64();
@@ -363,7 +368,7 @@ impl Echo for Tcp {
     }
 }
 
-/// What is tried until a server that has just been started is there.
+/// Retries until a server that has just been started is ready.
 async fn retry<T, F>(mut attempt: impl FnMut() -> F) -> Result<T, String>
 where
     F: Future<Output = std::io::Result<T>>,
@@ -405,7 +410,7 @@ async fn member(listen: Option<u16>) -> Result<Node, String> {
     };
     let node = Node::open(options).await.map_err(|e| e.to_string())?;
     node.handle("stream", stream_through).map_err(|e| e.to_string())?;
-    // Last: who is answered finds the other, too.
+    // Registered last, so that a response from it implies that the other handler exists.
     let echo = |incoming: Incoming| async move { Ok(incoming.body().clone()) };
     node.handle("echo", echo).map_err(|e| e.to_string())?;
     Ok(node)
@@ -430,7 +435,7 @@ async fn stream_through(mut incoming: Incoming) -> Result<String, HandlerError> 
     Ok(left.to_string())
 }
 
-/// What the answering process does: it answers until it is killed.
+/// The main loop of the responder process, which runs until it is killed.
 pub(crate) fn serve(kind: &str, port: u16) -> Result<(), String> {
     let runtime = Runtime::new().map_err(|e| e.to_string())?;
     runtime.block_on(async {

@@ -1,10 +1,10 @@
-//! `bench ring`: the hash ring: how long a lookup takes, how even the load is, how much a join or a leave moves, and
-//! how long a placement takes to make.
+//! `bench ring`: the hash ring: how long a lookup takes, how even the load is, how much a join or a
+//! leave moves, and how long a placement takes to make.
 //!
-//! Members of equal weight with drawn ids. Lookups go through names of 16 bytes, one after another, that are in the
-//! processor's cache as the placement is. Times are processor time of this process.
+//! Members have equal weights and random ids. Lookups use names of 16 bytes in sequence. The names
+//! and the placement are in the CPU cache. Times are the CPU time of this process.
 //!
-//! What it does not show: lookups of a placement that has fallen out of the cache, unequal weights.
+//! Not measured: lookups in a placement that has fallen out of the cache, unequal weights.
 
 use std::hint::black_box;
 
@@ -16,11 +16,11 @@ use serde_json::{Value, json};
 
 use crate::report::{Columns, Section, float, median, range, show};
 
-/// How it is measured.
+/// The parameters of the benchmark.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) members: Vec<u64>,
-    /// Sets of members drawn for each number of members.
+    /// The number of random member sets for each cluster size.
     pub(crate) draws: u64,
     /// Times that all names are looked up in one set.
     pub(crate) rounds: usize,
@@ -38,10 +38,10 @@ struct Draw {
     leaver: MemberId,
 }
 
-/// What is measured of one draw, by name.
+/// The figures of one member set, by name.
 type Figures = Vec<(&'static str, f64)>;
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) fn run(plan: &Plan) -> Section {
     let mut slots = Columns::new(&[
         "members",
@@ -166,7 +166,7 @@ fn seconds_since(began: Timespec) -> f64 {
     float(used.tv_sec.unsigned_abs()) + float(used.tv_nsec.unsigned_abs()) / 1e9
 }
 
-/// Nanoseconds a lookup.
+/// Nanoseconds per lookup.
 fn lookup(plan: &Plan, placement: &Placement) -> f64 {
     let mut rng = Rng::new(1);
     let names: Vec<[u8; NAME_BYTES]> = (0..NAMES)
@@ -196,7 +196,7 @@ fn measure_shards(plan: &Plan, draw: &Draw) -> Figures {
     let holds = draw.set.iter().map(|(member, _)| held(&placement, *member));
     let (leads_least, leads_most) = range(leads);
     let (holds_least, holds_most) = range(holds);
-    // What is new somewhere has to be copied there.
+    // Each replica that is new on a member has to be copied there.
     let copied = |other: &ShardPlacement| -> f64 {
         let of = |((_, before), (_, after)): ((_, &[MemberId]), (_, &[MemberId]))| {
             float_of(after.iter().filter(|member| !before.contains(member)))
@@ -223,7 +223,7 @@ fn column<'a>(figures: &'a [Figures], name: &'a str) -> impl Iterator<Item = f64
     figures.iter().flatten().filter(move |(key, _)| *key == name).map(|(_, figure)| *figure)
 }
 
-/// Of those that are numbers: a draw in which nothing had to move says nothing.
+/// The mean of a figure, ignoring NaN, which comes from sets in which nothing had to move.
 fn mean(figures: &[Figures], name: &str) -> f64 {
     let known: Vec<f64> = column(figures, name).filter(|figure| figure.is_finite()).collect();
     known.iter().sum::<f64>() / float_of(known.iter())

@@ -1,9 +1,10 @@
 //! `bench sim`: how fast the simulator is, which decides how many seeds can be tried.
 //!
-//! Seeds with five members and eight clients at about 100 operations a second, faults, oracles and checkers as in
-//! every run, one after another on one core. Counted in processor time of this process.
+//! Seeds run one after another on one core, with five members, eight clients at about 100
+//! operations per second, and the usual faults, oracles and checkers. Times are the CPU time of
+//! this process.
 //!
-//! What it does not show: how many faults a run has, which differs from seed to seed.
+//! Not measured: the number of faults in a run, which differs by seed.
 
 use sim::plan::Plan as Seed;
 use sim::swarm::{Options, run_plan};
@@ -13,7 +14,7 @@ use serde_json::json;
 
 use crate::report::{Columns, Section, float, median, range, show};
 
-/// Runs so many seeds.
+/// Runs `seeds` seeds.
 pub(crate) fn run(seeds: usize) -> Result<Section, String> {
     let plans = (0..).map(Seed::of).filter(|plan| {
         plan.members == 5 && plan.workload.clients == 8 && plan.workload.rate == 100

@@ -1,10 +1,10 @@
 //! `bench topics`: commits and claims, beside puts, JetStream and the bare disk.
 //!
 //! `libring` has its keys and topics in one shard, `libring, spread` in those of 64 partitions.
-//! JetStream has three replicas that sync always, and one stream. Readers get logs that were
-//! committed before: a call claims 100 of them and waits for the answer to its ack.
+//! JetStream has one stream, with three replicas that sync every write. Readers consume records
+//! that were committed before: a call claims 100 of them and waits for the response to its ack.
 //!
-//! What it does not show: a network, a disk for each member, hours of compaction.
+//! Not measured: a network, a disk for each member, hours of compaction.
 
 mod jetstream;
 
@@ -26,7 +26,7 @@ use crate::process::Directory;
 use crate::report::{Columns, Section, float, median, show};
 use crate::transactions::Plan;
 
-/// What one caller does again and again.
+/// The operation that one caller repeats.
 enum Work {
     Commit(Topic, Vec<Bytes>),
     Consume(Proc),
@@ -131,7 +131,7 @@ async fn take_turns(
     Ok(all)
 }
 
-/// Procs of one topic, or of four, with more logs than they can read in a window.
+/// Procs of one topic, or of four, with more records than they can read in a window.
 async fn readers(client: &Ring) -> Result<Vec<Work>, Error> {
     let mut readers = Vec::new();
     for number in 0..len_u64(PROCS) {
@@ -148,7 +148,8 @@ async fn readers(client: &Ring) -> Result<Vec<Work>, Error> {
     Ok(readers)
 }
 
-/// The time from a commit's answer to that of a claim which waited for it, in commits.
+/// The time from a commit's response to that of a claim that waited for it, as a multiple of the
+/// commit latency.
 async fn wake(topic: &Topic) -> Result<f64, Error> {
     let proc = topic.proc("waiter", ProcOptions::default());
     let mut ratios = Vec::new();
@@ -165,7 +166,7 @@ async fn wake(topic: &Topic) -> Result<f64, Error> {
     Ok(median(ratios))
 }
 
-/// Bytes a second that one file takes.
+/// The write bandwidth of one file, in bytes per second.
 fn bandwidth(dir: &Path) -> io::Result<f64> {
     let (mut file, piece) = (File::create(dir.join("probe"))?, value(&mut Rng::new(0), 4 << 20));
     let begun = Instant::now();
@@ -223,7 +224,7 @@ const SMALL: usize = 100;
 const LARGE: usize = 4096;
 const COUNT: u16 = 100;
 const PROCS: usize = 64;
-/// Logs of each topic that is read.
+/// The number of records in each topic that is read.
 const BACKLOG: u32 = 80_000;
 const WAKES: usize = 200;
 const WARMUP: Duration = Duration::from_millis(300);

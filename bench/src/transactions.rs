@@ -5,7 +5,7 @@
 //! `libring` spreads all keys over 2 partitions, `libring, spread` over 64. etcd has one Raft
 //! group, and its transaction is one `Txn` with two puts.
 //!
-//! What it does not show: a network, reads before the commit, conflicts.
+//! Not measured: a network, reads before the commit, conflicts.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::cluster::{self, Measured, Place, Results, SPREAD, Servers, System};
 use crate::process::Directory;
 use crate::report::{Columns, Section, median, show};
 
-/// How it is measured.
+/// The parameters of the benchmark.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) callers: Vec<usize>,

@@ -1,8 +1,12 @@
-//! An opener of sealed datagrams, with keys that rotate, among honest senders, strangers and repeats.
+//! Fuzzes the opener of sealed datagrams with key rotation, honest senders, unknown senders and
+//! replays.
 //!
-//! - No panic, and what is opened is exactly what an honest sealer has sealed under its name.
-//! - A datagram is opened at most once, never when it was sealed before the introduction or in an earlier start.
-//! - A datagram that was changed, cut or made up is dropped and counted, and costs nobody else's datagrams.
+//! - There is no panic, and an opened datagram is exactly one that an honest sender sealed under
+//!   its name.
+//! - A datagram is opened at most once, never when it was sealed before the introduction or in an
+//!   earlier start.
+//! - A modified, truncated or forged datagram is dropped and counted, and affects no other
+//!   datagram.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +19,7 @@ use ring_core::time::Instant;
 
 /// See the [module](self).
 pub fn run(data: &[u8]) {
-    // Too few bytes end the play.
+    // The run ends when the input is exhausted.
     let _ = try_run(&mut Unstructured::new(data));
 }
 
@@ -37,7 +41,7 @@ struct Play {
     dropped: u64,
 }
 
-/// A sender, with what the opener was told of it.
+/// A sender, and the opener's knowledge of it.
 struct Host {
     sealer: Sealer,
     start: Start,
@@ -45,7 +49,7 @@ struct Host {
     known: Option<Introduction>,
 }
 
-/// A datagram that somebody honest has sealed.
+/// A datagram that an honest sender has sealed.
 struct Sealed {
     host: usize,
     start: Start,
@@ -58,7 +62,7 @@ struct Sealed {
 
 const CLUSTER: ClusterId = ClusterId(7);
 const HOSTS: usize = 3;
-/// How far behind the newest counter a datagram is opened surely.
+/// The distance behind the newest counter within which a datagram is always opened.
 const WINDOW: u64 = 1024;
 
 /// The files of a rotation, step by step; the last knows no key of the first.
@@ -76,7 +80,7 @@ fn keys(step: usize) -> DatagramKeys {
     DatagramKeys::parse(&files()[step]).expect("a file of keys")
 }
 
-/// Whether what is sealed at one step is opened at another.
+/// Whether a datagram sealed at one step of the rotation can be opened at another.
 fn opens(sealing: usize, opening: usize) -> bool {
     let key = if sealing < 2 { 1 } else { 2 };
     match opening {
@@ -142,7 +146,7 @@ impl Play {
         Ok(())
     }
 
-    /// Any datagram that was sealed comes, whenever and however often.
+    /// Delivers any sealed datagram, at any time and any number of times.
     fn open(&mut self, u: &mut Unstructured<'_>) -> Result<()> {
         let Some(last) = self.sealed.len().checked_sub(1) else { return Ok(()) };
         let place = u.int_in_range(0..=last)?;
@@ -180,7 +184,7 @@ impl Play {
         Ok(())
     }
 
-    /// A sealed datagram that was changed, or bytes that nobody has sealed.
+    /// Delivers a modified datagram, or bytes that were never sealed.
     fn forge(&mut self, u: &mut Unstructured<'_>) -> Result<()> {
         let mut bytes = match self.sealed.len().checked_sub(1) {
             Some(last) if u.ratio(3, 4)? => {
@@ -223,12 +227,12 @@ impl Play {
         }
     }
 
-    /// A start that counts further, or on a directory that was put back.
+    /// Restarts a sender, with a higher counter or on a rolled-back directory.
     fn restart(&mut self, u: &mut Unstructured<'_>, place: usize) -> Result<()> {
         let host = &mut self.hosts[place];
         let back = u.ratio(1, 4)?;
         let counter = if back { 1 } else { host.start.counter + 1 };
-        // Drawn anew at each start, and never the same.
+        // The random part differs for every start.
         host.start = Start { counter, drawn: host.start.drawn + 1 };
         host.sealer = Sealer::new(&keys(host.keys), CLUSTER, id(place), host.start);
         Ok(())

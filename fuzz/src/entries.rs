@@ -1,9 +1,10 @@
 //! Committed entries of any content, on the store thread.
 //!
-//! - An entry is applied, or the store says that it cannot go on (an entry of a later version does that); nothing
-//!   panics.
-//! - Two stores that apply the same entries, cut into tasks differently, agree on the outcomes and the digest.
-//! - A store opened again stands where it stood, and says the same about topics.
+//! - An entry is applied, or the store reports that it cannot continue (as for an entry of a later
+//!   version). Nothing panics.
+//! - Two stores that apply the same entries, split into tasks differently, agree on the outcomes
+//!   and the digest.
+//! - A reopened store has the same state, and gives the same responses about topics.
 
 use arbitrary::{Result, Unstructured};
 use bytes::Bytes;
@@ -97,7 +98,7 @@ fn apply(tasks: Vec<Vec<Entry>>, queries: &[Query]) -> Applied {
     Applied { outcomes, digest, failed }
 }
 
-/// The answers to those questions that do not wait.
+/// Returns the responses to those queries that do not wait.
 fn ask(worker: &mut Worker<MemoryStore>, queries: &[Query]) -> Vec<Answer> {
     let task = |(n, query)| StoreTask::Read { read: ReadId(n), group: GROUP, peer: None, query };
     let mut done = Vec::new();
@@ -124,7 +125,7 @@ pub fn worker() -> Worker<MemoryStore> {
     worker
 }
 
-/// What an entry may say: mostly sense, sometimes none.
+/// Generates the body of an entry, usually a valid one.
 pub fn body(u: &mut Unstructured<'_>) -> Result<EntryBody> {
     Ok(match u.int_in_range(0..=9)? {
         0 => EntryBody::Noop,

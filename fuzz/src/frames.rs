@@ -1,8 +1,9 @@
-//! Arbitrary bytes in arbitrary pieces, through a connection's decoder and through the decoder of single frames.
+//! Arbitrary bytes in arbitrary pieces, through a connection's decoder and through the decoder of
+//! single frames.
 //!
-//! - The same messages come out however the bytes are cut, and the same error.
-//! - What is held stays within a constant factor of what came.
-//! - What was decoded encodes to something that decodes to the same.
+//! - The messages and the error do not depend on how the bytes are split.
+//! - Buffered memory stays within a constant factor of the input.
+//! - A decoded message survives a round trip through the encoder.
 
 use arbitrary::{Result, Unstructured};
 use ring_core::wire::{Assembler, Decoder, Encoder, Message, WireError, decode_frame};

@@ -1,7 +1,7 @@
-//! Arbitrary messages on connections that a member accepted or dialled and that nobody has vouched for.
+//! Arbitrary messages on unauthenticated connections that a member accepted or dialled.
 //!
-//! - Nothing that a stranger says makes the member panic.
-//! - Nobody is believed to be a member of the cluster who is not: a connection is up only after an honest handshake.
+//! - No message from an unknown peer makes the member panic.
+//! - Only real members are accepted as members: a connection is up only after an honest handshake.
 
 use arbitrary::{Result, Unstructured};
 use ring_core::ids::{Boot, ClusterId, MemberId};
@@ -12,7 +12,7 @@ use crate::world::Lone;
 
 /// See the [module](self).
 pub fn run(data: &[u8]) {
-    // Too few bytes end the play.
+    // The run ends when the input is exhausted.
     let _ = try_run(&mut Unstructured::new(data));
 }
 
@@ -42,7 +42,7 @@ fn try_run(u: &mut Unstructured<'_>) -> Result<()> {
             }
         }
         let connected = lone.node.view().status(lone.now.instant).connected;
-        // Who would join may talk, once there is a cluster to join.
+        // A joining peer may connect once there is a cluster to join.
         let founded = lone.node.view().genesis().is_some();
         let known = |member: &MemberId| {
             [MemberId(1), MemberId(3)].contains(member) || (founded && member.is_joiner())
@@ -77,7 +77,7 @@ fn welcome(u: &mut Unstructured<'_>, lone: &mut Lone) -> Result<Welcome> {
     Ok(Welcome { version: u.int_in_range(0..=2)?, who, genesis: None })
 }
 
-/// Near an honest one, so that each check is reached.
+/// Generates an identity close to an honest one, so that each check is reached.
 fn identity(u: &mut Unstructured<'_>, lone: &mut Lone) -> Result<Identity> {
     let member = u.int_in_range(0..=4)?;
     let name = *u.choose(&["", "a", "b", "c", "d"])?;

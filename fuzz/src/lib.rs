@@ -1,5 +1,5 @@
-//! What the fuzz targets do with the bytes that the fuzzer draws. Each module's `run` panics where a promise is
-//! broken, and returns otherwise.
+//! The bodies of the fuzz targets. Each module's `run` takes the fuzzer's input, and panics if a
+//! guarantee is violated.
 //!
 //! | module | what reads the bytes |
 //! |---|---|

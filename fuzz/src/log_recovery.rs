@@ -1,8 +1,9 @@
-//! Arbitrary bytes as log segments, and damaged logs of a member's life.
+//! Arbitrary bytes as WAL segments, and damaged copies of realistic WALs.
 //!
-//! - Recovery never panics, and holds no more than a constant factor of what it reads (the fuzzer's own limit).
-//! - It says the same each time, and to people ([`inspect`]) whatever happened.
-//! - A log that recovery believes can be gone on with, and what it then says is what it said before.
+//! - Recovery never panics, and its memory stays within a constant factor of its input (the
+//!   fuzzer's own limit).
+//! - Recovery is deterministic, and [`inspect`] gives a report for any input.
+//! - A WAL that recovery accepts can be appended to, and a second recovery returns the same state.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +51,7 @@ fn check(mut segments: Segments) {
     assert_eq!(first, recover(&mut segments), "recovery repeats");
     let _for_people = inspect(&mut segments);
     let Ok(recovered) = first else { return };
-    // Nobody starts a member whose counters are at their end.
+    // No member is started with exhausted counters.
     let tail = &recovered.tail;
     if tail.next_seq.0 > u64::MAX - 8 || tail.next_segment.0 > u64::MAX - 8 {
         return;
@@ -106,17 +107,17 @@ enum Step {
     Segment,
 }
 
-/// What a member holds of one group.
+/// A member's state for one group.
 #[derive(Clone, Debug, Default)]
 struct Held {
     term: u64,
     vote: Option<ReplicaId>,
     cut: (u64, u64),
-    /// Terms of the entries behind the cut.
+    /// The terms of the entries after the compaction point.
     terms: Vec<u64>,
 }
 
-/// A log as a member writes it.
+/// Generates a WAL as a member writes it.
 fn live(u: &mut Unstructured<'_>) -> Result<Files> {
     let mut log = Log::new(&Default::default(), 4096);
     let mut files = Files::new();
@@ -238,7 +239,7 @@ fn genesis() -> Genesis {
     Genesis { cluster: ClusterId(9), name: String::from("c"), members, shards: 2, replication: 2 }
 }
 
-/// What happens to files.
+/// Damages the files.
 fn damage(files: &mut Files, u: &mut Unstructured<'_>) -> Result<()> {
     if files.is_empty() {
         return Ok(());
@@ -252,7 +253,7 @@ fn damage(files: &mut Files, u: &mut Unstructured<'_>) -> Result<()> {
             let place = u.choose_index(bytes.len())?;
             bytes[place] ^= u.arbitrary::<u8>()?;
         }
-        // The same with right checksums: what a defect could have written.
+        // The same with valid checksums, as a bug could have written it.
         2 if !bytes.is_empty() => {
             let place = u.choose_index(bytes.len())?;
             bytes[place] ^= u.arbitrary::<u8>()?;
@@ -281,7 +282,7 @@ fn damage(files: &mut Files, u: &mut Unstructured<'_>) -> Result<()> {
 /// Bytes of a batch's header; the format is frozen by tests beside the codec.
 const HEADER: usize = 64;
 
-/// Makes of every batch an intact one at its place, whatever it holds.
+/// Makes every batch valid for its position, whatever it holds.
 fn mend(segment: SegmentId, bytes: &mut [u8]) {
     let mut offset = 0;
     while bytes.len() >= offset + HEADER + 8 {

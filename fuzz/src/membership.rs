@@ -1,9 +1,11 @@
-//! A failure detector that hears anything: bytes, well-formed datagrams of members and strangers, comparisons.
+//! Feeds a failure detector arbitrary bytes, well-formed datagrams from members and unknown peers,
+//! and view comparisons.
 //!
 //! - No panic, every invariant holds after each input (`Membership::check`).
-//! - Its incarnation never falls, and nothing leaves before the first one is durable.
-//! - What it sends is bounded: each datagram in bytes, and their number for each input.
-//! - Its events tell its view: who is present is who joined and has neither failed nor left.
+//! - Its incarnation never decreases, and nothing is sent before the first one is durable.
+//! - Its output is bounded: the size of each datagram, and the number of datagrams per input.
+//! - Its events match its view: the present members are those that joined and have neither failed
+//!   nor left.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -21,7 +23,7 @@ use serde::Serialize;
 
 /// See the [module](self).
 pub fn run(data: &[u8]) {
-    // Too few bytes end the play.
+    // The run ends when the input is exhausted.
     let _ = try_run(&mut Unstructured::new(data));
 }
 
@@ -65,8 +67,8 @@ struct Play {
 const CLUSTER: ClusterId = ClusterId(7);
 const ME: MemberId = MemberId(1);
 const VERSION: u8 = 1;
-/// Datagrams and messages that one input may make: a step of a probe, each seed, each request of others; and parts
-/// of a view.
+/// Datagrams and messages that one input may make: a step of a probe, each seed, each request of
+/// others; and parts of a view.
 const OUTPUTS_MAX: usize = 16_384;
 
 impl Play {
@@ -152,7 +154,7 @@ impl Play {
         Ok(())
     }
 
-    /// One that answers what was asked last, and so proves that it speaks now.
+    /// Sends a response to the latest probe, which proves that the sender is live.
     fn answer(&mut self, u: &mut Unstructured<'_>) -> Result<()> {
         let back = u.int_in_range(0..=3usize)?;
         let place = self.asked.len().checked_sub(1 + back);
@@ -198,7 +200,7 @@ impl Play {
         Ok(encode(cluster, sender, incarnation, seq, version, &body, &list(u)?))
     }
 
-    /// What came of it.
+    /// Checks the outputs.
     fn look(&mut self) {
         self.machine.check();
         let mut effects = Effects::default();

@@ -1,10 +1,12 @@
-//! A member of a founded cluster whose peers say anything, while its own disk and store are honest.
+//! A member of a bootstrapped cluster whose peers send arbitrary messages, while its own disk and
+//! store are honest.
 //!
-//! - Nothing that a peer says makes the member panic, and every invariant holds after each turn (`Node::check`).
-//! - The disk is never the reason for a halt; and whatever peers said, the member starts again on what it wrote.
-//! - What is held stays bounded (the fuzzer's own limit), and so do the outputs of a turn.
-//! - A request of its application ends once, at its deadline at the latest, and a stream loses no byte and repeats none:
-//!   the rules are at `world::Talk`.
+//! - No message makes the member panic, and every invariant holds after each turn (`Node::check`).
+//! - The disk never causes a halt, and the member can restart from its own data whatever its peers
+//!   sent.
+//! - Memory stays bounded (the fuzzer's own limit), and so do the outputs of a turn.
+//! - A request of its application ends exactly once, at the latest at its deadline, and a stream
+//!   neither loses nor repeats a byte. The rules are at `world::Talk`.
 
 use std::time::Duration;
 
@@ -30,7 +32,7 @@ use crate::world::Lone;
 
 /// See the [module](self).
 pub fn run(data: &[u8]) {
-    // Too few bytes end the play.
+    // The run ends when the input is exhausted.
     let _ = try_run(&mut Unstructured::new(data));
 }
 
@@ -90,7 +92,7 @@ fn step(lone: &mut Lone, u: &mut Unstructured<'_>) -> Result<()> {
 }
 
 fn hear(lone: &mut Lone, conn: ConnId, message: Message) {
-    // What the wire would not carry cannot arrive.
+    // A message that cannot be encoded cannot arrive.
     if ring_core::wire::Encoder::new().push(&message).is_ok() {
         lone.input(Input::Message { conn, message });
     }
@@ -188,7 +190,7 @@ fn raft(u: &mut Unstructured<'_>, lone: &Lone, peer: Option<MemberId>) -> Result
     Ok(RaftMessage { group, from, to, term: Term(term), body })
 }
 
-/// What the member last asked a replica to append: the index before, and the last.
+/// The previous and the last index of the member's latest append to a replica.
 fn appended(lone: &Lone, to: ReplicaId) -> (LogIndex, LogIndex) {
     let asked = lone.sent.iter().rev().find_map(|(_, message)| match message {
         Message::Raft(RaftMessage {
@@ -244,7 +246,7 @@ fn beats(u: &mut Unstructured<'_>, lone: &Lone, peer: Option<MemberId>) -> Resul
     })
 }
 
-/// What a router at a peer could send, and answers to what this member's router sent.
+/// Generates a message from a peer's router, or a response to this member's router.
 fn call(u: &mut Unstructured<'_>, lone: &Lone) -> Result<Message> {
     let group = GroupId(u.int_in_range(0..=3)?);
     let session = SessionId(u.int_in_range(0..=4)?);
@@ -304,7 +306,7 @@ fn call(u: &mut Unstructured<'_>, lone: &Lone) -> Result<Message> {
     })
 }
 
-/// A directory as a peer could tell of it: mostly sound, and seldom sensible.
+/// Generates a registry as a peer could send it: usually well-formed, but rarely plausible.
 fn table(u: &mut Unstructured<'_>) -> Result<Table> {
     let mut members = Vec::new();
     for id in 1..=u.int_in_range(1..=4)? {

@@ -1,7 +1,7 @@
 //! Chunks of snapshots of any content, in any order, on the store thread.
 //!
 //! - They are staged, installed or refused; nothing panics and the store never fails.
-//! - A store opened again stands where it stood, whatever was installed or cut short.
+//! - A reopened store has the same state, whatever was installed or interrupted.
 //! - An installed snapshot can be read, applied to, and sent on.
 
 use arbitrary::{Result, Unstructured};
@@ -20,11 +20,11 @@ use crate::world::limits;
 
 /// See the [module](self).
 pub fn run(data: &[u8]) {
-    // Too few bytes end the play.
+    // The run ends when the input is exhausted.
     let _ = try_run(&mut Unstructured::new(data));
 }
 
-/// What each chunk begins with; the format is frozen by a test beside it.
+/// The header of each chunk. A test beside the codec freezes the format.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Head {
     version: u8,
@@ -209,7 +209,8 @@ fn honest_chunks(u: &mut Unstructured<'_>) -> Result<Vec<Bytes>> {
         let entries = vec![entry];
         worker.run([StoreTask::Apply { group: GROUP, entries, answers: false }], &mut Vec::new());
         if worker.states()[0].index != LogIndex(index) {
-            return Err(arbitrary::Error::IncorrectFormat); // It stopped at an entry that makes no sense.
+            // The store stopped at an invalid entry.
+            return Err(arbitrary::Error::IncorrectFormat);
         }
     }
     let mut chunks = Vec::new();

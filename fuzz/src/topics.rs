@@ -1,4 +1,5 @@
-//! Commands, operations, questions and calls about topics. Names and numbers are few, so they meet.
+//! Generates commands, operations, queries and calls for topics. There are few names and numbers,
+//! so that they collide.
 
 use std::ops::Bound;
 use std::time::Duration;
@@ -32,7 +33,7 @@ pub fn op(u: &mut Unstructured<'_>) -> Result<Op<Bytes>> {
     Ok(Op::Topic { topic: name(u)?, op })
 }
 
-/// A question to a replica.
+/// A query to a replica.
 pub fn query(u: &mut Unstructured<'_>) -> Result<Query> {
     Ok(Query::Topic { topic: name(u)?, query: Box::new(question(u)?) })
 }
@@ -147,7 +148,7 @@ fn bodies(u: &mut Unstructured<'_>) -> Result<Vec<Bytes>> {
     (0..count).map(|n| Ok(vec![n; *u.choose(&[0, 1, 2, 3, 5, 8, 13, 17_000])?].into())).collect()
 }
 
-/// The name of a topic or a proc. Some are none.
+/// The name of a topic or a proc. Some are invalid.
 fn name(u: &mut Unstructured<'_>) -> Result<Bytes> {
     let rare: [&[u8]; 7] = [b"q", b"~s", b"{p}q", b"", b"a@b", &[b'n'; 255], &[b'n'; 256]];
     let name = if u.ratio(3, 4)? { &b"p"[..] } else { *u.choose(&rare)? };

@@ -34,13 +34,14 @@ pub struct Lone {
     pub node: Node,
     /// Its clocks.
     pub now: Now,
-    /// Connections that it believes in, with the peer that shook hands as far as the harness knows.
+    /// The member's open connections, each with the peer that completed the handshake, if the
+    /// harness knows it.
     pub conns: Vec<(ConnId, Option<MemberId>)>,
-    /// Its dials that nobody has answered.
+    /// The member's pending dials.
     pub dials: Vec<Dial>,
-    /// What it has sent since this was last looked at.
+    /// The messages that the member has sent since they were last examined.
     pub sent: Vec<(ConnId, Message)>,
-    /// What it said of itself when it dialled.
+    /// The identity that the member sent when it dialled.
     pub identity: Option<Identity>,
     /// Why it has halted.
     pub halt: Option<Halt>,
@@ -50,7 +51,7 @@ pub struct Lone {
     tasks: VecDeque<StoreTask>,
     done: VecDeque<StoreDone>,
     segments: BTreeMap<SegmentId, Vec<u8>>,
-    /// Written and not said to be stored.
+    /// Batches that are written but not yet reported as durable.
     written: VecDeque<LogSeq>,
     outbox: Outbox,
     next_conn: u64,
@@ -93,7 +94,8 @@ impl Lone {
         lone
     }
 
-    /// A member of a founded cluster, connected to both others. Founded once, and copied from then on.
+    /// A member of a bootstrapped cluster, connected to both peers. The bootstrap runs once, and
+    /// later calls copy its result.
     #[must_use]
     pub fn founded() -> Self {
         thread_local!(static FOUNDED: Lone = Lone::found());
@@ -138,7 +140,7 @@ impl Lone {
         }
         assert!(lone.node.view().groups().count() > 0, "the cluster is founded");
         lone.sent.clear();
-        // Made once, and not in every play that asks for it.
+        // Compute the ring once, not in every run that needs it.
         lone.node.ring();
         lone.flush();
         lone
@@ -150,14 +152,14 @@ impl Lone {
         self.flush();
     }
 
-    /// Time passes, and what is due is done.
+    /// Advances time, and fires the timers that are due.
     pub fn pass(&mut self, time: Duration) {
         self.now.instant = self.now.instant + time;
         self.now.wall_ms += u64::try_from(time.as_millis()).unwrap_or(0);
         self.input(Input::Wakeup);
     }
 
-    /// The disk says that so many of the batches that it was given are stored.
+    /// The disk reports `count` of its pending batches as durable.
     pub fn store(&mut self, count: usize) {
         let count = count.min(self.written.len());
         let upto = self.written.drain(..count).next_back();
@@ -166,7 +168,7 @@ impl Lone {
         }
     }
 
-    /// The store carries out so many of its tasks.
+    /// The store runs `count` of its tasks.
     pub fn run(&mut self, count: usize) {
         let count = count.min(self.tasks.len());
         let mut done = Vec::new();
@@ -197,7 +199,7 @@ impl Lone {
         self.flush();
     }
 
-    /// The application gives a request up, answered or not.
+    /// The application cancels a request, whether or not it has a response.
     pub fn cancel(&mut self, request: RequestId) {
         self.node.cancel_request(request);
         self.flush();
@@ -211,7 +213,7 @@ impl Lone {
         self.flush();
     }
 
-    /// The application writes so many bytes to a stream. More than it may is refused.
+    /// The application writes `len` bytes to a stream. A write beyond its credit is rejected.
     pub fn write(&mut self, stream: StreamId, len: usize, last: bool) {
         let data = stream_bytes(self.talk.written(stream), len);
         let is_accepted = self.node.stream_write(stream, data, last).is_ok();
@@ -219,21 +221,21 @@ impl Lone {
         self.flush();
     }
 
-    /// The application has done with so many bytes of a stream, at most what has come.
+    /// The application consumes `bytes` of a stream, at most as many as have arrived.
     pub fn taken(&mut self, stream: StreamId, bytes: u64) {
         let bytes = self.talk.take(stream, bytes);
         self.node.stream_taken(stream, bytes);
         self.flush();
     }
 
-    /// The application gives a direction of a stream up.
+    /// The application resets one direction of a stream.
     pub fn give_up(&mut self, stream: StreamId, half: Half) {
         self.node.stream_give_up(stream, half);
         self.talk.on_given_up(stream, half);
         self.flush();
     }
 
-    /// A connection that somebody dialled.
+    /// Accepts an incoming connection.
     pub fn accept(&mut self) -> ConnId {
         let conn = ConnId(self.next_conn);
         self.next_conn += 1;
@@ -275,7 +277,7 @@ impl Lone {
         self.store(usize::MAX);
     }
 
-    /// Power fails with nothing unsaid lost, and the member is started again.
+    /// Simulates a power failure that loses no written data, and restarts the member.
     pub fn restart(&mut self) {
         if self.halt.is_some() {
             return;
@@ -305,12 +307,12 @@ impl Lone {
         self.store(usize::MAX);
     }
 
-    /// What its disk holds.
+    /// The segments on the member's disk.
     pub fn segments(&self) -> impl Iterator<Item = (SegmentId, &Vec<u8>)> {
         self.segments.iter().map(|(&segment, bytes)| (segment, bytes))
     }
 
-    /// What an honest peer says of itself, in a new start.
+    /// The identity that an honest peer sends after a new start.
     pub fn introduce(&mut self, member: MemberId, name: &str) -> Option<Identity> {
         let me = self.identity.clone()?;
         let starts = self.boots.entry(member).or_default();
@@ -328,7 +330,7 @@ impl Lone {
         self.input(Input::Message { conn, message });
     }
 
-    /// Both peers say of the founding what the member itself says, and that they know all births.
+    /// Both peers confirm the member's own bootstrap state, and report that they know all births.
     fn agree(&mut self) {
         let Some(birth) = self.identity.as_ref().map(|me| me.birth) else { return };
         let said = self.sent.iter().rev().find_map(|(_, message)| match message {
@@ -399,7 +401,7 @@ impl World for Lone {
     }
 }
 
-/// No input is worth more outputs: groups, peers and reads are few.
+/// The maximum number of outputs per input. There are few groups, peers and reads.
 const OUTPUTS_MAX: usize = 10_000;
 /// See [`limits`].
 const HANDLERS: usize = 4;

@@ -126,9 +126,9 @@ async fn what_was_written_is_there_after_a_restart() {
     }
 }
 
-/// The log is cut, the store takes over, and nothing is lost on the way.
+/// The WAL is compacted, the store takes over, and no data is lost.
 #[tokio::test]
-async fn a_log_that_is_cut_many_times_loses_nothing() {
+async fn a_wal_that_is_compacted_many_times_loses_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let mut options = alone(dir.path());
     options.limits.segment_bytes = 64 << 10;
@@ -179,7 +179,7 @@ async fn a_closed_node_answers_everyone() {
     other.close().await.unwrap();
 }
 
-/// More calls than the table holds: the rest is refused at once, and memory stays bounded.
+/// Calls beyond the table's capacity are rejected at once, and memory stays bounded.
 #[tokio::test]
 async fn a_flood_is_refused() {
     let mut options = Options { data: Data::Memory, ..quick() };
@@ -221,7 +221,7 @@ async fn what_is_too_large_is_refused_with_its_limit() {
     node.close().await.unwrap();
 }
 
-/// A log that cannot be written stops the member, and no one waits for it in vain.
+/// A WAL write failure halts the member, and no caller is left waiting.
 #[tokio::test]
 async fn a_member_whose_disk_fails_halts() {
     let dir = tempfile::tempdir().unwrap();
@@ -247,7 +247,7 @@ async fn a_member_whose_disk_fails_halts() {
     assert_eq!(node.halted().await, halt);
 }
 
-/// A caller that does not wait any more loses its answer, not the node.
+/// A caller that stops waiting loses its response, and the node keeps working.
 #[tokio::test]
 async fn futures_may_be_dropped_anywhere() {
     let node = memory().await;
@@ -265,7 +265,7 @@ fn quick_memory() -> Options {
     Options { data: Data::Memory, ..quick() }
 }
 
-/// Calls need no tokio around them.
+/// Calls do not need a tokio runtime.
 #[test]
 fn any_executor_will_do() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
@@ -289,7 +289,7 @@ async fn a_dropped_node_is_gone_at_once() {
 }
 
 #[tokio::test]
-async fn a_watch_tells_every_change_once_and_goes_on_after_a_revision() {
+async fn a_watch_delivers_every_change_once_and_resumes_after_a_revision() {
     let node = memory().await;
     let p = node.partition("p");
     p.put("a", "0").await.unwrap();

@@ -53,7 +53,7 @@ async fn restored(file: &Path, dir: &Path) -> Node {
     Node::open(alone(dir)).await.unwrap()
 }
 
-/// Asks a member until it says this of itself: no event tells how far a replica is.
+/// Polls a member until its status satisfies a condition: no event reports a replica's progress.
 async fn until(node: &Node, is_so: impl Fn(&MemberStatus) -> bool) {
     let began = Instant::now();
     loop {
@@ -84,7 +84,7 @@ fn files_of(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[tokio::test]
-async fn data_stays_what_was_held_ends_and_numbers_go_on_rising() {
+async fn a_restore_keeps_data_ends_leases_and_keeps_numbers_rising() {
     let dir = tempfile::tempdir().unwrap();
     let (file, old) = (dir.path().join("file"), Node::open(in_memory()).await.unwrap());
     let (p, long) = (old.partition("p"), |end| [&[b'k'; 65_000][..], &[end]].concat());
@@ -209,7 +209,7 @@ async fn no_failure_costs_a_file_or_leaves_a_directory_that_starts() {
 }
 
 #[tokio::test]
-async fn a_recovery_doubts_a_wal_with_bytes_behind_its_end() {
+async fn a_recovery_distrusts_a_wal_with_bytes_after_its_end() {
     let dir = tempfile::tempdir().unwrap();
     let old = dir.path().join("old");
     close_caught_up(Node::open(alone(&old)).await.unwrap()).await;
@@ -297,7 +297,7 @@ async fn a_partition_comes_back_beside_itself_or_in_its_own_place() {
     }
 }
 
-/// A file that says when its first value comes, and then waits until it may go on.
+/// A file that signals when its first value arrives, and then blocks until it is released.
 struct Stalling(fs::File, Option<(oneshot::Sender<()>, mpsc::Receiver<()>)>);
 
 impl Write for Stalling {

@@ -1,4 +1,4 @@
-//! Whatever is wrong when a node is opened is told so that one knows what to do, and harms nothing.
+//! Each error in opening a node states the remedy, and causes no damage.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;
@@ -17,7 +17,7 @@ async fn error(options: Options) -> OpenError {
     }
 }
 
-/// Writes something and closes: a directory with a log and a store.
+/// Writes and closes, leaving a directory with a WAL and a store.
 async fn lived_in(dir: &Path) {
     let node = Node::open(alone(dir)).await.unwrap();
     node.partition("p").put("k", "v").await.unwrap();
@@ -59,7 +59,7 @@ async fn other_machines_are_kept_out_unless_asked_for() {
     node.close().await.unwrap();
 }
 
-/// An address that stands for all of a machine's is none that others reach: it is not told to them.
+/// A wildcard address is not reachable by other members, so it is not advertised.
 #[tokio::test]
 async fn where_a_member_listens_need_not_be_where_it_is_reached() {
     let open = Options {
@@ -127,7 +127,7 @@ async fn directories_that_cannot_be_used() {
 }
 
 #[tokio::test]
-async fn a_log_that_is_damaged_is_named_and_kept() {
+async fn a_damaged_wal_is_named_and_kept() {
     let dir = tempfile::tempdir().unwrap();
     lived_in(dir.path()).await;
     lived_in(dir.path()).await; // what the first life wrote is now sealed
@@ -161,12 +161,12 @@ async fn half_a_directory_is_no_member() {
 }
 
 #[tokio::test]
-async fn options_that_cannot_be_meant() {
+async fn invalid_options_are_rejected() {
     let memory = || Options { data: Data::Memory, ..quick() };
     let listening = || Options { listen: Some("127.0.0.1:0".into()), ..memory() };
     let on_a_socket = || Options { listen: Some("unix:/nowhere/socket".into()), ..memory() };
     let tag = |n: u32| (n.to_string(), "v".to_owned());
-    // Too long beside such a name, and not beside a shorter one.
+    // The value is too long with this name, but fits with a shorter one.
     let long = vec![("k".to_owned(), "v".repeat(300))];
     let wrong = [
         ("join", Options { client: true, ..memory() }),
@@ -234,7 +234,7 @@ async fn a_wrong_option_makes_no_directory() {
 }
 
 #[tokio::test]
-async fn a_client_of_nobody_gives_up_in_time() {
+async fn a_client_without_a_cluster_times_out() {
     let options = Options {
         client: true,
         join: free_addresses(1),
@@ -248,7 +248,7 @@ async fn a_client_of_nobody_gives_up_in_time() {
 }
 
 #[tokio::test]
-async fn a_client_of_another_cluster_is_told() {
+async fn a_client_of_another_cluster_gets_an_error() {
     let address = free_addresses(1).remove(0);
     let options = Options { listen: Some(address.clone()), data: Data::Memory, ..quick() };
     let node = Node::open(options).await.unwrap();

@@ -10,7 +10,7 @@ use std::time::Duration;
 use common::{client, members, open_all};
 use libring::{Event, MemberId, Node, Options, Partition, Range, Refusal, Role};
 
-/// Writes until it works: a member that was just lost may have led.
+/// Retries a write until it succeeds: a member that was just lost may have been the leader.
 async fn put(partition: &Partition, key: &str, value: &str) {
     partition.put(key.to_owned(), value.to_owned()).await.unwrap();
 }
@@ -20,7 +20,7 @@ async fn get(partition: &Partition, key: &str) -> Option<String> {
     Some(String::from_utf8(found.value.to_vec()).unwrap())
 }
 
-/// Leaders of shards, by what each member says of itself.
+/// Counts the shard leaders, by the status of each member.
 async fn leaders(node: &Node, ids: &[MemberId]) -> usize {
     let mut leaders = 0;
     for id in ids {
@@ -58,7 +58,7 @@ async fn what_one_writes_all_read() {
     let ids: Vec<_> = nodes.iter().map(Node::whoami).collect();
     for node in &nodes {
         assert_eq!(node.members().iter().map(|m| m.id).collect::<Vec<_>>(), ids);
-        // Leadership may be on its way to the preferred leader: asked again until it has arrived.
+        // Leadership may be moving to the preferred leader, so poll until it has.
         let settled = async { while leaders(node, &ids).await != 5 {} };
         tokio::time::timeout(Duration::from_secs(10), settled).await.expect("one for each shard");
     }
@@ -67,7 +67,7 @@ async fn what_one_writes_all_read() {
 }
 
 #[tokio::test]
-async fn a_lost_member_is_missed_by_nobody_and_catches_up() {
+async fn the_cluster_works_without_a_lost_member_which_then_catches_up() {
     let dir = tempfile::tempdir().unwrap();
     let options = members(3, Some(dir.path()));
     let mut nodes = open_all(&options).await;
@@ -140,7 +140,7 @@ async fn a_client_calls_through_any_member() {
 }
 
 #[tokio::test]
-async fn events_tell_of_peers() {
+async fn events_report_peers() {
     let options = members(3, None);
     let mut nodes = open_all(&options).await;
     let mut events = nodes[0].events();
@@ -155,7 +155,7 @@ async fn events_tell_of_peers() {
         for expected in [disconnected, again, failed] {
             while events.next().await.unwrap() != expected {}
         }
-        // With the second gone, too, there is no majority any more; it comes back with it.
+        // Losing the second member too loses the majority, until that member returns.
         let other = nodes.pop().unwrap();
         other.close().await.unwrap();
         while events.next().await.unwrap() != Event::NotReady {}
@@ -166,8 +166,8 @@ async fn events_tell_of_peers() {
     while events.next().await.is_some() {}
 }
 
-/// A member that was told another cluster's name is refused, both sides say so, and it disturbs
-/// nobody.
+/// A member configured with another cluster's name is refused. Both sides report it, and the
+/// cluster is unaffected.
 #[tokio::test]
 async fn another_clusters_member_stays_out() {
     let options = members(3, None);
@@ -191,9 +191,10 @@ async fn another_clusters_member_stays_out() {
     close(nodes).await;
 }
 
-/// Noise, silence and half a frame on the port: each is closed, counted, and disturbs nobody.
+/// Connections that send noise, nothing or half a frame are closed and counted, and the cluster is
+/// unaffected.
 #[tokio::test]
-async fn strangers_on_the_port_disturb_nobody() {
+async fn unknown_peers_on_the_port_do_no_harm() {
     let options = members(3, None);
     let nodes = open_all(&options).await;
     let address = nodes[0].address().unwrap();
@@ -208,7 +209,7 @@ async fn strangers_on_the_port_disturb_nobody() {
     put(&nodes[0].partition("p"), "k", "v").await;
     let closed = tokio::task::spawn_blocking(move || {
         for peer in &mut peers {
-            // The handshake's time limit ends those that say nothing.
+            // The handshake timeout closes silent connections.
             let read = peer.read(&mut [0; 64]);
             let closed = match &read {
                 Ok(0) => true,

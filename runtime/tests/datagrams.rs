@@ -1,4 +1,4 @@
-//! Datagrams that somebody records on their way and sends again, over real sockets.
+//! Datagrams that are recorded in transit and replayed, over real sockets.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;
@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 
 /// Long enough for anything that does not hang.
 const LIMIT: Duration = Duration::from_secs(20);
-/// So many are sent again: more than a few of each kind.
+/// The number of datagrams to replay: enough for several of each kind.
 const MANY: usize = 30;
 
 /// Two members; what the first one sends to the second can be recorded.
@@ -52,14 +52,14 @@ impl Pair {
         self.metrics().await.datagrams.unwrap()
     }
 
-    /// How often the second was told something again: by what the seal shows, or without keys by what core makes of it.
+    /// The number of replays that the second member detected: by the seal, or without keys in core.
     async fn replayed(&self, sealed: bool) -> u64 {
         let metrics = self.metrics().await;
         let (datagrams, gossip) = (metrics.datagrams.unwrap(), metrics.gossip.unwrap());
         if sealed { datagrams.replayed } else { gossip.replayed }
     }
 
-    /// What the second thinks of the first.
+    /// The state of the first member in the second's view.
     async fn thinks(&self) -> MemberState {
         let (member, state) = self.metrics().await.status.members[0];
         assert_eq!(member, MemberId(1));
@@ -75,7 +75,7 @@ impl Pair {
         timeout(LIMIT, thinks).await.unwrap_or_else(|_| panic!("never {state:?}"));
     }
 
-    /// Waits until the second has received so many more than before.
+    /// Waits until the second member has received `more` datagrams since `before`.
     async fn receives(&self, before: DatagramCounts, more: usize) {
         let received = async {
             while self.datagrams().await.received < before.received + u64::try_from(more).unwrap() {
@@ -86,7 +86,7 @@ impl Pair {
     }
 }
 
-/// Nobody was told of anything that a datagram can bring about.
+/// Asserts that no event was emitted that a datagram could cause.
 async fn nothing_happened(events: &mut Events) {
     while let Ok(event) = timeout(Duration::ZERO, events.next()).await {
         let event = event.expect("the member is up");
@@ -95,8 +95,9 @@ async fn nothing_happened(events: &mut Events) {
     }
 }
 
-/// While both live; and when the sender is dead, whom nothing that it said in its life brings back. Each of them is told
-/// apart and counted: with keys before it is opened, without by core, which believes nobody who does not answer now.
+/// Replays datagrams while both members are up, and again after the sender has died: its old
+/// datagrams must not revive it. Each replay is detected and counted: with keys before it is
+/// opened, and without keys by core, which trusts only a peer that responds now.
 async fn what_is_sent_again_changes_nothing(authority: Option<Authority>) {
     let mut pair = Pair::open(authority.as_ref()).await;
     drop(pair.tap.take());
@@ -140,11 +141,11 @@ async fn what_is_sent_again_changes_nothing(authority: Option<Authority>) {
 }
 
 #[tokio::test]
-async fn what_is_sent_again_is_not_opened() {
+async fn a_replayed_datagram_is_not_opened() {
     what_is_sent_again_changes_nothing(Some(Authority::new())).await;
 }
 
 #[tokio::test]
-async fn what_is_sent_again_without_keys_changes_nothing() {
+async fn a_replayed_datagram_without_keys_changes_nothing() {
     what_is_sent_again_changes_nothing(None).await;
 }

@@ -21,10 +21,10 @@ use tokio::time::{sleep, timeout};
 
 /// Long enough for anything that does not hang.
 const LIMIT: Duration = Duration::from_secs(60);
-/// A fault is noticed, and what was waiting is answered or ends, within this: a silent link is believed for 3 s, and
-/// machines are slow.
+/// The limit for detecting a fault and ending the pending requests: a silent link is dropped after
+/// 3 s, and machines can be slow.
 const NOTICED: Duration = Duration::from_secs(10);
-/// What a request may take that says nothing else: it must not be what ends one.
+/// The default request deadline. No request in these tests should reach it.
 const DEADLINE: Duration = Duration::from_secs(20);
 
 /// Three members, each reached through a proxy.
@@ -34,12 +34,12 @@ struct Cluster {
     silence: Duration,
 }
 
-/// What happens to the last member.
+/// The fault injected into the last member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     /// As if its process had been killed.
     Dropped,
-    /// It ends in good order.
+    /// It shuts down cleanly.
     Closed,
     /// It lives, and all connections are lost.
     Cut,
@@ -58,7 +58,8 @@ impl Cluster {
             options.keys = authority.map(|authority| authority.keys(Role::Member, &name));
             options.limits = limits.clone();
             options.deadline = DEADLINE;
-            // Machines stop for more than a second, and no link may be lost that nobody hurt.
+            // Machines can stall for more than a second, and only an injected fault may break a
+            // link.
             options.timers.election_max = Duration::from_millis(750);
         }
         let cluster = Self {
@@ -80,7 +81,7 @@ impl Cluster {
         timeout(LIMIT, all).await.expect("connected");
     }
 
-    /// The last member meets its fate. One that lives on is given back.
+    /// Injects a fault into the last member. Returns the member if it still runs.
     async fn befalls(&mut self, fate: Fate) -> Option<Node> {
         let last = self.nodes.pop().unwrap();
         match fate {
@@ -104,9 +105,9 @@ impl Cluster {
         }
     }
 
-    /// Nothing goes through these proxies, until those who ask whoever can answer have gone on and so many members have
-    /// lost a link; then all of it. Datagrams pass: gossip goes on to call all members alive, and only the silence of
-    /// their links tells.
+    /// Pauses these proxies until the requests that any member can serve have made progress and
+    /// `losers` members have lost a link, and then resumes them. Datagrams still pass, so gossip
+    /// shows all members as alive and only the silent links reveal the fault.
     async fn falls_silent(&self, silent: &[&Proxy], losers: usize, askers: &Askers) {
         let mut losing = JoinSet::new();
         for node in &self.nodes {
@@ -115,7 +116,8 @@ impl Cluster {
         for proxy in silent {
             proxy.carry(false);
         }
-        // What began before may end only when the bytes go on; what began afterwards must not wait for that.
+        // Earlier requests may end only when forwarding resumes. Later requests must not wait for
+        // that.
         askers.go_on(Kind::goes_elsewhere).await;
         for _ in 0..losers {
             losing.join_next().await.unwrap().unwrap();
@@ -147,8 +149,8 @@ fn key_of(node: &Node) -> String {
     keys.into_iter().find(|key| node.is_mine(key)).unwrap()
 }
 
-/// Whatever happens to the owner of a key while it handles a request: the request is handled again, by another member
-/// or by the same, which sees that it is a retry.
+/// Whatever happens to the owner of a key while it handles a request, the request is handled again,
+/// by the same or another member, and the handler sees that it is a retry.
 #[tokio::test]
 async fn a_request_survives_its_owner() {
     for fate in FATES {
@@ -182,9 +184,10 @@ async fn a_request_survives_its_owner() {
     }
 }
 
-/// A request for once, whatever happens to its owner meanwhile, says that it may have happened, and is not handled again.
+/// An at-most-once request whose owner fails ends with an unknown outcome, and is not handled
+/// again.
 #[tokio::test]
-async fn a_request_for_once_is_not_handled_again() {
+async fn an_at_most_once_request_is_not_handled_again() {
     for fate in FATES {
         let mut cluster = Cluster::open(None, Limits::default()).await;
         let (begun, mut begins) = mpsc::unbounded_channel();
@@ -214,7 +217,7 @@ async fn a_request_for_once_is_not_handled_again() {
     }
 }
 
-/// With streams nothing is tried again: all ends with an error.
+/// A request with streams is not retried: it and its streams end with an error.
 #[tokio::test]
 async fn streams_break_with_their_owner() {
     for fate in FATES {
@@ -246,8 +249,8 @@ async fn streams_break_with_their_owner() {
     }
 }
 
-/// A caller that is gone, and not just tired of waiting, is told to its handler, its streams break, and the place that
-/// its request held is another's.
+/// When a caller is lost (and has not just timed out), its handler is notified, its streams break,
+/// and its request's slot is freed.
 #[tokio::test]
 async fn a_handler_hears_that_its_caller_is_gone() {
     for fate in FATES {
@@ -289,31 +292,31 @@ async fn a_handler_hears_that_its_caller_is_gone() {
     }
 }
 
-/// What a load of requests asks for.
+/// The target and retry policy of a request in the load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
-    /// The owner of a key; tried again.
+    /// The owner of a key, with retries.
     Owner,
-    /// The owner of a key; never tried again.
+    /// The owner of a key, without retries.
     Once,
-    /// The owner of a key, without an answer.
+    /// The owner of a key, one-way.
     Fire,
-    /// One member; tried again.
+    /// One member, with retries.
     Member,
-    /// The leader of a partition; tried again.
+    /// The leader of a partition, with retries.
     Leader,
 }
 
 impl Kind {
     const ALL: [Self; 5] = [Self::Owner, Self::Once, Self::Fire, Self::Member, Self::Leader];
 
-    /// Whether others can answer in place of whom it is for.
+    /// Whether another member can respond in place of the target.
     fn goes_elsewhere(self) -> bool {
         matches!(self, Self::Owner | Self::Once | Self::Fire)
     }
 }
 
-/// Requests of every kind from all members, one after another, of which none may stay unanswered.
+/// Requests of every kind from all members, one at a time. Each must get a response.
 struct Askers {
     tasks: JoinSet<()>,
     shared: Arc<Shared>,
@@ -323,7 +326,7 @@ struct Askers {
 struct Shared {
     stop: AtomicBool,
     act: AtomicU64,
-    /// By asker, how many requests were answered that began in the act.
+    /// By caller, the number of responses to requests begun in the current act.
     answered: Mutex<BTreeMap<usize, usize>>,
     worst: Mutex<BTreeMap<Kind, Duration>>,
 }
@@ -357,7 +360,7 @@ impl Askers {
         Self { tasks, shared }
     }
 
-    /// Waits until each of those asked for had many requests answered that began after this call.
+    /// Waits until each selected caller has had many responses to requests begun after this call.
     async fn go_on(&self, whom: impl Fn(Kind) -> bool) {
         self.shared.answered.lock().unwrap().clear();
         self.shared.act.fetch_add(1, Ordering::SeqCst);
@@ -376,7 +379,7 @@ impl Askers {
         ended.unwrap_or_else(|_| panic!("not all go on: {:?}", self.shared.answered.lock()));
     }
 
-    /// Lets them end what they are at; gives the longest time that one took, by kind.
+    /// Lets the requests in flight finish, and returns the longest latency of each kind.
     async fn end(mut self) -> BTreeMap<Kind, Duration> {
         self.shared.stop.store(true, Ordering::Relaxed);
         while let Some(ended) = timeout(LIMIT, self.tasks.join_next()).await.expect("all end") {
@@ -387,11 +390,11 @@ impl Askers {
 }
 
 fn kind_of(asker: usize) -> Kind {
-    // All members ask in every way.
+    // Every member sends every kind of request.
     Kind::ALL[asker / 3 % Kind::ALL.len()]
 }
 
-/// One request; it ends as it may.
+/// Sends one request, and checks that its outcome is permitted.
 async fn ask(node: &Node, kind: Kind, member: MemberId, body: String) {
     let request = Request::new("work").body(body.clone()).deadline(LIMIT);
     let response = match kind {
@@ -414,8 +417,8 @@ async fn loses(mut events: libring::Events) {
     timeout(LIMIT, lost).await.expect("a silent link is not believed for ever");
 }
 
-/// Connections between members that live are cut, while many requests are under way and after a time without any; and
-/// they fall silent: no request stays without an answer, during and after.
+/// Connections between live members are cut, under load and after an idle period, and then fall
+/// silent. Every request gets a response, during and after the faults.
 async fn no_request_stays_unanswered(authority: Option<Authority>) {
     let cluster = Cluster::open(authority.as_ref(), Limits::default()).await;
     for node in &cluster.nodes {
@@ -443,7 +446,7 @@ async fn no_request_stays_unanswered(authority: Option<Authority>) {
     let bounded = |(kind, took): (&Kind, &Duration)| !kind.goes_elsewhere() || *took < NOTICED;
     assert!(worst.iter().all(bounded), "{worst:?}");
 
-    // No request was on them for longer than a silent one is believed.
+    // The connections stay idle for longer than the silence timeout.
     sleep(cluster.silence + cluster.silence / 4).await;
     for kind in Kind::ALL {
         cluster.cut();

@@ -26,13 +26,13 @@ use tokio::time::{sleep, timeout};
 /// Long enough for anything that does not hang.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Gives each its keys, if there are any to be had.
+/// Gives each member its keys, if there is a CA.
 fn keyed(options: Vec<Options>, authority: Option<&Authority>) -> Vec<Options> {
     let keys = |o: &Options| authority.map(|authority| authority.keys(Role::Member, &o.name));
     options.into_iter().map(|o| Options { keys: keys(&o), ..o }).collect()
 }
 
-/// The first of them begins alone; the others join through all.
+/// Options with which the first member bootstraps alone, and the others join through all addresses.
 fn joining(addresses: &[String], dir: &Path) -> Vec<Options> {
     let options = |(n, address): (usize, &String)| {
         let name = format!("n{}", n + 1);
@@ -47,7 +47,7 @@ fn joining(addresses: &[String], dir: &Path) -> Vec<Options> {
     addresses.iter().enumerate().map(options).collect()
 }
 
-/// The same members elsewhere.
+/// The same members at other addresses.
 fn moved(options: &[Options], addresses: &[String]) -> Vec<Options> {
     let elsewhere = |(options, address): (&Options, &String)| {
         let mut options = options.clone();
@@ -61,8 +61,8 @@ fn moved(options: &[Options], addresses: &[String]) -> Vec<Options> {
     options.iter().zip(addresses).map(elsewhere).collect()
 }
 
-/// Waits until a node was told of a directory in which these members are, at these addresses, and
-/// every group has its voters on three of them.
+/// Waits until a node's registry has these members at these addresses, and every group has voters
+/// on three of them.
 async fn knows(node: &Node, addresses: &[String]) {
     let mut events = node.events();
     let told = async {
@@ -98,7 +98,7 @@ async fn close(nodes: Vec<Node>) {
     }
 }
 
-/// Listens, and says this to everyone who comes, whatever they say, as long as the test lives.
+/// Listens until the test ends, and sends these bytes on every connection, whatever it receives.
 fn speaker(says: Vec<u8>) -> Speaker {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -110,7 +110,7 @@ fn speaker(says: Vec<u8>) -> Speaker {
             let (mut caller, says) = (caller.unwrap(), says.clone());
             std::thread::spawn(move || {
                 let _ = caller.write_all(&says);
-                // Until the other side has had enough.
+                // Read until the peer closes.
                 let _ = caller.read_to_end(&mut Vec::new());
             });
         }
@@ -130,7 +130,7 @@ fn frames(message: &Message) -> Vec<u8> {
     bytes
 }
 
-/// A member of another version: it welcomes whoever comes in words of its own.
+/// The welcome message of a member with a future protocol version.
 fn welcome_of_the_future() -> Message {
     let who = Identity {
         cluster_name: "ring".into(),
@@ -146,7 +146,7 @@ fn welcome_of_the_future() -> Message {
     Message::Welcome(Box::new(Welcome { version: VERSION_MAX + 1, who, genesis: None }))
 }
 
-/// A member of another cluster, with keys of the same authority if there is one.
+/// A member of another cluster, with keys from the same CA if there is one.
 async fn stranger(authority: Option<&Authority>) -> Node {
     let cluster = String::from("other");
     let keys = authority.map(|authority| {
@@ -163,9 +163,9 @@ async fn stranger(authority: Option<&Authority>) -> Node {
     Node::open(options).await.unwrap()
 }
 
-/// A list with nobody's address, another cluster's, a peer's of another version, those of programs
-/// that say something else or nothing, the own one, and one that no name leads to; and one that is
-/// right, where the member comes up only later. The member joins all the same, and nobody is hurt.
+/// The join list has a dead address, another cluster, a peer of another version, programs that send
+/// garbage or nothing, the member's own address, and an unresolvable name. Its only valid entry
+/// comes up later. The member still joins, and no peer is harmed.
 async fn a_bad_list_is_no_obstacle(authority: Option<Authority>) {
     let dir = tempfile::tempdir().unwrap();
     let other = stranger(authority.as_ref()).await;
@@ -188,7 +188,7 @@ async fn a_bad_list_is_no_obstacle(authority: Option<Authority>) {
     options[1].join = join.clone();
     let (tell, heard) = mpsc::unbounded_channel();
     let listener = move |event| {
-        // The test has heard enough.
+        // The test may have stopped receiving.
         let _ = tell.send(event);
     };
     let late = tokio::spawn(Node::open_listening(options[1].clone(), listener));
@@ -200,7 +200,7 @@ async fn a_bad_list_is_no_obstacle(authority: Option<Authority>) {
                 assert_eq!(*address, None, "it is no member of this cluster, and was not dialled");
                 return assert_eq!(*reason, expected);
             }
-            // With keys it does not come so far.
+            // With keys the handshake does not get this far.
             if authority.is_some() && matches!(event, Event::PeerFault { .. }) {
                 return;
             }
@@ -230,9 +230,9 @@ async fn a_bad_list_is_no_obstacle(authority: Option<Authority>) {
     close(nodes).await;
 }
 
-/// Who waits to be let in is told of each entry what is wrong with it: nobody is there; it speaks
-/// another version, by its welcome and by its refusal; it sends what is no message. With keys
-/// nothing is read of who does not speak TLS.
+/// Checks that a joining member reports the problem with each entry: no listener, another version
+/// (shown by a welcome or by a refusal), or an invalid message. With keys, nothing is read from a
+/// peer that does not speak TLS.
 async fn tells_of_each(
     mut heard: mpsc::UnboundedReceiver<Event>,
     nobody: &str,
@@ -256,7 +256,7 @@ async fn tells_of_each(
     } else {
         missing.push(refused(speakers[0], (VERSION_MIN, VERSION_MAX), true));
         missing.push(refused(speakers[1], (VERSION_MAX + 1, VERSION_MAX + 9), false));
-        // Of the one that speaks HTTP, and of the one that speaks nothing known.
+        // One for the HTTP peer, and one for the peer with an unknown protocol.
         missing
             .extend(speakers[2..4].iter().map(|speaker| fault("sent an invalid message", speaker)));
     }
@@ -298,8 +298,8 @@ fn addresses_of(options: &[Options]) -> Vec<String> {
     options[0].members.iter().map(|(_, address)| address.clone()).collect()
 }
 
-/// All members are stopped and started at new addresses. They find each other by the lists that
-/// they are given now, tell the directory, and a client that knows one of the new ones reaches all.
+/// All members are stopped and restarted at new addresses. They find each other through their new
+/// lists and update the registry. A client that knows one new address reaches all members.
 async fn all_move(founders: bool, authority: Option<Authority>) {
     let dir = tempfile::tempdir().unwrap();
     let (options, nodes) = if founders {
@@ -336,12 +336,12 @@ async fn all_move(founders: bool, authority: Option<Authority>) {
 }
 
 #[tokio::test]
-async fn founders_that_all_moved_find_each_other() {
+async fn initial_members_that_all_moved_find_each_other() {
     all_move(true, None).await;
 }
 
 #[tokio::test]
-async fn founders_with_keys_that_all_moved_find_each_other() {
+async fn initial_members_with_keys_that_all_moved_find_each_other() {
     all_move(true, Some(Authority::new())).await;
 }
 
@@ -355,7 +355,7 @@ async fn members_with_keys_that_all_moved_find_each_other() {
     all_move(false, Some(Authority::new())).await;
 }
 
-/// One member comes back at another address, and nobody else is told but by itself.
+/// One member restarts at another address, which the others learn only from that member.
 async fn one_moves(authority: Option<Authority>) {
     let dir = tempfile::tempdir().unwrap();
     let options = keyed(members(3, Some(dir.path())), authority.as_ref());
@@ -373,7 +373,7 @@ async fn one_moves(authority: Option<Authority>) {
     }
     assert_eq!(get(&nodes[2], "k").await.as_deref(), Some("v"));
 
-    // By a list that has its old place another one finds it too, as it knows the directory.
+    // A member whose list has the old address finds it too, through the registry.
     nodes.remove(0).close().await.unwrap();
     nodes.push(Node::open(options[0].clone()).await.unwrap());
     for node in &nodes {
@@ -393,9 +393,9 @@ async fn a_member_with_keys_that_moved_is_found() {
     one_moves(Some(Authority::new())).await;
 }
 
-/// One joins while the cluster is split, and reaches but the side of the minority, on which the
-/// directory had its leader: it is not let in, whatever that leader still takes itself for; the
-/// others go on without both. After the heal it is.
+/// A member joins while the network is split. It reaches only the minority side, which had the
+/// registry's leader, and is not admitted even if that member still believes it leads. The majority
+/// continues without both. After the heal the member is admitted.
 #[tokio::test]
 async fn a_join_through_the_minority_waits_for_the_heal() {
     let dir = tempfile::tempdir().unwrap();
@@ -461,7 +461,7 @@ async fn a_join_through_the_minority_waits_for_the_heal() {
     joined.close().await.unwrap();
 }
 
-/// Which of them leads the directory.
+/// The index of the node that leads the registry.
 async fn directory_leader(nodes: &[Node]) -> usize {
     let found = async {
         loop {
@@ -486,7 +486,8 @@ fn copy(from: &Path, to: &Path) {
         if entry.file_type().unwrap().is_dir() {
             copy(&entry.path(), &there);
         } else {
-            // As of one moment: a running member writes into the zeros at the end of its log.
+            // Copy the state of one moment: a running member writes into the zeros at the end of
+            // its WAL.
             let mut bytes = fs::read(entry.path()).unwrap();
             while let Some(later) = fs::read(entry.path()).ok().filter(|later| *later != bytes) {
                 bytes = later;
@@ -496,9 +497,9 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// One member's directory was copied, and the copy is started beside the original: that goes on,
-/// and the copy halts and says why. A copy that lacks the last start that the others have seen is
-/// known at once.
+/// A copy of a member's data directory is started beside the original. The original continues, and
+/// the copy halts and reports why. A copy that lacks the last start seen by the peers is detected
+/// at once.
 async fn a_copy_beside_its_original_halts(copied_while_it_runs: bool) {
     let dir = tempfile::tempdir().unwrap();
     let options = members(3, Some(dir.path()));
@@ -515,7 +516,7 @@ async fn a_copy_beside_its_original_halts(copied_while_it_runs: bool) {
     }
     let listen = Some(free_addresses(1).remove(0));
     let twin = Options { data: Data::Dir(twin), listen, ..options[2].clone() };
-    // It may hear of it before it is up, or after.
+    // The copy may halt before or after it is up.
     let halt = match timeout(LIMIT, Node::open(twin)).await.unwrap() {
         Err(OpenError::Halted(halt)) => halt,
         Err(error) => panic!("{error}"),
@@ -542,14 +543,14 @@ async fn a_copy_of_a_running_member_halts() {
     a_copy_beside_its_original_halts(true).await;
 }
 
-/// The directory of a running member was copied, and is put back after it has confirmed more: the
-/// others bring it up to date, and say what it had lost.
+/// The data directory of a running member is copied, and put back after the member has acknowledged
+/// more entries. The others bring it up to date and report the loss.
 #[tokio::test]
 async fn a_copy_that_is_put_back_catches_up() {
     let dir = tempfile::tempdir().unwrap();
     let options = members(3, Some(dir.path()));
     let mut nodes = open_all(&options).await;
-    // Of several shards, so that another one leads some of them.
+    // Use several shards, so that another member leads some of them.
     let partitions: Vec<String> = (0..16).map(|n| format!("p{n}")).collect();
     let write = async |node: &Node, value: &'static str| {
         for partition in &partitions {
@@ -588,7 +589,7 @@ async fn a_copy_that_is_put_back_catches_up() {
         };
         timeout(LIMIT, caught_up).await.expect("it is brought up to date");
     }
-    // Without one of the others it is needed, and has everything.
+    // Without one of the others, the majority needs this member, and it has all data.
     drop(nodes.remove(0));
     for partition in &partitions {
         let found = nodes[1].partition(partition).get("k").await.unwrap();
@@ -597,8 +598,8 @@ async fn a_copy_that_is_put_back_catches_up() {
     close(nodes).await;
 }
 
-/// Members of one machine that meet at Unix domain sockets: no port, no datagrams. Keys are as good
-/// there as elsewhere.
+/// Members on one machine that connect over Unix domain sockets, without ports or datagrams. Keys
+/// work as on TCP.
 async fn meet_at_sockets(keys: Option<&Authority>) {
     let dir = tempfile::tempdir().unwrap();
     let address = |name: &str| format!("unix:{}", dir.path().join(name).display());
@@ -610,7 +611,7 @@ async fn meet_at_sockets(keys: Option<&Authority>) {
         keys: keyed(Role::Member, name),
         ..quick()
     };
-    // What a process that was killed has left behind does not stand in the way.
+    // A socket file left by a killed process does not block the start.
     drop(std::os::unix::net::UnixListener::bind(dir.path().join("n1")).unwrap());
     let two = ["n1", "n2"].map(|name| Options { members: founders.clone(), ..options(name) });
     let mut nodes = open_all(&two).await;
@@ -624,7 +625,7 @@ async fn meet_at_sockets(keys: Option<&Authority>) {
     assert_eq!(nodes[2].partition("p").get("k").await.unwrap().unwrap().value, "v");
     assert!(nodes[0].datagrams().is_none() && nodes[0].address().is_none());
 
-    // A socket at which somebody listens is not taken away.
+    // A socket with a live listener is not removed.
     let again = Options { members: Vec::new(), listen: Some(address("n1")), ..options("n4") };
     let taken = Node::open(again).await.unwrap_err();
     assert!(matches!(taken, OpenError::Listen { .. }), "{taken}");

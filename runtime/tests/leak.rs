@@ -1,4 +1,5 @@
-//! A node leaves nothing behind. Alone in its file: it counts the threads and files of the process.
+//! A node leaks nothing. This test has its own file because it counts the threads and files of the
+//! process.
 #![expect(clippy::unwrap_used, reason = "tests")]
 #![cfg(target_os = "linux")]
 
@@ -37,7 +38,7 @@ async fn fifty_lives_leave_no_thread_and_no_file() {
         before = before.or_else(|| Some(threads_and_files()));
     }
     let before = before.unwrap();
-    // A thread that has said that it ends takes a moment to be gone.
+    // A thread takes a moment to exit after it has signalled its end.
     let started = Instant::now();
     while threads_and_files() > before && started.elapsed() < Duration::from_secs(5) {
         tokio::task::yield_now().await;

@@ -1,4 +1,4 @@
-//! Nodes with a logger of their own: each is heard there, and nowhere else.
+//! Nodes with their own loggers: the log output of each goes only to its logger.
 
 mod common;
 
@@ -14,7 +14,7 @@ fn options(name: &str, logger: Option<Dispatch>) -> Options {
 }
 
 #[test]
-fn each_node_is_heard_where_it_was_told_to_log() {
+fn each_node_logs_to_its_own_logger() {
     let (global, one, two, caller) =
         (Heard::default(), Heard::default(), Heard::default(), Heard::default());
     tracing::dispatcher::set_global_default(global.dispatch()).unwrap();
@@ -29,12 +29,12 @@ fn each_node_is_heard_where_it_was_told_to_log() {
     let second = open(options("two", Some(two.dispatch())));
     let third = open(options("three", None));
 
-    // The log's thread, and those of the sockets.
+    // The WAL thread and the socket threads.
     one.wait("WAL segment opened");
     TcpStream::connect(first.address().unwrap()).unwrap().write_all(&[0xff; 64]).unwrap();
     one.wait("closed: it sent an invalid message");
-    // The threads of a caller, which work for the node: what is said meanwhile is the node's, also
-    // inside of a subscriber.
+    // Log output from a caller's thread that works for the node goes to the node's logger, even
+    // inside a subscriber.
     let refused = || runtime.block_on(first.tell_to_leave(first.whoami(), false)).unwrap();
     tracing::dispatcher::with_default(&caller.dispatch(), || {
         refused();

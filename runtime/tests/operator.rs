@@ -1,4 +1,4 @@
-//! What an operator asks of a node: numbers, and more addresses.
+//! Operator features of a node: metrics, and adding addresses.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;
@@ -10,7 +10,7 @@ use libring::{Event, Node, Options, Refused};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// What is answered to this head: status line and body.
+/// Sends an HTTP request head, and returns the status line and body of the response.
 async fn ask(address: std::net::SocketAddr, head: &str) -> (String, String) {
     let mut socket = TcpStream::connect(address).await.unwrap();
     socket.write_all(head.as_bytes()).await.unwrap();
@@ -30,7 +30,7 @@ fn sample(text: &str, name: &str) -> u64 {
 }
 
 #[tokio::test]
-async fn metrics_are_told_over_http() {
+async fn metrics_are_served_over_http() {
     let dir = tempfile::tempdir().unwrap();
     let options = Options { metrics: Some("127.0.0.1:0".into()), ..alone(dir.path()) };
     let node = Node::open(options).await.unwrap();
@@ -69,9 +69,9 @@ async fn metrics_are_told_over_http() {
     assert!(TcpStream::connect(address).await.is_err(), "the port is free again");
 }
 
-/// Addresses that are told later are dialled, too; what is no address is refused.
+/// Addresses added later are dialled too. An invalid address is rejected.
 #[tokio::test]
-async fn more_addresses_may_be_told_later() {
+async fn more_addresses_may_be_added_later() {
     let options = members(3, None);
     let nodes = open_all(&options).await;
     let lone = Options { join: vec![options[0].members[0].1.clone()], ..client(&options) };

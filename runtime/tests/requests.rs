@@ -51,7 +51,7 @@ fn name_of(node: &Node) -> String {
     node.whoami().to_string()
 }
 
-/// Each node answers with its name and what it was asked.
+/// Each node responds with its name and the request's contents.
 fn echo(nodes: &[Node]) {
     for node in nodes {
         let name = name_of(node);
@@ -85,7 +85,7 @@ async fn close(nodes: Vec<Node>) {
 }
 
 #[tokio::test]
-async fn the_owner_answers_whoever_asks_and_all_get_the_same() {
+async fn every_caller_gets_the_same_response_from_the_owner() {
     let nodes = three().await;
     echo(&nodes);
     for owner in &nodes {
@@ -124,10 +124,10 @@ async fn a_client_asks_too() {
     close(nodes).await;
 }
 
-/// A handler's error, a route without a handler, a body too large, a panic: each says what it is, and the same when
-/// the caller is the owner.
+/// A handler's error, a route without a handler, an oversized body and a panic each give a specific
+/// error, also when the caller is the owner.
 #[tokio::test]
-async fn errors_reach_the_caller_alike_from_near_and_far() {
+async fn local_and_remote_callers_get_the_same_errors() {
     let nodes = three().await;
     let owner = &nodes[0];
     owner
@@ -180,7 +180,7 @@ async fn the_largest_body_goes_both_ways() {
 }
 
 #[tokio::test]
-async fn a_route_has_one_handler_and_the_rest_has_one() {
+async fn each_route_and_the_fallback_have_one_handler() {
     let node = alone().await;
     let ok = |_: Incoming| async { Ok("route") };
     node.handle("r", ok).unwrap();
@@ -195,8 +195,8 @@ async fn a_route_has_one_handler_and_the_rest_has_one() {
     node.close().await.unwrap();
 }
 
-/// A handler that never answers is dropped at the deadline, and its caller is told in time.
-/// Before its handlers are there a member turns requests away, and certainly does not handle them.
+/// A handler that never responds is dropped at the deadline, and its caller gets a timeout. Until
+/// its handlers are registered, a member rejects requests and definitely does not handle them.
 #[tokio::test]
 async fn a_member_that_holds_requests_is_asked_again() {
     let mut options = members(3, None);
@@ -280,7 +280,7 @@ async fn a_handler_hears_that_its_caller_gave_up() {
 }
 
 #[tokio::test]
-async fn nobody_waits_for_a_one_way_request() {
+async fn a_one_way_request_does_not_wait_for_its_handler() {
     let nodes = three().await;
     let handled = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&handled);
@@ -305,14 +305,14 @@ async fn nobody_waits_for_a_one_way_request() {
         }
     };
     timeout(LIMIT, all).await.expect("all are handled");
-    // None of them, although none has ended, holds up another.
+    // None of these requests has ended, and they do not block another.
     let response = nodes[1].request(key_of(&nodes[0]), Request::new("echo")).await.unwrap();
     assert_eq!(*by(&response), name_of(&nodes[0]));
     close(nodes).await;
 }
 
 #[tokio::test]
-async fn a_request_that_nobody_can_handle_says_why_at_its_deadline() {
+async fn a_request_that_no_member_can_handle_says_why_at_its_deadline() {
     let nodes = three().await;
     let nobody = libring::MemberId(77);
     let request = Request::new("r").deadline(Duration::from_millis(200));
@@ -350,7 +350,7 @@ async fn requests_end_when_their_node_is_closed() {
     assert_eq!(failure(never), RequestFailure::Closed { maybe: false });
 }
 
-/// What a handler captures, the node itself too, is let go when the node is closed.
+/// Values captured by a handler, including the node itself, are dropped when the node closes.
 #[tokio::test]
 async fn handlers_are_dropped_with_their_node() {
     let node = alone().await;
@@ -435,7 +435,7 @@ async fn streams_are_readers_and_writers_of_tokio() {
     close(nodes).await;
 }
 
-/// Streams that the response adds, and those of the request, go on after the answer.
+/// The streams of the request, and those that the response adds, continue after the response.
 #[tokio::test]
 async fn streams_outlive_the_answer() {
     let nodes = three().await;
@@ -467,7 +467,7 @@ async fn streams_outlive_the_answer() {
     close(nodes).await;
 }
 
-/// N2: a reader that never reads stops its writer at a window, and delays nobody else.
+/// A reader that never reads blocks its writer after one window, and delays no other stream.
 #[tokio::test]
 async fn a_reader_that_never_reads_holds_up_its_own_stream_alone() {
     let nodes = three().await;
@@ -514,7 +514,7 @@ async fn a_reader_that_never_reads_holds_up_its_own_stream_alone() {
     close(nodes).await;
 }
 
-/// Either end of a stream that is dropped breaks it at the other, and nothing else.
+/// Dropping either end of a stream breaks the other end, and nothing else.
 #[tokio::test]
 async fn an_abandoned_stream_breaks_at_its_other_end() {
     let nodes = three().await;
@@ -562,7 +562,7 @@ async fn an_abandoned_stream_breaks_at_its_other_end() {
     close(nodes).await;
 }
 
-/// The ends that a handler has of its response's streams may end before the response is on its way.
+/// A handler's ends of its response's streams may close before the response is sent.
 #[tokio::test]
 async fn a_responses_streams_that_end_before_it_end_with_it() {
     let node = alone().await;
@@ -651,7 +651,7 @@ async fn every_member_can_be_looked_at() {
     close(nodes).await;
 }
 
-/// Many at once, from all to all: each gets its own answer.
+/// Many concurrent requests between all members: each gets its own response.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_of_many_gets_its_own_answer() {
     let nodes = three().await;
@@ -699,8 +699,8 @@ async fn bodies_and_streams_go_over_tls() {
     close(nodes).await;
 }
 
-/// A runtime of one thread stands still outside of `block_on`. Handlers that were added there answer
-/// all the same, and also while its thread is busy.
+/// A single-threaded runtime makes no progress outside `block_on`. Handlers that were added there
+/// still respond, even while its thread is busy.
 #[test]
 fn handlers_go_on_when_the_runtime_of_their_program_does_not() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

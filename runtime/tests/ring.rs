@@ -7,12 +7,12 @@ use std::time::Duration;
 use common::{members, open_all};
 use libring::{Error, Event, Node, RingEvent, TrackError, Tracked};
 
-/// Waits for something that a cluster comes to by itself.
+/// Waits for a state that the cluster reaches by itself.
 async fn in_time<T>(what: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(20), what).await.expect("in time")
 }
 
-/// Until a node knows so many members alive.
+/// Waits until a node sees `count` members alive.
 async fn sees(node: &Node, count: usize) {
     let mut events = node.events();
     while node.ring().members().len() != count {

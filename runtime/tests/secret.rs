@@ -19,7 +19,8 @@ fn with(secret: &str, options: Options) -> Options {
     Options { secret: Some(Secret::new(secret).unwrap()), ..options }
 }
 
-/// A cluster of one with the secret, its log, and the options of a client without the secret.
+/// A cluster of one with the secret, its log output, and the options of a client without the
+/// secret.
 async fn alone() -> (Node, Heard, Options) {
     let (options, heard) = (members(1, None), Heard::default());
     let member = with(SECRET, Options { logger: Some(heard.dispatch()), ..options[0].clone() });

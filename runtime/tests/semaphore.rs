@@ -1,4 +1,4 @@
-//! Semaphores, locks, elections and living keys, over real sockets.
+//! Semaphores, locks, elections and ephemeral keys, over real sockets.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;
@@ -106,7 +106,7 @@ async fn a_holder_that_names_itself_has_one_permit() {
     node.close().await.unwrap();
 }
 
-/// A holder whose process is stopped loses its lease, and what ran under it.
+/// A holder whose process is suspended loses its lease, and the work under the lease is cancelled.
 #[tokio::test]
 async fn what_runs_under_a_lost_lease_is_cancelled() {
     let options = members(3, None);
@@ -151,7 +151,7 @@ async fn everybody_sees_who_leads() {
 
     let second = second.await.unwrap();
     loop {
-        // That nobody led for a moment may be told.
+        // The observer may report a moment without a leader.
         if let Some(leader) = observer.next().await.unwrap() {
             assert_eq!((&leader.value[..], leader.token), (&b"two"[..], second.token()));
             break;
@@ -162,7 +162,8 @@ async fn everybody_sees_who_leads() {
     close(nodes).await;
 }
 
-/// Who closes in good order gives back what it holds: nobody waits for its lease to end.
+/// A node that closes cleanly releases its permits, so waiters need not wait for its leases to
+/// expire.
 #[tokio::test]
 async fn a_closed_node_holds_nothing() {
     let mut nodes = open_all(&members(3, None)).await;
@@ -185,7 +186,7 @@ async fn a_closed_node_holds_nothing() {
 }
 
 #[tokio::test]
-async fn keys_end_in_their_time() {
+async fn keys_expire_on_time() {
     let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await.unwrap();
     let p = node.partition("p");
     let mut watch = p.watch(Range::all()).await.unwrap();
@@ -200,9 +201,9 @@ async fn keys_end_in_their_time() {
     node.close().await.unwrap();
 }
 
-/// Who gives up waiting leaves its place to the next one at once.
+/// A waiter that cancels frees its place for the next waiter at once.
 #[tokio::test]
-async fn a_dropped_wait_is_a_place_less() {
+async fn a_dropped_wait_leaves_the_queue() {
     let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await.unwrap();
     let lock = node.lock("l");
     let lease = lock.exclusive().await.unwrap();
@@ -217,7 +218,7 @@ async fn a_dropped_wait_is_a_place_less() {
     assert!(matches!(closed, Err(Error::Failed(Failure::Closed { .. }))), "{closed:?}");
 }
 
-/// Each gets its turn, in the order in which they came.
+/// Waiters get their turns in arrival order.
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_thousand_wait_in_line() {
     let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await.unwrap();
@@ -245,9 +246,9 @@ async fn ten_thousand_wait_in_line() {
     node.close().await.unwrap();
 }
 
-/// One that asks again under its name is told nothing of a lease that it has not lost.
+/// A holder that acquires again under its name gets no false report of a lost lease.
 #[tokio::test]
-async fn who_asked_twice_loses_nothing() {
+async fn a_holder_that_acquires_twice_keeps_its_lease() {
     let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await.unwrap();
     let one = node.semaphore("s", 1).with_lease(SECOND);
     let mut events = node.events();

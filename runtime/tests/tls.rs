@@ -1,4 +1,4 @@
-//! Members and clients that prove who they are, and those who cannot.
+//! Members and clients that pass or fail authentication.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;
@@ -13,7 +13,7 @@ use common::{client, members, open_all};
 use libring::security::{Fault, Role};
 use libring::{Data, Event, Events, Keys, Node, OpenError, Options, Refusal};
 
-/// Three members with keys of one authority, and whoever looks at the first one's events.
+/// Three members with keys from one CA, and the events of the first member.
 struct Cluster {
     authority: Authority,
     options: Vec<Options>,
@@ -36,12 +36,12 @@ impl Cluster {
         Options { join, keys, deadline: Duration::from_secs(2), ..client(&self.options) }
     }
 
-    /// Waits until the first member tells of a peer that did this.
+    /// Waits until the first member reports this peer fault.
     async fn told(&mut self, fault: &str) {
         tells(&mut self.events, fault).await;
     }
 
-    /// Whatever happened, it must not have hurt anyone.
+    /// Asserts that the cluster still works.
     async fn prove_unharmed(self) {
         for (n, node) in self.nodes.iter().enumerate() {
             let partition = node.partition("p");
@@ -54,7 +54,7 @@ impl Cluster {
     }
 }
 
-/// Waits until a member tells of a peer that did this.
+/// Waits until a member reports this peer fault.
 async fn tells(events: &mut Events, fault: &str) {
     let told = async {
         loop {
@@ -73,7 +73,7 @@ fn with_keys(options: Vec<Options>, authority: &Authority) -> Vec<Options> {
     options.into_iter().map(|o| Options { keys: keys(&o), ..o }).collect()
 }
 
-/// Why a client was not let in.
+/// The error with which a client was rejected.
 async fn why_not(options: Options) -> String {
     match Node::open(options).await {
         Err(error @ OpenError::Unreachable { .. }) => error.to_string(),
@@ -127,7 +127,7 @@ async fn a_member_that_was_lost_comes_back() {
 }
 
 #[tokio::test]
-async fn a_client_without_keys_is_told_to_bring_some() {
+async fn a_client_without_keys_gets_an_error_that_asks_for_them() {
     let mut cluster = Cluster::open().await;
     let why = why_not(cluster.client(None)).await;
     assert!(why.contains("it speaks TLS and this node has no keys"), "{why}");
@@ -136,7 +136,7 @@ async fn a_client_without_keys_is_told_to_bring_some() {
     cluster.prove_unharmed().await;
 }
 
-/// The other way round: the cluster has no keys, and whoever calls has.
+/// The reverse case: the client has keys and the cluster has none.
 #[tokio::test]
 async fn a_client_with_keys_does_not_talk_to_members_without() {
     let authority = Authority::new();
@@ -184,7 +184,7 @@ async fn a_stranger_may_not_send_more_than_a_handshake_needs() {
     cluster.prove_unharmed().await;
 }
 
-/// As one that can speak TLS and has nothing to show.
+/// The client speaks TLS but presents no certificate.
 #[tokio::test]
 async fn a_client_without_certificate_is_refused() {
     let mut cluster = Cluster::open().await;
@@ -196,7 +196,8 @@ async fn a_client_without_certificate_is_refused() {
     cluster.prove_unharmed().await;
 }
 
-/// A TLS client that checks its server and shows no certificate; what it hears in the end.
+/// Runs a TLS client that verifies its server and presents no certificate. Returns the final result
+/// as text.
 async fn bare_handshake(address: std::net::SocketAddr, authority: &Authority) -> String {
     use rustls_pki_types::pem::PemObject;
     use tokio::io::AsyncReadExt;
@@ -224,7 +225,7 @@ async fn bare_handshake(address: std::net::SocketAddr, authority: &Authority) ->
     }
 }
 
-/// Believes every server.
+/// A verifier that trusts every server.
 #[derive(Debug)]
 struct Believer(std::sync::Arc<rustls::crypto::CryptoProvider>);
 
@@ -263,8 +264,8 @@ impl rustls::client::danger::ServerCertVerifier for Believer {
     }
 }
 
-/// Its certificate is good when its node reads it, and expires: from then on it is refused, and not
-/// before.
+/// The certificate is valid when its node loads it, and then expires. It is refused from then on,
+/// and not before.
 #[tokio::test]
 async fn an_expired_certificate_is_refused() {
     let mut cluster = Cluster::open().await;
@@ -284,9 +285,9 @@ async fn an_expired_certificate_is_refused() {
     cluster.prove_unharmed().await;
 }
 
-/// A member's certificate expires while the member runs. It is refused by whom it dials and by who
-/// dials it, when they next connect; it and they tell why, the others go on, and with a new
-/// certificate it is one of them again.
+/// A member's certificate expires while the member runs. Its next connections are refused in both
+/// directions, both sides report why, and the other members continue. With a new certificate it
+/// rejoins.
 #[tokio::test]
 async fn a_member_whose_certificate_has_expired_is_refused() {
     let (authority, dir) = (Authority::new(), tempfile::tempdir().unwrap());
@@ -328,20 +329,20 @@ async fn a_member_whose_certificate_has_expired_is_refused() {
 async fn a_foreign_certificate_is_refused() {
     let mut cluster = Cluster::open().await;
     let other = Authority::new();
-    // It believes the cluster, which does not believe it.
+    // The client trusts the cluster, but the cluster does not trust the client.
     let keys = cluster.authority.foreign_keys(&other, Role::Client, "ops");
     let why = why_not(cluster.client(Some(keys))).await;
     assert!(why.contains("certificate, which is from another CA"), "{why}");
     cluster.told(Fault::Foreign.what()).await;
 
-    // Neither believes the other.
+    // Neither side trusts the other.
     let why = why_not(cluster.client(Some(other.keys(Role::Client, "ops")))).await;
     assert!(why.contains("its certificate is from another CA"), "{why}");
     cluster.told(Fault::RefusedForeign.what()).await;
     cluster.prove_unharmed().await;
 }
 
-/// The same authority, another cluster.
+/// The same CA, but another cluster.
 #[tokio::test]
 async fn a_certificate_for_another_cluster_is_refused() {
     let mut cluster = Cluster::open().await;
@@ -359,7 +360,7 @@ async fn a_certificate_for_another_cluster_is_refused() {
     cluster.prove_unharmed().await;
 }
 
-/// Keys that do not fit are found before anything is started, and the text says what to do.
+/// Mismatched keys are detected before anything starts, and the error gives the remedy.
 #[tokio::test]
 async fn a_node_does_not_start_with_the_keys_of_another() {
     let authority = Authority::new();
@@ -386,10 +387,10 @@ async fn a_client_may_use_the_keys_of_a_member() {
     cluster.prove_unharmed().await;
 }
 
-/// A program that does not check itself: it introduces itself as the member n2, with the
-/// certificate of another member, and with that of a client of the same name.
+/// A peer that skips its own checks claims to be the member n2, first with the certificate of
+/// another member, then with that of a client named n2.
 #[tokio::test]
-async fn nobody_is_believed_to_be_whom_the_certificate_does_not_name() {
+async fn a_peer_cannot_claim_a_name_that_its_certificate_lacks() {
     use ring_core::ids::Boot;
     use ring_core::wire::message::{Hello, Identity, VERSION_MAX, VERSION_MIN};
     use ring_core::wire::{Decoder, Encoder, Message};
@@ -457,8 +458,8 @@ async fn shake_hands(address: std::net::SocketAddr, pair: &common::keys::Pair) -
     connector.connect(name, socket).await.unwrap()
 }
 
-/// A thousand connections that say nothing, or half a handshake: few are held, all are closed in
-/// time, and members and clients go on.
+/// A thousand connections send nothing or half a handshake. Few are kept open, all are closed in
+/// time, and members and clients keep working.
 #[tokio::test]
 async fn a_thousand_silent_strangers_are_bounded() {
     let authority = Authority::new();
@@ -476,7 +477,8 @@ async fn a_thousand_silent_strangers_are_bounded() {
         for n in 0..1000 {
             let mut stranger = TcpStream::connect(address).unwrap();
             if n % 2 == 0 {
-                // The beginning of a ClientHello of 65,535 bytes. Who was turned away may see it.
+                // The beginning of a ClientHello of 65,535 bytes. The write may fail on a rejected
+                // connection.
                 drop(stranger.write_all(&[22, 3, 1, 0x40, 0, 1, 0, 0xff, 0xff]));
             }
             held.push(stranger);
@@ -503,7 +505,7 @@ async fn a_thousand_silent_strangers_are_bounded() {
     let counted = nodes[0].connections();
     let (accepted, turned_away) = (counted.accepted - before, counted.turned_away);
     assert!(accepted + turned_away >= 1000, "{counted:?}");
-    // A place is free again when its time of one second is over, and another one takes it.
+    // A slot is freed after its timeout of 1 s, and another connection takes it.
     let places = 16 * (started.elapsed().as_secs() + 1) + 8;
     assert!(accepted <= places, "more than {places}: {counted:?}");
     let keys = Some(authority.keys(Role::Client, "ops"));
@@ -515,9 +517,9 @@ async fn a_thousand_silent_strangers_are_bounded() {
     }
 }
 
-/// A member that refuses another says so once and not each time that the other dials.
+/// A member that refuses another reports it once, not on every dial.
 #[tokio::test]
-async fn the_same_fault_is_told_once() {
+async fn the_same_fault_is_reported_once() {
     let mut cluster = Cluster::open().await;
     let other = Authority::new();
     let keys = cluster.authority.foreign_keys(&other, Role::Client, "ops");
@@ -533,7 +535,7 @@ async fn the_same_fault_is_told_once() {
     }
 }
 
-/// Beyond loopback only with keys, or if that was said aloud.
+/// Listening beyond loopback requires keys or an explicit opt-in.
 #[tokio::test]
 async fn keys_allow_to_listen_beyond_this_machine() {
     let authority = Authority::new();

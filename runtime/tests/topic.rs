@@ -30,7 +30,7 @@ async fn one(shards: u32) -> Node {
     Node::open(options).await.unwrap()
 }
 
-/// Commits one log for each letter.
+/// Commits one record for each letter.
 async fn fill(node: &Node, topic: &str, letters: &str) {
     node.topic(topic).commit_all(letters.chars().map(String::from)).await.unwrap();
 }
@@ -61,7 +61,7 @@ async fn copy(claim: Claim) -> Result<Vec<Bytes>, HandlerError> {
 }
 
 #[tokio::test]
-async fn a_commit_over_many_topics_is_atomic_and_its_logs_share_their_time() {
+async fn a_commit_over_many_topics_is_atomic_and_its_records_share_their_time() {
     let node = one(8).await;
     let names = ["a", "b", "a", "c", "{p}d", "e", "b"];
     let ids = node.commit(names.map(|name| (name, name))).await.unwrap();
@@ -93,7 +93,7 @@ async fn ranges_take_every_form_of_bound() {
 }
 
 #[tokio::test]
-async fn a_stream_goes_over_pages_and_says_when_logs_were_removed_before_it() {
+async fn a_stream_spans_pages_and_reports_records_removed_before_it() {
     let node = one(1).await;
     let topic = node.topic("t");
     topic.commit_all(vec!["x"; 10_000]).await.unwrap();
@@ -193,7 +193,7 @@ async fn a_proc_is_disabled_resumed_and_destroyed_by_its_unique_name() {
 }
 
 #[tokio::test]
-async fn a_claim_whose_future_is_dropped_is_given_back() {
+async fn a_claim_whose_future_is_dropped_is_released() {
     let node = one(1).await;
     fill(&node, "t", "a").await;
     let proc = node.topic("t").proc("p", patient());
@@ -309,7 +309,7 @@ async fn removal_spares_what_a_proc_needs_and_outlasts_a_restart() {
 }
 
 #[tokio::test]
-async fn a_pipeline_on_three_members_passes_each_log_once() {
+async fn a_pipeline_on_three_members_passes_each_record_once() {
     let nodes = open_all(&members(3, None)).await;
     let mut processors = Vec::new();
     for node in &nodes {
@@ -330,7 +330,7 @@ async fn a_pipeline_on_three_members_passes_each_log_once() {
 }
 
 #[tokio::test]
-async fn logs_on_which_a_handler_fails_panics_or_hangs_become_dead_letters() {
+async fn records_on_which_a_handler_fails_panics_or_hangs_become_dead_letters() {
     let node = one(4).await;
     fill(&node, "in", "aEbPcHd").await;
     let proc = ProcOptions {

@@ -147,7 +147,7 @@ async fn work_does_not_run_again_after_an_unknown_outcome() {
 }
 
 #[tokio::test]
-async fn a_commit_gives_a_lease_back_and_needs_it() {
+async fn a_commit_releases_a_lease_and_needs_it() {
     let node = one(4).await;
     let lock = node.lock("{a}door");
     let finish = async |lease: &libring::Lease, value: &'static str| {

@@ -1,4 +1,4 @@
-//! Nodes that reach each other by a transport of the application's own: here within one process.
+//! Nodes that connect through a custom transport, here within one process.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;
@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::io::{DuplexStream, duplex};
 use tokio::sync::mpsc;
 
-/// Who listens, by address.
+/// The listeners, by address.
 #[derive(Debug, Default)]
 struct Wires(Mutex<BTreeMap<String, mpsc::Sender<DuplexStream>>>);
 
@@ -82,7 +82,8 @@ async fn meet(authority: Option<&Authority>) {
     let client = client.await.unwrap();
     client.partition("p").put("k", "v").await.unwrap();
 
-    // The wire is cut with the member, and laid anew when it is back; its address is free then.
+    // The listener closes with the member and is recreated on restart, when its address is free
+    // again.
     let taken = Node::open(options("n1")).await.unwrap_err();
     assert!(matches!(taken, OpenError::Listen { .. }), "{taken}");
     nodes.remove(2).close().await.unwrap();

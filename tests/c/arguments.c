@@ -1,4 +1,4 @@
-/* NULL, sizes, UTF-8, lengths: whatever is wrong with an argument is RING_INVALID, and nothing happens. */
+/* An invalid argument (NULL, size, UTF-8, length) gives RING_INVALID and has no effect. */
 #include "check.h"
 
 static void nothing(void) {
@@ -54,7 +54,7 @@ static void options(void) {
   ring_node_free(node);
 
   ring_options_init(&o.known, sizeof o.known);
-  o.known.size = offsetof(ring_options_t, tags); /* a host of a former version: the rest is not its own */
+  o.known.size = offsetof(ring_options_t, tags); /* an earlier version's shorter struct */
   o.known.n_tags = SIZE_MAX;
   o.known.flags = RING_MEMORY;
   CHECK_STATUS(ring_node_open(&o.known, NULL, &node, &err), RING_OK);
@@ -96,7 +96,7 @@ static void options(void) {
   CHECK_STATUS(ring_node_open(&o.known, NULL, &node, &err), RING_INVALID);
   CHECK(strstr(err.text, "name=host:port"));
 
-  /* An error that the host gave no size gets nothing; a small one nothing either. */
+  /* An error struct with no size or too small a size is left untouched. */
   memset(&err, 0, sizeof err);
   err.size = sizeof err - 1;
   CHECK_STATUS(ring_node_open(NULL, NULL, &node, &err), RING_INVALID);
@@ -111,7 +111,7 @@ static void options(void) {
   CHECK_STATUS(ring_cq_open(&q, &cq, NULL), RING_INVALID);
 }
 
-/* What is wrong with a request, its answer, its streams. */
+/* Invalid requests, responses and streams. */
 static void requests(ring_node_t *node, ring_cq_t *cq, ring_id_t *id) {
   ring_op_t op = new_op(RING_OP_REQUEST, 1, "k", ""), bad = op;
   CHECK_STATUS(ring_submit(node, cq, &bad, id), RING_OK); /* core says that the route is empty */
@@ -204,7 +204,7 @@ static void operations(void) {
   requests(node, cq, &id);
   CHECK(id == 0);
   bad = op;
-  bad.size = offsetof(ring_op_t, route); /* a host of a former version: the rest is not its own */
+  bad.size = offsetof(ring_op_t, route); /* an earlier version's shorter struct */
   bad.n_headers = SIZE_MAX;
   CHECK_STATUS(ring_call(node, &bad, &ev, NULL), RING_OK);
   ring_events_release(&ev, 1);

@@ -72,7 +72,7 @@ static inline ring_node_t *new_node(void) {
   return new_node_with(NULL);
 }
 
-/* The next event; its data is copied into `text` (of `room` bytes) and given back. */
+/* The next event. Its data is copied into `text` (of `room` bytes) and released. */
 static inline ring_event_t next_event(ring_cq_t *cq, char *text, size_t room) {
   ring_event_t ev;
   for (;;) {

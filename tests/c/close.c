@@ -1,4 +1,6 @@
-/* Ends: twice, after, in flight, the queue first, without close. Every operation ends exactly once. */
+/*
+ * Ends: twice, after, in flight, the queue first, without close. Every operation ends exactly once.
+ */
 #include "check.h"
 
 enum { N = 400 };
@@ -82,7 +84,7 @@ static void queue_first(void) {
   close_all(node, other);
 }
 
-/* A scan whose items nobody drains does not hold up a close. */
+/* A scan whose items are never drained does not delay a close. */
 static void scan_that_waits(void) {
   ring_node_t *node = new_node();
   ring_cq_t *cq = new_queue(), *other = new_queue();

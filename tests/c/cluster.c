@@ -1,5 +1,7 @@
-/* Three members that expect each other: what they tell while they open and then, what they say of themselves, local reads
- * and how stale they are, a client, a leave that is refused and then forced. argv[1] to argv[3]: where they listen. */
+/*
+ * Three members that expect each other: their events during and after opening, their status, local
+ * reads and their staleness, a client, and a leave that is refused and then forced. argv[1] to
+ * argv[3]: the listen addresses. */
 #include "check.h"
 
 enum { MEMBERS = 3 };
@@ -44,7 +46,7 @@ static ring_event_t next_of(ring_cq_t *cq, uint32_t kind, char *text, size_t roo
   return ev;
 }
 
-/* Makes an operation; what it says goes to `text`. */
+/* Runs an operation, and copies its data to `text`. */
 static ring_event_t call(ring_node_t *node, ring_op_t op, ring_status_t status, char *text, size_t room) {
   ring_event_t ev;
   CHECK_STATUS(ring_call(node, &op, &ev, NULL), status);
@@ -57,7 +59,7 @@ static ring_event_t call(ring_node_t *node, ring_op_t op, ring_status_t status, 
 
 static void opened(struct member *members) {
   static char text[4096];
-  /* It waited for the others, and says who was there last: all. */
+  /* The member waited for the others, and its last report lists all of them. */
   ring_event_t ev;
   do ev = next_of(members[0].events, RING_EV_GATHERING, text, sizeof text);
   while (ev.a < MEMBERS);
@@ -92,7 +94,7 @@ static void says(ring_node_t *node, char *address) {
   ring_bytes_t bad = {NULL, 1};
   CHECK(ring_slot(bad) == ring_slot(none()));
 
-  /* A task of the queue that is cancelled, or has ended by then, has one end. */
+  /* A task of the queue completes exactly once, whether it is cancelled or has already ended. */
   ring_cq_t *cq = new_queue();
   ring_id_t id = 0;
   op = new_op(RING_OP_METRICS, 2, "", "");
@@ -132,7 +134,7 @@ static void local(ring_node_t *node) {
   ring_cq_free(cq);
 }
 
-/* A client is no member: who it is connected to lists it when asked for it. */
+/* A client is not a member. The member that it is connected to lists it on request. */
 static void client(struct member *members) {
   char text[4096];
   ring_bytes_t join = ring_text(members[0].addresses[0]);
@@ -156,7 +158,10 @@ static void client(struct member *members) {
   }
 }
 
-/* With one of three away another may not go, and says so; by force it does, and the last has all of the data. */
+/*
+ * With one of three members down, a leave of another is refused. A forced leave succeeds, and the
+ * last member has all data.
+ */
 static void leave(struct member *members) {
   char text[256];
   ring_op_t op = new_op(RING_OP_LEAVE, 1, "", "");
@@ -176,7 +181,7 @@ static void leave(struct member *members) {
   call(members[0].node, new_op(RING_OP_MEMBERS, 1, "", ""), RING_OK, text, sizeof text);
 }
 
-/* A pace that cannot be kept is refused, with its name and the way out. */
+/* An invalid timing option is rejected, with its name and the remedy. */
 static void refused(void) {
   ring_node_t *node = NULL;
   ring_error_t err;

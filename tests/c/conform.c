@@ -1,7 +1,7 @@
 /* The C driver of the suite that all languages share: see tests/conformance/README.md.
  *
- * All nodes of the driver share one queue and one thread. Whoever waits for an event of an
- * operation serves the requests that come meanwhile, and keeps what belongs to other operations. */
+ * All nodes of the driver share one queue and one thread. While the driver waits for an event of
+ * one operation, it serves incoming requests and keeps the events of other operations. */
 #include "check.h"
 
 enum { TEXT = 4096, WORDS = 32, NODES = 4, HANDLERS = 16, KEPT = 256, ANSWERED = 1, HANDLER = 1000 };
@@ -83,7 +83,7 @@ typedef struct {
   ring_cq_t *events; /* where its own events go */
 } member_t;
 
-/* What is still to be written to a stream, which ends behind it. */
+/* The data that remains to be written to a stream before it ends. */
 typedef struct {
   member_t *on;
   ring_id_t id;
@@ -263,7 +263,7 @@ static void on_request(handler_t *handler, const ring_event_t *ev) {
   }
 }
 
-/* What belongs to the handlers; 0: it is for somebody else. */
+/* Handles an event that belongs to a handler. Returns 0 for any other event. */
 static int served(const ring_event_t *ev) {
   handler_t *handler = ev->tag >= HANDLER && ev->tag < HANDLER + HANDLERS ? &handlers[ev->tag - HANDLER] : NULL;
   if (ev->tag == ANSWERED) return 1;
@@ -320,7 +320,7 @@ static void failed(const ring_event_t *ev, ring_status_t status) {
   }
 }
 
-/* Begins an operation; 0: it was refused, and the answer says so. */
+/* Submits an operation. Returns 0 if it was rejected, and writes the error to the response. */
 static ring_id_t begin(member_t *on, ring_op_t *op) {
   ring_id_t id = 0;
   if (!op->tag) op->tag = ++last_tag;
@@ -329,7 +329,10 @@ static ring_id_t begin(member_t *on, ring_op_t *op) {
   return status == RING_OK ? (id ? id : 1) : 0;
 }
 
-/* Makes an operation that ends with its first event. 0: it failed, and the answer says so. */
+/*
+ * Runs an operation that ends with its first event. Returns 0 if it failed, and writes the error to
+ * the response.
+ */
 static int done(member_t *on, ring_op_t *op, ring_event_t *ev) {
   memset(ev, 0, sizeof *ev);
   if (!begin(on, op)) return 0;
@@ -497,7 +500,7 @@ static int ring(member_t *on) {
     op.tag = tag_of(key);
     if (is("track")) op.flags = RING_NEXT;
     if (!begin(on, &op)) return 1;
-    /* It is refused in its DONE; word that it stands comes only for a key that is tracked. */
+    /* A refusal arrives in DONE. A confirmation arrives only for a tracked key. */
     if (is("track")) {
       ev = take(op.tag, 0);
       if (ev.kind == RING_EV_NEXT) put_number("next", ring_event_member(&ev));

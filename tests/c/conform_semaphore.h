@@ -1,4 +1,4 @@
-/* Semaphores, locks, elections and keys that end: a part of conform.c. */
+/* Semaphores, locks, elections and keys with a TTL: a part of conform.c. */
 
 typedef struct {
   member_t *on;
@@ -15,7 +15,7 @@ static held_t *held_as(member_t *on) {
   return NULL;
 }
 
-/* Makes an operation; 0: it failed, and the answer says so. */
+/* Runs an operation. Returns 0 if it failed, and writes the error to the response. */
 static int well(member_t *on, ring_op_t *op, ring_event_t *ev) {
   memset(ev, 0, sizeof *ev);
   if (!begin(on, op)) return 0;
@@ -25,7 +25,7 @@ static int well(member_t *on, ring_op_t *op, ring_event_t *ev) {
   return 0;
 }
 
-/* Takes something to hold, and keeps it under a name of the suite. */
+/* Acquires a lease, and stores it under a name from the suite. */
 static void hold(member_t *on, ring_op_t *op, ring_event_t *ev) {
   if (!well(on, op, ev)) return;
   put_number("token", ring_event_token(ev));
@@ -93,7 +93,7 @@ static int semaphore(member_t *on) {
     CHECK(strncmp((const char *)ring_event_name(&ev).ptr, at->name, ring_event_name(&ev).len) == 0);
     at->on = NULL;
   } else if (is("run")) {
-    /* C has no functions to hand over: it is what a program does. */
+    /* The C API takes no closure, so the driver performs the steps itself. */
     if (well(on, &op, &ev)) {
       ring_op_t release = ring_op(RING_OP_RELEASE);
       release.partition = op.partition;

@@ -1,4 +1,4 @@
-/* Two threads that drain one queue: one of them is told, and no event is lost or given twice. */
+/* Two threads drain one queue: one gets an error, and no event is lost or duplicated. */
 #include "check.h"
 
 enum { N = 600, SIZE = 1 << 16 };

@@ -1,5 +1,6 @@
-/* Ends: a stream that several end at once, ids that are never given twice, streams that nobody ends, and a node that is
- * closed while a callback runs. */
+/*
+ * Termination: a stream that several threads end at once, ids that are never reused, abandoned
+ * streams, and a node that is closed while a callback runs. */
 #include "check.h"
 
 enum { ROUNDS = 40, IDS = 600 };
@@ -18,7 +19,10 @@ static ring_node_t *serving(ring_cq_t *served) {
   return node;
 }
 
-/* A request with a stream in both ways; its id, and the handler's of the request and of the stream. */
+/*
+ * Starts a request with a bidirectional stream. Returns its id, and the handler's ids of the
+ * request and the stream.
+ */
 static ring_id_t begin(ring_node_t *node, ring_cq_t *cq, ring_cq_t *served, ring_id_t *session, ring_id_t *stream) {
   ring_op_t op = new_op(RING_OP_REQUEST, 1, "key", "");
   ring_stream_t s = {ring_text("s"), RING_UP | RING_DOWN, 0};
@@ -51,8 +55,10 @@ static void *end_stream(void *arg) {
   return NULL;
 }
 
-/* Two threads give up one end, a third the other, while an error ends the request: each way of each end is told at most
- * once, and what was ended by the host here is not told at all once the call has returned. */
+/*
+ * Two threads reset one end and a third resets the other, while an error ends the request. Each
+ * direction of each end is reported at most once. A direction that the host ended is not reported
+ * after that call has returned. */
 static void at_once(void) {
   ring_cq_t *cq = new_queue(), *served = new_queue();
   ring_node_t *node = serving(served);
@@ -106,8 +112,9 @@ static int compare(const void *a, const void *b) {
   return x < y ? -1 : x > y;
 }
 
-/* Ids of operations, of requests that came, and of streams: none twice. Those that have ended are known as such, for what
- * they were, and another node knows none of them as a stream's that it has. */
+/*
+ * Ids of operations, incoming requests and streams are never reused. An ended id is still
+ * recognized with its kind, and another node takes none of them for one of its streams. */
 static void never_twice(void) {
   ring_cq_t *cq = new_queue(), *served = new_queue();
   ring_node_t *node = serving(served), *other = new_node();
@@ -128,13 +135,13 @@ static void never_twice(void) {
     while (ev.kind != RING_EV_DONE);
     ring_status_t s = ring_stream_reset(node, theirs, RING_UP | RING_DOWN);
     CHECK(s == RING_OK || s == RING_CLOSED);
-    /* Each is used once more: it has ended, and no newer one is hit. */
+    /* Each id is used once more: it has ended, and refers to no newer object. */
     CHECK_STATUS(ring_cancel(node, id), RING_INVALID);
     CHECK_STATUS(ring_cancel(node, put), RING_INVALID);
     CHECK_STATUS(ring_cancel(node, session), RING_INVALID);
     CHECK_STATUS(ring_submit(node, served, &op, NULL), RING_MISUSE);
     op.target = id;
-    CHECK_STATUS(ring_submit(node, served, &op, NULL), RING_INVALID); /* no request that came here */
+    CHECK_STATUS(ring_submit(node, served, &op, NULL), RING_INVALID); /* unknown request */
     CHECK_STATUS(ring_stream_credit(node, id + 1, 1), RING_CLOSED);
     CHECK_STATUS(ring_stream_credit(node, theirs, 1), RING_CLOSED);
     CHECK_STATUS(ring_stream_credit(other, theirs, 1), RING_INVALID);
@@ -151,7 +158,10 @@ static void never_twice(void) {
   ring_cq_free(cq);
 }
 
-/* Nobody reads, ends or resets what was opened: the close of the node, its free, or that of the queue does. */
+/*
+ * Streams that are never read, ended or reset end when the node is closed or freed, or the queue is
+ * freed.
+ */
 static void abandoned(int how) {
   ring_cq_t *cq = new_queue(), *served = new_queue();
   ring_node_t *node = serving(served);
@@ -213,8 +223,9 @@ static void *put(void *arg) {
   return NULL;
 }
 
-/* A node is closed, or freed, while a callback of its queue runs on a thread of it, or on one that calls it: that is waited
- * for, and what came is told. */
+/*
+ * A node is closed or freed while a callback of its queue runs on one of its threads or on a
+ * caller's thread. The callback is waited for, and pending events are delivered. */
 static void in_a_callback(int is_freed) {
   ring_cq_options_t options;
   pthread_t thread;

@@ -1,4 +1,4 @@
-/* What was made before fork() answers RING_FORKED in the child, which can make its own. */
+/* Objects created before fork() return RING_FORKED in the child, which can create its own. */
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -30,7 +30,10 @@ int main(void) {
     CHECK_STATUS(ring_call(own, &op, &ev, NULL), RING_OK);
     CHECK_STATUS(ring_submit(own, cq, &op, NULL), RING_FORKED); /* the parent's queue */
     close_all(own, queue);
-    /* What the parent's threads held stays in a child for ever; a program that checks for leaks is not to count it. */
+    /*
+     * Memory of the parent's threads is never freed in a child, and a leak checker must not count
+     * it.
+     */
     execlp("true", "true", (char *)NULL);
     _exit(1);
   }

@@ -1,5 +1,6 @@
-/* A child that the host has forked holds neither the directory nor the ports of a node: the parent can free it and open
- * another one there. argv: a directory, an address. */
+/*
+ * A forked child of the host holds neither the directory nor the ports of a node, so the parent can
+ * free the node and open another one there. argv: a directory, an address. */
 #include <signal.h>
 #include <sys/wait.h>
 #include <unistd.h>

@@ -1,4 +1,7 @@
-/* Every operation on a cluster of one, through a queue and through ring_call(). argv[1]: a directory for the data. */
+/*
+ * Every operation on a cluster of one, through a queue and through ring_call(). argv[1]: a
+ * directory for the data.
+ */
 #include <poll.h>
 
 #include "check.h"
@@ -43,7 +46,7 @@ static void keys(ring_node_t *node) {
   give_back(status);
 }
 
-/* A cluster of one owns every key, and cannot let its only member go. */
+/* A cluster of one owns every key, and its only member cannot leave. */
 static void ring(ring_node_t *node) {
   ring_event_t status = call(node, new_op(RING_OP_STATUS, 11, "", ""), RING_OK);
   uint64_t me = status.a, owner = 0;
@@ -175,7 +178,7 @@ int main(int argc, char **argv) {
     } else {
       give_back(call(node, new_op(RING_OP_GET, 1, "p", ""), RING_OK)); /* it was kept */
       ring_node_t *second = NULL;
-      CHECK_STATUS(ring_node_open(&options, NULL, &second, &err), RING_IO); /* the directory is in use */
+      CHECK_STATUS(ring_node_open(&options, NULL, &second, &err), RING_IO); /* directory in use */
       CHECK(err.code == RING_IO && strstr(err.text, "in use"));
     }
     close_all(node, cq);

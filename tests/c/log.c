@@ -1,5 +1,6 @@
-/* A log of one's own: each node's lines reach its host, one line each, until log_free, which comes once. argv: a directory,
- * an address. */
+/*
+ * Log callbacks: each node's output reaches its host line by line until log_free, which is called
+ * once. argv: a directory, an address. */
 #include <stdint.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -7,7 +8,7 @@
 
 #include "check.h"
 
-/* What one node said. */
+/* The log output of one node. */
 struct seen {
   pthread_mutex_t lock;
   int lines, warnings, errors, frees, up, closed, panics;
@@ -42,7 +43,7 @@ static void on_log(void *arg, int32_t level, ring_bytes_t line) {
   seen->closed += line.len > 7 && memcmp(line.ptr, "closed ", 7) == 0;
   seen->panics += level == RING_LOG_ERROR && has(line, "asked for");
   pthread_mutex_unlock(&seen->lock);
-  /* What is not for callbacks. */
+  /* Calls that are not allowed in a callback. */
   ring_options_t options;
   ring_node_t *node = NULL;
   ring_options_init(&options, sizeof options);
@@ -116,8 +117,8 @@ static void opens_that_fail(const char *dir) {
   CHECK(seen.frees == 0);
 
   /*
-   * The keys are of no use, and before that: everybody may read them. The name of their directory
-   * ends no line.
+   * The keys are invalid, and also world-readable, which is noticed first. The name of their
+   * directory must not break a line.
    */
   char keys[4000];
   snprintf(keys, sizeof keys, "%s/a\nb", dir);
@@ -132,7 +133,7 @@ static void opens_that_fail(const char *dir) {
   CHECK(strstr(seen.warning, "/a\\nb/key.pem") && strstr(seen.warning, "chmod 600"));
 }
 
-/* A host of a former version has no log, whatever lies behind its struct. */
+/* A host built for an earlier version has no log callback, whatever bytes follow its struct. */
 static void former_host(void) {
   struct seen seen;
   ring_node_t *node = NULL;
@@ -143,7 +144,7 @@ static void former_host(void) {
   CHECK(seen.frees == 0 && seen.lines == 0);
 }
 
-/* Two nodes: each hears of itself; closed, then freed, or freed at once. */
+/* Two nodes each get only their own output. They are closed and then freed, or freed at once. */
 static void ends(void) {
   struct seen one, two, quiet;
   ring_node_t *first = NULL, *second = NULL, *third = NULL;
@@ -189,8 +190,8 @@ static void free_in_flight(void) {
 }
 
 /*
- * A client of another cluster: both sides say so. It is not up in time, and what is left of it is
- * silent.
+ * A client of another cluster: both sides report it. Its open times out, and it logs nothing
+ * afterwards.
  */
 static void refused_peer(const char *address) {
   struct seen here, there;
@@ -212,7 +213,7 @@ static void refused_peer(const char *address) {
   CHECK(here.frees == 1 && here.warnings >= 1 && strstr(here.warning, "it was refused, because"));
 }
 
-/* A defect is logged where it is met, and as what ends the node. */
+/* A panic is logged where it occurs, and again as the cause of the halt. */
 static void panic(void) {
   for (int there = 0; there < 2; there++) {
     struct seen seen;
@@ -229,7 +230,7 @@ static void panic(void) {
   }
 }
 
-/* In a child nothing of the parent's is called; it may log itself. */
+/* A forked child calls none of the parent's callbacks, and may set its own. */
 static void child(void) {
   struct seen seen, own;
   ring_node_t *node = NULL, *other = NULL;

@@ -12,8 +12,9 @@ static void check_stopped(ring_node_t *node, ring_cq_t *cq) {
   ring_events_release(&ev, 1);
 }
 
-/* The library's own serving of a request is no handler's: its defect is not answered, it ends the node, and that is
- * told. */
+/*
+ * A panic while the library itself serves a request is not a handler's error. The request gets no
+ * response, and the node halts and reports it. */
 static void check_serving(void) {
   char text[256];
   ring_cq_t *events = new_queue(), *cq = new_queue();
@@ -66,7 +67,7 @@ int main(void) {
     check_stopped(node, cq);
     close_all(node, cq);
   }
-  /* What was in flight ends, and says why. */
+  /* Operations in flight end with the cause. */
   ring_node_t *node = new_node();
   ring_cq_t *cq = new_queue();
   for (int i = 0; i < 100; i++) {

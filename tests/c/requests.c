@@ -1,4 +1,7 @@
-/* Requests and their handlers: answers, errors, twice, gone, late, never; queues and nodes that end under them. */
+/*
+ * Requests and handlers: responses, errors, duplicate, late and missing responses, lost callers,
+ * and queues and nodes that end while requests are open.
+ */
 #include <time.h>
 #include "check.h"
 
@@ -29,7 +32,7 @@ static ring_op_t answer(uint64_t tag, ring_id_t session, const char *body) {
   return op;
 }
 
-/* The next event, which must be of this kind and tag; kept: to be released. */
+/* The next event, which must have this kind and tag. The caller releases it. */
 static ring_event_t take(ring_cq_t *cq, uint32_t kind, uint64_t tag) {
   ring_event_t ev;
   int32_t n;
@@ -72,7 +75,9 @@ static uint64_t now_ms(void) {
   return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
 }
 
-/* Everything that a request says comes to its handler, and everything that the answer says to the caller. */
+/*
+ * Every field of a request reaches its handler, and every field of the response reaches the caller.
+ */
 static void answers(ring_node_t *node, ring_cq_t *cq) {
   ring_id_t handler = handle(node, cq, 10, "echo", 0);
   ring_op_t op = ask(1, "echo", "hello");
@@ -119,10 +124,11 @@ static void answers(ring_node_t *node, ring_cq_t *cq) {
   give_back(done(cq, 2, RING_OK));
   ev = done(cq, 1, RING_HANDLER_ERROR);
   CHECK(ev.a == 404 && is(ev.data, "no such thing"));
-  CHECK(is(ring_fields(&ev), "no such thing") && ring_body(&ev).len == 0); /* it has neither, but the view is of it */
+  /* The event has neither fields nor a body, but the view covers its data. */
+  CHECK(is(ring_fields(&ev), "no such thing") && ring_body(&ev).len == 0);
   give_back(ev);
 
-  /* To a member, to a leader, one way; a route that nobody has, and the one for the rest. */
+  /* To a member, to a leader, and one-way; a route without a handler, and the fallback handler. */
   op = ask(1, "echo", "to me");
   op.flags = RING_TO_MEMBER;
   submit(node, cq, op);
@@ -165,7 +171,7 @@ static void answers(ring_node_t *node, ring_cq_t *cq) {
   ev = take(cq, RING_EV_REQUEST, 11);
   CHECK(is(field(&ev, RING_FIELD_ROUTE).value, "nobody's"));
 
-  /* Cancelled, a handler gets nothing more; what it was given it still answers. */
+  /* A cancelled handler gets no more requests, but still responds to those that it has. */
   CHECK_STATUS(ring_cancel(node, rest), RING_OK);
   CHECK_STATUS(ring_cancel(node, rest), RING_INVALID);
   give_back(done(cq, 11, RING_CANCELLED));
@@ -176,7 +182,10 @@ static void answers(ring_node_t *node, ring_cq_t *cq) {
   give_back(done(cq, 2, RING_OK));
   give_back(done(cq, 1, RING_OK));
 
-  /* A call that waits, on another thread than the one that answers, is in `threads`. It cannot have streams. */
+  /*
+   * A call that waits, on another thread than the one that answers, is in `threads`. It cannot have
+   * streams.
+   */
   ring_stream_t stream = {ring_text("s"), RING_UP, 0};
   op = ask(1, "echo", "");
   op.streams = &stream;
@@ -188,8 +197,8 @@ static void answers(ring_node_t *node, ring_cq_t *cq) {
   give_back(done(cq, 10, RING_CANCELLED));
 }
 
-/* Both sides of a request that nobody answers end at its deadline: in any order, by the two sides' clocks; so may the
-   caller's word come first. */
+/* Both sides of an unanswered request end at its deadline, by their own clocks and in any order.
+ * The caller's notification may therefore arrive first. */
 static void ends_in_time(ring_cq_t *cq, uint64_t tag, uint64_t handler, ring_id_t session) {
   int gone = 0, ended = 0;
   while (!gone || !ended) {
@@ -203,7 +212,7 @@ static void ends_in_time(ring_cq_t *cq, uint64_t tag, uint64_t handler, ring_id_
   }
 }
 
-/* A handler that never answers: the caller's deadline ends the request, and the host hears of it. */
+/* A handler never responds: the caller's deadline ends the request, and the host is notified. */
 static void never(ring_node_t *node, ring_cq_t *cq) {
   ring_id_t handler = handle(node, cq, 10, "never", 0);
   ring_op_t op = ask(1, "never", "");
@@ -218,7 +227,7 @@ static void never(ring_node_t *node, ring_cq_t *cq) {
   give_back(done(cq, 2, RING_CANCELLED));
   CHECK_STATUS(ring_submit(node, cq, &op, NULL), RING_MISUSE);
 
-  /* A caller that gives up: the handler hears of it, and answers in vain. */
+  /* A caller cancels: the handler is notified, and its response is discarded. */
   ring_id_t id = submit(node, cq, ask(1, "never", ""));
   ev = take(cq, RING_EV_REQUEST, 10);
   session = ev.id;
@@ -234,7 +243,7 @@ static void never(ring_node_t *node, ring_cq_t *cq) {
   submit(node, cq, answer(2, session, ""));
   give_back(done(cq, 2, RING_CANCELLED));
 
-  /* A handler that gives up: the caller gets an error. */
+  /* A handler cancels: the caller gets an error. */
   submit(node, cq, ask(1, "never", ""));
   ev = take(cq, RING_EV_REQUEST, 10);
   CHECK_STATUS(ring_cancel(node, ev.id), RING_OK);
@@ -249,12 +258,15 @@ static void never(ring_node_t *node, ring_cq_t *cq) {
   give_back(done(cq, 10, RING_CANCELLED));
 }
 
-/* A queue that nobody drains: the requests end at their deadline, and nothing of them is left in it. */
+/* A queue is never drained: its requests end at their deadline, and leave no event in it. */
 static void undrained(ring_node_t *node, ring_cq_t *cq) {
   enum { N = 40, PLACES = 4 };
   ring_cq_t *slow = new_queue();
   ring_id_t handler = handle(node, slow, 10, "slow", PLACES);
-  /* Ends after all others: by then the handler's side of those has ended too, a moment after their callers'. */
+  /*
+   * This request ends last. By then the handler's side of the others has ended too, shortly after
+   * the callers' side.
+   */
   ring_id_t last = handle(node, cq, 11, "last", 1);
   ring_op_t longest = ask(3, "last", "");
   longest.timeout_ns = SECONDS;
@@ -273,7 +285,7 @@ static void undrained(ring_node_t *node, ring_cq_t *cq) {
   ends_in_time(cq, 3, 11, session);
   CHECK_STATUS(ring_cancel(node, last), RING_OK);
   give_back(done(cq, 11, RING_CANCELLED));
-  /* What was not drained in time is not shown; the next is. */
+  /* A request that was not drained in time is not delivered, but the next one is. */
   submit(node, cq, ask(1, "slow", "late"));
   ev = take(slow, RING_EV_REQUEST, 10);
   CHECK(is(ring_body(&ev), "late"));
@@ -282,7 +294,10 @@ static void undrained(ring_node_t *node, ring_cq_t *cq) {
   give_back(done(cq, 2, RING_OK));
   give_back(done(cq, 1, RING_OK));
 
-  /* Cancelled, the handler answers for the host what waits in the queue: DONE is all that is left there. */
+  /*
+   * Cancelling the handler responds to the queued requests on the host's behalf. Only DONE remains
+   * in the queue.
+   */
   for (int i = 0; i < N; i++) submit(node, cq, ask(1, "slow", "body"));
   CHECK_STATUS(ring_cq_wait(slow, 60 * SECONDS), RING_OK);
   CHECK_STATUS(ring_cancel(node, handler), RING_OK);
@@ -294,7 +309,7 @@ static void undrained(ring_node_t *node, ring_cq_t *cq) {
   give_back(done(slow, 10, RING_CANCELLED));
   CHECK_STATUS(ring_cq_wait(slow, 0), RING_TIMEOUT);
 
-  /* Freed with requests in it and with one drained, it answers them. */
+  /* Freeing the queue responds to its queued requests and to the drained one. */
   handle(node, slow, 10, "slow", PLACES);
   for (int i = 0; i < N; i++) submit(node, cq, ask(1, "slow", "body"));
   ev = take(slow, RING_EV_REQUEST, 10);
@@ -319,7 +334,7 @@ struct server {
   int answered;
 };
 
-/* Answers whatever comes until it is woken, each with its own body. */
+/* Echoes the body of each request until the queue is woken. */
 static void *serve(void *arg) {
   struct server *s = (struct server *)arg;
   for (;;) {
@@ -410,7 +425,7 @@ static void ends(int close) {
   ring_cq_free(held);
 }
 
-/* A handler and keys that are tracked take no request's place. */
+/* A handler and tracked keys do not count against the limit of requests. */
 static void narrow(void) {
   ring_options_t options;
   ring_node_t *node = NULL;
@@ -432,7 +447,10 @@ static void narrow(void) {
   close_all(node, cq);
 }
 
-/* Before its handlers are there a node that holds requests turns them away; what has no handler then is told so. */
+/*
+ * A node that holds requests rejects them until its handlers are registered. After that, a route
+ * without a handler gives an error.
+ */
 static void holds(void) {
   ring_node_t *node = NULL;
   ring_options_t options;

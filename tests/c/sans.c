@@ -1,6 +1,8 @@
-/* Three members in one thread, on this program's own clock, network and disk, all drawn from a seed: connections break
- * and what was on them is lost, delays reorder what travels on different connections, disks take their time. A writer
- * and readers check that reads are linearizable; two runs of a seed must agree to the last bit. argv[1..]: seeds. */
+/*
+ * Three members in one thread, with a clock, network and disk that this program simulates from a
+ * seed. Connections break and lose their data, delays reorder messages on different connections,
+ * and disks are slow. A writer and readers check that reads are linearizable. Two runs of a seed
+ * must be identical. argv[1..]: seeds. */
 #include "check.h"
 
 enum { MEMBERS = 3, CONNS = 8192, WRITES = 120 };
@@ -29,10 +31,10 @@ struct world {
   struct input *heap;
   size_t len, room;
   int faults, breaks;
-  /* The writer's: one write at a time, values that only rise. */
+  /* The writer's state. It makes one write at a time, with increasing values. */
   uint64_t writing, acked, writes_done, unknown, read_from, reads_done;
   int write_open, read_open;
-  /* A watch of what is written, begun again after what it told when it fails. */
+  /* A watch of the writes. After a failure it resumes from the last revision delivered. */
   uint64_t watch_after, watch_told, changes;
   int watch_open;
 };
@@ -75,7 +77,7 @@ static struct input pop(struct world *w) {
   return top;
 }
 
-/* Something for one end of a connection, behind all that is on its way there. */
+/* Queues an input for one end of a connection, after everything already in flight to it. */
 static void along(struct world *w, uint64_t conn, int end, uint32_t kind, uint64_t token, ring_bytes_t data) {
   struct conn *c = &w->conns[conn];
   struct input in;
@@ -130,7 +132,10 @@ static void on_event(struct world *w, int me, const ring_event_t *ev) {
       CHECK(ev->data.len == sizeof value);
       memcpy(&value, ev->data.ptr, sizeof value);
     }
-    /* It sees at least what was acknowledged when it began, and nothing that was not begun. */
+    /*
+     * A read sees at least the last write acknowledged before it began, and no write that has not
+     * begun.
+     */
     CHECK(value >= w->read_from && value <= w->writing);
     if (value > w->acked) w->acked = value; /* what one read saw no later read may miss */
     w->reads_done++;
@@ -224,7 +229,7 @@ static void deliver(struct world *w, struct input in) {
   free(in.data);
 }
 
-/* A connection breaks: what is on its way is lost, and both ends hear of it, in their time. */
+/* Breaks a connection. Data in flight is lost, and each end is notified after its own delay. */
 static void break_one(struct world *w) {
   if (w->next_conn < 2) return;
   uint64_t recent = w->next_conn < 9 ? w->next_conn - 1 : 8, conn = w->next_conn - 1 - draw(w) % recent;
@@ -293,7 +298,7 @@ static uint64_t run(uint64_t seed) {
     }
     take_effects(w, i);
   }
-  /* It neither asks nor handles, and says so. */
+  /* A sans-IO member rejects the operations that send or handle requests. */
   static const uint16_t refused[] = {RING_OP_REQUEST, RING_OP_HANDLE, RING_OP_RESPOND,
                                      RING_OP_TRACK, RING_OP_REPLICA, RING_OP_METRICS};
   for (size_t i = 0; i < sizeof refused / sizeof refused[0]; i++) {
@@ -306,7 +311,8 @@ static uint64_t run(uint64_t seed) {
     CHECK(w->now < end); /* it must finish: a majority always talks in the end */
     w->faults = w->writes_done > 10 && w->writes_done < WRITES - 20;
     uint64_t at = w->len ? w->heap[0].at : UINT64_MAX;
-    int due = -1; /* what comes first: -1 a delivery, else a member's timer, MEMBERS work, MEMBERS + 1 a break */
+    /* The next step: -1 a delivery, else a member's timer, MEMBERS work, MEMBERS + 1 a break. */
+    int due = -1;
     for (int i = 0; i < MEMBERS; i++) {
       int64_t deadline = ring_core_deadline(w->members[i]);
       if (deadline >= 0 && (uint64_t)deadline < at) {

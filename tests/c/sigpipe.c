@@ -1,5 +1,6 @@
-/* A peer that closes while the library writes to it: no SIGPIPE, and no signal on a thread of the library. argv[1]:
- * an address to listen on. */
+/*
+ * A peer closes while the library writes to it: no SIGPIPE is raised, and no signal is delivered to
+ * a thread of the library. argv[1]: an address to listen on. */
 #include <arpa/inet.h>
 #include <signal.h>
 #include <sys/socket.h>
@@ -28,7 +29,10 @@ int main(int argc, char **argv) {
   address.sin_port = htons((uint16_t)atoi(colon + 1));
   address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
 
-  /* A member of three, whose first peer is this socket: it dials, says hello, and is cut off again and again. */
+  /*
+   * A member of three, whose first peer is this socket: it dials, says hello, and is cut off again
+   * and again.
+   */
   int listener = socket(AF_INET, SOCK_STREAM, 0), yes = 1;
   CHECK(listener >= 0);
   CHECK(setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes) == 0);
@@ -48,13 +52,13 @@ int main(int argc, char **argv) {
   if (peer == 0) {
     for (;;) {
       int conn = accept(listener, NULL, NULL);
-      struct linger now = {1, 0}; /* a reset: what the other side writes next is a write to a closed peer */
+      struct linger now = {1, 0}; /* a reset: the node's next write goes to a closed peer */
       CHECK(setsockopt(conn, SOL_SOCKET, SO_LINGER, &now, sizeof now) == 0);
       close(conn);
     }
   }
   close(listener);
-  CHECK_STATUS(ring_node_open(&options, NULL, &node, &err), RING_TIMEOUT); /* SIGPIPE would have ended us */
+  CHECK_STATUS(ring_node_open(&options, NULL, &node, &err), RING_TIMEOUT); /* and no SIGPIPE */
   kill(peer, SIGKILL);
 
   /* Signals of the process are for the host's threads. */

@@ -1,5 +1,7 @@
-/* As sigpipe.c, with keys: a connection that breaks just before a thread of this program writes to it is an error and
- * no SIGPIPE, which would end the program. argv: a member's address, the directory of a client's keys. */
+/*
+ * As sigpipe.c, with keys. A connection that breaks just before a thread of this program writes to
+ * it gives an error, and no SIGPIPE that would end the program. argv: a member's address, the
+ * directory of a client's keys. */
 #include <netinet/in.h>
 #include <sys/socket.h>
 #include <unistd.h>

@@ -1,5 +1,7 @@
-/* Streams: both ways at once, back-pressure, abandoned on either side, and what their request, queue and node do to them.
- * Within one node, and between a member and a client. argv[1]: where the member listens. */
+/*
+ * Streams: both directions at once, backpressure, abandonment on either side, and the end of their
+ * request, queue or node. Runs within one node, and between a member and a client. argv[1]: the
+ * member's listen address. */
 #include "check.h"
 
 enum { BIG = 5 << 18, WINDOW = 512 << 10, TAKES_STREAMS = 8 };
@@ -17,7 +19,7 @@ static ring_id_t submit(ring_node_t *node, ring_cq_t *cq, ring_op_t op) {
   return id;
 }
 
-/* The next event, given back: its `a` is then the length of its data. */
+/* The next event, already released. Its `a` is set to the length of its data. */
 static ring_event_t expect(ring_cq_t *cq, uint32_t kind, ring_id_t id, ring_status_t status) {
   char text[128];
   ring_event_t ev;
@@ -33,7 +35,10 @@ static ring_event_t expect(ring_cq_t *cq, uint32_t kind, ring_id_t id, ring_stat
   return ev;
 }
 
-/* Begins a request with one stream; returns its id, and the handler's ids of the request and of the stream. */
+/*
+ * Begins a request with one stream; returns its id, and the handler's ids of the request and of the
+ * stream.
+ */
 static ring_id_t begin(struct pair *p, uint32_t ways, ring_id_t *session, ring_id_t *stream) {
   ring_op_t op = new_op(RING_OP_REQUEST, 1, "key", "");
   ring_stream_t s = {ring_text("s"), ways, 0};
@@ -87,7 +92,7 @@ static int write_on(ring_node_t *node, ring_id_t s, size_t *at) {
   }
 }
 
-/* Writes until its reader would have to read; says how much. */
+/* Writes until the window is full, and returns the number of bytes. */
 static size_t fill(struct pair *p, ring_id_t stream) {
   size_t at = 0;
   for (;;) {
@@ -148,7 +153,7 @@ static void both_ways(struct pair *p) {
   CHECK_STATUS(ring_stream_credit(p->there, theirs, 1), RING_CLOSED);
 }
 
-/* A reader that takes nothing stops its writer, who is told when it goes on. */
+/* A reader that takes nothing blocks its writer, which is notified when it can continue. */
 static void pressure(struct pair *p) {
   ring_id_t session, theirs, id = begin(p, RING_UP, &session, &theirs), ours = id + 1;
   size_t up;
@@ -156,7 +161,10 @@ static void pressure(struct pair *p) {
   CHECK_STATUS(ring_stream_write(p->there, theirs, none(), 1, NULL), RING_INVALID);
   CHECK_STATUS(ring_stream_write(p->here, ours, none(), 2, NULL), RING_INVALID);
   CHECK_STATUS(ring_stream_reset(p->here, ours, 4), RING_INVALID);
-  /* Ids that are no stream's: of nothing, of an operation, of a request, one past the last stream of each. */
+  /*
+   * Ids that are not stream ids: unused ones, those of an operation and a request, and one past the
+   * last stream of each.
+   */
   ring_id_t strangers[] = {0, 12345, id, p->handler, session, ours + 1, theirs + 1, p->handler + 1};
   for (size_t i = 0; i < sizeof strangers / sizeof *strangers; i++) {
     CHECK_STATUS(ring_stream_reset(p->here, strangers[i], RING_UP), RING_INVALID);
@@ -176,7 +184,7 @@ static void pressure(struct pair *p) {
   }
   expect(p->cq, RING_EV_WRITABLE, ours, RING_OK);
 
-  /* The writer gives up: the reader gets what was sent, then RESET. */
+  /* The writer resets the stream: the reader gets the data sent so far, then RESET. */
   CHECK_STATUS(ring_stream_reset(p->here, ours, RING_UP), RING_OK);
   CHECK_STATUS(ring_stream_reset(p->here, ours, RING_UP), RING_CLOSED);
   ring_event_t ev;
@@ -195,7 +203,10 @@ static void broken(struct pair *p) {
   respond(p, session);
   expect(p->cq, RING_EV_DONE, id, RING_OK);
 
-  /* An error answers the request: its streams break on both sides, and the caller is told by events. */
+  /*
+   * The handler responds with an error: the streams break on both sides, and the caller gets events
+   * for them.
+   */
   id = begin(p, RING_UP | RING_DOWN, &session, &theirs);
   ours = id + 1;
   CHECK_STATUS(ring_stream_credit(p->there, theirs, 1), RING_OK);
@@ -248,8 +259,10 @@ static void broken(struct pair *p) {
   CHECK_STATUS(ring_cq_wait(p->served, 0), RING_TIMEOUT);
 }
 
-/* A handler that does not read what comes: its answer gives that up, whatever came by then. A stream that breaks while its
- * reader allows nothing says so all the same. A caller that did not ask for streams gets none. */
+/*
+ * If a handler does not read an incoming stream, its response resets the stream, whatever has
+ * arrived. A stream that breaks while its reader grants no credit still reports it. A caller that
+ * did not ask for streams gets none. */
 static void ignored(struct pair *p) {
   ring_id_t session, theirs, id = begin(p, RING_UP, &session, &theirs);
   fill(p, id + 1);
@@ -330,8 +343,9 @@ static void added(struct pair *p) {
   CHECK(reads == 1 && writes == 1);
 }
 
-/* Streams of a response that end before anything was made of it, with their queue, or as soon as it is on its way: the
- * caller is told. */
+/*
+ * The caller is notified of response streams that end early: before they are used, with their
+ * queue, or as soon as the response is sent. */
 static void early(struct pair *p) {
   for (int i = 0; i < 20; i++) {
     ring_id_t session, theirs;
@@ -350,7 +364,7 @@ static void early(struct pair *p) {
       ring_cq_free(cq);
     }
     int dones = 0, reads = 0, writes = 0;
-    for (int n = 0; n < 4; n++) { /* that of the request, which was not read, and both ways of the other */
+    for (int n = 0; n < 4; n++) { /* the request's unread stream, and both ways of the other */
       ring_event_t ev = next_event(p->cq, NULL, 0);
       dones += ev.kind == RING_EV_DONE && ev.status == RING_OK;
       reads += ev.kind == RING_EV_BODY && ev.status == RING_RESET;
@@ -368,7 +382,7 @@ static void serve(struct pair *p) {
   p->handler = submit(p->there, p->served, op);
 }
 
-/* Closed as soon as its answer is on its way, a node has answered. */
+/* A response is delivered even if its node closes right after sending it. */
 static void last_word(struct pair *p) {
   serve(p);
   ring_id_t session, theirs, id = begin(p, RING_UP, &session, &theirs);
@@ -382,7 +396,9 @@ static void last_word(struct pair *p) {
   close_all(p->here, p->cq);
 }
 
-/* A queue that is freed gives up the streams that were to be told there, on the caller's side and on the handler's. */
+/*
+ * Freeing a queue resets the streams that report to it, on the caller's side and on the handler's.
+ */
 static void queues(struct pair *p) {
   ring_id_t session, theirs, id;
   ring_cq_t *cq = p->cq;

@@ -1,4 +1,4 @@
-/* A transport of the host: a cluster over socket pairs, and who owns each descriptor. */
+/* A host-provided transport: a cluster over socket pairs, and the ownership of each descriptor. */
 #include <dirent.h>
 #include <fcntl.h>
 #include <sys/socket.h>

@@ -1,4 +1,4 @@
-/* Who gives up, or closes its node, leaves nobody waiting behind it. */
+/* A waiter that cancels or closes its node does not block the waiters behind it. */
 #include "check.h"
 
 static ring_event_t call(ring_node_t *node, uint16_t code, const char *holder, uint32_t flags) {
@@ -22,7 +22,7 @@ int main(void) {
   ring_cq_t *cq = new_queue();
   call(node, RING_OP_ACQUIRE, "first", RING_LEAD);
 
-  /* The library draws the name of this holder: nobody else could give back what it gets. */
+  /* The library generates this holder's name, so only the library could release its permit. */
   ring_op_t op = new_op(RING_OP_ACQUIRE, 1, "", "");
   op.more_flags = RING_LEAD;
   ring_id_t id = 0;
@@ -38,7 +38,7 @@ int main(void) {
   CHECK_STATUS(ring_call(node, &read, &ev, NULL), RING_NOT_FOUND);
   ring_events_release(&ev, 1);
 
-  /* One that waits for as long as it takes does not hold up the end of its node. */
+  /* A wait without a timeout does not delay closing the node. */
   call(node, RING_OP_ACQUIRE, "first", RING_LEAD);
   CHECK(ring_lease_left(node, ring_text("first")) > 0);
   CHECK_STATUS(ring_submit(node, cq, &op, &id), RING_OK);

@@ -1,4 +1,7 @@
-/* Watches of a range, and keys that are tracked while a second member joins. argv[1], argv[2]: where the two listen. */
+/*
+ * Watches of a range, and keys that are tracked while a second member joins. argv[1], argv[2]:
+ * where the two listen.
+ */
 #include "check.h"
 
 static ring_id_t submit(ring_node_t *node, ring_cq_t *cq, ring_op_t op) {
@@ -42,7 +45,7 @@ static void watches(ring_node_t *node, ring_cq_t *cq) {
   expect(cq, RING_EV_CHANGED, id, "w1two", r2);
   expect(cq, RING_EV_REMOVED, id, "w1", r3);
 
-  /* More than a page, while nobody drains: all of it comes, in order. */
+  /* More than a page is written while the queue is not drained. All changes arrive, in order. */
   enum { N = 2500 };
   char text[16];
   ring_cq_t *other = new_queue();
@@ -64,7 +67,7 @@ static void watches(ring_node_t *node, ring_cq_t *cq) {
   CHECK(ev.status == RING_CANCELLED && ev.a >= last);
   uint64_t upto = ev.a;
 
-  /* It goes on after its end, and from the middle; not from before what is remembered. */
+  /* A watch resumes from its end or from the middle, but not from before the retained history. */
   r1 = put(node, "w1", "again");
   op.flags = RING_PREFIX | RING_AFTER;
   op.expect = upto;
@@ -87,7 +90,7 @@ static void watches(ring_node_t *node, ring_cq_t *cq) {
   while ((ev = next_event(cq, NULL, 0)).kind != RING_EV_DONE) CHECK(ev.kind == RING_EV_CHANGED);
 }
 
-/* 2 MiB of changes: more than a group remembers. */
+/* 2 MiB of changes: more than a group retains. */
 static void compacted(ring_node_t *node, ring_cq_t *cq) {
   static char value[64 << 10];
   uint64_t first = put(node, "c", "x");

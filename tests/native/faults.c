@@ -1,32 +1,33 @@
-/* A library to preload: counts what a process does to the files below one directory, and lets the nth such call
- * crash or fail.
+/*
+ * A preloaded library that counts a process's system calls on the files below one directory, and
+ * makes the nth call crash or fail.
  *
- * | variable | what it says |
- * |---|---|
- * | RING_FAULT_DIR | the directory, absolute and without symbolic links |
- * | RING_FAULT_LOG | a file elsewhere; a line is appended for each call before it is made: number, name, path |
- * | RING_FAULT | what happens: KIND@N at the call with number N, counted from 1 over all threads; or `nonames`, `nosync` |
+ * Environment variables:
+ * - RING_FAULT_DIR: the directory, absolute and without symbolic links.
+ * - RING_FAULT_LOG: a file elsewhere. Before each call, its number, name and path are appended.
+ * - RING_FAULT: the fault. KIND@N injects it at call N, counted from 1 over all threads.
+ *   `nonames` and `nosync` take no number.
  *
- * | kind | what happens |
- * |---|---|
- * | kill | the process is killed before the call |
- * | torn | a write writes half, any other call is carried out; then the process is killed |
- * | eio | the call fails with EIO and does nothing |
- * | enospc | the same with ENOSPC, for this call and every later one that needs room |
- * | short | a write writes half, and says so |
- * | lost | a sync fails with EIO and what was written since the last sync is gone, as a kernel may drop dirty pages
- *          that it could not write; any other call fails as with `eio` |
- * | lie | a sync says that it succeeded although what was written since the last one is gone; the process is killed
- *         before the next write |
- * | emfile | no file can be opened or made at this call and the seven after it (EMFILE: the process has too many);
- *            any other call is carried out
- * | nonames | no directory can be synced (EINVAL), as in VirtualBox's shared folders |
- * | nosync | every sync says that it succeeded and does nothing: a disk that lies |
+ * Kinds:
+ * - kill: the process is killed before the call.
+ * - torn: a write writes half, any other call is carried out; then the process is killed.
+ * - eio: the call fails with EIO and does nothing.
+ * - enospc: the same with ENOSPC, for this call and every later one that needs space.
+ * - short: a write writes half, and returns that count.
+ * - lost: a sync fails with EIO and the data written since the last sync is lost, as a kernel
+ *   may drop dirty pages that it could not write. Any other call fails as with `eio`.
+ * - lie: a sync succeeds although the data written since the last one is lost. The process is
+ *   killed before the next write.
+ * - emfile: opening or creating a file fails with EMFILE at this call and the next seven.
+ *   Any other call is carried out.
+ * - nonames: no directory can be synced (EINVAL), as in VirtualBox's shared folders.
+ * - nosync: every sync succeeds and does nothing.
  *
- * The log writes over bytes that are there (`pwrite`). A torn such write leaves the first or the
- * second half of what it changes. `lost` and `lie` bring the old bytes back.
+ * The WAL overwrites existing bytes (`pwrite`). When such a write is torn, it applies the first or
+ * the second half of its changes. `lost` and `lie` restore the old bytes.
  *
- * Only calls that go through the C library are seen. A test compares the count with that of a tracer.
+ * Only calls that go through the C library are seen. A test compares the count with that of a
+ * tracer.
  */
 
 #define _GNU_SOURCE
@@ -47,7 +48,7 @@
 #include <unistd.h>
 
 enum kind { NONE, KILL, TORN, EIO_, ENOSPC_, SHORT, LOST, LIE, EMFILE_, NONAMES, NOSYNC };
-/* What a call is, as far as faults tell calls apart. */
+/* The classes of calls that faults distinguish. */
 enum call { READ, WRITE, SYNC, ROOM, OTHER };
 
 static const char *dir;
@@ -125,7 +126,7 @@ static void die(void) {
     }
 }
 
-/* Counts a call. Answers with what is to happen to it; NONE if it is carried out as usual. */
+/* Counts a call, and returns the fault to inject, or NONE. */
 static enum kind meet(enum call call, const char *name, const char *path) {
     if (!is_ours(path)) {
         return NONE;
@@ -198,7 +199,7 @@ static long size_of(int fd) {
     return syscall(SYS_fstat, fd, &is) == 0 && S_ISREG(is.st_mode) ? (long)is.st_size : 0;
 }
 
-/* The end of a call that is not a write: it fails, or succeeds as its last deed. */
+/* Completes a call that is not a write: it fails, or succeeds just before the process is killed. */
 #define END(what, real)            \
     do {                           \
         if (what == TORN) {        \
@@ -242,7 +243,7 @@ static void forget_old(int fd) {
     old[fd].bytes = NULL;
 }
 
-/* Writes one half of what a write changes, and dies. */
+/* Writes half of the bytes that a write changes, and kills the process. */
 static void tear(int fd, const char *bytes, size_t len, off_t offset) {
     const char *before = content(fd, len, offset);
     size_t from = 0;

@@ -1,5 +1,7 @@
-/* Cuts the power of file systems: power_cut DIRECTORY... shuts down the file system of each, at once and without
- * writing anything back. What was not synced is lost; everything but unmounting fails from then on. */
+/*
+ * Simulates a power cut. `power_cut DIRECTORY...` shuts down the file system of each directory at
+ * once, without writeback. Unsynced data is lost, and every later operation except unmounting
+ * fails. */
 
 #define _GNU_SOURCE
 #include <fcntl.h>
@@ -26,7 +28,7 @@ int main(int count, char **names) {
             return 1;
         }
     }
-    /* All are open, so that nothing but the calls themselves lies between the first and the last. */
+    /* All directories are already open, so the shutdown calls follow each other directly. */
     for (int k = 1; k < count; k++) {
         uint32_t how = NO_LOG_FLUSH;
         if (ioctl(disks[k], SHUTDOWN, &how) != 0) {

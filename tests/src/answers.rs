@@ -1,8 +1,8 @@
-//! What the members and the Rust driver of the suite for all languages have in common.
+//! Code shared by the members and the Rust driver of the conformance suite.
 
 use libring::{HandlerError, Incoming, Response};
 
-/// The body in capitals, and all headers.
+/// Responds with the body in upper case, and with all headers.
 #[must_use]
 pub fn upper(incoming: &Incoming) -> Response {
     let response = Response::new(incoming.body().to_ascii_uppercase());
@@ -10,7 +10,7 @@ pub fn upper(incoming: &Incoming) -> Response {
     headers.fold(response, |response, (name, value)| response.header(name, value.clone()))
 }
 
-/// Capitals of what comes on the stream `text`, on the same stream.
+/// Echoes the stream `text` in upper case, on the same stream.
 ///
 /// # Errors
 /// The stream broke.
@@ -27,10 +27,10 @@ pub async fn upper_stream(mut incoming: Incoming) -> Result<Response, HandlerErr
     Ok(Response::default())
 }
 
-/// A value of a line of the suite, as `tests/conformance/README.md` encodes it.
+/// Decodes a value in a line of the suite. `tests/conformance/README.md` describes the encoding.
 ///
 /// # Panics
-/// When it is not encoded so.
+/// When the encoding is invalid.
 #[must_use]
 pub fn decode(text: &str) -> Vec<u8> {
     let mut parts = text.split('%');

@@ -1,4 +1,4 @@
-//! A load of requests of which none may be left unanswered.
+//! A load of requests that must all get a response.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,22 +11,22 @@ use tokio::task::JoinSet;
 
 use crate::{PATIENCE, lock};
 
-/// Askers that ask the owners of many keys, and the leaders of many partitions, who they are, one request after
-/// another. Such a request may be tried again, so every one must succeed.
+/// Callers that ask the owners of many keys and the leaders of many partitions for their names, one
+/// request at a time. These requests are retryable, so each one must succeed.
 #[derive(Debug)]
 pub struct Askers {
     askers: JoinSet<()>,
     shared: Arc<Shared>,
 }
 
-/// What became of all requests of a load.
+/// The outcome of all requests of a load.
 #[derive(Clone, Debug, Default)]
 pub struct Answers {
-    /// The longest time that one took, by what had been done to the cluster last when it began.
+    /// The longest latency, by the last fault injected before the request began.
     pub worst: BTreeMap<String, Duration>,
-    /// How many each member answered, by name.
+    /// The number of responses, by member name.
     pub by: BTreeMap<String, usize>,
-    /// What went wrong.
+    /// The errors of failed requests.
     pub failed: Vec<String>,
 }
 
@@ -40,16 +40,16 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Seen {
     answers: Answers,
-    /// What was done to the cluster last.
+    /// The last fault injected.
     fault: String,
-    /// Requests that began after this are waited for...
+    /// The start of the current wait. Only requests that began later count.
     since: Option<Instant>,
-    /// ... and so many of them were answered.
+    /// The number of those requests that got a response.
     count: usize,
 }
 
 impl Askers {
-    /// Starts them.
+    /// Starts the callers.
     #[must_use]
     pub fn start(runtime: &Runtime, client: &Node) -> Self {
         let shared = Arc::new(Shared::default());
@@ -60,16 +60,16 @@ impl Askers {
         Self { askers, shared }
     }
 
-    /// Something is done to the cluster: what the requests suffer that begin from now on is put down to it.
+    /// Records a fault. The latency of requests that begin from now on is attributed to it.
     pub fn blame(&self, fault: &str) {
         let mut seen = lock(&self.shared.seen);
         fault.clone_into(&mut seen.fault);
     }
 
-    /// Waits until so many requests were answered that began after this call, each with success.
+    /// Waits until `count` requests that began after this call have succeeded.
     ///
     /// # Panics
-    /// When [`PATIENCE`] ends first, or one has failed.
+    /// When [`PATIENCE`] elapses first, or a request has failed.
     pub fn go_on(&self, count: usize) {
         let deadline = Instant::now() + PATIENCE;
         let mut seen = lock(&self.shared.seen);
@@ -85,11 +85,11 @@ impl Askers {
         }
     }
 
-    /// Lets them end what they are at; every request was answered with success, and none that began after a fault
-    /// took longer than such a fault may hold it up.
+    /// Lets the requests in flight finish. Asserts that every request succeeded, and that none
+    /// exceeded the latency bound of the fault before it.
     ///
     /// # Panics
-    /// When that is not so.
+    /// When an assertion fails.
     #[must_use]
     pub fn end(mut self, runtime: &Runtime) -> Answers {
         self.shared.stop.store(true, Ordering::Relaxed);
@@ -119,7 +119,7 @@ async fn ask(asker: usize, client: Node, shared: Arc<Shared>) {
             seen.fault.clone()
         };
         let began = Instant::now();
-        // Every asker comes to every key, and each fourth time to a leader.
+        // Every caller visits every key, and sends every fourth request to a leader.
         let number = (asker + n * ASKERS) % KEYS;
         let (whom, result) = match n % 4 {
             0 => {
@@ -154,9 +154,9 @@ async fn ask(asker: usize, client: Node, shared: Arc<Shared>) {
     }
 }
 
-/// How long a request may take at most after a fault: what it takes to notice the fault, three times over, for machines
-/// that are slow. Of who is silent the connection is believed for four of the longest election time-outs, 4 s; all else
-/// is noticed at once, and what follows is one election and one dial.
+/// The maximum latency of a request after a fault: three times the detection time, to allow for
+/// slow machines. A silent connection is detected after four maximum election timeouts (4 s). Other
+/// faults are detected at once, and then cost one election and one dial.
 fn bound(fault: &str) -> Duration {
     match fault {
         "SIGSTOP" | "cut" => Duration::from_secs(12),
@@ -164,8 +164,8 @@ fn bound(fault: &str) -> Duration {
     }
 }
 
-/// When a request is given up: past every bound, so that one that takes too long tells how long.
+/// The request deadline. It exceeds every bound, so that a slow request reports its latency.
 const DEADLINE: Duration = Duration::from_secs(20);
 const ASKERS: usize = 8;
-/// No multiple of the number of askers.
+/// Not a multiple of the number of callers.
 const KEYS: usize = 97;

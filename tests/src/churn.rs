@@ -17,7 +17,7 @@ pub struct Churn {
     task: JoinHandle<Outcome>,
 }
 
-/// What a [`Churn`] was told.
+/// The results of the calls of a [`Churn`].
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// Whether each value must exist. One whose last call has failed is not listed.
@@ -46,7 +46,7 @@ impl Churn {
     /// Stops the client.
     ///
     /// # Panics
-    /// When it has.
+    /// When the client has panicked.
     #[must_use]
     pub fn stop(self, runtime: &Runtime) -> Outcome {
         drop(self.stop);

@@ -1,4 +1,4 @@
-//! Disks of their own for members, whose power can be cut.
+//! Separate disks for members, with simulated power cuts.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -21,13 +21,13 @@ impl Disk {
     /// Makes an ext4 file system and mounts it.
     ///
     /// # Errors
-    /// This machine cannot do that: which command failed.
+    /// The machine does not support this. The error names the command that failed.
     ///
     /// # Panics
-    /// When there is no room for it.
+    /// When there is not enough disk space.
     pub fn mount(place: &Path, bytes: u64) -> Result<Self, String> {
-        // In memory if that can be had: the image only has to outlive the members, and other load
-        // on this machine's own disk slows nothing down then.
+        // Prefer memory: the image only has to outlive the members, and other load on the machine's
+        // disk then causes no delay.
         let memory = Path::new("/dev/shm");
         let dir = tempfile::tempdir_in(memory).or_else(|_| tempfile::tempdir());
         let dir = dir.expect("the temporary directory can be written");
@@ -52,25 +52,24 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // Lazily: a member that a failed test has left may still be there for a moment.
+        // Unmount lazily: a member left by a failed test may still run for a moment.
         if let Err(e) = run(Command::new("umount").arg("--lazy").arg(&self.place)) {
             drop(writeln!(io::stderr(), "{} stays mounted: {e}", self.place.display()));
         }
     }
 }
 
-/// Cuts the power of disks, of all at the same moment. What was not synced is lost; nothing can be
-/// written or synced from then on.
+/// Cuts the power of all `disks` at the same moment. Unsynced data is lost, and later writes and
+/// syncs fail.
 ///
 /// # Errors
-/// This machine cannot do that.
+/// The machine does not support this.
 pub fn cut_power<'a>(disks: impl IntoIterator<Item = &'a Disk>) -> Result<(), String> {
     let program = native::power_cut().ok_or("there is no C compiler")?;
     run(Command::new(program).args(disks.into_iter().map(|disk| &disk.place)))
 }
 
-/// Nothing is written back by itself for so long that a test never sees it: what is not synced is
-/// lost, all of it.
+/// Mounts with a writeback delay longer than any test, so that a power cut loses all unsynced data.
 fn mount(image: &Path, place: &Path) -> Result<(), String> {
     let mut mount = Command::new("mount");
     run(mount.args(["-t", "ext4", "-o", "loop,commit=300"]).arg(image).arg(place))

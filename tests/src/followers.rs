@@ -1,4 +1,4 @@
-//! Clients that watch partitions from their beginning, and must be told of everything that is acknowledged to others.
+//! Clients that watch partitions from the beginning, and must receive every acknowledged write.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,27 +12,28 @@ use tokio::time::timeout;
 use crate::journal::Tally;
 use crate::{PATIENCE, text};
 
-/// One watch a partition, of all of its keys.
+/// One watch per partition, over all its keys.
 #[derive(Debug)]
 pub struct Followers {
     followers: JoinSet<Followed>,
-    /// To which revision of each partition they are to come; none: further and further.
+    /// The revision of each partition at which the watches stop. With `None` they continue.
     upto: watch::Sender<Option<BTreeMap<String, Revision>>>,
 }
 
-/// What one was told.
+/// The changes that one watch received.
 #[derive(Debug)]
 struct Followed {
     partition: String,
     told: Vec<(Revision, String, Option<String>)>,
-    /// What was forgotten, after the first and up to the second: where it scanned, and watched from there.
+    /// Ranges of revisions that were no longer in the history, excluding the first and including
+    /// the second. The client scanned at the second and resumed its watch there.
     gaps: Vec<(Revision, Revision)>,
-    /// What the scans found.
+    /// The results of the scans.
     scanned: BTreeMap<String, (Revision, String)>,
 }
 
 impl Followers {
-    /// Starts them.
+    /// Starts the watches.
     #[must_use]
     pub fn start(runtime: &Runtime, client: &Node, partitions: &[String]) -> Self {
         let (upto, wanted) = watch::channel(None);
@@ -44,12 +45,13 @@ impl Followers {
         Self { followers, upto }
     }
 
-    /// Waits until they were told of the last put that was acknowledged. Each put that was acknowledged was told once,
-    /// with its value and revision, in the order of revisions, or fell into a time that was forgotten, and a scan found
-    /// it; none was told that certainly did not happen.
+    /// Waits until the watches have received the last acknowledged put, and checks them. Each
+    /// acknowledged put was either delivered once, with its value and revision and in revision
+    /// order, or fell into a gap and was found by a scan. No put that definitely failed was
+    /// delivered.
     ///
     /// # Panics
-    /// When that is not so, or [`PATIENCE`] ends first.
+    /// When a check fails, or [`PATIENCE`] elapses first.
     pub fn judge(mut self, runtime: &Runtime, tally: &Tally) {
         let mut acknowledged = BTreeMap::<String, BTreeMap<String, (Revision, String)>>::new();
         for (put, &revision) in tally.acknowledged.iter().zip(&tally.revisions) {
@@ -142,20 +144,21 @@ async fn follow(
                 let revision = followed.scan(&partition, followed.at(&watch)).await;
                 watch = begin(revision).expect("the range is whole");
             }
-            // Nobody could be asked: it is asked again.
+            // No member was reachable: retry.
             Err(WatchError::Call(_)) => tokio::time::sleep(AGAIN).await,
         }
     }
 }
 
 impl Followed {
-    /// Everything up to here was told or scanned.
+    /// The revision up to which all changes were delivered or scanned.
     fn at(&self, watch: &Watch) -> Revision {
         let told = self.told.last().map_or(Revision(0), |(revision, ..)| *revision);
         told.max(watch.revision())
     }
 
-    /// What was told up to this revision is all that is known; gives the revision from which to watch.
+    /// Scans the partition to cover a gap after `from`. Returns the revision at which to resume the
+    /// watch.
     async fn scan(&mut self, partition: &Partition, from: Revision) -> Revision {
         loop {
             let mut scan = partition.scan(Range::all());
@@ -179,5 +182,5 @@ impl Followed {
     }
 }
 
-/// Who could not be asked is asked again.
+/// The delay before a retry.
 const AGAIN: Duration = Duration::from_millis(50);

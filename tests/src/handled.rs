@@ -1,4 +1,4 @@
-//! What the program `handler` writes down of each request that it handles, and what a test reads of it.
+//! The record that the program `handler` writes for each request, and its parser for tests.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -8,23 +8,23 @@ use std::time::Duration;
 
 use libring::{Incoming, Timers};
 
-/// The variable of the environment that says where it is written down.
+/// The environment variable that holds the path of the record.
 pub const RECORD: &str = "RING_TESTS_HANDLED";
 
-/// The route of requests that are written down. Their body is a token that names the request.
+/// The route of recorded requests. Their body is a token that identifies the request.
 pub const WORK: &str = "work";
 
-/// The route of requests with a stream [`STREAM`], of which each piece comes back.
+/// The route of requests whose stream [`STREAM`] is echoed.
 pub const ECHO: &str = "echo";
 
 /// See [`ECHO`].
 pub const STREAM: &str = "s";
 
-/// How long a request is handled.
+/// The time that a handler takes per request.
 pub const TAKES: Duration = Duration::from_millis(200);
 
-/// How soon a silent peer is given up, at members and clients: a connection is believed for four of the longest election
-/// time-outs, 2 s.
+/// Timers for members and clients. A silent connection is dropped after four maximum election
+/// timeouts (2 s).
 #[must_use]
 pub fn timers() -> Timers {
     Timers {
@@ -35,31 +35,32 @@ pub fn timers() -> Timers {
     }
 }
 
-/// The file of one member in one start, or of all. What was written is there after any crash but the machine's.
+/// The record file, opened for one run of one member. Its contents survive a crash of the process,
+/// but not of the machine.
 #[derive(Debug)]
 pub struct Record {
     file: File,
     member: String,
 }
 
-/// What became of a request at one member.
+/// The outcome of a request at one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Handled {
     /// The member's name.
     pub member: String,
     /// The request's id.
     pub id: String,
-    /// How often it had been sent.
+    /// The number of times that the request had been sent.
     pub attempt: u32,
-    /// Whether the handler came to its end.
+    /// Whether the handler finished.
     pub is_done: bool,
 }
 
-/// All that was handled, by token, in the order of the beginnings.
+/// All handled requests by token, in the order in which their handlers started.
 pub type ByToken = BTreeMap<String, Vec<Handled>>;
 
 impl Record {
-    /// For one member. All write to one file.
+    /// Opens the record for one member. All members write to the same file.
     ///
     /// # Errors
     /// The file cannot be opened.
@@ -68,7 +69,7 @@ impl Record {
         Ok(Self { file, member: member.to_owned() })
     }
 
-    /// A handler begins.
+    /// Records that a handler has started.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -76,7 +77,7 @@ impl Record {
         self.line(BEGINS, incoming)
     }
 
-    /// A handler has done what it was asked for.
+    /// Records that a handler has finished its work.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -93,10 +94,10 @@ impl Record {
     }
 }
 
-/// Reads what all members have written down.
+/// Reads the records of all members.
 ///
 /// # Panics
-/// When the file cannot be read, or a line is none of [`Record`]'s.
+/// When the file cannot be read, or a line was not written by [`Record`].
 #[must_use]
 pub fn read(path: &PathBuf) -> ByToken {
     let text = fs::read_to_string(path).expect("a member has made it");

@@ -1,5 +1,5 @@
-//! What clients saw, as an independent record: a history of one JSON object a line, and what it
-//! adds up to.
+//! An independent record of client operations: a history with one JSON object per line, and its
+//! summary.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -28,21 +28,21 @@ struct Inner {
     index: u64,
     processes: u64,
     tally: Tally,
-    /// By partition: since when a write is waited for, and when one that began later was
+    /// By partition: the start of the wait for a write, and the time at which a later write was
     /// acknowledged.
     awaited: BTreeMap<String, (Instant, Option<Instant>)>,
 }
 
-/// What became of all puts so far.
+/// The outcomes of all puts so far.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
     /// Acknowledged, in the order of their acknowledgement.
     pub acknowledged: Vec<Put>,
-    /// At which revision of its partition each of them was.
+    /// The revision of each acknowledged put in its partition.
     pub revisions: Vec<Revision>,
-    /// May have happened.
+    /// The number of puts with an unknown outcome.
     pub unknown: u64,
-    /// Certainly did not happen: partition and key.
+    /// The partition and key of each put that definitely failed.
     pub failed: BTreeSet<(String, String)>,
 }
 
@@ -62,7 +62,7 @@ pub struct Put {
 pub struct Process(u64);
 
 impl Journal {
-    /// Begins a history in a file. `meta` is what one needs to run it again.
+    /// Starts a history in a file. `meta` holds the parameters that reproduce the run.
     ///
     /// # Panics
     /// When the file cannot be written.
@@ -94,14 +94,14 @@ impl Journal {
         Process(inner.processes)
     }
 
-    /// A put is about to be sent.
+    /// Records that a put is about to be sent.
     pub fn invoke_put(&self, process: &Process, put: &Put) {
         let value = json!(put.value);
         self.event("invoke", |line| put.describe(process, value, line));
     }
 
-    /// How it ended. Gives the client to go on with: one that does not know how its operation ended
-    /// is never used again.
+    /// Records the outcome of a put, and returns the logical client for the next operation. A
+    /// client is never reused after an unknown outcome.
     #[must_use]
     pub fn end_put(
         &self,
@@ -143,7 +143,7 @@ impl Journal {
         if unknown { self.process() } else { process }
     }
 
-    /// A get has answered.
+    /// Records the result of a get.
     pub fn got(&self, process: &Process, put: &Put, found: Option<&str>) {
         for (kind, value) in [("invoke", Value::Null), ("ok", json!(found))] {
             self.event(kind, |line| {
@@ -153,7 +153,7 @@ impl Journal {
         }
     }
 
-    /// Something was done to the cluster.
+    /// Records an injected fault.
     pub fn fault(&self, fault: &str, member: &str) {
         self.event("fault", |line| {
             line.insert("fault".into(), json!(fault));
@@ -161,16 +161,16 @@ impl Journal {
         });
     }
 
-    /// What became of all puts so far.
+    /// The outcomes of all puts so far.
     #[must_use]
     pub fn tally(&self) -> Tally {
         self.lock().tally.clone()
     }
 
-    /// Waits until so many more puts are acknowledged.
+    /// Waits until `more` further puts are acknowledged.
     ///
     /// # Panics
-    /// When [`PATIENCE`] ends first.
+    /// When [`PATIENCE`] elapses first.
     pub fn wait_acknowledged(&self, more: usize) {
         let deadline = Instant::now() + PATIENCE;
         let mut inner = self.lock();
@@ -198,10 +198,10 @@ impl Journal {
         now
     }
 
-    /// Waits until there was one in each of them; gives how long that took.
+    /// Waits until each of those partitions has such a put, and returns the time that this took.
     ///
     /// # Panics
-    /// When [`PATIENCE`] ends first.
+    /// When [`PATIENCE`] elapses first.
     #[must_use]
     pub fn wait_puts(&self) -> Duration {
         let deadline = Instant::now() + PATIENCE;
@@ -226,7 +226,7 @@ impl Journal {
         }
     }
 
-    /// Writes out what is buffered.
+    /// Flushes the buffered history.
     ///
     /// # Panics
     /// When the file cannot be written.
@@ -253,16 +253,16 @@ impl Journal {
 
 impl Drop for Journal {
     fn drop(&mut self) {
-        // The history of a test that failed is what one wants to read.
+        // The history matters most when a test has failed.
         drop(self.lock().file.flush());
     }
 }
 
 impl Tally {
-    /// Compares what was promised with everything that is there.
+    /// Compares the recorded outcomes with the stored data.
     ///
     /// # Panics
-    /// When a write that was acknowledged is not there, or one that certainly did not happen is.
+    /// When an acknowledged write is missing, or a write that definitely failed is present.
     pub fn judge(&self, found: &BTreeMap<(String, String), String>) {
         for put in &self.acknowledged {
             let key = (put.partition.clone(), put.key.clone());
@@ -276,7 +276,7 @@ impl Tally {
 
 impl fmt::Debug for Put {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Values can be long; their beginnings tell them apart.
+        // Values can be long, and a prefix identifies them.
         let begin: String = self.value.chars().take(40).collect();
         write!(f, "put {}/{} = {begin:?}", self.partition, self.key)
     }

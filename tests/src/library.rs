@@ -7,8 +7,8 @@ use std::sync::Mutex;
 
 use crate::program::Program;
 
-/// Builds the libraries and gives the directory that they are in. Cargo is always asked; it has
-/// nothing to do when they are fresh.
+/// Builds the libraries and returns their directory. Cargo always runs; it does nothing if they are
+/// up to date.
 ///
 /// # Panics
 /// When they cannot be built.
@@ -24,8 +24,8 @@ pub fn libraries() -> PathBuf {
     };
     let mut cargo = Command::new(env!("CARGO"));
     cargo
-        // By themselves they would have other features of their dependencies, and half of the
-        // workspace be compiled again.
+        // Built alone, they would enable other features of their dependencies, and half of the
+        // workspace would be recompiled.
         .args(["build", "--quiet", "--workspace", "--exclude", "sim", "--lib"])
         .args(["--profile", profile, "--target-dir"])
         .arg(built.parent().expect("the target directory"))

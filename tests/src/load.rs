@@ -1,4 +1,4 @@
-//! A load of writes whose fate is recorded, and what must be found of it.
+//! A load of writes whose outcomes are recorded, and the checks that read them back.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,17 +12,17 @@ use tokio::task::JoinSet;
 use crate::journal::{Journal, Put};
 use crate::{PATIENCE, text};
 
-/// What a scan of all partitions finds: by partition and key, the value.
+/// The result of a scan of all partitions: values by partition and key.
 pub type Found = BTreeMap<(String, String), String>;
 
-/// What a load is like.
+/// The parameters of a load.
 #[derive(Clone, Copy, Debug)]
 pub struct Shape {
     /// Number of partitions written to.
     pub partitions: usize,
     /// Number of clients.
     pub writers: usize,
-    /// Values are drawn out to lengths up to this; 0: as short as they can be.
+    /// The maximum length to which values are padded. With 0 they are not padded.
     pub bytes_max: usize,
 }
 
@@ -47,10 +47,10 @@ impl Load {
         Self { stop, writers }
     }
 
-    /// Lets the clients end what they are at.
+    /// Stops the clients after their current calls.
     ///
     /// # Panics
-    /// When one of them has.
+    /// When a client has panicked.
     pub fn stop(mut self, runtime: &Runtime) {
         self.stop.store(true, Ordering::Relaxed);
         runtime.block_on(async {
@@ -90,7 +90,7 @@ async fn write(
 /// Reads writes back, each with a linearizable get.
 ///
 /// # Panics
-/// When one is not there, or cannot be read.
+/// When a write is missing or cannot be read.
 pub async fn all_there(client: &Node, journal: &Arc<Journal>, puts: &[Put]) {
     let mut readers = JoinSet::new();
     for part in puts.chunks(puts.len().div_ceil(READERS).max(1)) {
@@ -117,10 +117,10 @@ pub async fn all_there(client: &Node, journal: &Arc<Journal>, puts: &[Put]) {
     }
 }
 
-/// What the members say of themselves, for messages.
+/// The status of each member, for failure messages.
 async fn describe(client: &Node) -> String {
     let mut text = String::from("the members say:");
-    // Twice, as what does not change is what one looks for; who is away delays the second round.
+    // Two rounds show which state is stuck. An unreachable member delays the second round.
     for _round in 0..2 {
         for member in client.members() {
             let status = client.status(member.id).await;
@@ -130,10 +130,10 @@ async fn describe(client: &Node) -> String {
     text
 }
 
-/// Everything that stands in a load's partitions.
+/// Scans all partitions of a load.
 ///
 /// # Panics
-/// When it cannot be read.
+/// When a scan fails.
 pub async fn scan_all(client: &Node, partitions: usize) -> Found {
     let mut found = BTreeMap::new();
     for name in self::partitions(partitions) {
@@ -157,12 +157,12 @@ fn name(partition: usize) -> String {
 }
 
 impl Shape {
-    /// A value that no other write of the load has. Its length is anything up to the most, so that
-    /// batches end anywhere in a block of the disk.
+    /// A value that is unique in the load. Its length varies up to the maximum, so that batches end
+    /// at any offset in a disk block.
     fn value(&self, writer: usize, count: usize) -> String {
         let mut value = format!("value {count} of writer {writer}");
         if self.bytes_max > 0 {
-            // A full cycle through all lengths, in great steps.
+            // Cycles through all lengths, in large steps.
             let len = (count * 7_919 + writer * 104_729) % self.bytes_max;
             while value.len() < len {
                 value.push(char::from(b'a' + u8::try_from(value.len() % 26).expect("less")));

@@ -22,21 +22,22 @@ pub struct Members {
     dir: TempDir,
     ports: Ports,
     shards: u32,
-    /// How many replicas each shard is to have.
+    /// The number of replicas per shard.
     replication: u32,
-    /// The first begins alone, and the others join.
+    /// Whether the first member bootstraps alone and the others join.
     joining: bool,
-    /// So many of the first found the cluster, as soon as they find each other, and the others join.
+    /// The number of initial members, which bootstrap the cluster by peer discovery. The others
+    /// join.
     expect: Option<usize>,
-    /// After which time a member that is away is given up, as the command line takes it.
+    /// The time after which an absent member is replaced, in command-line syntax.
     replace_after: &'static str,
-    /// Where all have keys, if they do.
+    /// The directory of keys, if the members use TLS.
     keys: Option<PathBuf>,
-    /// Where they are, if not on this machine's own network.
+    /// The network namespaces of the members, if they are not on the host's network.
     network: Option<Network>,
-    /// What runs a member in place of the command `ring`.
+    /// The program that runs a member instead of `ring`.
     program: Option<PathBuf>,
-    /// What more is said to a member at its start.
+    /// Extra arguments for each member.
     words: Vec<String>,
     env: Vec<(String, OsString)>,
     running: Vec<Option<Program>>,
@@ -46,7 +47,7 @@ impl Members {
     /// A cluster that is not started yet.
     ///
     /// # Panics
-    /// When there is no room for it.
+    /// When there is not enough disk space.
     #[must_use]
     pub fn new(count: u16, shards: u32) -> Self {
         Self {
@@ -66,42 +67,43 @@ impl Members {
         }
     }
 
-    /// A cluster that the first member begins alone and the others join.
+    /// A cluster that the first member bootstraps alone and the others join.
     ///
     /// # Panics
-    /// When there is no room for it.
+    /// When there is not enough disk space.
     #[must_use]
     pub fn joining(count: u16, shards: u32) -> Self {
         Self { joining: true, ..Self::new(count, shards) }
     }
 
-    /// A cluster that so many of the members found together, whichever begins; the others join.
+    /// A cluster that any `expect` of the members bootstrap together. The others join.
     ///
     /// # Panics
-    /// When there is no room for it.
+    /// When there is not enough disk space.
     #[must_use]
     pub fn expecting(count: u16, expect: usize, shards: u32) -> Self {
         Self { expect: Some(expect), ..Self::new(count, shards) }
     }
 
-    /// Each shard has so many replicas, and not three.
+    /// Sets the number of replicas per shard. The default is three.
     #[must_use]
     pub fn replicated(mut self, replication: u32) -> Self {
         self.replication = replication;
         self
     }
 
-    /// Members that join are given up when they are away for so long, and not after five seconds.
+    /// Sets the time after which an absent member that joined is replaced. The default is 5 s.
     #[must_use]
     pub fn replaced_after(mut self, time: &'static str) -> Self {
         self.replace_after = time;
         self
     }
 
-    /// Gives keys to all members and to the client: everything is encrypted, and everyone proves who they are.
+    /// Gives keys to all members and to the client, so that all traffic is encrypted and
+    /// authenticated.
     ///
     /// # Panics
-    /// When they cannot be made.
+    /// When the keys cannot be created.
     #[must_use]
     pub fn with_keys(mut self) -> Self {
         let keys = self.dir.path().join("keys");
@@ -123,21 +125,21 @@ impl Members {
         self
     }
 
-    /// Members are processes of this program, which takes the words of `ring`.
+    /// Runs the members with this program, which takes the arguments of `ring`.
     #[must_use]
     pub fn running(mut self, program: impl Into<PathBuf>) -> Self {
         self.program = Some(program.into());
         self
     }
 
-    /// Says this, too, to each member at its start.
+    /// Passes these extra arguments to each member.
     #[must_use]
     pub fn saying(mut self, words: &[&str]) -> Self {
         self.words.extend(words.iter().copied().map(String::from));
         self
     }
 
-    /// Each member tells its [`Members::metrics`].
+    /// Makes each member serve its [`Members::metrics`].
     #[must_use]
     pub fn with_metrics(self) -> Self {
         self.saying(&["--metrics", "127.0.0.1:0"])
@@ -146,20 +148,21 @@ impl Members {
     /// The network that the members are in.
     ///
     /// # Panics
-    /// When they are in none of their own.
+    /// When the members are not in network namespaces.
     #[must_use]
     pub fn network(&self) -> &Network {
         self.network.as_ref().expect("the members were put into one")
     }
 
-    /// Runs `ring` with these words as a client of the cluster, to its end.
+    /// Runs `ring` with these arguments as a client of the cluster, and waits for it to exit.
     #[must_use]
     pub fn run(&self, words: &[&str]) -> Exit {
         let all: Vec<usize> = (0..self.running.len()).collect();
         Program::spawn(self.calling(&all, words)).wait_exit()
     }
 
-    /// The command `ring` with these words, as a client that is told of these members only.
+    /// The command `ring` with these arguments, as a client that is configured with these members
+    /// only.
     #[must_use]
     pub fn calling(&self, known: &[usize], words: &[&str]) -> Command {
         let known: Vec<String> = known.iter().map(|&k| self.address(k)).collect();
@@ -183,7 +186,7 @@ impl Members {
         format!("member-{}", k + 1)
     }
 
-    /// What holds a member's data directory and nothing else: a disk may be mounted there.
+    /// The directory that holds only a member's data directory. A disk may be mounted there.
     #[must_use]
     pub fn disk(&self, k: usize) -> PathBuf {
         self.dir.path().join(self.name(k))
@@ -200,17 +203,17 @@ impl Members {
         self.shards = shards;
     }
 
-    /// Sets a variable of the environment for all members started from now on.
+    /// Sets an environment variable for all members started from now on.
     pub fn set_env(&mut self, name: &str, value: impl Into<OsString>) {
         self.env.push((name.into(), value.into()));
     }
 
-    /// The members start without the variables that were set.
+    /// Clears the environment variables that were set for members.
     pub fn clear_env(&mut self) {
         self.env.clear();
     }
 
-    /// Where all of it is.
+    /// The root directory of the cluster's files.
     #[must_use]
     pub fn dir(&self) -> &Path {
         self.dir.path()
@@ -273,7 +276,7 @@ impl Members {
     /// Starts a member without waiting for it.
     ///
     /// # Panics
-    /// When it runs already.
+    /// When the member is already running.
     pub fn start(&mut self, k: usize) -> &Program {
         assert!(self.running[k].is_none(), "{} runs already", self.name(k));
         let program = Program::spawn(self.command(k));
@@ -300,7 +303,7 @@ impl Members {
     /// Waits until every shard has a leader, as `ring status` sees it.
     ///
     /// # Panics
-    /// When [`PATIENCE`] ends first.
+    /// When [`PATIENCE`] elapses first.
     pub fn wait_led(&self) {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -312,10 +315,10 @@ impl Members {
         }
     }
 
-    /// What a running member measures, by the names that Prometheus is told, labels included.
+    /// The metrics of a running member, by their Prometheus names including labels.
     ///
     /// # Panics
-    /// When it tells nothing, as it does unless [`Members::with_metrics`] was called.
+    /// When the member serves no metrics, which requires [`Members::with_metrics`].
     #[must_use]
     pub fn metrics(&self, k: usize) -> BTreeMap<String, u64> {
         let line = self.program(k).wait_line(" tells its metrics at ");
@@ -337,7 +340,7 @@ impl Members {
     /// The directory of keys that all members' keys are in.
     ///
     /// # Panics
-    /// When they have none.
+    /// When the members have no keys.
     #[must_use]
     pub fn keys(&self) -> &Path {
         self.keys.as_ref().expect("the members were given keys")
@@ -346,7 +349,7 @@ impl Members {
     /// A running member.
     ///
     /// # Panics
-    /// When it does not run.
+    /// When the member is not running.
     #[must_use]
     pub fn program(&self, k: usize) -> &Program {
         self.running[k].as_ref().expect("the member runs")
@@ -355,7 +358,7 @@ impl Members {
     /// `kill -9`.
     ///
     /// # Panics
-    /// When it does not run.
+    /// When the member is not running.
     pub fn kill(&mut self, k: usize) {
         self.running[k].take().expect("the member runs").kill();
     }
@@ -363,17 +366,17 @@ impl Members {
     /// Stops a member cleanly.
     ///
     /// # Panics
-    /// When it does not run, or does not stop with success.
+    /// When the member is not running, or exits with an error.
     pub fn stop(&mut self, k: usize) {
         let program = self.running[k].take().expect("the member runs");
         program.terminate();
         program.wait_exit().ok();
     }
 
-    /// Takes a member that ends by itself out of the cluster.
+    /// Takes the process of a member that is expected to exit by itself.
     ///
     /// # Panics
-    /// When it does not run.
+    /// When the member is not running.
     pub fn take(&mut self, k: usize) -> Program {
         self.running[k].take().expect("the member runs")
     }
@@ -387,7 +390,7 @@ impl Members {
         self.client_through(&all).await
     }
 
-    /// A client of the cluster, in this process, that is told of these members only.
+    /// A client in this process that is configured with these members only.
     ///
     /// # Panics
     /// When none of them can be reached.
@@ -395,7 +398,7 @@ impl Members {
         self.client_with(self.client_options(known)).await
     }
 
-    /// A client of the cluster, in this process, with such options.
+    /// A client in this process with the given options.
     ///
     /// # Panics
     /// When the cluster cannot be reached.
@@ -404,7 +407,7 @@ impl Members {
         opened.unwrap_or_else(|e| panic!("no client of {}: {e}", self.addresses()))
     }
 
-    /// The options of a client that is told of these members only.
+    /// The options of a client that is configured with these members only.
     ///
     /// # Panics
     /// When its keys cannot be read.

@@ -1,5 +1,5 @@
-//! The little that tests need and safe Rust cannot do, as C sources in `native/`, compiled when
-//! they are needed. The compiler is the one that links Rust programs.
+//! Test support that safe Rust cannot provide. The C sources in `native/` are compiled on demand,
+//! by the compiler that links Rust programs.
 
 use std::env;
 use std::fs;
@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::process::{self, Command, Stdio};
 use std::sync::OnceLock;
 
-/// The library that lets system calls on data files crash or fail; its source says how. None if
-/// there is no C compiler.
+/// The library that injects crashes and errors into system calls on data files; see its source.
+/// `None` if there is no C compiler.
 #[must_use]
 pub fn faults() -> Option<PathBuf> {
     static BUILT: OnceLock<Option<PathBuf>> = OnceLock::new();
@@ -27,7 +27,7 @@ fn compile(source: &str, name: &str, flags: &[&str]) -> Option<PathBuf> {
     let dir = test.ancestors().nth(2).expect("tests lie in target/PROFILE/deps").join("native");
     fs::create_dir_all(&dir).expect("the target directory can be written");
     let source = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("native").join(source);
-    // Made aside: other tests may compile it, or use it, at the same time.
+    // Compile under a temporary name: other tests may compile or use the file at the same time.
     let aside = dir.join(format!("{name}.{}", process::id()));
     let mut cc = Command::new("cc");
     cc.args(["-std=c11", "-Wall", "-Wextra", "-Werror", "-O1"]).args(flags);

@@ -1,15 +1,15 @@
-//! A network of its own for each member, whose cable can be pulled.
+//! A network namespace for each member, which a test can disconnect.
 
 use std::process::{self, Command};
 
 use crate::program::Program;
 
-/// Network namespaces, each with an own address, joined by a bridge on which this process is too. Gone when this is
-/// dropped.
+/// Network namespaces with one address each, joined by a bridge that this process is also on. They
+/// are removed on drop.
 #[derive(Debug)]
 pub struct Network {
     bridge: String,
-    /// The third number of all addresses.
+    /// The third octet of all addresses.
     place: u32,
     count: usize,
 }
@@ -18,16 +18,16 @@ impl Network {
     /// Makes `count` namespaces.
     ///
     /// # Errors
-    /// This machine cannot do that: which command failed.
+    /// The machine does not support this. The error names the command that failed.
     ///
     /// # Panics
-    /// When there are more than a test needs.
+    /// When `count` is too large.
     pub fn new(count: usize) -> Result<Self, String> {
         assert!(count < 100, "addresses end at 255, and names are short");
-        // Looked for before it is started, which must not fail.
+        // Check that `ip` exists first: a failure to start it later would panic.
         Command::new("ip").arg("-V").output().map_err(|error| format!("ip: {error}"))?;
         let id = process::id();
-        // Dropped, and with it what was made, when a later step fails.
+        // If a later step fails, dropping this removes everything created so far.
         let network = Self { bridge: format!("ring{id}"), place: id % 256, count };
         let bridge = &network.bridge;
         ip(&format!("link add {bridge} type bridge"))?;
@@ -46,7 +46,7 @@ impl Network {
         Ok(network)
     }
 
-    /// Where the `k`th member is reached, by the others and by this process.
+    /// The address of the `k`th member, for the other members and for this process.
     #[must_use]
     pub fn address(&self, k: usize) -> String {
         format!("{}:7400", self.host(k))
@@ -67,18 +67,18 @@ impl Network {
         inside
     }
 
-    /// Pulls a member's cable: nothing reaches it, nothing leaves it, and nobody is told.
+    /// Disconnects a member. Traffic in both directions is dropped silently.
     ///
     /// # Panics
-    /// When that cannot be done.
+    /// When the command fails.
     pub fn cut(&self, k: usize) {
         self.set_cable(k, "down");
     }
 
-    /// Plugs it in again.
+    /// Reconnects a member.
     ///
     /// # Panics
-    /// When that cannot be done.
+    /// When the command fails.
     pub fn heal(&self, k: usize) {
         self.set_cable(k, "up");
     }
@@ -91,7 +91,7 @@ impl Network {
         format!("{}-{k}", self.bridge)
     }
 
-    /// The end of the cable on the bridge. At most 15 bytes.
+    /// The name of the member's interface on the bridge. At most 15 bytes.
     fn cable(&self, k: usize) -> String {
         format!("{}-{k}", self.bridge)
     }
@@ -103,7 +103,7 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        // What was never made, or is gone already, cannot be deleted.
+        // Deleting fails for a namespace that was never created or is already gone.
         for k in 0..self.count {
             drop(ip(&format!("link del {}", self.cable(k))));
             drop(ip(&format!("netns del {}", self.namespace(k))));

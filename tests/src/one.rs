@@ -1,5 +1,5 @@
-//! A cluster of one with a log so small that it turns over within a hundred writes, and a fixed
-//! workload for it: what the program `one` runs, and what must be found afterwards.
+//! A cluster of one whose WAL is small enough to roll over within a hundred writes, the fixed
+//! workload that the program `one` runs on it, and the checks afterwards.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,7 +9,7 @@ use libring::{Data, Limits, Node, Options, Partition, Range, Timers};
 
 use crate::churn;
 
-/// How the cluster is set up.
+/// The options of the cluster.
 #[must_use]
 pub fn options(dir: &Path) -> Options {
     Options {
@@ -26,7 +26,7 @@ pub fn options(dir: &Path) -> Options {
     }
 }
 
-/// Where the `k`th write goes.
+/// The partition of the `k`th write.
 #[must_use]
 pub fn partition(node: &Node, k: u64) -> Partition {
     node.partition(&format!("p{}", k % PARTITIONS))
@@ -51,11 +51,11 @@ pub fn churns(k: u64) -> bool {
     k % 40 == 10
 }
 
-/// Opens the cluster on a directory and compares what it holds with what was promised: every write
-/// in `acknowledged`, and nothing else but what is in `tried`, all with their own values.
+/// Opens the cluster on a directory and checks its contents: it has every write in `acknowledged`,
+/// no other write except those in `tried`, and the right value for each.
 ///
 /// # Errors
-/// What is wrong.
+/// A description of the mismatch.
 pub async fn check(
     dir: &Path,
     acknowledged: &BTreeSet<u64>,
@@ -67,7 +67,7 @@ pub async fn check(
 /// As [`check`], after the program `one`, which also writes a large value.
 ///
 /// # Errors
-/// What is wrong.
+/// A description of the mismatch.
 pub async fn check_program(
     dir: &Path,
     acknowledged: &BTreeSet<u64>,
@@ -103,7 +103,7 @@ async fn check_all(
     node.close().await.map_err(|e| format!("does not close: {e}"))
 }
 
-/// The large value is whole, and not older than acknowledged.
+/// Checks that the large value is intact, and not older than its last acknowledged version.
 async fn check_large(node: &Node, acknowledged: &BTreeSet<u64>) -> Result<(), String> {
     let found = node.partition(LARGE).get(LARGE).await;
     let found = found.map_err(|e| format!("cannot be read: {e}"))?.map(|found| found.value);

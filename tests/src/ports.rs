@@ -1,8 +1,7 @@
 //! Ports that no other test uses, of this process or of another.
 //!
-//! A member that is killed needs its port again when it is started, so a port must stay reserved
-//! while nobody listens on it. Ports are taken from below the range from which systems take those
-//! of outgoing connections.
+//! A killed member needs its port again when it restarts, so a port must stay reserved while no
+//! process listens on it. Ports are taken from below the system's ephemeral range.
 
 use std::env;
 use std::fs::{self, File};
@@ -20,7 +19,7 @@ impl Ports {
     /// Reserves `count` ports.
     ///
     /// # Panics
-    /// When there are not so many.
+    /// When there are not enough free ports.
     #[must_use]
     pub fn reserve(count: u16) -> Self {
         let places = (LAST - FIRST) / count;

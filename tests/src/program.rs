@@ -1,4 +1,4 @@
-//! A process, its output, its end.
+//! A child process, with its output and exit status.
 
 use std::env;
 use std::fs;
@@ -15,7 +15,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::{PATIENCE, lock};
 
 /// The command `ring`, built from this source. It finds no `ring dev` unless the test gives it a
-/// home, and logs nothing beside what it says.
+/// home directory, and its log output is off.
 #[must_use]
 pub fn ring() -> Command {
     let mut command = Command::new(binary());
@@ -28,7 +28,7 @@ pub fn ring() -> Command {
     command
 }
 
-/// Runs `ring` with these words to its end.
+/// Runs `ring` with these arguments and waits for it to exit.
 #[must_use]
 pub fn run_ring(words: &[&str]) -> Exit {
     let mut command = ring();
@@ -47,9 +47,9 @@ pub struct Program {
 /// How a process ended.
 #[derive(Clone, Debug)]
 pub struct Exit {
-    /// What was run.
+    /// The command line.
     pub what: String,
-    /// Its exit code; none: a signal ended it.
+    /// The exit code, or `None` if a signal ended the process.
     pub code: Option<i32>,
     /// All of its stdout.
     pub stdout: String,
@@ -67,7 +67,7 @@ struct State {
 struct Seen {
     stdout: Vec<u8>,
     stderr: Vec<u8>,
-    /// Of stdout and stderr, those that have ended.
+    /// The number of output streams (stdout, stderr) that have ended.
     ended: usize,
     exit: Option<ExitStatus>,
 }
@@ -108,19 +108,20 @@ impl Program {
         Self { what, pid: pid.expect("process ids are positive"), state }
     }
 
-    /// Waits for a line that contains `needle` or for the end, and says whether the line came.
+    /// Waits for a line that contains `needle` or for the exit, and returns whether the line
+    /// appeared.
     ///
     /// # Panics
-    /// When [`PATIENCE`] ends first.
+    /// When [`PATIENCE`] elapses first.
     #[must_use]
     pub fn says_before_its_end(&self, needle: &str) -> bool {
         self.wait_for_line(needle).is_some()
     }
 
-    /// Waits for a line that contains `needle`, on stdout or stderr, and gives it.
+    /// Waits for a line that contains `needle`, on stdout or stderr, and returns it.
     ///
     /// # Panics
-    /// When the process ends first, or [`PATIENCE`] does.
+    /// When the process exits or [`PATIENCE`] elapses first.
     #[must_use]
     pub fn wait_line(&self, needle: &str) -> String {
         self.wait_for_line(needle).unwrap_or_else(|| {
@@ -131,7 +132,7 @@ impl Program {
     /// Waits until stdout has a line with `needle` after the first one with `mark`.
     ///
     /// # Panics
-    /// When the process ends first, or [`PATIENCE`] does.
+    /// When the process exits or [`PATIENCE`] elapses first.
     pub fn wait_line_after(&self, mark: &str, needle: &str) {
         let found = self.wait(PATIENCE, |seen| {
             let text = String::from_utf8_lossy(&seen.stdout);
@@ -144,17 +145,17 @@ impl Program {
         assert!(found == Some(true), "{what}: no \"{needle}\" after \"{mark}\":\n{}", output());
     }
 
-    /// Waits for the end.
+    /// Waits for the process to exit.
     ///
     /// # Panics
-    /// When [`PATIENCE`] ends first.
+    /// When [`PATIENCE`] elapses first.
     #[must_use]
     pub fn wait_exit(&self) -> Exit {
         let exit = self.exit_within(PATIENCE);
         exit.unwrap_or_else(|| panic!("{} does not end:\n{}", self.what, self.output()))
     }
 
-    /// Waits for the end; none if it does not come in time.
+    /// Waits for the process to exit. Returns `None` on timeout.
     #[must_use]
     pub fn exit_within(&self, patience: Duration) -> Option<Exit> {
         self.wait(patience, |seen| {
@@ -174,7 +175,7 @@ impl Program {
         self.state.lock().exit.is_some()
     }
 
-    /// As the system's `kill -9`; gives way at once, the process is gone when this returns.
+    /// Sends SIGKILL. The process has exited when this returns.
     pub fn kill(&self) {
         self.signal(Signal::KILL);
         let gone = self.wait(PATIENCE, |seen| seen.exit);
@@ -188,11 +189,11 @@ impl Program {
         );
     }
 
-    /// Stops the process where it is. When this returns, none of its threads runs, or will return
-    /// from a system call that it is in, until the process is killed.
+    /// Suspends the process. After this returns, none of its threads runs or returns from a system
+    /// call until the process is resumed or killed.
     ///
     /// # Panics
-    /// When it does not stop for [`PATIENCE`].
+    /// When the process does not stop within [`PATIENCE`].
     pub fn freeze(&self) {
         self.signal(Signal::STOP);
         let deadline = Instant::now() + PATIENCE;
@@ -202,16 +203,16 @@ impl Program {
         }
     }
 
-    /// Lets the process go on.
+    /// Resumes a suspended process.
     pub fn thaw(&self) {
         self.signal(Signal::CONT);
     }
 
-    /// A thread that may still do something: that neither stopped nor is deep in a system call,
-    /// at whose end it stops.
+    /// Finds a thread that may still run: one that is neither stopped nor in a system call at whose
+    /// end it stops.
     fn running_thread(&self) -> Option<String> {
         let threads = format!("/proc/{}/task", self.pid.as_raw_nonzero());
-        // It may have ended and be gone; whoever kills it then will see that.
+        // The process may have exited. The caller that kills it will notice that.
         let threads = fs::read_dir(threads).ok()?;
         // A thread that ends meanwhile has no state.
         let states =
@@ -227,18 +228,18 @@ impl Program {
         self.signal(Signal::TERM);
     }
 
-    /// As Ctrl-C does.
+    /// Sends SIGINT, as Ctrl-C does.
     pub fn interrupt(&self) {
         self.signal(Signal::INT);
     }
 
-    /// The number of the process.
+    /// The process id.
     #[must_use]
     pub fn id(&self) -> i32 {
         self.pid.as_raw_nonzero().get()
     }
 
-    /// What it said so far, for messages.
+    /// The output so far, for failure messages.
     #[must_use]
     pub fn output(&self) -> String {
         let seen = self.state.lock();
@@ -257,7 +258,7 @@ impl Program {
         }
     }
 
-    /// None if the process ends without it.
+    /// Returns `None` if the process exits without printing the line.
     fn wait_for_line(&self, needle: &str) -> Option<String> {
         let found = self.wait(PATIENCE, |seen| {
             let line =
@@ -295,21 +296,21 @@ impl Drop for Program {
 }
 
 impl Exit {
-    /// Asserts that it went well and gives what it said.
+    /// Asserts that the process succeeded, and returns its output.
     ///
     /// # Panics
-    /// When it did not.
+    /// When the process failed.
     #[track_caller]
     pub fn ok(&self) -> &str {
         assert_eq!(self.code, Some(0), "{self:?}");
         &self.stdout
     }
 
-    /// Asserts a refusal as users should see it: this exit code, one line on stderr that begins
-    /// with `ring: ` and contains each of `needles`. Gives that line.
+    /// Asserts the error format that users should see: this exit code, and one line on stderr that
+    /// begins with `ring: ` and contains each of `needles`. Returns that line.
     ///
     /// # Panics
-    /// When it is not so.
+    /// When the assertion fails.
     #[track_caller]
     pub fn refused(&self, code: i32, needles: &[&str]) -> &str {
         assert_eq!(self.code, Some(code), "{self:?}");
@@ -333,7 +334,7 @@ impl State {
         thread::spawn(move || {
             let mut from = BufReader::new(from);
             let mut line = Vec::new();
-            // What cannot be read any more is at its end for us.
+            // A read error counts as the end of the stream.
             while from.read_until(b'\n', &mut line).is_ok_and(|n| n > 0) {
                 let mut seen = state.lock();
                 match stream {
@@ -350,8 +351,7 @@ impl State {
     fn reap(self: &Arc<Self>, mut child: Child) {
         let state = Arc::clone(self);
         thread::spawn(move || {
-            // Looked at without reaping first, so that the id stays the child's until the lock is
-            // held.
+            // Wait without reaping first, so that the id is not reused before the lock is held.
             wait_without_reaping(&child);
             let mut seen = state.lock();
             seen.exit = Some(child.wait().expect("a child can be waited for"));
@@ -387,11 +387,12 @@ fn describe(command: &Command) -> String {
     format!("{} {}", program.display(), words.collect::<Vec<_>>().join(" "))
 }
 
-/// The binary `ring`, built as these tests were: in the same target directory, with the same
-/// profile. `cargo test` does not build it for another package's tests, and an old one would make
-/// tests lie, so cargo is always asked; it has nothing to do when the binary is fresh. Asked for it
-/// as a part of the workspace, as features of dependencies are then nearly those with which all
-/// tests are built, and little is built twice.
+/// The binary `ring`, built in the same target directory and with the same profile as these tests.
+///
+/// `cargo test` does not build it for another package's tests, and a stale binary would give wrong
+/// results, so cargo always runs; it does nothing if the binary is up to date. The build selects
+/// the whole workspace, so that dependencies have nearly the same features as in the tests and
+/// little is built twice.
 fn binary() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| {

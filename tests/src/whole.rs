@@ -1,4 +1,5 @@
-//! A cluster that is whole again: not by what a client was told some time ago, but by what its members say now.
+//! Waits for a cluster to recover fully, as shown by the current status of its members and not by a
+//! client's cached view.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -14,15 +15,18 @@ use crate::PATIENCE;
 /// Members' ids by name.
 pub type Ids = BTreeMap<String, MemberId>;
 
-/// How far each group had committed at some time.
+/// The commit index of each group at one time.
 type Marks = BTreeMap<GroupId, LogIndex>;
 
-/// Waits until exactly these members are registered, none of them on its way out, each taking all others for alive; and
-/// until every shard has as many voters as it can have, with nothing on the move, each of which is there, *is* the
-/// replica that the directory means, and has applied all that was committed when this was called. Gives their ids.
+/// Waits until the cluster has recovered fully, and returns the ids of its members:
+///
+/// - Exactly these members are registered, none is leaving, and each sees all others as alive.
+/// - Every shard has as many voters as it can have, and no replica is moving.
+/// - Each voter is up, is the replica that the registry names, and has applied all entries that
+///   were committed at the time of this call.
 ///
 /// # Panics
-/// When [`PATIENCE`] ends first: with what is missing.
+/// When [`PATIENCE`] elapses first. The message names the unmet condition.
 pub async fn wait_whole(client: &Node, shards: u32, names: &[&str]) -> Ids {
     let deadline = Instant::now() + PATIENCE;
     let mut events = client.events();
@@ -31,7 +35,8 @@ pub async fn wait_whole(client: &Node, shards: u32, names: &[&str]) -> Ids {
         let statuses = statuses(client).await;
         let missing = match client.directory() {
             None => String::from("the directory is not known"),
-            // Looked at anew afterwards: what was committed before the call is what a later leader has.
+            // Check again afterwards: a later leader has every entry that was committed before the
+            // call.
             Some(table) if marks.is_empty() => match self::marks(&table, &statuses) {
                 Ok(found) => {
                     marks = found;
@@ -49,7 +54,7 @@ pub async fn wait_whole(client: &Node, shards: u32, names: &[&str]) -> Ids {
             }
         };
         assert!(Instant::now() < deadline, "{names:?} are not whole: {missing}\n{statuses:#?}");
-        // Nobody tells how far a replica is: it is asked again.
+        // No event reports a replica's progress, so poll.
         drop(tokio::time::timeout(AGAIN, events.next()).await);
     }
 }
@@ -57,13 +62,13 @@ pub async fn wait_whole(client: &Node, shards: u32, names: &[&str]) -> Ids {
 /// The registered members' ids by name, as far as a client knows.
 ///
 /// # Panics
-/// When it knows nothing.
+/// When the client knows no members.
 #[must_use]
 pub fn ids(table: &Table) -> Ids {
     table.members.iter().map(|member| (member.name.clone(), member.id)).collect()
 }
 
-/// What a cluster is to be like.
+/// The expected state of a cluster.
 struct Wanted<'a> {
     names: &'a [&'a str],
     shards: u32,
@@ -71,7 +76,7 @@ struct Wanted<'a> {
 }
 
 impl Wanted<'_> {
-    /// What is not as it should be.
+    /// Describes the conditions that are not met yet.
     fn missing(
         &self,
         table: &Table,
@@ -115,20 +120,20 @@ impl Wanted<'_> {
     }
 }
 
-/// What the members that answer say of themselves.
+/// The status of each member that responds.
 async fn statuses(client: &Node) -> BTreeMap<MemberId, MemberStatus> {
     let mut asked = JoinSet::new();
     for member in client.members() {
         let client = client.clone();
-        // Who is away is not waited for.
+        // Do not wait for an unreachable member.
         asked.spawn(async move { tokio::time::timeout(ANSWER, client.status(member.id)).await });
     }
     let answers = asked.join_all().await.into_iter().flatten().flatten();
     answers.map(|status| (status.member, status)).collect()
 }
 
-/// What the leaders of all groups have committed, each the one of the highest term that anyone knows; or a group
-/// without one.
+/// The commit index of each group, from its leader in the highest known term. The error is a group
+/// without such a leader.
 fn marks(table: &Table, statuses: &BTreeMap<MemberId, MemberStatus>) -> Result<Marks, GroupId> {
     let held = || statuses.values().flat_map(|status| &status.groups);
     let mark = |group: GroupId| {

@@ -1,5 +1,5 @@
-//! Who is alive, as processes find out: one that is stopped where it is becomes a suspect, then dead, and alive again
-//! when it goes on.
+//! Failure detection between processes: a suspended member becomes suspect, then dead, and alive
+//! again when it resumes.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -7,8 +7,8 @@ use std::time::Instant;
 use tests::members::Members;
 use tests::program::run_ring;
 
-/// With datagrams in the clear, and sealed. The network sees nothing of a stopped process: its system takes what is
-/// sent to it and keeps its connections.
+/// Runs with plain and with sealed datagrams. The network does not reveal a suspended process: its
+/// kernel accepts data and keeps its connections open.
 #[test]
 fn a_stopped_process_fails_and_returns() {
     for with_keys in [false, true] {
@@ -38,13 +38,13 @@ fn a_stopped_process_fails_and_returns() {
     }
 }
 
-/// The key that seals datagrams is changed as `docs/security.md` says, while all are up. After each
-/// step one member is started again, so the others must have taken the file to understand it.
-/// Nobody takes another for dead, and each opens all that the others seal.
+/// The datagram key is rotated as `docs/guide/security.md` describes, while all members are up. One
+/// member restarts after each step, so the others must have reloaded the file to read its
+/// datagrams. No member is declared dead, and every datagram is opened.
 #[test]
 fn datagrams_are_opened_while_their_key_is_changed() {
     let mut members = Members::new(3, 4).with_keys().with_metrics();
-    // Little has to be waited for, and on a slow machine a suspect has time to answer.
+    // The test has few waits, and a suspect has time to respond on a slow machine.
     members =
         members.saying(&["--probe-interval", "200ms", "--suspicion-min", "100", "--log", "info"]);
     members.start_all();
@@ -68,8 +68,8 @@ fn datagrams_are_opened_while_their_key_is_changed() {
     nobody_was_dead(&members);
 }
 
-/// Waits until all members are connected. From then on they open every datagram: none is refused while each receives
-/// several of both others.
+/// Waits until all members are connected. From then on they open every datagram: none is refused
+/// while each receives several of both others.
 fn all_is_opened(members: &Members) {
     let deadline = Instant::now() + tests::PATIENCE;
     let measure = || -> Vec<BTreeMap<String, u64>> { (0..3).map(|k| members.metrics(k)).collect() };
@@ -94,7 +94,7 @@ fn all_is_opened(members: &Members) {
     }
 }
 
-/// No running member has told that another one is dead.
+/// Asserts that no running member has reported another as dead.
 fn nobody_was_dead(members: &Members) {
     for k in 0..3 {
         let output = members.program(k).output();
@@ -102,7 +102,7 @@ fn nobody_was_dead(members: &Members) {
     }
 }
 
-/// Waits until `ring members` shows the three so, whichever of them it asks.
+/// Waits until `ring members` shows these states, whichever member it queries.
 fn wait_states(members: &Members, expected: [&str; 3]) {
     let deadline = Instant::now() + tests::PATIENCE;
     loop {
@@ -114,7 +114,7 @@ fn wait_states(members: &Members, expected: [&str; 3]) {
     }
 }
 
-/// What `ring members` shows of the three.
+/// The states of the three members, as `ring members` shows them.
 fn states(members: &Members) -> Vec<String> {
     let exit = members.run(&["--json", "members"]);
     let said: serde_json::Value = serde_json::from_str(exit.ok()).expect("JSON was asked for");

@@ -24,7 +24,8 @@ fn parsed(exit: &Exit) -> Value {
     serde_json::from_str(exit.ok()).expect("one line of JSON")
 }
 
-/// A teller that has found the bank's total right, and a stage whose first log has come through.
+/// Starts a teller and a stage. Waits until the teller has verified the bank's total and the first
+/// record has passed the stage.
 fn load(members: &Members) -> [Program; 2] {
     let both =
         [(env!("CARGO_BIN_EXE_teller"), "audit 1:"), (env!("CARGO_BIN_EXE_stage"), "is through")];
@@ -37,11 +38,11 @@ fn load(members: &Members) -> [Program; 2] {
     })
 }
 
-/// What was acknowledged in each machine.
+/// The acknowledged results in each state machine.
 struct Acknowledged {
     key: Value,
     token: u64,
-    /// What the stage has said.
+    /// The output of the stage.
     logs: String,
 }
 

@@ -1,9 +1,9 @@
-//! Rot: every byte of a log is flipped, and every file cut short at every length. Recovery names
-//! the file and the place, or goes on without what no later batch vouches for; it never reads
-//! anything else than what was written.
+//! Corruption: every byte of a WAL is flipped, and every file is truncated at every length.
+//! Recovery either names the file and offset, or drops only batches that no later batch records as
+//! durable. It never returns data that was not written.
 //!
-//! `RING_FLIP_STRIDE` says how many bytes lie between two that are flipped, at most (8 without it;
-//! 1: every byte).
+//! `RING_FLIP_STRIDE` sets the maximum distance in bytes between two flipped bytes. The default is
+//! 8, and 1 flips every byte.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
@@ -24,7 +24,7 @@ use tests::program::run_ring;
 use tests::whole::wait_whole;
 use tokio::runtime::Runtime;
 
-/// A log as recovery reads it.
+/// A WAL as recovery reads it.
 type Files = BTreeMap<SegmentId, Bytes>;
 
 #[test]
@@ -43,10 +43,10 @@ fn every_flipped_byte_of_a_member_of_three_is_noticed() {
     log.lose_files();
 }
 
-/// A library opened on a directory with rot says what recovery says, and changes nothing: flipped
-/// back, everything is there.
+/// Opening a node on a corrupt directory returns the recovery error and changes nothing: after the
+/// byte is flipped back, all data is there.
 #[test]
-fn a_node_does_not_open_on_rot() {
+fn a_node_does_not_open_on_a_corrupt_wal() {
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
     let runtime = Runtime::new().expect("worker threads can be started");
     let written: BTreeSet<u64> = (0..WRITES).collect();
@@ -73,11 +73,11 @@ fn a_node_does_not_open_on_rot() {
     checked.unwrap_or_else(|e| panic!("nothing is wrong any more: {e}"));
 }
 
-/// The whole way, with processes: a member with rot in its log says what, where and what to do, and
-/// does not start; the two others go on. With rot in its last batch it starts, and learns again
-/// from them what it forgot.
+/// End to end, with processes. A member with a corrupt WAL reports the problem, its location and
+/// the remedy, and does not start; the other two continue. If only its last batch is corrupt, it
+/// starts and gets the lost entries from them.
 #[test]
-fn a_member_with_rot_refuses_to_start_and_the_others_go_on() {
+fn a_member_with_a_corrupt_wal_refuses_to_start_and_the_others_continue() {
     let mut members = Members::new(3, 4);
     members.start_all();
     let runtime = Runtime::new().expect("worker threads can be started");
@@ -98,7 +98,8 @@ fn a_member_with_rot_refuses_to_start_and_the_others_go_on() {
         members.start(2);
         members.wait_up(2);
     }
-    // The last batch must be no record of its start: without that one it would be an older directory.
+    // The last batch must not be the WAL record of the start: without that, the directory would
+    // look rolled back.
     whole();
     kv(&["put", "last", "v"]);
     whole();
@@ -132,7 +133,7 @@ fn a_member_with_rot_refuses_to_start_and_the_others_go_on() {
     members.start(2);
     members.wait_up(2);
     whole();
-    // Now it is needed.
+    // Now the majority needs this member.
     members.kill(0);
     for start in 0..3 {
         for k in 0..8 {
@@ -142,24 +143,24 @@ fn a_member_with_rot_refuses_to_start_and_the_others_go_on() {
     kv(&["put", "at last", "v"]);
 }
 
-/// A log, and what it said when it was whole.
+/// A WAL, and the result of its recovery before any damage.
 struct Log {
     files: Files,
     whole: Recovered,
-    /// Of each file, how many bytes count.
+    /// The number of valid bytes in each file.
     counted: BTreeMap<SegmentId, u64>,
-    /// Every batch that counts, in order.
+    /// Every valid batch, in order.
     batches: Vec<Batch>,
 }
 
-/// What became of a log that was damaged.
+/// The outcomes of recovering damaged WALs.
 #[derive(Debug, Default)]
 struct Tally {
-    /// An error named file and place.
+    /// An error named the file and offset.
     refused: usize,
-    /// What no later batch vouches for is void.
+    /// Recovery dropped batches that no later batch records as durable.
     torn: usize,
-    /// Nothing that counts was hit.
+    /// No valid byte was damaged.
     harmless: usize,
 }
 
@@ -194,7 +195,7 @@ impl Log {
         log
     }
 
-    /// Whether a later batch knew that this one was durable.
+    /// Whether a later batch records this one as durable.
     fn is_vouched(&self, batch: &Batch) -> bool {
         self.batches.iter().any(|other| other.durable >= batch.seq)
     }
@@ -255,7 +256,8 @@ impl Log {
                         assert_eq!(found, self.whole, "{what}: nothing that counts was hit");
                         tally.harmless += 1;
                     }
-                    // As if the power had been cut before the rest was synced: a disk that lied.
+                    // This looks like a power cut on a disk that reported a sync without performing
+                    // it.
                     Ok(found) if Some(*segment) == last => {
                         let gone = |other: &Batch| {
                             other.segment == *segment && other.offset + other.len > len
@@ -277,7 +279,8 @@ impl Log {
         assert!(tally.refused > 0 && tally.torn > 0, "{tally:?}");
     }
 
-    /// Each file is lost. The last one is missed by nobody, as with a disk that lied.
+    /// Removes each file in turn. Loss of the last one is undetectable, as with a disk that ignores
+    /// syncs.
     fn lose_files(&self) {
         for segment in self.files.keys() {
             let what = format!("{} is lost", segment_name(*segment));
@@ -314,7 +317,7 @@ impl Log {
         })
     }
 
-    /// What is there is what was there, but for what the batches in question said.
+    /// Checks that the recovered state is unchanged, except for the contents of the lost batches.
     fn judge_rest(&self, found: &Recovered, gone: impl Fn(&Batch) -> bool, what: &str) {
         let mut lost: BTreeSet<(u32, u64, u64)> = BTreeSet::new();
         for batch in self.batches.iter().filter(|batch| gone(batch)) {
@@ -354,7 +357,7 @@ fn place_of(error: &RecoveryError) -> Option<(SegmentId, u64)> {
     }
 }
 
-/// The log of a cluster of one that was killed twice, the second time in the middle of a write.
+/// The WAL of a cluster of one that was killed twice, the second time in the middle of a write.
 fn log_of_one() -> Log {
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
     let runtime = Runtime::new().expect("worker threads can be started");
@@ -379,7 +382,7 @@ fn log_of_one() -> Log {
     log
 }
 
-/// The log of a member of three that was stopped.
+/// The WAL of a stopped member of a cluster of three.
 fn log_of_three() -> Log {
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
     let ports = Ports::reserve(3);
@@ -398,8 +401,8 @@ fn log_of_three() -> Log {
         let nodes = [opened.0, opened.1, opened.2];
         let [first, second, third] = nodes.map(|node| node.unwrap_or_else(|e| panic!("{e}")));
         put_all(&first, 0).await;
-        // Without the third, each write waits for the second's disk. One that lags would end with
-        // many batches that none vouches for.
+        // Without the third member, each write waits for the second's disk. A lagging member would
+        // end with many batches that no later batch records as durable.
         third.close().await.unwrap_or_else(|e| panic!("{e}"));
         for k in WRITES..WRITES + 8 {
             let put = one::partition(&first, k).put(one::key(k), one::value(k)).await;
@@ -412,7 +415,7 @@ fn log_of_three() -> Log {
     Log::read(&dir.path().join("member-1").join("log"))
 }
 
-/// As the cluster of one has them, but for a log that is not cut.
+/// The options of the cluster of one, but with a WAL that is never compacted.
 fn options(dir: &Path) -> Options {
     let options = one::options(dir);
     Options { limits: Limits { log_bytes: 1 << 20, ..options.limits }, ..options }

@@ -1,7 +1,7 @@
 //! libring from C: `tests/c/*.c`, the header, the programs of the documentation, compiled and run.
 //!
-//! Each program runs plain. Some also run under valgrind, which must find nothing: no error, no byte
-//! lost. All of them do when RING_VALGRIND=all; that takes minutes.
+//! Each program runs natively. Some also run under valgrind, which must report no error and no
+//! leak. With `RING_VALGRIND=all` all of them do, which takes minutes.
 
 use std::env;
 use std::fs;
@@ -92,7 +92,8 @@ fn valgrind_finds_nothing() {
     }
 }
 
-/// A connection with keys that breaks while a thread of the program writes to it does not end the program.
+/// A connection with keys that breaks while a thread of the program writes to it does not end the
+/// program.
 #[test]
 fn a_broken_secured_connection_is_no_signal() {
     let name = "a_broken_secured_connection_is_no_signal";
@@ -128,7 +129,7 @@ fn the_header_compiles_as_c_and_as_cpp() {
     }
 }
 
-/// What the library exports is what `ffi/exports.txt` lists.
+/// The library exports exactly the symbols in `ffi/exports.txt`.
 #[test]
 fn nothing_else_is_exported() {
     let name = "nothing_else_is_exported";
@@ -148,7 +149,7 @@ fn nothing_else_is_exported() {
     assert_eq!(exported, listed);
 }
 
-/// The example talks to a `ring dev`. The other programs need none.
+/// The example connects to a `ring dev`. The other programs need no cluster.
 #[test]
 fn what_the_documents_show_works() {
     let Some(place) = Place::new("what_the_documents_show_works", Library::Plain) else {
@@ -223,7 +224,8 @@ fn every_operation_has_an_example() {
     }
 }
 
-/// The example of a request with streams: two processes, texts shorter and much longer than what either may hold.
+/// Runs the example of a request with streams in two processes, with texts both shorter and much
+/// longer than either may buffer.
 #[test]
 fn a_stream_goes_through_two_processes_and_back() {
     let Some(place) = Place::new("a_stream_goes_through_two_processes_and_back", Library::Plain)
@@ -256,14 +258,14 @@ struct Place {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Library {
-    /// As it is shipped.
+    /// The library as it is shipped.
     Plain,
     /// With the operations that only tests need.
     WithTestOps,
 }
 
 impl Place {
-    /// None, and a counted skip: there is no C compiler.
+    /// Returns `None` and records a skip if there is no C compiler.
     fn new(test: &str, library: Library) -> Option<Self> {
         if Command::new("cc").arg("--version").output().is_err() {
             skip(test, "no C compiler (cc)");
@@ -311,8 +313,8 @@ impl Place {
         assert_eq!(exit.code, Some(0), "{}: {exit:#?}", case.name);
     }
 
-    /// Saves the program that a page has below a heading, and types what follows it, with this
-    /// test's libraries in place of the checkout's.
+    /// Saves the program below a heading of a page, and runs the commands that follow it, with this
+    /// test's libraries instead of the checkout's.
     fn type_program(&self, page: &str, heading: &str) {
         let (_, section) = page.split_once(heading).expect("the page has the heading");
         let (program, _) = block(section, "c");
@@ -342,7 +344,7 @@ impl Place {
 }
 
 impl Library {
-    /// For the linker.
+    /// The name for the linker.
     fn name(self) -> &'static str {
         match self {
             Self::Plain => "ring",
@@ -351,7 +353,7 @@ impl Library {
     }
 }
 
-/// The first block of a language, and what follows it.
+/// Returns the first code block in a language, and the text after it.
 fn block<'a>(text: &'a str, language: &str) -> (&'a str, &'a str) {
     let (_, block) =
         text.split_once(&format!("```{language}\n")).expect("a block of this language");

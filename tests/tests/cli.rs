@@ -1,4 +1,5 @@
-//! Everything that users and disks do wrong: one clear line, the right exit code, nothing lost.
+//! User errors and disk faults: each gives one clear line and the right exit code, and loses no
+//! data.
 
 use std::fs;
 use std::io::Write;
@@ -51,7 +52,8 @@ impl One {
         Program::spawn(self.client(words)).wait_exit()
     }
 
-    /// Starts it, writes, kills it, twice: its log has a sealed segment with data, and another.
+    /// Starts the member, writes and kills it, twice. Its WAL then has a sealed segment with data,
+    /// and a second segment.
     fn with_sealed_segment(&self) -> PathBuf {
         for value in ["first", "second"] {
             let member = self.start();
@@ -109,7 +111,7 @@ fn a_cluster_that_is_not_there_is_noticed_at_once() {
 }
 
 #[test]
-fn somebody_who_never_answers_is_given_up_in_time() {
+fn a_call_to_a_silent_peer_times_out() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let address = silent.local_addr().expect("it is bound").to_string();
     let words = ["--connect", &address, "--timeout", "500ms", "kv", "get", "k"];
@@ -244,7 +246,7 @@ fn compare_and_set_says_what_it_found() {
 }
 
 #[test]
-fn scans_go_where_they_are_told() {
+fn scans_follow_their_flags() {
     let one = One::new();
     let _member = one.start();
     for key in ["a1", "a2", "b1"] {
@@ -269,7 +271,7 @@ fn scans_go_where_they_are_told() {
     one.run(&["kv", "batch", "--put", "k", "v", "--del", "k"]).refused(2, &["'k' is given twice"]);
     one.run(&["kv", "batch"]).refused(2, &["--put"]);
 
-    // Beside the keys, and in each line for programs: what a watch is to go on after.
+    // The revision at which a watch can resume is printed beside the keys, and in each JSON line.
     let scan = one.run(&["kv", "scan"]);
     assert!(scan.stderr.contains("revision 4:") && scan.stderr.contains("--after 4"), "{scan:?}");
     let scan = one.run(&["--json", "kv", "scan", "--prefix", "a"]);
@@ -285,7 +287,7 @@ fn scans_go_where_they_are_told() {
 }
 
 #[test]
-fn a_watch_shows_what_was_and_what_comes() {
+fn a_watch_shows_past_and_new_changes() {
     let one = One::new();
     let _member = one.start();
     one.run(&["kv", "put", "a1", "v"]).ok();
@@ -356,8 +358,9 @@ fn a_shard_without_a_leader_makes_status_fail() {
     assert!(!said.stdout.contains("contended"), "nobody can say who waits for what: {said:?}");
 }
 
-/// While one of three is away another is not let go, and the command line says who is missing and what force would
-/// risk. By force it goes; what was written is there. Who is away cannot be told to go.
+/// While one of three members is down, a leave of another is refused, and the command names the
+/// missing member and the risk of forcing. A forced leave succeeds and keeps the data. A member
+/// that is down cannot be asked to leave.
 #[test]
 fn a_leave_that_would_lose_the_majority_is_refused_and_can_be_forced() {
     let mut members = Members::joining(3, 4).replaced_after("5m");
@@ -436,13 +439,13 @@ fn a_rolled_back_directory_is_refused() {
     fs::remove_dir_all(members.data(2)).expect("the directory is ours");
     fs::rename(&backup, members.data(2)).expect("the directory is ours");
     members.start(2);
-    // What the directory says is enough to be up; the peers refuse it as soon as they are asked.
+    // The data directory is enough for the member to come up. The peers refuse it on first contact.
     let exit = members.take(2).wait_exit();
     exit.refused(6, &["older than what a peer has seen", "bring back the newer directory"]);
 }
 
 #[test]
-fn damage_in_the_log_is_named_with_its_place_and_a_way_out() {
+fn wal_damage_is_reported_with_its_offset_and_a_remedy() {
     let one = One::new();
     let segment = one.with_sealed_segment();
     let name = segment.file_name().and_then(|name| name.to_str());
@@ -455,7 +458,7 @@ fn damage_in_the_log_is_named_with_its_place_and_a_way_out() {
     assert!(fsck().ok().contains("the log is sound"));
 
     let mut bytes = fs::read(&segment).expect("it is there");
-    // A member that is killed leaves zeros behind its last batch.
+    // A killed member leaves zeros after its last batch.
     let middle = bytes.iter().rposition(|byte| *byte != 0).expect("it has batches") / 2;
     bytes[middle] ^= 0x10;
     fs::write(&segment, &bytes).expect("the directory is ours");
@@ -529,7 +532,7 @@ impl Mounted {
 
 impl Drop for Mounted {
     fn drop(&mut self) {
-        // Lazily: a member that a failed test has left may still be there for a moment.
+        // Unmount lazily: a member left by a failed test may still run for a moment.
         let unmounted = Command::new("umount").arg("--lazy").arg(&self.0).status();
         if !unmounted.is_ok_and(|status| status.success()) {
             drop(writeln!(std::io::stderr(), "{} stays mounted", self.0.display()));

@@ -1,4 +1,4 @@
-//! The same calls with the same answers in every language: see `tests/conformance/README.md`.
+//! The same calls give the same results in every language: see `tests/conformance/README.md`.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -42,7 +42,7 @@ fn python_answers_as_all_do() {
     all_calls("Python", driver);
 }
 
-/// `docs/calls.md` is what the drivers say, and no language lacks a call.
+/// `docs/reference/calls.md` matches the calls that the drivers report, and no language lacks a call.
 #[test]
 fn the_table_of_calls_has_no_hole() {
     let name = "the_table_of_calls_has_no_hole";
@@ -134,7 +134,7 @@ fn all_calls(language: &str, driver: Command) {
     drop(members);
 }
 
-/// Three members with handlers that do what `README.md` says.
+/// Three members with the handlers that `README.md` describes.
 async fn members(ports: &Ports) -> Vec<Node> {
     let names = ["one", "two", "three"];
     let listed = || names.iter().enumerate().map(|(k, name)| ((*name).into(), ports.address(k)));
@@ -198,7 +198,7 @@ impl Drop for Driver {
     }
 }
 
-/// A call with what is known in place of its variables.
+/// Substitutes the known values for the variables of a call.
 fn insert(call: &str, known: &BTreeMap<String, String>) -> String {
     let word = |word: &str| match word.split_once("=$") {
         Some((name, variable)) => format!("{name}={}", known[variable]),
@@ -207,7 +207,7 @@ fn insert(call: &str, known: &BTreeMap<String, String>) -> String {
     call.split(' ').map(word).collect::<Vec<String>>().join(" ")
 }
 
-/// Whether an answer is the one expected; then what is known afterwards.
+/// Compares a response with the expected one. On a match, returns the updated variables.
 fn compare(
     expected: &str,
     answer: &str,
@@ -283,7 +283,7 @@ fn root() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
 }
 
-/// Between two calls of which the first was not answered as expected.
+/// The delay before retrying a call that had an unexpected response.
 const AGAIN: Duration = Duration::from_millis(20);
 const CALLS: &str = include_str!("../conformance/calls.txt");
 const TABLE: &str = "# All calls, by language\n\nMade from what the suite in `tests/conformance` calls, with the \

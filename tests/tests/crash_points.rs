@@ -1,7 +1,7 @@
-//! Every system call on a data file as a place to crash at, and as one that fails: a cluster of one
-//! loses nothing that it acknowledged, stops with a line that says why, and starts again.
+//! Injects a crash or an error at every system call on a data file. A cluster of one must lose no
+//! acknowledged write, stop with a line that gives the cause, and start again.
 //!
-//! `RING_CRASH_POINTS` says how many points each test draws, or `all`.
+//! `RING_CRASH_POINTS` sets the number of points that each test samples, or `all`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
@@ -29,8 +29,7 @@ fn a_crash_at_any_call_loses_nothing() {
     assert!(report.contains_key("killed"), "no crash was met: {report:?}");
 }
 
-/// A call fails, a write falls short, the disk is full from there on, or a sync fails and what it
-/// should have made durable is gone.
+/// A call fails, a write is short, the disk fills up, or a sync fails and its data is lost.
 #[test]
 fn an_error_at_any_call_loses_nothing() {
     const NAME: &str = "an_error_at_any_call_loses_nothing";
@@ -42,7 +41,7 @@ fn an_error_at_any_call_loses_nothing() {
     assert!(report.contains_key("halted"), "no error was met: {report:?}");
 }
 
-/// A process without free descriptors has no disk error. A running member waits, and a starting one
+/// Running out of file descriptors is not a disk error. A running member waits, and a starting one
 /// names the limit.
 #[test]
 fn a_want_of_descriptors_halts_no_member() {
@@ -55,8 +54,8 @@ fn a_want_of_descriptors_halts_no_member() {
     assert!(report.keys().any(|how| how.starts_with("went on")), "no call was met: {report:?}");
 }
 
-/// After a failed sync the system may mark bytes clean that are on no disk. Another sync would
-/// succeed without writing them. So a start rewrites them before it syncs them.
+/// After a failed sync, the kernel may mark pages clean that were never written. Another sync would
+/// succeed without writing them, so a start rewrites them before it syncs.
 #[test]
 fn what_no_batch_knew_durable_is_written_anew() {
     const NAME: &str = "what_no_batch_knew_durable_is_written_anew";
@@ -75,8 +74,8 @@ fn what_no_batch_knew_durable_is_written_anew() {
     assert_eq!(last.path, synced.path);
 }
 
-/// A disk that lies makes a cluster of one lose what it acknowledged, and this is seen: otherwise
-/// the tests above would prove nothing.
+/// A disk that ignores syncs makes a cluster of one lose acknowledged writes, and the check detects
+/// this. Otherwise the tests above would prove nothing.
 #[test]
 fn a_sync_that_lies_is_seen() {
     const NAME: &str = "a_sync_that_lies_is_seen";
@@ -93,8 +92,8 @@ fn a_sync_that_lies_is_seen() {
         .map(|(at, _)| at)
         .collect();
     let runtime = Runtime::new().expect("worker threads can be started");
-    // Not each time: what is lost may be no write, or in the store already; and a run may end before
-    // a sync that another one reached.
+    // Not in every run: the lost data may hold no write, or be in the store already, and a run may
+    // end before a sync that another run reached.
     let (early, late) = syncs.split_at(syncs.len() / 2);
     let seen = late.iter().chain(early.iter().rev()).any(|at| {
         let ended = run_one(&runtime, &faults, &life, Kind::Lie, *at);
@@ -103,9 +102,9 @@ fn a_sync_that_lies_is_seen() {
     assert!(seen, "no lost write was noticed");
 }
 
-/// The library that lets calls fail sees every one that a tracer sees: otherwise the tests above
-/// would leave some out. It cannot see those that a program makes without the C library; they are
-/// let crash and fail by the tracer.
+/// The fault injection library sees every call that a tracer sees. Otherwise the tests above would
+/// miss some. The library cannot see calls that bypass the C library, so the tracer injects crashes
+/// and errors into those.
 #[test]
 fn no_call_on_a_data_file_is_left_out() {
     const NAME: &str = "no_call_on_a_data_file_is_left_out";
@@ -125,7 +124,7 @@ fn no_call_on_a_data_file_is_left_out() {
             *counted.entry(call.name).or_default() += 1;
         }
         let mut seen = run.trace();
-        // Of a crate that makes temporary files.
+        // These calls come from a crate that creates temporary files.
         let raw = seen.remove("renameat").unwrap_or_default();
         assert_eq!(counted, seen, "{}", scenario.name);
         eprintln!("{}: {counted:?}, and renameat: {raw}", scenario.name);
@@ -143,8 +142,8 @@ fn no_call_on_a_data_file_is_left_out() {
     }
 }
 
-/// A directory that was made is synced in the one above, up to where something was there before:
-/// a power cut takes what hangs on an unsynced name.
+/// The parent of each new directory is synced, up to the first ancestor that already existed. A
+/// power cut loses everything below an unsynced directory entry.
 #[test]
 fn new_directories_are_made_durable() {
     const NAME: &str = "new_directories_are_made_durable";
@@ -173,7 +172,7 @@ fn new_directories_are_made_durable() {
     }
 }
 
-/// What happens at a call; `native/faults.c` says more.
+/// The fault injected at a call. See `native/faults.c`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Kill,
@@ -187,7 +186,7 @@ enum Kind {
 }
 
 impl Kind {
-    /// As the library is told.
+    /// The name that the library uses.
     fn name(self) -> &'static str {
         match self {
             Self::Kill => "kill",
@@ -201,7 +200,7 @@ impl Kind {
         }
     }
 
-    /// Whether it can happen at a call and is another thing there than a simpler kind.
+    /// Whether this fault applies to a call, and differs there from a simpler kind.
     fn hits(self, call: &Call) -> bool {
         let name = call.name.as_str();
         let writes = name.contains("write");
@@ -214,7 +213,7 @@ impl Kind {
         }
     }
 
-    /// What a line about it must say.
+    /// The text that the error line must contain.
     fn reason(self) -> &'static str {
         match self {
             Self::Enospc => "No space left on device",
@@ -230,7 +229,7 @@ impl Kind {
 #[derive(Clone, Debug)]
 struct Call {
     name: String,
-    /// Below the data directory.
+    /// Relative to the data directory.
     path: String,
 }
 
@@ -238,7 +237,7 @@ struct Call {
 struct Scenario {
     name: &'static str,
     base: Option<TempDir>,
-    /// What is in `base`: acknowledged, and tried.
+    /// The acknowledged and the attempted writes in `base`.
     acknowledged: BTreeSet<u64>,
     tried: BTreeSet<u64>,
     from: u64,
@@ -248,7 +247,7 @@ struct Scenario {
 }
 
 impl Scenario {
-    /// A cluster is created, its log turns over several times, and is cut.
+    /// A cluster is created, and its WAL rolls over several times and is compacted.
     fn life() -> Self {
         Self {
             name: "life",
@@ -266,7 +265,7 @@ impl Scenario {
         Self { name: "long life", count: 250, merges: true, ..Self::life() }
     }
 
-    /// A member that was killed in the middle of a write to its log starts again and goes on.
+    /// A member that was killed in the middle of a WAL write restarts and continues.
     fn again(faults: &Path) -> Self {
         let life = Self::life();
         let clean = Run::of(&life);
@@ -274,7 +273,8 @@ impl Scenario {
         let calls = clean.calls();
         let is_write = |call: &Call| call.name == "pwrite" && call.in_log();
         let mut last = calls.iter().rposition(is_write).expect("a life writes to its log");
-        // Writes are gathered differently in each run: what one run reaches, another may not.
+        // Writes are batched differently in each run, so one run may not reach a call that another
+        // did.
         let (run, exit) = loop {
             last = last * 4 / 5;
             let torn = calls[..last].iter().rposition(is_write);
@@ -339,12 +339,12 @@ impl<'a> Run<'a> {
         command
     }
 
-    /// None if it hangs.
+    /// Runs the program. Returns `None` if it hangs.
     fn go(&self, faults: &Path, fault: Option<(Kind, usize)>) -> Option<Exit> {
         Program::spawn(self.command(faults, fault)).exit_within(PATIENCE)
     }
 
-    /// As [`Self::go`], under a tracer that is told this too.
+    /// As [`Self::go`], under a tracer with these extra arguments.
     fn traced(&self, faults: &Path, words: &[&str]) -> Option<Exit> {
         let member = self.command(faults, None);
         let mut strace = Command::new("strace");
@@ -359,8 +359,8 @@ impl<'a> Run<'a> {
         Program::spawn(strace).exit_within(PATIENCE)
     }
 
-    /// How often the tracer saw each call on a data file, by the names that the library uses but
-    /// for `renameat`.
+    /// Counts the calls on data files that the tracer saw, by the library's names (except
+    /// `renameat`).
     fn trace(&self) -> BTreeMap<String, usize> {
         let mut seen = BTreeMap::new();
         let data = self.data().display().to_string();
@@ -385,7 +385,7 @@ impl<'a> Run<'a> {
         seen
     }
 
-    /// Tells how a run ended, or what is wrong with it and with what it left.
+    /// Checks a run and the directory that it left. Returns how the run ended, or the problem.
     fn judge(
         &self,
         runtime: &Runtime,
@@ -404,7 +404,7 @@ impl<'a> Run<'a> {
         Ok(how)
     }
 
-    /// The calls that it made, the one at which it ended included.
+    /// The calls that the run made, including the one at which it ended.
     fn calls(&self) -> Vec<Call> {
         let text = fs::read_to_string(self.dir.path().join("calls")).unwrap_or_default();
         let mut calls: Vec<(usize, Call)> = text
@@ -416,7 +416,7 @@ impl<'a> Run<'a> {
                 (number, Call { name: name.to_owned(), path: path.to_owned() })
             })
             .collect();
-        // Threads count first and write the line then.
+        // A thread takes its number before it writes its line, so lines can be out of order.
         calls.sort_by_key(|(number, _)| *number);
         calls.into_iter().map(|(_, call)| call).collect()
     }
@@ -427,7 +427,8 @@ fn acknowledged(exit: &Exit) -> BTreeSet<u64> {
     said.map(|k| k.parse().expect("writes are numbered")).collect()
 }
 
-/// Runs all scenarios with each fault at each call, or at a sample of them. Tells how they ended.
+/// Runs all scenarios with each fault at each call, or at a sample of the calls. Returns how the
+/// runs ended.
 fn run_all(faults: &Path, kinds: &[Kind]) -> BTreeMap<String, usize> {
     let scenarios = [Scenario::life(), Scenario::long_life(), Scenario::again(faults)];
     let mut points = Vec::new();
@@ -455,7 +456,7 @@ fn run_all(faults: &Path, kinds: &[Kind]) -> BTreeMap<String, usize> {
         while let Some(k) = sample.get(next.fetch_add(1, Ordering::Relaxed)) {
             let (scenario, kind, at, name) = &points[*k];
             let how = run_one(&runtime, faults, scenario, *kind, *at);
-            // Of those that went on one wants to know what they bore.
+            // For runs that continued, record which fault they survived.
             ended.push(how.map(|how| match how {
                 "went on" => format!("went on ({} of {name})", kind.name()),
                 how => how.to_owned(),
@@ -512,7 +513,7 @@ fn judge_end(kind: Kind, exit: &Exit) -> Result<&'static str, &'static str> {
     }
 }
 
-/// Which points are tried: all, or as many as asked for, evenly spread.
+/// Selects the points to try: all, or the configured number, evenly spread.
 fn sample(total: usize) -> Vec<usize> {
     let wanted = env::var("RING_CRASH_POINTS").unwrap_or_else(|_| String::from("40"));
     if wanted == "all" {
@@ -527,7 +528,7 @@ fn copy(from: &Path, to: &Path) {
     assert!(copied.is_ok_and(|status| status.success()), "cannot copy {}", from.display());
 }
 
-/// What the library counts.
+/// The system calls that the library counts.
 const CALLS: &str = "open,openat,creat,write,pwrite64,writev,pwritev,pwritev2,read,pread64,readv,\
                      preadv,fsync,fdatasync,sync_file_range,rename,renameat,renameat2,unlink,\
                      unlinkat,rmdir,mkdir,mkdirat,ftruncate,truncate,fallocate,link,linkat,\

@@ -58,7 +58,7 @@ impl One {
         member
     }
 
-    /// Ends it in good order.
+    /// Stops the member cleanly.
     fn stop(&self, member: &Program) {
         member.terminate();
         member.wait_exit().ok();
@@ -76,7 +76,7 @@ impl One {
         Program::spawn(command).wait_exit()
     }
 
-    /// Asserts that a check and a start both name this file and say this.
+    /// Asserts that a check and a start both name this file and print these texts.
     fn refuses(&self, file: &Path, says: &[&str]) -> Exit {
         let name = file.file_name().and_then(|name| name.to_str()).expect("it has a plain name");
         let says = [&[name], says].concat();
@@ -151,7 +151,7 @@ fn a_file_system_that_cannot_keep_the_promise_is_named() {
 
 /// A flipped bit in the list of tables must not bring back older values.
 #[test]
-fn rot_in_the_store_is_named_and_nothing_old_is_served() {
+fn store_corruption_is_reported_and_no_old_value_is_served() {
     let one = One::with_tables();
     let store = one.data().join("store");
     let current = store.join("current");
@@ -177,7 +177,7 @@ fn rot_in_the_store_is_named_and_nothing_old_is_served() {
     one.goes_on();
 }
 
-/// Damage to the end of the WAL looks like a torn write, so the member starts, but not in silence.
+/// Damage to the end of the WAL looks like a torn write, so the member starts, but reports it.
 #[test]
 fn a_damaged_end_of_the_wal_is_mentioned_by_a_check_and_a_start() {
     const BYTES: &str = "non-zero bytes follow the end of the WAL";
@@ -243,7 +243,7 @@ fn a_backup_into_a_directory_that_cannot_be_read_changes_nothing() {
 }
 
 #[test]
-fn a_guest_among_the_tables_is_to_be_removed() {
+fn a_foreign_file_among_the_tables_must_be_removed() {
     let one = One::with_tables();
     let guest = one.data().join("store/tables/.nfs0001");
     fs::write(&guest, "").expect("the directory is ours");
@@ -264,9 +264,9 @@ fn a_lost_store_is_called_lost() {
     one.goes_on();
 }
 
-/// An older store lacks entries that the newer log no longer has, though each is sound in itself.
+/// An older store lacks entries that the newer WAL no longer has, although each is valid by itself.
 #[test]
-fn halves_of_two_times_are_noticed_by_a_check() {
+fn a_check_notices_a_store_older_than_its_wal() {
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
     let (data, older) = (dir.path().join("data"), dir.path().join("older"));
     let runtime = Runtime::new().expect("worker threads can be started");

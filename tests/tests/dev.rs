@@ -1,4 +1,4 @@
-//! `ring dev` from end to end, as a user sees it: one shell runs the cluster, another talks to it.
+//! `ring dev` from end to end, as a user sees it: one shell runs the cluster, and another calls it.
 
 use std::fs;
 use std::path::PathBuf;
@@ -68,7 +68,7 @@ fn a_cluster_is_found_without_flags_and_keeps_its_data() {
     assert!(!user.state_file().exists(), "a clean stop removes it");
     user.run(&["kv", "get", "greeting"]).refused(3, &["no `ring dev` runs"]);
 
-    // Without the flags that it was made with: the directory knows.
+    // The original flags are not needed: the data directory records them.
     let dev = Program::spawn(user.command(&["dev"]));
     drop(dev.wait_line("ready."));
     assert_eq!(user.run(&["kv", "scan"]).ok(), "greeting\thello\nnumber\t-5\n");
@@ -119,7 +119,8 @@ fn a_second_cluster_says_what_is_in_its_way() {
     let second = user.dev(&["--memory"]).wait_exit();
     second.refused(6, &[&user.ports.address(0), "already in use", "--port"]);
 
-    // On other ports it runs, and says how to reach it; the first one stays the one without flags.
+    // On other ports it runs and prints how to reach it. Commands without flags still reach the
+    // first cluster.
     let other = Ports::reserve(1);
     let port = other.first().to_string();
     let second = Program::spawn(user.command(&["dev", "--memory", "-n", "1", "--port", &port]));

@@ -1,4 +1,4 @@
-//! Members that are told how many they are, and found a cluster when all are there.
+//! Members that are configured with the cluster size, and bootstrap once all are present.
 
 use std::fs;
 use std::time::Instant;
@@ -6,8 +6,9 @@ use std::time::Instant;
 use tests::PATIENCE;
 use tests::members::Members;
 
-/// Two of three wait. The third makes it a cluster, once: whoever comes later joins it, with the same words, and so
-/// does one whose disk was lost; all of them are killed and go on.
+/// Two of three members wait, and the third triggers the bootstrap, exactly once. A later member
+/// with the same arguments joins, and so does one that lost its disk. All are then killed and
+/// restarted.
 fn found_one_cluster(mut members: Members) {
     members.start(0);
     members.start(1);
@@ -38,16 +39,16 @@ fn found_one_cluster(mut members: Members) {
 }
 
 #[test]
-fn members_that_expect_each_other_found_one_cluster() {
+fn members_that_expect_each_other_bootstrap_one_cluster() {
     found_one_cluster(Members::expecting(4, 3, 4));
 }
 
 #[test]
-fn members_with_keys_that_expect_each_other_found_one_cluster() {
+fn members_with_keys_that_expect_each_other_bootstrap_one_cluster() {
     found_one_cluster(Members::expecting(4, 3, 4).with_keys());
 }
 
-/// Waits until so many members are registered, and all of them are there.
+/// Waits until `count` members are registered and up.
 fn wait_registered(members: &Members, count: usize) {
     let deadline = Instant::now() + PATIENCE;
     loop {

@@ -1,8 +1,9 @@
-//! Data directories of earlier formats open whole: see `docs/upgrading.md`.
+//! Data directories of earlier formats open without loss: see `docs/guide/upgrading.md`.
 //!
-//! `tests/formats/N.tar.gz` is a data directory of the commit that froze format N. That of the
-//! present format is written by `RING_WRITE_FORMAT=1 cargo test -p tests --test formats`, once,
-//! before its issue is resolved. From format 5 on, `N.ring` is a backup of that commit.
+//! `tests/formats/N.tar.gz` is a data directory written by the commit that froze format N.
+//! `RING_WRITE_FORMAT=1 cargo test -p tests --test formats` writes that of the current format. Run
+//! it once, when the format is frozen. From format 5 on, `N.ring` is a backup written by that
+//! commit.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ use ring_core::shard::PAYLOAD_VERSION;
 use ring_core::shard::backup::command::BackupStep;
 use tempfile::TempDir;
 
-/// A semaphore with a holder, a lock, keys that end in years, and what there was before.
+/// A semaphore with a holder, a lock, keys with a TTL of years, and the data of earlier formats.
 #[tokio::test]
 async fn format_2_opens_whole() {
     let dir = unpacked(2);
@@ -70,7 +71,7 @@ async fn count(node: &Node, writer: u8, count: u8) -> Result<(), Error> {
     transaction.commit().await
 }
 
-/// A topic without its first log, an open claim, and commits over several shards at all steps.
+/// A topic without its first record, an open claim, and commits over several shards at all steps.
 #[tokio::test]
 async fn format_4_opens_whole() {
     let dir = unpacked(4);
@@ -86,7 +87,7 @@ async fn format_4_opens_whole() {
     node.close().await.expect("it closes");
 }
 
-/// Another number of replicas and a backup under way; and the backup of a moment before.
+/// A changed number of replicas and a backup in progress, and a backup taken just before.
 #[tokio::test]
 async fn format_5_opens_whole_and_its_backup_is_restored() {
     if std::env::var_os("RING_WRITE_FORMAT").is_some() {

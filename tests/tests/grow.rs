@@ -1,5 +1,5 @@
-//! Clusters that change while they are written to and asked: nothing acknowledged is lost, and no request is left
-//! unanswered.
+//! Clusters that change under a load of writes and requests. No acknowledged write is lost, and
+//! every request gets a response.
 
 use std::fs;
 use std::path::PathBuf;
@@ -20,11 +20,16 @@ use tests::skip::skip;
 use tests::whole::{self, Ids};
 use tokio::runtime::Runtime;
 
-/// One member begins, is written to and asked; two join, and every shard has three replicas; each is killed and comes
-/// back, the one that the client was told of first; one is stopped where it is for a while; one loses its disk, comes
-/// back under its name and is whole again; a fourth joins and the very first leaves. Then the others leave too, until
-/// only what the wiped one was given again is left. All the while writes and requests go on, every acknowledged write is
-/// there in the end, and every request was answered.
+/// A cluster goes through these steps under load:
+///
+/// 1. One member starts. Two join, and every shard gets three replicas.
+/// 2. Each member is killed and restarted, first the one that the client is configured with.
+/// 3. One member is suspended for a while.
+/// 4. One loses its disk, returns under its name and recovers.
+/// 5. A fourth joins, and the first leaves.
+/// 6. The others leave too, until only the recovered member's data is left.
+///
+/// In the end every acknowledged write is present, and every request has had a response.
 #[test]
 fn a_cluster_grows_and_changes_under_load() {
     grows_and_changes(Members::joining(4, SHARDS));
@@ -92,11 +97,12 @@ fn grows_and_changes(mut members: Members) {
     leave(&run, &mut members, 3);
     run.whole(&["member-3"]);
     run.go_on();
-    // A majority would hide what the wiped one was not given.
+    // A majority would hide data that the wiped member did not receive.
     drop(run.end(&["member-1", "member-2", "member-3", "member-4"]));
 }
 
-/// Each shard has a single replica: a member that left without handing on what it held would have taken it along.
+/// Each shard has a single replica, so a member that left without handing its shards over would
+/// lose them.
 #[test]
 fn a_member_that_leaves_is_drained_first() {
     let mut members = Members::joining(2, SHARDS).replicated(1);
@@ -153,7 +159,7 @@ fn the_number_of_replicas_changes_under_load() {
     drop(run.end(&all));
 }
 
-/// Lets a member leave. When its process has ended its disk is gone, too.
+/// Makes a member leave, and deletes its disk once its process has exited.
 fn leave(run: &Run, members: &mut Members, k: usize) {
     let name = members.name(k);
     run.fault("leave", &name);
@@ -165,7 +171,7 @@ fn leave(run: &Run, members: &mut Members, k: usize) {
     fs::remove_dir_all(members.data(k)).expect("the directory is ours");
 }
 
-/// Each member in turn is stopped in good order and started again, twice: no write and no request is lost, and none
+/// Each member in turn is stopped cleanly and restarted, twice. No write or request is lost or
 /// fails.
 #[test]
 fn a_rolling_restart_loses_nothing() {
@@ -218,10 +224,10 @@ fn a_cluster_keeps_its_shards_while_its_members_are_upgraded() {
     }
 }
 
-/// Members in networks of their own, with keys: one is cut off while it is written to and asked, until the others take
-/// it for dead; they go on, one more joins meanwhile, and what the first missed is there after the heal. Then another,
-/// until it is replaced.
-/// Who is on the side of the minority is told that nothing was written, or that nobody knows.
+/// Members in separate network namespaces, with keys. One is cut off under load until the others
+/// declare it dead. They continue, another member joins, and the first catches up after the heal.
+/// Then a second member is cut off until it is replaced. A caller on the minority side gets a
+/// definite failure or an unknown outcome.
 #[test]
 fn a_member_that_was_cut_off_is_whole_again() {
     let network = match Network::new(4) {
@@ -242,11 +248,11 @@ fn a_member_that_was_cut_off_is_whole_again() {
     for k in [0, 2] {
         run.fault("cut", &members.name(k));
         members.network().cut(k);
-        // Some of them to shards that it leads as far as it knows.
+        // Some writes go to shards that the member believes it still leads.
         nothing_is_written_through(&members, k);
         run.go_on();
         if k == 0 {
-            // Nobody can take its place.
+            // No member is available to replace it.
             for other in [1, 2] {
                 drop(members.program(other).wait_line("member-1 is dead"));
             }
@@ -262,14 +268,15 @@ fn a_member_that_was_cut_off_is_whole_again() {
         run.go_on();
         run.fault("heal", &members.name(k));
         members.network().heal(k);
-        // Replaced or not: it is one of them again, and has what it missed.
+        // Whether or not it was replaced, it is a member again and has caught up.
         run.whole(&all);
         run.go_on();
     }
     drop(run.end(&all));
 }
 
-/// Puts to all partitions through a member that is cut off, on its own machine: none is acknowledged.
+/// Puts to all partitions through a member that is cut off, on its own machine: none is
+/// acknowledged.
 fn nothing_is_written_through(members: &Members, k: usize) {
     let put = |partition: String| {
         let words = ["--timeout", "2s", "kv", "--partition", &partition, "put", "cut off", "v"];
@@ -293,7 +300,7 @@ struct Run {
 }
 
 impl Run {
-    /// By a client that is told of these members.
+    /// Starts the load from a client that is configured with these members.
     fn begin(members: &Members, known: &[usize]) -> Self {
         let runtime = Runtime::new().expect("worker threads can be started");
         let client = runtime.block_on(members.client_through(known));
@@ -305,14 +312,14 @@ impl Run {
         Self { runtime, client, journal, load, askers, followers }
     }
 
-    /// Something is done to a member.
+    /// Records a fault injected into a member.
     fn fault(&self, fault: &str, member: &str) {
         self.journal.fault(fault, member);
         self.askers.blame(fault);
     }
 
-    /// Waits until something was written to each partition that was begun after this call, and requests were answered
-    /// that were.
+    /// Waits until a write to each partition and some requests have succeeded, all begun after this
+    /// call.
     fn go_on(&self) {
         self.journal.await_puts(&load::partitions(PARTITIONS));
         let _ = self.journal.wait_puts();
@@ -323,8 +330,9 @@ impl Run {
         self.runtime.block_on(whole::wait_whole(&self.client, SHARDS, names))
     }
 
-    /// Every acknowledged write is there and was told to the watch of its partition, and every request was answered, some
-    /// by each of these members; what became of the writes.
+    /// Checks that every acknowledged write is present and was delivered to the watch of its
+    /// partition, and that every request got a response, some from each of these members. Returns
+    /// the outcomes of the writes.
     fn end(self, names: &[&str]) -> Tally {
         self.load.stop(&self.runtime);
         let answers = self.askers.end(&self.runtime);
@@ -340,8 +348,8 @@ impl Run {
     }
 }
 
-/// Waits until `ring status` shows all shards with a leader and so many replicas, nothing on the move and nothing that
-/// is not as it should be.
+/// Waits until `ring status` shows every shard with a leader and `replicas` replicas, no moves and
+/// no problems.
 fn wait_shown(members: &Members, replicas: usize) {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -363,6 +371,6 @@ fn wait_shown(members: &Members, replicas: usize) {
 
 const SHARDS: u32 = 8;
 const PARTITIONS: usize = 8;
-/// Enough of them that each asker came to several members.
+/// Enough requests for each caller to reach several members.
 const REQUESTS: usize = 100;
 const LOAD: Shape = Shape { partitions: PARTITIONS, writers: 8, bytes_max: 0 };

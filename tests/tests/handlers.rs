@@ -1,4 +1,4 @@
-//! Members are killed, stopped where they are and closed while an application's handlers run on them.
+//! Members are killed, suspended and closed while an application's handlers run on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -17,9 +17,9 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// Each member in turn is interrupted while it handles requests and streams: a request that may be tried again is
-/// answered all the same; one for once is answered or its outcome is unknown, and no member handles it a second time;
-/// an open stream breaks, and those of others go on.
+/// Each member in turn is interrupted while it handles requests and streams. A retryable request
+/// still gets a response. An at-most-once request gets a response or an unknown outcome, and no
+/// member handles it twice. A stream to that member breaks, and other streams continue.
 #[test]
 fn handlers_are_interrupted() {
     interrupt(Members::new(3, 4));
@@ -30,7 +30,7 @@ fn handlers_of_members_with_keys_are_interrupted() {
     interrupt(Members::new(3, 4).with_keys());
 }
 
-/// What is done to a member while its handlers run.
+/// A fault injected into a member while its handlers run.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     Kill,
@@ -59,7 +59,8 @@ fn interrupt(members: Members) {
     }
 }
 
-/// Does this to a member while its handlers run, and lets it return. Gives what was interrupted.
+/// Injects a fault into a member while its handlers run, and brings the member back. Returns the
+/// interrupted requests.
 fn befall(
     runtime: &Runtime,
     client: &Node,
@@ -112,7 +113,7 @@ fn befall(
     interrupted
 }
 
-/// Compares what callers were told with what was handled.
+/// Compares the callers' outcomes with the handlers' records.
 fn judge(
     outcomes: &BTreeMap<String, Outcome>,
     handled: &ByToken,
@@ -153,7 +154,7 @@ fn judge(
     );
 }
 
-/// What a caller was told.
+/// The outcome that a caller saw.
 #[derive(Clone, Debug)]
 enum Outcome {
     Answered,
@@ -167,7 +168,7 @@ impl Outcome {
     }
 }
 
-/// Callers that ask for work, one request after another; every second one asks for it once.
+/// Callers that send one request at a time. Every second caller sends at-most-once requests.
 struct Load {
     callers: JoinSet<()>,
     shared: Arc<Shared>,
@@ -177,7 +178,7 @@ struct Load {
 struct Shared {
     stop: AtomicBool,
     act: AtomicU64,
-    /// Whose requests that began in the act were answered.
+    /// The callers that got a response to a request begun in the current act.
     answered: Mutex<BTreeSet<usize>>,
     outcomes: Mutex<BTreeMap<String, Outcome>>,
 }
@@ -193,7 +194,7 @@ impl Load {
         Self { callers, shared }
     }
 
-    /// Waits until each caller was told the outcome of a request that began after this call.
+    /// Waits until each caller has the outcome of a request that began after this call.
     async fn go_on(&self) {
         self.shared.act.fetch_add(1, Ordering::SeqCst);
         lock(&self.shared.answered).clear();
@@ -207,7 +208,7 @@ impl Load {
         until(all, "every caller goes on").await;
     }
 
-    /// Lets them end what they are at; what they were told.
+    /// Lets the requests in flight finish, and returns all outcomes.
     fn end(mut self, runtime: &Runtime) -> BTreeMap<String, Outcome> {
         self.shared.stop.store(true, Ordering::Relaxed);
         runtime.block_on(async {
@@ -247,7 +248,7 @@ async fn ask(caller: usize, client: Node, shared: Arc<Shared>) {
     }
 }
 
-/// A stream of which each piece comes back.
+/// A stream that is echoed.
 struct Echo {
     call: Option<Call>,
     reader: StreamReader,
@@ -272,7 +273,7 @@ impl Echo {
         assert_eq!(piece.expect("it is open").expect("not at its end"), "x");
     }
 
-    /// Both ends break soon, and the request that it belongs to is not tried again.
+    /// Asserts that both ends break soon, and that the stream's request is not retried.
     async fn breaks(&mut self, fault: Fault) {
         let call = self.call.take().expect("a stream breaks once");
         let all = async {
@@ -287,7 +288,7 @@ impl Echo {
     }
 }
 
-/// What a member has begun to handle and not ended.
+/// The requests that a member has started to handle and not finished.
 fn under_way(record: &PathBuf, member: &str) -> BTreeSet<String> {
     let handled = handled::read(record);
     let is_under_way =
@@ -306,7 +307,7 @@ async fn all_own_keys(client: &Node) {
     until(|| client.ring().owners(0, 3).len() == 3, "all members own keys").await;
 }
 
-/// Waits until something is so.
+/// Waits until a condition holds.
 async fn until(is_so: impl Fn() -> bool, what: &str) {
     let deadline = Instant::now() + PATIENCE;
     while !is_so() {
@@ -315,7 +316,7 @@ async fn until(is_so: impl Fn() -> bool, what: &str) {
     }
 }
 
-/// Founders have ids counted from 1.
+/// Initial members have ids counted from 1.
 fn id(k: usize) -> MemberId {
     MemberId(u64::try_from(k + 1).expect("few"))
 }
@@ -324,9 +325,10 @@ const CALLERS: usize = 24;
 const STREAMS: usize = 4;
 const ONCE: &str = "once";
 const AGAIN: &str = "again";
-/// What is not told is asked again: the record is a file.
+/// The polling interval. The record is a file, so no event reports a change.
 const AGAIN_AFTER: Duration = Duration::from_millis(10);
-/// A fault is noticed within this: a silent connection is believed for 2 s, and machines are slow.
+/// The limit for detecting a fault: a silent connection is dropped after 2 s, and machines can be
+/// slow.
 const NOTICED: Duration = Duration::from_secs(8);
 
 const _: () = assert!(TAKES.as_millis() >= 100, "long enough to be interrupted");

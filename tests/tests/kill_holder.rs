@@ -1,5 +1,5 @@
-//! Holders of a contended semaphore, and the members that keep it, are killed: there are never more
-//! holders than permits, and those who wait get their turn.
+//! The holders of a contended semaphore, and the members that replicate it, are killed. There are
+//! never more holders than permits, and every waiter gets its turn.
 
 use std::env;
 use std::process::Command;
@@ -25,7 +25,7 @@ fn a_contended_semaphore_is_never_held_too_often() {
     let mut holders: Vec<Program> = (0..HOLDERS).map(|_| start()).collect();
     let mut last = None;
     for cycle in 0..cycles {
-        // Each gets its turn: also those who wait behind one that was killed while it held a
+        // Every holder gets its turn, including those queued behind a holder that was killed with a
         // permit.
         for holder in &holders {
             let _: String = holder.wait_line(&format!("held {TURNS} "));
@@ -52,5 +52,5 @@ fn a_contended_semaphore_is_never_held_too_often() {
 }
 
 const HOLDERS: usize = 4;
-/// So often a holder has had its turn before anybody is killed.
+/// The number of turns that a holder has before the first kill.
 const TURNS: usize = 5;

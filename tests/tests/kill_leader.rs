@@ -1,4 +1,4 @@
-//! Leaders are killed under load: nothing acknowledged is lost, and writes go on soon.
+//! Leaders are killed under load: no acknowledged write is lost, and writes resume soon.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -113,7 +113,8 @@ async fn shards_of(client: &Node) -> BTreeMap<String, GroupId> {
     shards
 }
 
-/// Who leads each shard: who says so in the highest term. Waits until somebody leads each.
+/// The leader of each shard: the member that reports leading in the highest term. Waits until each
+/// shard has one.
 async fn leaders(client: &Node) -> BTreeMap<GroupId, MemberId> {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -138,8 +139,8 @@ async fn leaders(client: &Node) -> BTreeMap<GroupId, MemberId> {
     }
 }
 
-/// Waits until a restarted member has applied, in every group, what was committed when this was
-/// asked.
+/// Waits until a restarted member has applied, in every group, the entries committed before this
+/// call.
 async fn caught_up(client: &Node, member: MemberId) {
     let mut wanted = BTreeMap::new();
     for other in client.members() {
@@ -168,7 +169,7 @@ fn cycles() -> usize {
     text.parse().expect("RING_CYCLES is a number")
 }
 
-/// Where the history goes: where `RING_HISTORY` says, or away with the data.
+/// The path of the history: `RING_HISTORY` if set, or else a file that is deleted with the data.
 fn history(members: &Members) -> PathBuf {
     let named = env::var_os("RING_HISTORY").map(PathBuf::from);
     named.unwrap_or_else(|| members.dir().join("history.jsonl"))

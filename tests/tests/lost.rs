@@ -1,4 +1,4 @@
-//! Members that are lost, and directories that are mistaken: what the command line says of them, and that it says so in time.
+//! Lost members and mixed-up data directories: the command line reports them, within its timeout.
 
 use std::fs;
 use std::time::Instant;
@@ -9,14 +9,14 @@ use tests::program::{Program, ring};
 
 const RECOVER: &str = "`ring recover DIR… --data NEW`";
 
-/// The members as `ring members` tells programs.
+/// The members, from the JSON output of `ring members`.
 fn listed(members: &Members) -> Vec<Value> {
     let exit = members.run(&["--json", "members"]);
     let said: Value = serde_json::from_str(exit.ok()).expect("JSON was asked for");
     said["members"].as_array().expect("a list of members").clone()
 }
 
-/// Waits until the members are listed like this.
+/// Waits until the list of members satisfies a condition.
 fn wait_listed(members: &Members, is_so: impl Fn(&[Value]) -> bool) -> Vec<Value> {
     let deadline = Instant::now() + tests::PATIENCE;
     loop {
@@ -28,8 +28,8 @@ fn wait_listed(members: &Members, is_so: impl Fn(&[Value]) -> bool) -> Vec<Value
     }
 }
 
-/// With the majority lost no member can be let go or given up. `ring leave` says so within its time, and nobody leaves when the
-/// others are back.
+/// Without a majority no member can leave or be replaced. `ring leave` reports that within its
+/// timeout, and no member leaves when the others return.
 #[test]
 fn a_leave_without_a_majority_is_refused_in_time() {
     let mut members = Members::new(3, 4);
@@ -59,7 +59,7 @@ fn a_leave_without_a_majority_is_refused_in_time() {
     members.run(&["kv", "put", "k", "v"]).ok();
 }
 
-/// Of two members one is lost: what they held together cannot be freed by a leave of either.
+/// One of two members is lost. A leave of either cannot free the shards that they held together.
 #[test]
 fn a_leave_of_one_of_two_is_refused_in_time() {
     let mut members = Members::joining(2, 4).replaced_after("5m");
@@ -119,11 +119,11 @@ fn replicas_that_cannot_move_are_reported_in_time() {
     assert!(members.run(&["replicas", "1"]).ok().ends_with("1 replica of each shard\n"));
 }
 
-/// A member that lost its disk comes back under its name. The entry of its old directory has a name that can be read, typed
-/// and told from the new one's.
+/// A member that lost its disk returns under its name. The entry of its old data directory gets a
+/// name that is readable, can be typed, and differs from the new entry's.
 #[test]
 fn a_replaced_member_can_be_named() {
-    // Of three, so that the others can still decide who is a member.
+    // Three members, so that the other two can still decide membership.
     let mut members = Members::joining(3, 4).replaced_after("5m");
     members.start_all();
     let holds = |listed: &[Value]| listed.iter().all(|member| member["shards"] == 4);
@@ -134,7 +134,7 @@ fn a_replaced_member_can_be_named() {
     }
     members.kill(1);
     fs::remove_dir_all(members.data(1)).expect("the directory is ours");
-    // It takes over nothing: what the lost one held stays registered with that one.
+    // It takes over no shards: the replicas of the lost member stay registered with that member.
     members = members.saying(&["--weight", "0"]);
     members.start(1);
     let four = wait_listed(&members, |listed| listed.len() == 4);

@@ -1,4 +1,4 @@
-//! The power of members' disks is cut: what was acknowledged is there when it is back.
+//! Power cuts of members' disks: every acknowledged write survives.
 
 use std::env;
 use std::sync::Arc;
@@ -14,9 +14,10 @@ use tests::native;
 use tests::skip::skip;
 use tokio::runtime::Runtime;
 
-/// Power cuts of one, two or all three members under load (`RING_POWER_CUTS` times, 3 without it).
-/// After each cut a majority that holds every cut member, and as few others as can be, must have
-/// every acknowledged write; then all go on. At last all are cut once more and everything is read.
+/// Cuts the power of one, two or all three members under load (`RING_POWER_CUTS` times, 3 by
+/// default). After each cut, a majority made of all affected members and as few others as possible
+/// must have every acknowledged write; then all members resume. Finally the power of all is cut
+/// once more, and all data is read.
 #[test]
 fn no_acknowledged_write_is_lost_to_power_cuts() {
     let Some((mut members, disks)) = on_disks("no_acknowledged_write_is_lost_to_power_cuts") else {
@@ -38,7 +39,8 @@ fn no_acknowledged_write_is_lost_to_power_cuts() {
         let hit = WHO[cut % WHO.len()];
         let spared: Vec<usize> = (0..MEMBERS).filter(|k| !hit.contains(k)).collect();
         cut_members(&mut members, &disks, hit, &journal);
-        // Who is not needed for a majority is not asked: what it has proves nothing about the cut.
+        // Leave out members that the majority does not need: their data proves nothing about the
+        // cut.
         let away = &spared[..spared.len().min(MEMBERS - MAJORITY)];
         for k in away {
             journal.fault("kill -9", &members.name(*k));
@@ -82,8 +84,8 @@ fn no_acknowledged_write_is_lost_to_power_cuts() {
     );
 }
 
-/// Members on disks that say they have synced and have not lose what they acknowledged, and this is
-/// seen: otherwise the test above would prove nothing.
+/// Members on disks that ignore syncs lose acknowledged writes, and the check detects this.
+/// Otherwise the test above would prove nothing.
 #[test]
 fn a_power_cut_of_disks_that_lie_is_seen() {
     const NAME: &str = "a_power_cut_of_disks_that_lie_is_seen";
@@ -110,7 +112,7 @@ fn a_power_cut_of_disks_that_lie_is_seen() {
     for k in 0..MEMBERS {
         members.start(k);
     }
-    // Members that find half of what they knew may refuse to start: they have noticed.
+    // Members with partial data may refuse to start, which counts as detecting the loss.
     let mut up = true;
     for k in 0..MEMBERS {
         if !members.program(k).says_before_its_end(" is up: ") {
@@ -128,12 +130,13 @@ fn a_power_cut_of_disks_that_lie_is_seen() {
     }
 }
 
-/// A cluster whose members have a disk each, not started yet; none where there can be no such.
+/// A cluster with one disk per member, not yet started. `None` if the machine does not support
+/// that.
 fn on_disks(test: &str) -> Option<(Members, Vec<Disk>)> {
     let members = Members::new(3, SHARDS);
     let mounted: Result<Vec<Disk>, String> =
         (0..MEMBERS).map(|k| Disk::mount(&members.disk(k), DISK_BYTES)).collect();
-    // Tried out before anything depends on it.
+    // Try a power cut before the test depends on it.
     let usable = mounted.and_then(|disks| {
         cut_power(&disks)?;
         disks.iter().try_for_each(Disk::power_on)?;
@@ -151,9 +154,8 @@ fn on_disks(test: &str) -> Option<(Members, Vec<Disk>)> {
 /// Cuts the power of some members, all at the same moment, and brings it back; they are not started
 /// again.
 ///
-/// The members stop first, as processors do when the power goes. A process that runs on beside a
-/// disk that is cut off may be told lies: a sync that is under way at that moment can succeed
-/// although the kernel has thrown away what it was about.
+/// The members are suspended first, as a CPU stops without power. A process that kept running could
+/// get false results: a sync in progress can succeed although the kernel has discarded its data.
 fn cut_members(members: &mut Members, disks: &[Disk], hit: &[usize], journal: &Journal) {
     for k in hit {
         journal.fault("power cut", &members.name(*k));
@@ -182,9 +184,9 @@ const MEMBERS: usize = 3;
 const MAJORITY: usize = 2;
 const SHARDS: u32 = 8;
 const LOAD: Shape = Shape { partitions: 8, writers: 8, bytes_max: 6_000 };
-/// Acknowledged between two cuts, at least.
+/// The minimum number of acknowledged puts between two cuts.
 const PUTS: usize = 1_000;
-/// Whose power is cut, one after the other.
+/// The members affected by each cut, in order.
 const WHO: [&[usize]; 7] = [&[0, 1, 2], &[0], &[1, 2], &[1], &[0, 1], &[2], &[0, 2]];
 /// Blocks that are never written take no room.
 const DISK_BYTES: u64 = 8 << 30;

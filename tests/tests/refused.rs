@@ -1,4 +1,4 @@
-//! What a member tells that may not join: it says so while it asks on, and stops when it is told to.
+//! A member that may not join reports why while it retries, and stops on request.
 
 use std::ffi::OsString;
 use std::process::Command;
@@ -6,7 +6,7 @@ use std::process::Command;
 use tests::members::Members;
 use tests::program::{Program, ring};
 
-/// The command of a member with another word after a flag of it, or with the flag.
+/// Returns a member's command with `flag` set to `value`, adding the flag if needed.
 fn with(command: &Command, flag: &str, value: &str) -> Command {
     let mut words: Vec<OsString> = command.get_args().map(OsString::from).collect();
     match words.iter().position(|word| word == flag) {
@@ -28,7 +28,7 @@ fn refuse(mut members: Members) {
     let said = namesake.wait_exit();
     assert!(said.ok().contains("stopped before its cluster came up"), "{said:?}");
 
-    // The same directory under a name of its own: nothing of the attempt is in the way.
+    // The same directory works under an unused name: the failed attempt left nothing in the way.
     members.start(1);
     members.wait_up(1);
     for k in [1, 0] {
@@ -37,12 +37,12 @@ fn refuse(mut members: Members) {
 }
 
 #[test]
-fn a_taken_name_is_told_and_another_is_let_in() {
+fn a_taken_name_is_reported_and_another_is_admitted() {
     refuse(Members::joining(2, 4));
 }
 
 #[test]
-fn a_member_of_another_cluster_is_told_so() {
+fn a_member_of_another_cluster_reports_the_refusal() {
     let mut members = Members::joining(2, 4);
     members.start(0);
     members.wait_up(0);

@@ -1,14 +1,14 @@
-//! Requests from the command line to real processes. That none is lost when members are killed,
-//! stopped or restarted is shown in `grow.rs`.
+//! Requests from the command line to real processes. `grow.rs` shows that no request is lost when
+//! members are killed, suspended or restarted.
 
 use libring::{Data, Incoming, Node, Options, Response};
 use tests::members::Members;
 use tests::ports::Ports;
 use tests::program::{Program, ring};
 
-/// The command line asks owners, members and leaders, and says what came of it.
+/// The command line sends requests to owners, members and leaders, and prints the results.
 #[test]
-fn the_command_line_asks() {
+fn the_command_line_sends_requests() {
     let mut members = Members::new(3, 4);
     members.start_all();
     members.wait_led();
@@ -36,7 +36,7 @@ fn the_command_line_asks() {
     assert!(rows.len() == 3 && rows[1].contains(name), "{line:?}");
 }
 
-/// What `ring request` sends as a stream arrives whole, and its answer's headers are shown.
+/// A stream sent by `ring request` arrives intact, and the headers of the response are printed.
 #[test]
 fn the_command_line_sends_streams() {
     let ports = Ports::reserve(1);

@@ -24,14 +24,14 @@ fn start(members: &Members, words: &[&str]) -> Program {
     Program::spawn(members.calling(&[0], words))
 }
 
-/// What a command answers with `--json`.
+/// The output of a command with `--json`.
 fn ask(members: &Members, words: &[&str]) -> Value {
     let words: Vec<&str> = ["--json"].iter().chain(words).copied().collect();
     let exit = members.run(&words);
     serde_json::from_str(exit.ok()).unwrap_or_else(|e| panic!("{exit:?}: {e}"))
 }
 
-/// Asks again until the answer is as it should be.
+/// Repeats a command until its output satisfies a condition.
 fn ask_until(members: &Members, words: &[&str], is_good: impl Fn(&Value) -> bool) -> Value {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -107,7 +107,7 @@ fn nothing_runs_while_another_holds_the_lock() {
     members.run(&["lock", "l", "--permits", "2", "--", "touch", path]).refused(5, &["a lock"]);
     assert!(!file.exists(), "a command ran without the lock");
 
-    // Whoever is interrupted while it waits leaves no place behind.
+    // An interrupted waiter leaves no entry in the queue.
     let waiting = start(&members, &["lock", "l", "--wait", "1m", "--", "touch", path]);
     ask_until(&members, &["sem", "read", "l"], |info| info["waiting"] == 1);
     waiting.terminate();
@@ -300,7 +300,7 @@ fn semaphores_can_be_held_by_hand() {
     assert_eq!(info["holders"][0]["token"].to_string(), token);
     assert!(sem(&["read", "s"]).ok().contains("1 of 1"));
 
-    // Whom others wait for is told by the list and by the status.
+    // The list and the status show the holders that others wait for.
     assert_eq!(sem(&["list"]).ok(), "nobody waits\n");
     let waiting = start(&members, &["sem", "acquire", "s", "--wait", "1m"]);
     let list = ask_until(&members, &["sem", "list"], |list| list["contended"] != json!([]));
@@ -349,7 +349,7 @@ fn everybody_sees_who_leads() {
 }
 
 #[test]
-fn a_key_can_end() {
+fn a_key_can_expire() {
     let members = cluster();
     members.run(&["kv", "put", "k", "v", "--ttl", "300ms"]).ok();
     let watch = members.run(&["kv", "watch", "--after", "0", "--limit", "2"]);
@@ -357,7 +357,7 @@ fn a_key_can_end() {
     members.run(&["kv", "put", "k", "v", "--ttl", "3650d", "--timeout", "36500d"]).ok();
 }
 
-/// A command can ask a person, and the shell after it, too.
+/// A command can prompt on the terminal, and so can the shell after it.
 #[test]
 fn a_command_under_a_lock_has_the_terminal() {
     let members = cluster();
@@ -372,7 +372,7 @@ fn a_command_under_a_lock_has_the_terminal() {
     assert!(said.contains("one a\n") && said.contains("two b\n"), "{exit:?}");
 }
 
-/// Runs a line of a shell in a terminal of its own, where this is typed.
+/// Runs a shell command line in its own terminal, with the file `typed` as input.
 fn in_terminal(line: &str, typed: &Path) -> Exit {
     let mut script = Command::new("script");
     script.args(["--quiet", "--return", "--command", line, "/dev/null"]);

@@ -18,7 +18,7 @@ use tests::program::{Program, ring, run_ring};
 use tests::skip::skip;
 use tokio::runtime::Runtime;
 
-/// A command that a shell runs after some words of its own.
+/// Wraps a command in a shell that first runs `words`.
 fn after(words: &str, command: &Command) -> Command {
     let mut shell = Command::new("sh");
     shell.args(["-c", &format!("{words} && exec \"$0\" \"$@\"")]);
@@ -44,10 +44,10 @@ fn serve(name: &str, data: &Path, words: &[&str]) -> Command {
     command
 }
 
-/// Strangers and clients take all descriptors that they can get. The member writes its data all the
-/// same, lets another member in, and says once a minute what is wrong.
+/// Unknown peers and clients take all the descriptors that they can. The member still writes its
+/// data, admits another member, and reports the problem once a minute.
 #[test]
-fn clients_leave_a_member_what_it_needs() {
+fn clients_cannot_take_the_descriptors_that_a_member_needs() {
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
     let ports = Ports::reserve(2);
     let (one, two) = (ports.address(0), ports.address(1));
@@ -100,8 +100,8 @@ fn a_member_takes_the_descriptors_that_it_may_have() {
     assert_eq!(numbers, ["500", "500"]);
 }
 
-/// `timeout` and supervisors send a signal to a process and then to its group. Whatever comes while a
-/// member closes, it ends in good order.
+/// `timeout` and supervisors signal a process and then its group. A member shuts down cleanly even
+/// if more signals arrive while it closes.
 #[test]
 fn signals_that_follow_the_first_change_nothing() {
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
@@ -113,7 +113,7 @@ fn signals_that_follow_the_first_change_nothing() {
         let begin = Instant::now();
         signals[0](&member);
         while member.exit_within(Duration::from_millis(1)).is_none() {
-            // A Ctrl-C that comes later is one by hand.
+            // A later SIGINT would count as a second Ctrl-C from the user.
             if begin.elapsed() < Duration::from_millis(500) {
                 signals[1](&member);
             }
@@ -189,7 +189,7 @@ fn machines_whose_own_name_leads_to_themselves_form_a_cluster() {
         for name in names {
             member.args(["--member", &format!("{name}={name}:7400")]);
         }
-        // The namespace's own view of the files, which nobody else sees.
+        // The mount is private to the namespace.
         let mount = format!("mount --bind '{}' /etc/hosts", file.display());
         Program::spawn(network.inside(k, &after(&mount, &member)))
     };

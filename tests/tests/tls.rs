@@ -49,7 +49,7 @@ impl User {
         self.home.path().join(path)
     }
 
-    /// A member of a cluster of three, with these keys; what it logs can be read.
+    /// Starts a member of a cluster of three with these keys, and captures its log output.
     fn serve(&self, name: &str, keys: &str) -> Program {
         let members: Vec<String> = ["a", "b", "c"]
             .iter()
@@ -172,7 +172,7 @@ fn a_dev_cluster_with_tls_is_found_with_its_keys() {
     assert_eq!(got.ok(), "hello\n");
     user.run(&format!("kv get greeting {connect} --timeout 2s"))
         .refused(3, &["speaks TLS", "--keys"]);
-    // Keys of another cluster of the same name: each says what it sees.
+    // Keys of another cluster with the same name: each side reports the problem.
     user.run("keys new strange --member dev-1 --client ops").ok();
     user.run(&format!("kv get greeting {connect} --keys strange/clients/ops --timeout 2s"))
         .refused(3, &["its certificate is from another CA"]);
@@ -180,7 +180,7 @@ fn a_dev_cluster_with_tls_is_found_with_its_keys() {
     user.run(&format!("kv get greeting {connect} --keys nowhere"))
         .refused(2, &["nowhere/ca.pem", "ring keys new"]);
 
-    // The same keys the next time.
+    // The next start uses the same keys.
     dev.terminate();
     dev.wait_exit().ok();
     let dev = start();
@@ -189,10 +189,11 @@ fn a_dev_cluster_with_tls_is_found_with_its_keys() {
     assert_eq!(got.ok(), "hello\n");
 }
 
-/// One of three has the keys of another cluster, then those of another member, then none. The two
-/// others go on, and all sides say what is wrong. With its own keys it is let in.
+/// One of three members has the keys of another cluster, then those of another member, then none.
+/// The other two continue, and all sides report the problem. With its own keys the member is
+/// admitted.
 #[test]
-fn a_member_with_wrong_keys_stays_out_and_hurts_nobody() {
+fn a_member_with_wrong_keys_is_rejected_and_does_no_harm() {
     let user = User::new();
     user.run("keys new k --member a --member b --member c --client ops").ok();
     user.run("keys new strange --member c").ok();
@@ -230,7 +231,7 @@ fn a_member_with_wrong_keys_stays_out_and_hurts_nobody() {
     assert_eq!(user.run(&own).ok(), "3\n");
 }
 
-/// What is sent is not what can be read on the way, and no log holds a key.
+/// Traffic cannot be read in transit, and no log output contains a key.
 #[test]
 fn no_log_holds_a_secret() {
     let user = User::new();
@@ -258,7 +259,7 @@ fn no_log_holds_a_secret() {
     }
 }
 
-/// What the page tells to type on three machines, on one.
+/// Runs the page's commands for three machines on one machine.
 #[test]
 fn the_three_machines_of_the_security_page_form_a_cluster() {
     let (members, typed) = type_section(&User::new(), "## Three machines");

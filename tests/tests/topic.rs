@@ -22,7 +22,7 @@ fn parsed(exit: &Exit) -> Value {
 }
 
 #[test]
-fn logs_are_committed_read_followed_claimed_and_removed() {
+fn records_are_committed_read_followed_claimed_and_removed() {
     let mut members = Members::new(1, 4);
     members.start_all();
     let run = |words: &str| topic(&members, words);
@@ -92,7 +92,8 @@ fn the_status_names_disabled_procs() {
     let mut members = Members::new(1, 2);
     members.start_all();
     let run = |words: &str| topic(&members, words);
-    // The time is for the query of procs on a loaded machine. Nothing waits for it.
+    // The long timeout allows for the query of procs on a loaded machine. It is not normally
+    // reached.
     let status = |json: &[&str]| members.run(&[&["status", "--timeout", "60s"], json].concat());
     for proc in 0..9 {
         run(&format!("configure idle p{proc}")).ok();
@@ -154,7 +155,7 @@ fn a_token_is_printed_with_escapes_and_read_back() {
 
 /// Kill -9 of one of three stages and of one member, `RING_CYCLES` times (3 without it).
 #[test]
-fn each_log_passes_a_pipeline_once_while_stages_and_members_are_killed() {
+fn each_record_passes_a_pipeline_once_while_stages_and_members_are_killed() {
     let cycles = env::var("RING_CYCLES").map_or(3, |text| text.parse().expect("a number"));
     let mut members = Members::new(3, 8);
     let shards = [&b"one"[..], b"two", b"three"].map(|name| ring_core::ring::shard_of(name, 8));

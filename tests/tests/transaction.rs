@@ -39,8 +39,8 @@ fn a_script_commits_as_a_whole_or_not_at_all() {
     assert_eq!(parsed(read.ok()), json!({ "committed": true, "reads": reads }));
 }
 
-/// Kill -9 of one of three tellers and of one member, `RING_CYCLES` times (3 without it). A teller
-/// ends when it reads another total.
+/// Kills one of three tellers and one member with SIGKILL, `RING_CYCLES` times (3 by default). A
+/// teller exits if it reads a wrong total.
 #[test]
 fn the_total_of_a_bank_stays_while_tellers_and_members_are_killed() {
     let cycles = env::var("RING_CYCLES").map_or(3, |text| text.parse().expect("a number"));

@@ -1,4 +1,5 @@
-//! Client processes: this program once more, with orders and answers as lines of JSON on pipes.
+//! Client processes: copies of this program that exchange orders and results as JSON lines on
+//! pipes.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
@@ -36,7 +37,7 @@ struct Order {
 #[derive(Serialize, Deserialize)]
 struct Answer {
     outcome: Outcome,
-    /// Processor time of the process at both edges of the window.
+    /// CPU time of the process at the start and the end of the window.
     cpu: Vec<Duration>,
 }
 
@@ -94,7 +95,7 @@ pub(super) fn measure(
     Ok(Measured::new(round, window, outcome, &times))
 }
 
-/// What this program does when [`Process::start`] has started it.
+/// The main loop of a client process that [`Process::start`] has started.
 pub(crate) fn serve(system: System, addresses: &[String]) -> Result<(), String> {
     let mut servers = Servers { servers: Vec::new(), addresses: addresses.to_vec() };
     use_client(system, &mut servers, FollowOrders)

@@ -1,7 +1,7 @@
-//! etcd: three nodes with all defaults, and its gRPC interface over one connection a node.
+//! etcd: three nodes with default settings, called over gRPC with one connection per node.
 //!
-//! The messages are written down here with the fields that are used (`etcdserverpb/rpc.proto`), so that
-//! building needs no compiler of protocol buffers.
+//! The messages are declared here with only the fields in use (`etcdserverpb/rpc.proto`), so that
+//! the build needs no protobuf compiler.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ pub(crate) fn start(dir: &Path) -> Result<Servers, String> {
     Ok(Servers { servers, addresses })
 }
 
-/// One connection a node, used in turn.
+/// One connection per node, used in turn.
 #[derive(Clone, Debug)]
 pub(crate) struct Etcd {
     channels: Vec<Channel>,
@@ -86,7 +86,7 @@ impl Client for Etcd {
     }
 
     async fn get(&self, key: u64) -> Result<(), String> {
-        // Linearizable, as nothing else is asked for.
+        // Reads are linearizable by default.
         let range = RangeRequest { key: key_name(key) };
         let found: RangeResponse = self.call("/etcdserverpb.KV/Range", range).await?;
         if found.kvs.is_empty() { Err(String::from("a key is missing")) } else { Ok(()) }

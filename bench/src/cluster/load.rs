@@ -8,7 +8,7 @@ use ring_core::rng::Rng;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
-/// What the load calls. A clone is one more handle to the same connections.
+/// A client of the system under test. Clones share the same connections.
 pub(crate) trait Client: Clone + Send + Sync + 'static {
     /// Writes, durably.
     fn put(&self, key: u64, value: Bytes) -> impl Future<Output = Result<(), String>> + Send;
@@ -16,7 +16,7 @@ pub(crate) trait Client: Clone + Send + Sync + 'static {
     fn get(&self, key: u64) -> impl Future<Output = Result<(), String>> + Send;
 }
 
-/// One of many that call at once, each of which makes one call after another.
+/// One of many concurrent callers. Each makes one call at a time.
 pub(crate) trait Caller: Send + 'static {
     fn call(&mut self) -> impl Future<Output = Result<(), String>> + Send;
 }
@@ -39,7 +39,7 @@ impl Call {
     }
 }
 
-/// What to do.
+/// The parameters of a load.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Load {
     pub(crate) call: Call,
@@ -48,7 +48,7 @@ pub(crate) struct Load {
     pub(crate) value_bytes: usize,
 }
 
-/// For how long: first unwatched, then in a window that counts.
+/// The durations of the warm-up and of the measured window.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Span {
     pub(crate) warmup: Duration,
@@ -62,13 +62,13 @@ pub(crate) struct Random<C> {
     dice: Rng,
 }
 
-/// What came of it.
+/// The result of a load.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Outcome {
-    /// Calls that ended well in the window, and also those that were under way at its end: their
-    /// times in µs, from least to most.
+    /// Latencies in µs, ascending, of the calls that succeeded in the window or were in flight at
+    /// its end.
     micros: Vec<u32>,
-    /// Calls that ended well in the window.
+    /// The number of calls that succeeded in the window.
     pub(crate) done: u64,
     pub(crate) errors: u64,
     /// One of the errors.
@@ -179,7 +179,7 @@ impl Outcome {
         self.error = self.error.take().or(other.error);
     }
 
-    /// The time in µs within which so many of a thousand calls ended.
+    /// The latency in µs at this permille.
     pub(crate) fn permille(&self, permille: usize) -> u32 {
         let place = (self.micros.len() * permille).div_ceil(1000);
         self.micros.get(place.saturating_sub(1)).copied().unwrap_or(0)

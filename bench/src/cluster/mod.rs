@@ -1,17 +1,20 @@
-//! `bench cluster`: what a cluster of three processes on one machine does for 1 and 8 client
-//! processes, and what etcd and redis do under the same load.
+//! `bench cluster`: the performance of three member processes on one machine with 1 and 8 client
+//! processes, beside etcd and redis under the same load.
 //!
 //! Every system is started once, with its data on the same file system, and filled with the same
-//! keys. Each caller makes one call after another. The callers of a process share one connection a
-//! server, so that a system can coalesce what it writes. The machine's speed changes, so the
-//! systems take short turns under each load, and ratios are taken within a round. One system is
-//! called at a time; the others stay up, and may still compact what they were given.
+//! keys. Each caller makes one call at a time. The callers of a process share one connection per
+//! server, so that a system can coalesce its writes. The machine's speed varies, so the systems
+//! take short turns under each load, and ratios are taken within a round. One system is called at a
+//! time; the others stay up and may still be compacting.
 //!
-//! What it does not show: a network (everything is on loopback), servers with processors of their own
-//! (servers and client share the cores, so that processor time a call decides), large values, a data set beyond
-//! memory, failures. redis is one server without replicas: a bound for what one disk allows, not a peer in safety.
-//! Its reads are plain reads of that server. etcd has one Raft group: `libring` is one partition, which lives in
-//! one group too; `libring, spread` is 64 partitions, whose leaders all three members share.
+//! Not measured: a network (all traffic is on loopback), servers with their own CPUs (servers and
+//! clients share the cores, so CPU time per call decides), large values, a data set larger than
+//! memory, failures.
+//!
+//! redis is one server without replicas, and its reads are plain reads. It shows the limit of one
+//! disk and offers weaker guarantees. etcd has one Raft group. `libring` is one partition, which is
+//! also in one group. `libring, spread` is 64 partitions, whose leaders are spread over all three
+//! members.
 
 pub(crate) mod clients;
 #[cfg(feature = "peers")]
@@ -35,7 +38,7 @@ pub(crate) use self::rounds::{Plan, run};
 use crate::process::{Server, own_cpu};
 use crate::report::{Columns, float, median, range, show};
 
-/// What is measured.
+/// A system under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(crate) enum System {
     /// One partition.
@@ -44,7 +47,7 @@ pub(crate) enum System {
     Spread,
     Etcd,
     Redis,
-    /// Only beside topics.
+    /// Used only in the topics benchmark.
     #[value(skip)]
     JetStream,
 }
@@ -56,7 +59,7 @@ pub(crate) struct Servers {
     pub(crate) addresses: Vec<String>,
 }
 
-/// Which measurement: what was called by how many.
+/// The key of a measurement: the call and the number of callers.
 pub(crate) type Place = (&'static str, usize);
 
 /// All measurements, each round by round.
@@ -69,7 +72,7 @@ pub(crate) struct Measured {
     pub(crate) per_second: f64,
     pub(crate) p50: u32,
     p99: u32,
-    /// Processor time of each server and of all client processes, in µs a call.
+    /// CPU time of each server and of all client processes, in µs per call.
     servers: Vec<f64>,
     client: f64,
     errors: u64,
@@ -78,7 +81,7 @@ pub(crate) struct Measured {
 }
 
 impl Servers {
-    /// Processor time that each has used.
+    /// The CPU time that each server has used.
     fn cpu(&self) -> Vec<Duration> {
         self.servers.iter().map(Server::cpu).collect()
     }
@@ -109,7 +112,7 @@ impl System {
         }
     }
 
-    /// Why it cannot be measured here.
+    /// The reason why the system cannot be measured here, if any.
     fn missing(self) -> Option<String> {
         let program = match self {
             Self::Ring | Self::Spread => return None,
@@ -126,7 +129,7 @@ impl System {
     }
 }
 
-/// The systems that can be measured; the notes say what is left out.
+/// Returns the systems that can be measured, and adds a note for each other one.
 pub(crate) fn available(systems: &[System], notes: &mut Vec<String>) -> Vec<System> {
     let mut found = Vec::new();
     for system in systems {
@@ -138,7 +141,7 @@ pub(crate) fn available(systems: &[System], notes: &mut Vec<String>) -> Vec<Syst
     found
 }
 
-/// Something to do with a client of any system.
+/// A task that runs with a client of any system.
 pub(crate) trait Use {
     type Output;
     fn call(
@@ -148,7 +151,8 @@ pub(crate) trait Use {
     ) -> impl Future<Output = Result<Self::Output, String>>;
 }
 
-/// Starts a system and uses it through a client, which is closed then; the servers go on.
+/// Starts a system and runs a task with a client. The client is then closed, and the servers keep
+/// running.
 pub(crate) fn with_client<U: Use>(
     system: System,
     ring: &Path,
@@ -211,7 +215,7 @@ pub(crate) async fn connect<C: Client, F: Future<Output = Result<C, String>>>(
     }
 }
 
-/// Runs rounds in which libring and a peer take turns, and notes what went wrong.
+/// Runs rounds in which libring and a peer take turns, and notes any errors.
 pub(crate) fn beside(
     peer: System,
     rounds: usize,
@@ -237,7 +241,7 @@ pub(crate) fn beside(
     Ok(results)
 }
 
-/// Lets callers call, and measures them, the servers and this process.
+/// Runs the callers, and measures them, the servers and this process.
 pub(crate) async fn measure(
     servers: &Servers,
     round: usize,
@@ -276,7 +280,7 @@ impl Measured {
         }
     }
 
-    /// What went wrong, in words.
+    /// Describes the errors of a measurement, if any.
     pub(crate) fn problem(&self, (call, callers): Place) -> Option<String> {
         let Self { round, errors, error, .. } = self;
         let error = error.as_ref()?;
@@ -284,7 +288,7 @@ impl Measured {
         Some(format!("round {round}, {call} by {callers}: {errors} errors, one of them: {error}"))
     }
 
-    /// Processor time of all processes, in µs a call.
+    /// CPU time of all processes, in µs per call.
     pub(crate) fn cpu(&self) -> f64 {
         self.of_servers() + self.client
     }
@@ -294,7 +298,7 @@ impl Measured {
     }
 }
 
-/// What each system did, as a table and round by round.
+/// The rates of each system, as a table and by round.
 pub(crate) fn rates(results: &Results) -> (Columns, Vec<Value>) {
     let rows = results.iter().map(|(((call, callers), system), rounds)| {
         ([json!(call), json!(callers), json!(system.name())], rounds)

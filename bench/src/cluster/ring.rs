@@ -15,7 +15,7 @@ use super::{Servers, key_name};
 use crate::process::{Server, free_ports};
 use crate::transactions::Transacts;
 
-/// Where the command is; it is built from this source first, so that it cannot be an old one.
+/// Builds `ring` from this source, so that it cannot be stale, and returns its path.
 pub(crate) fn build() -> Result<PathBuf, String> {
     let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let problem = |e: io::Error| format!("cannot build the command ring: {e}");
@@ -58,7 +58,7 @@ pub(super) fn start_with(ring: &Path, flags: &[String], dir: &Path) -> Result<Se
     Ok(Servers { servers, addresses })
 }
 
-/// A client node: one connection a member.
+/// A client node, with one connection per member.
 #[derive(Clone, Debug)]
 pub(crate) struct Ring {
     node: Node,
@@ -84,7 +84,7 @@ impl Ring {
         self.node.close().await.map_err(|e| e.to_string())
     }
 
-    /// A lock in the shard to which `put` brings the key of this number.
+    /// A lock in the same shard as the key with this number.
     pub(crate) fn lock(&self, number: u64) -> Lock {
         let partition = self.partition(number).name();
         self.node.lock(&format!("{{{partition}}}lock-{number}"))

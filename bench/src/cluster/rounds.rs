@@ -12,7 +12,7 @@ use super::{FILLERS, Measured, Servers, System, Use, available, rates_by, ring, 
 use crate::process::{Directory, Server};
 use crate::report::{Columns, Section, median, range};
 
-/// How it is measured.
+/// The parameters of the benchmark.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) systems: Vec<System>,
@@ -44,7 +44,7 @@ struct Contender {
     bench: PathBuf,
 }
 
-/// The processes of a contender. The fields end in this order.
+/// The processes of a contender. The fields are dropped in this order.
 struct Running {
     clients: Vec<Process>,
     servers: Servers,

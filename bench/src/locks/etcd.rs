@@ -1,9 +1,9 @@
 //! Locks of etcd, as its client for Go makes them: `Session` and `Mutex` of `concurrency`.
 //!
-//! 1. Once a caller: `LeaseGrant` of 60 s, then `LeaseKeepAlive` every 20 s.
-//! 2. Lock: one `Txn`. If the key of this lease is not there, it is put, bound to the lease. The
-//!    same `Txn` reads the oldest key of the lock. That is the caller's own: the lock was free, and
-//!    nothing else is asked.
+//! 1. Once per caller: `LeaseGrant` of 60 s, then `LeaseKeepAlive` every 20 s.
+//! 2. Lock: one `Txn`. It puts the key of this lease, bound to the lease, unless the key exists.
+//!    The same `Txn` reads the oldest key of the lock. The lock is uncontended, so that key is the
+//!    caller's own and no further call is needed.
 //! 3. Unlock: `DeleteRange` of that key.
 //!
 //! The messages leave out fields that are not used or have their default
@@ -24,9 +24,9 @@ use crate::cluster::load::Caller;
 pub(super) struct Mutex {
     etcd: Etcd,
     lease: i64,
-    /// What the keys of all that want this lock begin with.
+    /// The key prefix of all contenders for this lock.
     prefix: Bytes,
-    /// The caller's.
+    /// The caller's key.
     key: Bytes,
     /// Keeps the lease alive until the last clone is gone.
     _keeper: Arc<JoinSet<()>>,
@@ -134,7 +134,7 @@ struct TxnRequest {
     failure: Vec<RequestOp>,
 }
 
-/// Equal, as nothing else is asked for.
+/// A comparison for equality, which is the default.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Compare {
     #[prost(int32, tag = "2")]

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Machine, Outbox, address_of, number, place_of};
 
-/// Who a member is: the least that lets it come back after it was declared down.
+/// A member's identity: the minimum that lets it rejoin after it was declared down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Id {
     address: SocketAddrV4,

@@ -66,7 +66,7 @@ impl Group {
         self.nodes[0].raft.raft_log.committed
     }
 
-    /// All at once, which costs it less than one by one.
+    /// Proposes all entries in one step, which is cheaper than one at a time.
     fn propose(&mut self, count: usize, data: &[u8]) {
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgPropose);
@@ -76,7 +76,7 @@ impl Group {
         self.nodes[0].step(message).expect("the first node leads");
     }
 
-    /// Everyone ends a turn, then everything that was sent arrives.
+    /// Every replica ends its turn, and then all messages are delivered.
     fn turn(&mut self) {
         for from in 0..self.nodes.len() {
             self.carry_out(from);
@@ -87,7 +87,7 @@ impl Group {
             }
         }
         for node in &mut self.nodes {
-            // What is applied is cut now and then, as a store that keeps up would have it.
+            // Compact the applied entries periodically, as if the store kept up.
             let applied = node.raft.raft_log.applied;
             if applied.is_multiple_of(64) {
                 node.mut_store().wl().compact(applied).expect("applied entries may go");
@@ -95,7 +95,7 @@ impl Group {
         }
     }
 
-    /// What a node asks for; it is durable at once.
+    /// Processes a node's outputs. Writes are durable at once.
     fn carry_out(&mut self, from: usize) {
         let wires = &mut self.wires[from];
         let mut send = |messages: Vec<Message>| {

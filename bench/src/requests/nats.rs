@@ -1,4 +1,5 @@
-//! A client of NATS, by its text protocol (docs.nats.io, "Client Protocol"): as much of it as request and answer need.
+//! A minimal NATS client for request and reply, over the text protocol (docs.nats.io, "Client
+//! Protocol").
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -26,7 +27,7 @@ pub(super) fn start(port: u16, dir: &Path) -> Result<Server, String> {
     Server::spawn("nats-server", &words, dir)
 }
 
-/// What waits to be written, all at once.
+/// Pending output, which is written in one batch.
 #[derive(Default)]
 pub(crate) struct Outgoing {
     bytes: Mutex<BytesMut>,
@@ -152,7 +153,7 @@ impl Nats {
         })
         .await?;
         let nats = Self { outgoing, waiting, next: Arc::default() };
-        // Until the answering process has subscribed nobody answers.
+        // Requests get no response until the responder has subscribed.
         for _ in 0..100 {
             let asked = nats.echo(Bytes::from_static(b"up?"));
             if tokio::time::timeout(std::time::Duration::from_millis(100), asked).await.is_ok() {

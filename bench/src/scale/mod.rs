@@ -5,7 +5,7 @@
 //! size and at ten times that size. A measurement that fails is a row of the report, and the
 //! others still run.
 //!
-//! What it does not show: replication, except in `members`; a cold page cache; TLS.
+//! Not measured: replication, except in `members`; a cold page cache; TLS.
 
 mod bounds;
 mod data;
@@ -45,7 +45,7 @@ type Load<T> = for<'a> fn(&'a mut Rig, u64) -> Pin<Box<dyn Future<Output = Outco
 
 struct Part<T> {
     name: &'static str,
-    /// Of a bound, its load; of a dimension, what its size counts.
+    /// The load of a bound, or the unit of a dimension's size.
     what: &'static str,
     /// The usual size, and that of a quick run.
     sizes: [u64; 2],

@@ -36,7 +36,7 @@ struct Asker {
     mailbox: UnboundedReceiver<Message>,
 }
 
-/// What the server says of itself, if it is new enough to sync always.
+/// The server's version, if it is new enough to sync every write.
 pub(super) fn version() -> Option<String> {
     let output = Command::new("nats-server").arg("--version").output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;
@@ -108,7 +108,7 @@ impl Connection {
         let known = Arc::clone(&mailboxes);
         let subjects = format!("{inbox}.*");
         let outgoing = nats::connect(port, &subjects, move |_, message| {
-            // A log keeps its own subject. Its consumer is named in the subject of its ack.
+            // A record keeps its own subject. Its consumer is named in the subject of its ack.
             let mut words = message.reply.as_ref().unwrap_or(&message.subject).split('.');
             let known = known.lock();
             if let Some(mailbox) = words.find_map(|word| known.get(word)) {
@@ -144,7 +144,7 @@ impl Connection {
 }
 
 impl Asker {
-    /// The last of so many answers.
+    /// Sends a request, and returns the last of `answers` responses.
     async fn ask(&mut self, subject: &str, body: &[u8], answers: u16) -> Result<Message, String> {
         self.outgoing.publish(subject, &self.reply, body);
         let last = async {
@@ -170,5 +170,5 @@ impl Caller for Asker {
     }
 }
 
-/// Logs of the stream before it is read: more than a consumer takes in a window.
+/// The number of records in the stream before it is read: more than a consumer takes in a window.
 const BACKLOG: u64 = 20_000;

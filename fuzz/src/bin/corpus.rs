@@ -1,4 +1,5 @@
-//! Writes the seeds of the corpora: `cargo run --bin corpus` in the folder `fuzz`. The same on each run.
+//! Writes the seeds of the corpora: `cargo run --bin corpus` in the folder `fuzz`. The same on each
+//! run.
 
 use std::fs;
 use std::path::Path;
@@ -29,7 +30,7 @@ fn main() -> std::io::Result<()> {
     Ok(())
 }
 
-/// A member that was founded, called, and restarted.
+/// A member that has been bootstrapped, called and restarted.
 fn life() -> Lone {
     let mut lone = Lone::founded();
     for round in 0..6 {
@@ -48,7 +49,7 @@ fn life() -> Lone {
     lone
 }
 
-/// What it sent: the head that the target takes, then frames.
+/// Writes the member's messages as seeds: the target's header, then frames.
 fn frames(lone: &mut Lone, folder: &Path) -> std::io::Result<()> {
     fs::create_dir_all(folder)?;
     let mut kinds = Vec::new();
@@ -75,7 +76,7 @@ fn frames(lone: &mut Lone, folder: &Path) -> std::io::Result<()> {
     fs::write(folder.join("together"), bytes)
 }
 
-/// What it wrote: the head that the target takes, then a segment.
+/// Writes the member's WAL as seeds: the target's header, then a segment.
 fn segments(lone: &Lone, folder: &Path) -> std::io::Result<()> {
     fs::create_dir_all(folder)?;
     for (segment, bytes) in lone.segments() {

@@ -1,4 +1,4 @@
-//! What the member's application does about requests and streams, and what peers say of them.
+//! Generates the application's actions and the peers' messages for requests and streams.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::world::{Lone, stream_bytes};
 /// No request waits longer.
 pub(super) const PATIENCE: Duration = Duration::from_millis(1 << 16);
 
-/// The application asks, answers, reads, writes, or gives something up.
+/// The application sends a request, responds, reads, writes or cancels.
 pub(super) fn act(lone: &mut Lone, u: &mut Unstructured<'_>) -> Result<()> {
     match u.int_in_range(0..=7)? {
         0 | 1 => {
@@ -54,7 +54,7 @@ pub(super) fn act(lone: &mut Lone, u: &mut Unstructured<'_>) -> Result<()> {
     Ok(())
 }
 
-/// What a peer says on a connection.
+/// Generates a peer's message on a connection.
 pub(super) fn said(u: &mut Unstructured<'_>, lone: &mut Lone, conn: ConnId) -> Result<Message> {
     let place = lone.talk.place(conn);
     Ok(match u.int_in_range(0..=15)? {
@@ -134,7 +134,7 @@ fn stream(u: &mut Unstructured<'_>, lone: &Lone) -> Result<StreamOf> {
     Ok(StreamOf { by_caller, number, index: u.int_in_range(0..=3)? })
 }
 
-/// Mostly whom no ring is needed for: a placement takes milliseconds.
+/// Generates a target, usually one that needs no ring: a placement takes milliseconds.
 fn target(u: &mut Unstructured<'_>) -> Result<Target> {
     Ok(match u.int_in_range(0..=63)? {
         0 => Target::Key(Bytes::from_static(b"k")),

@@ -1,4 +1,5 @@
-//! What the harness knows of requests and streams, and the rules that the member keeps when it tells of them:
+//! The harness's model of requests and streams, and the rules that the member's effects must
+//! follow:
 //!
 //! 1. A request of its application ends once.
 //! 2. A request of a peer is handed out once, and never more at a time than the limit.
@@ -12,14 +13,14 @@ use ring_core::ids::{ConnId, RequestId, len_u64};
 use ring_core::request::{Effect, Gone, Half, HandleId, Side, StreamId};
 use ring_core::wire::request::{Part, StreamOf};
 
-/// Requests and streams of one member in one start, and what its peers have said of them.
+/// The requests and streams of one run of a member, and its peers' messages about them.
 #[derive(Clone, Debug, Default)]
 pub struct Talk {
     /// Requests of its application that have not ended, with the number of their streams.
     asked: BTreeMap<RequestId, usize>,
     /// Requests that its application handles, with the number of their streams.
     handles: BTreeMap<HandleId, usize>,
-    /// The greatest that was handed out.
+    /// The greatest handle issued.
     handled: Option<HandleId>,
     /// Streams that the application may use, or that have ended.
     streams: Vec<StreamId>,
@@ -27,9 +28,9 @@ pub struct Talk {
     writes: BTreeMap<StreamId, Write>,
     /// The place of each connection's next part.
     places: BTreeMap<ConnId, u64>,
-    /// Bytes that peers have said of each stream.
+    /// The number of bytes that peers have sent on each stream.
     said: BTreeMap<(ConnId, bool, u64, u16), u64>,
-    /// The number of the last request that a peer has asked.
+    /// The number of the last request that a peer has sent.
     asked_by_peers: u64,
 }
 
@@ -46,10 +47,11 @@ struct Write {
     credit: u64,
 }
 
-/// So many streams are used again.
+/// The number of streams that are kept for reuse.
 const STREAMS_KEPT: usize = 32;
 
-/// The bytes of any stream from an offset on: each tells its offset, so that order and losses show.
+/// Returns the bytes of a stream from an offset. Each byte depends on its offset, which reveals
+/// reordering and loss.
 #[must_use]
 pub fn stream_bytes(from: u64, len: usize) -> Bytes {
     let offsets = (0..len_u64(len)).map(|index| from.wrapping_add(index));
@@ -57,7 +59,7 @@ pub fn stream_bytes(from: u64, len: usize) -> Bytes {
 }
 
 impl Talk {
-    /// The member starts again: its application knows of nothing.
+    /// The member restarts, and its application forgets all requests and streams.
     pub(super) fn on_restart(&mut self) {
         let places = std::mem::take(&mut self.places);
         *self = Self { places, asked_by_peers: self.asked_by_peers, ..Self::default() };
@@ -81,25 +83,25 @@ impl Talk {
         &self.streams
     }
 
-    /// The number of the last request that a peer has asked.
+    /// The number of the last request that a peer has sent.
     #[must_use]
     pub fn asked_by_peers(&self) -> u64 {
         self.asked_by_peers
     }
 
-    /// The place of the next part that a peer says on a connection.
+    /// The position of the next part that a peer sends on a connection.
     #[must_use]
     pub fn place(&self, conn: ConnId) -> u64 {
         self.places.get(&conn).copied().unwrap_or_default()
     }
 
-    /// Bytes that the peer on a connection has said of a stream.
+    /// The number of bytes that the peer on a connection has sent on a stream.
     #[must_use]
     pub fn said(&self, conn: ConnId, of: StreamOf) -> u64 {
         self.said.get(&(conn, of.by_caller, of.number, of.index)).copied().unwrap_or_default()
     }
 
-    /// A peer says a part at this place.
+    /// Records that a peer sends a part at this position.
     pub fn say(&mut self, conn: ConnId, at: u64, part: &Part) {
         let place = self.places.entry(conn).or_default();
         if at < *place {
@@ -122,7 +124,8 @@ impl Talk {
         self.begin(Side::Caller(request), 0, streams);
     }
 
-    /// The application answers what it handles; `streams`, if this is a response, and on its way.
+    /// The application responds to a request. `streams` is set if the result is a response and was
+    /// sent.
     pub(super) fn on_responded(&mut self, handle: HandleId, streams: Option<usize>) {
         let first = self.handles.remove(&handle);
         match (first, streams) {
@@ -137,7 +140,7 @@ impl Talk {
         self.writes.get(&stream).map_or(0, |write| write.sent)
     }
 
-    /// The application has written so much more.
+    /// The application has written `len` more bytes.
     pub(super) fn on_written(&mut self, stream: StreamId, len: usize, is_accepted: bool) {
         let write = self.writes.entry(stream).or_default();
         let sent = write.sent + len_u64(len);
@@ -151,7 +154,7 @@ impl Talk {
         }
     }
 
-    /// The application takes so many bytes of a stream, at most what has come.
+    /// The application consumes `bytes` of a stream, at most as many as have arrived.
     pub(super) fn take(&mut self, stream: StreamId, bytes: u64) -> u64 {
         let Some(read) = self.reads.get_mut(&stream) else { return 0 };
         let bytes = bytes.min(read.came - read.taken);
@@ -159,14 +162,14 @@ impl Talk {
         bytes
     }
 
-    /// The application gives a direction of a stream up.
+    /// The application resets one direction of a stream.
     pub(super) fn on_given_up(&mut self, stream: StreamId, half: Half) {
         if half == Half::Read {
             self.reads.entry(stream).or_default().has_ended = true;
         }
     }
 
-    /// What the member tells of requests; `handlers` is its limit.
+    /// Checks an effect that concerns requests. `handlers` is the member's limit.
     pub(super) fn on_effect(&mut self, effect: Effect, handlers: usize) {
         match effect {
             Effect::Handle(handle) => {
@@ -180,7 +183,7 @@ impl Talk {
             Effect::Gone { handle, why: Gone::Late } => {
                 self.handles.remove(&handle);
             }
-            // It may be answered, in vain.
+            // The application may still respond, without effect.
             Effect::Gone { handle, why: Gone::Caller } => {
                 assert!(self.handles.contains_key(&handle), "2: {handle:?} is gone after its end");
             }

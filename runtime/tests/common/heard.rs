@@ -9,11 +9,11 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Metadata, Subscriber};
 
-/// Keeps what it hears of the library.
+/// Records the library's log output.
 #[derive(Clone, Default)]
 pub(crate) struct Heard {
     lines: Arc<(Mutex<Vec<String>>, Condvar)>,
-    /// Called whenever something is heard.
+    /// A node to call on each log event.
     pub(crate) calls: Arc<Mutex<Option<Node>>>,
 }
 
@@ -27,7 +27,7 @@ impl Heard {
         lines.iter().filter(|line| line.starts_with(of)).cloned().collect()
     }
 
-    /// Waits for a line that begins so.
+    /// Waits for a line with this prefix.
     pub(crate) fn wait(&self, of: &str) {
         let (lines, came) = &*self.lines;
         let is_there = |lines: &mut Vec<String>| !lines.iter().any(|line| line.starts_with(of));

@@ -1,4 +1,4 @@
-//! Keys that tests make: good ones and all kinds of others.
+//! Valid and invalid keys for tests.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,7 +10,7 @@ use rcgen::{
     KeyPair, KeyUsagePurpose, SanType,
 };
 
-/// A cluster's authority.
+/// A cluster's CA.
 pub(crate) struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     datagram: String,
@@ -32,12 +32,12 @@ impl Authority {
         Self { issuer, datagram: datagram::new_file().unwrap() }
     }
 
-    /// The authority's certificate.
+    /// The CA's certificate.
     pub(crate) fn pem(&self) -> String {
         self.issuer.pem()
     }
 
-    /// A certificate that is valid from an hour ago until then.
+    /// Issues a certificate that is valid from an hour ago to `until`.
     pub(crate) fn issue(&self, subject: &Subject, until: SystemTime) -> Pair {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(Vec::new()).unwrap();
@@ -53,12 +53,12 @@ impl Authority {
         Pair { certificate: certificate.pem(), key: key.serialize_pem() }
     }
 
-    /// Keys for an hour.
+    /// Keys that are valid for an hour.
     pub(crate) fn keys(&self, role: Role, name: &str) -> Keys {
         self.keys_until(role, name, SystemTime::now() + Duration::from_secs(3600))
     }
 
-    /// Keys until then.
+    /// Keys that expire at `until`.
     pub(crate) fn keys_until(&self, role: Role, name: &str, until: SystemTime) -> Keys {
         let pair = self.issue(&subject(role, name), until);
         let datagram = (role == Role::Member).then_some(&*self.datagram);
@@ -66,7 +66,7 @@ impl Authority {
         Keys::from_pem(self.pem().as_bytes(), certificate, key, datagram).unwrap()
     }
 
-    /// Keys whose owner believes also this authority, and whose certificate is the other's.
+    /// Keys that also trust this CA, with a certificate from `other`.
     pub(crate) fn foreign_keys(&self, other: &Self, role: Role, name: &str) -> Keys {
         let until = SystemTime::now() + Duration::from_secs(3600);
         let pair = other.issue(&subject(role, name), until);
@@ -76,7 +76,7 @@ impl Authority {
     }
 }
 
-/// Somebody of the cluster of the tests.
+/// A subject in the test cluster.
 pub(crate) fn subject(role: Role, name: &str) -> Subject {
     Subject { cluster: "ring".into(), role, name: name.into() }
 }

@@ -1,4 +1,4 @@
-//! What the tests of whole nodes share.
+//! Shared code for the tests of whole nodes.
 #![expect(clippy::unwrap_used, reason = "tests")]
 #![allow(dead_code, reason = "each test file uses its part")]
 
@@ -20,7 +20,7 @@ use proxy::Proxy;
 
 use libring::{Data, Node, Options, Timers};
 
-/// Addresses that nobody else is given while this process lives.
+/// Addresses that are reserved for the life of this process.
 pub(crate) fn free_addresses(count: usize) -> Vec<String> {
     static RESERVED: Mutex<Vec<Ports>> = Mutex::new(Vec::new());
     let ports = Ports::reserve(count.try_into().unwrap());
@@ -44,8 +44,8 @@ pub(crate) fn members(count: usize, dir: Option<&Path>) -> Vec<Options> {
     (0..count).map(options).collect()
 }
 
-/// Puts a proxy before each member, in their order; the others know it by the proxy's address, and so does the directory:
-/// they would else dial past the proxy once they know better.
+/// Puts a proxy in front of each member, in order. The other members and the registry have the
+/// proxy's address; otherwise members would bypass the proxy once they learn the real one.
 pub(crate) async fn behind_proxies(members: &mut [Options]) -> Vec<Proxy> {
     let reals = free_addresses(members.len());
     let mut proxies = Vec::new();
@@ -69,7 +69,7 @@ pub(crate) fn alone(dir: &Path) -> Options {
     Options { data: Data::Dir(dir.to_path_buf()), ..quick() }
 }
 
-/// Fewer shards and shorter timers than people need: tests would only wait.
+/// Options with fewer shards and shorter timers than in production, to keep tests fast.
 pub(crate) fn quick() -> Options {
     Options {
         shards: 4,

@@ -1,4 +1,4 @@
-//! A network between members that a test can hurt.
+//! A network between members, into which a test can inject faults.
 
 use std::sync::{Arc, Mutex};
 
@@ -8,8 +8,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
-/// Stands between the others and a member. It can cut what goes through it, and stop to carry anything while all
-/// connections stay open.
+/// A TCP proxy in front of a member. It can close its connections, or stop forwarding while they
+/// stay open.
 pub(crate) struct Proxy {
     through: Arc<Mutex<Vec<AbortHandle>>>,
     carries: watch::Sender<bool>,
@@ -52,7 +52,8 @@ impl Proxy {
         self.through.lock().unwrap().iter().filter(|carry| !carry.is_finished()).count()
     }
 
-    /// Nothing gets through any more, and no end hears of it; or what waits goes on.
+    /// Pauses or resumes forwarding. Neither end is notified, and pending data is delivered on
+    /// resume.
     pub(crate) fn carry(&self, carries: bool) {
         self.carries.send_replace(carries);
     }

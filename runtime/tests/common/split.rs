@@ -9,15 +9,15 @@ use tokio::io::{copy_bidirectional, duplex};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::AbortHandle;
 
-/// Between whom nothing goes.
+/// A network and its current split.
 #[derive(Debug, Default)]
 pub(crate) struct Network(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// The addresses on one side of the split; nobody: all reach all.
+    /// The addresses on one side of the split. Empty if there is no split.
     island: BTreeSet<String>,
-    /// From where, to where, and what carries it.
+    /// The source, destination and forwarding task of each connection.
     cables: Vec<(String, String, AbortHandle)>,
 }
 
@@ -36,7 +36,7 @@ impl Network {
         Arc::new(Plug { own: own.to_owned(), network: Arc::clone(self) })
     }
 
-    /// Nothing goes any more between those at these addresses and all others.
+    /// Blocks all traffic between these addresses and all others.
     pub(crate) fn split(&self, island: &[&str]) {
         let mut state = self.0.lock().unwrap();
         state.island = island.iter().map(|&address| address.to_owned()).collect();
@@ -45,7 +45,7 @@ impl Network {
         }
     }
 
-    /// All reach all.
+    /// Ends the split.
     pub(crate) fn heal(&self) {
         self.0.lock().unwrap().island.clear();
     }

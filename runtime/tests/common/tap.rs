@@ -1,11 +1,11 @@
-//! A network for datagrams that remembers what went through it.
+//! A datagram proxy that records its traffic.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use tokio::net::UdpSocket;
 
-/// Stands between the others and a member: carries datagrams both ways, and keeps those to the member.
+/// Forwards datagrams between a member and its peers, and records those sent to the member.
 pub(crate) struct Tap {
     socket: Arc<UdpSocket>,
     to: SocketAddr,
@@ -21,7 +21,7 @@ impl Tap {
         tokio::spawn(async move {
             let (mut bytes, mut other) = (vec![0; 65_536], None);
             loop {
-                // Some systems tell here that a datagram sent before found nobody.
+                // Some systems report here that an earlier datagram had no receiver.
                 let Ok((len, from)) = carrier.recv_from(&mut bytes).await else { continue };
                 let datagram = &bytes[..len];
                 let there = if from == to {
@@ -39,17 +39,17 @@ impl Tap {
         Self { socket, to, kept }
     }
 
-    /// Those to the member since the last call.
+    /// Takes the datagrams sent to the member since the last call.
     pub(crate) fn take(&self) -> Vec<Vec<u8>> {
         std::mem::take(&mut self.kept.lock().unwrap())
     }
 
-    /// How many there are to take.
+    /// The number of recorded datagrams.
     pub(crate) fn kept(&self) -> usize {
         self.kept.lock().unwrap().len()
     }
 
-    /// Sends them to the member once more.
+    /// Replays datagrams to the member.
     pub(crate) async fn again(&self, datagrams: &[Vec<u8>]) {
         for datagram in datagrams {
             self.socket.send_to(datagram, self.to).await.unwrap();

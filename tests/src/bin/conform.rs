@@ -26,7 +26,7 @@ use tests::answers::{self, upper, upper_stream};
 use tests::lock;
 use tokio::sync::mpsc;
 
-/// Each call, and how Rust spells it.
+/// Each call and its name in Rust.
 const CALLS: &[(&str, &str)] = &[
     ("open", "Node::open"),
     ("whoami", "Node::whoami"),
@@ -117,14 +117,14 @@ impl Call {
         self.raw(name) == Some("true")
     }
 
-    /// All values of a name, each in its parts.
+    /// All values of a name, each split into its parts.
     fn all(&self, name: &str) -> impl Iterator<Item = Vec<Bytes>> {
         let values = self.words.iter().filter(move |(word, _)| word == name);
         values.map(|(_, value)| value.split(',').map(decode).collect())
     }
 }
 
-/// The pairs of an answer.
+/// The name-value pairs of a response.
 #[derive(Default)]
 struct Answer(String);
 
@@ -191,7 +191,7 @@ impl From<HandleError> for Failed {
     }
 }
 
-/// A node, and what its calls left open.
+/// A node, and the objects that its calls left open.
 struct Open {
     node: Node,
     events: Events,
@@ -199,14 +199,14 @@ struct Open {
     watches: BTreeMap<String, Watch>,
     held: Held,
     transaction: Option<Transaction>,
-    /// What handlers noted.
+    /// The notes that handlers recorded.
     notes: (mpsc::UnboundedSender<Bytes>, mpsc::UnboundedReceiver<Bytes>),
 }
 
 #[derive(Default)]
 struct Driver {
     nodes: BTreeMap<String, Open>,
-    /// Told when a handler has a request that is to be cancelled.
+    /// Used when a handler has received a request that is to be cancelled.
     waiting: Arc<Mutex<Option<Canceller>>>,
 }
 
@@ -558,8 +558,8 @@ impl Open {
                 return Ok(done);
             }
             _ => {
-                // Its handler may have it before the call returns, and waits here for the
-                // canceller.
+                // The handler may receive the request before the call returns. It then waits here
+                // for the canceller.
                 let asked = {
                     let mut waiting = lock(waiting);
                     let asked = self.node.call(key, request)?;
@@ -578,7 +578,7 @@ impl Open {
     }
 }
 
-/// What a handler does.
+/// The body of a handler.
 async fn answer(
     does: &str,
     incoming: Incoming,

@@ -1,5 +1,6 @@
-//! `handler serve WORDS`: a member that handles requests, told what it is as `ring serve` is by `tests::members`. Made to
-//! be killed, stopped where it is and closed while it handles them.
+//! `handler serve WORDS`: a member that handles requests. It takes the arguments that
+//! `tests::members` passes to `ring serve`. Tests kill, suspend and close it while its handlers
+//! run.
 
 use std::env;
 use std::path::PathBuf;
@@ -26,9 +27,9 @@ fn main() -> ExitCode {
     }
 }
 
-/// What the words say: each `--name` with a value.
+/// Parses the arguments: each `--name` has a value.
 fn options(words: &[String]) -> Result<Options, String> {
-    // A member that comes back is asked before its handlers are there.
+    // A restarted member receives requests before its handlers are registered.
     let mut options =
         Options { timers: handled::timers(), hold_requests: true, ..Options::default() };
     for pair in words.chunks(2) {

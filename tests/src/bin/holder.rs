@@ -1,5 +1,5 @@
-//! A client that takes one of two permits again and again, and checks by the system's own locks
-//! that nobody else has them: a file lock ends with its process, however that ends.
+//! A client that repeatedly acquires one of two permits, and uses file locks to check that there
+//! are never more than two holders. A file lock is released however its process ends.
 //!
 //! `holder ADDRESSES DIRECTORY`
 
@@ -25,7 +25,7 @@ async fn main() -> ExitCode {
     let permits = node.semaphore("contended", PERMITS).with_lease(LEASE);
     let mut last = 0;
     for number in 1_u64.. {
-        // Without a majority its turn does not come in time: it stands in line again.
+        // Without a majority the acquire times out, and the client queues again.
         let Ok(lease) = permits.acquire().await else { continue };
         if lease.left() < LEASE / 2 {
             continue; // what follows takes a moment, and must not outlive it
@@ -38,7 +38,7 @@ async fn main() -> ExitCode {
         last = lease.token().0;
         say(&format!("held {number} with token {last}"));
         drop(place);
-        // Dropped, not released: that, too, gives it back.
+        // The lease is dropped, which also releases the permit.
     }
     ExitCode::SUCCESS
 }
@@ -47,7 +47,7 @@ fn say(line: &str) {
     writeln!(std::io::stdout(), "{line}").expect("stdout can be written");
 }
 
-/// One of as many files as there are permits, locked. None: others have them all.
+/// Locks one of the files, of which there is one per permit. Returns `None` if all are locked.
 fn free_place(dir: &Path) -> Option<File> {
     (0..PERMITS).find_map(|place| {
         let file = File::create(dir.join(format!("place-{place}"))).expect("it can be written");

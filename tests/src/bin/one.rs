@@ -1,5 +1,5 @@
-//! `one DIR FROM COUNT`: opens a cluster of one, writes, says what is acknowledged. Made to be
-//! killed, and to have its system calls fail.
+//! `one DIR FROM COUNT`: opens a cluster of one, writes, and prints the acknowledged writes. Tests
+//! kill it and make its system calls fail.
 
 use std::env;
 use std::path::Path;
@@ -35,7 +35,7 @@ async fn write(dir: &Path, from: u64, count: u64) -> Result<(), String> {
     let node = Node::open(one::options(dir)).await.map_err(|e| e.to_string())?;
     for k in from..from + count {
         if let Err(e) = put(&node, k).await {
-            // A call ends as soon as the node does; why the node did is known by then.
+            // A call fails as soon as the node halts, and the cause of the halt is known by then.
             let halted = tokio::time::timeout(Duration::from_secs(10), node.halted()).await;
             return Err(match halted {
                 Ok(halt) => format!("halted: {halt}"),

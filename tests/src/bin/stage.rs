@@ -24,7 +24,7 @@ async fn main() {
     let mut done = node.topic("three").tail(Offset::Live).await.expect("a majority runs");
     for round in 1_u64.. {
         let bodies = [0, 1, 2, 3].map(|place| format!("{name}/{round}/{place}"));
-        // One whose outcome is unknown is not repeated, so all bodies differ.
+        // A commit with an unknown outcome is not retried, so all bodies differ.
         let Ok(ids) = node.topic("one").commit_all(bodies.clone()).await else { continue };
         writeln!(std::io::stdout(), "committed {} {}", ids[0], bodies[0]).expect("stdout is open");
         while !matches!(done.next().await, Ok(Some(log)) if log.body == bodies[0]) {}

@@ -23,7 +23,8 @@ async fn main() {
                 add(t, from, -amount).await?;
                 add(t, to, amount).await
             };
-            // One whose outcome is unknown may happen twice, which keeps the total, too.
+            // A transfer with an unknown outcome may be applied twice, which also preserves the
+            // total.
             while node.transact(transfer).await.is_err() {}
         }
         let balances = loop {

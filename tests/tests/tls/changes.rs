@@ -1,4 +1,4 @@
-//! Certificates and rights change while a cluster runs.
+//! Certificates and permissions change while a cluster runs.
 
 use std::fs;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ impl User {
         Node::open(options).await.expect("it is let in")
     }
 
-    /// A copy of a client's keys that no later file reaches.
+    /// Copies a client's keys to a place that later updates do not reach.
     fn copy(&self, from: &str, to: &str) {
         fs::create_dir(self.path(to)).expect("the directory is ours");
         for file in ["ca.pem", "certificate.pem", "key.pem"] {
@@ -128,7 +128,7 @@ fn the_authority_forgets_no_certificate_and_no_revocation() {
     let user = User::new();
     let says = |line: &str, text: &str| assert!(user.run(line).ok().starts_with(text), "{line}");
     user.run("keys new k --member a --client x --client y").ok();
-    // As release 0.1.0 leaves it.
+    // The state that release 0.1.0 leaves.
     fs::remove_file(user.path("k/issued.pem")).expect("it was made");
     user.run("keys renew k --client x").ok();
     fs::remove_dir_all(user.path("k/clients/x")).expect("it was made");
@@ -152,7 +152,7 @@ fn the_authority_forgets_no_certificate_and_no_revocation() {
     user.run("keys revoke k --member a").refused(7, &["revoked.pem", "a member's copy"]);
 }
 
-/// While a root is replaced, `ca.pem` holds two authorities and `revoked.pem` the lists of both.
+/// While a root is replaced, `ca.pem` holds two CAs and `revoked.pem` the lists of both.
 #[test]
 fn a_revocation_keeps_the_lists_of_other_authorities() {
     let user = User::new();
@@ -184,7 +184,7 @@ fn a_revocation_keeps_the_lists_of_other_authorities() {
 fn the_certificate_in_its_place_is_the_newest() {
     let user = User::new();
     user.run("keys new k --member a --client x").ok();
-    // As a renewal leaves it that fails after its record.
+    // The state left by a renewal that fails after writing its record.
     user.copy("k/clients/x", "before");
     user.run("keys renew k --client x").ok();
     fs::remove_dir_all(user.path("k/clients/x")).expect("it was made");

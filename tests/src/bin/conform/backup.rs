@@ -5,7 +5,7 @@ use libring::backup::{self, BackupError, Control, Missing, NewMember, PartitionR
 
 use crate::{Answer, Call, Failed};
 
-/// Each call, and how Rust spells it.
+/// Each call and its name in Rust.
 pub(crate) const CALLS: &[(&str, &str)] = &[
     ("backup", "Node::backup"),
     ("check_backup", "backup::check"),

@@ -1,4 +1,4 @@
-//! Semaphores, locks, elections and keys that end.
+//! Semaphores, locks, elections and keys with a TTL.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,14 +7,14 @@ use libring::{Lease, Node, Observer, Token};
 
 use crate::{Answer, Call, Failed};
 
-/// What the calls of one node hold and follow.
+/// The objects that the calls of one node hold or observe.
 #[derive(Default)]
 pub(crate) struct Held {
     pub(crate) leases: BTreeMap<String, Lease>,
     observers: BTreeMap<String, Observer>,
 }
 
-/// Each call, and how Rust spells it.
+/// Each call and its name in Rust.
 pub(crate) const CALLS: &[(&str, &str)] = &[
     ("create", "Semaphore::create"),
     ("acquire", "Semaphore::acquire"),
@@ -126,7 +126,7 @@ impl Held {
     }
 }
 
-/// The code of what a semaphore says.
+/// The suite's code for a semaphore error.
 pub(crate) fn code_of(error: libring::SemaphoreError) -> &'static str {
     use libring::SemaphoreError as E;
     match error {

@@ -12,7 +12,7 @@ use tests::PATIENCE;
 
 use crate::{Answer, Call};
 
-/// Each call, and how Rust spells it.
+/// Each call and its name in Rust.
 pub(crate) const CALLS: &[(&str, &str)] = &[
     ("commit", "Topic::commit"),
     ("commit_all", "Topic::commit_all"),

@@ -4,7 +4,7 @@ use libring::{Error, Token};
 
 use crate::{Answer, Call, Failed, Open, expected, range, topic};
 
-/// Each call, and how Rust spells it.
+/// Each call and its name in Rust.
 pub(crate) const CALLS: &[(&str, &str)] = &[
     ("transact", "Node::transact"),
     ("transaction", "Node::transaction"),
