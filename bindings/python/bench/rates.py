@@ -18,7 +18,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Final, TypeAlias
 
 import libring
-from libring._core import REFUSED
+from libring._native.core import REFUSED
 from libring._ring import lib
 
 Operation: TypeAlias = Callable[[], Awaitable[Any]]

@@ -119,7 +119,7 @@ async def hold(batch):
     with lock:
         holding.set()
         time.sleep(0.1)
-libring._blocking.FORK_PAUSE_MAX = 60
+libring.sync._blocking.FORK_PAUSE_MAX = 60
 with one() as node, node.processor("p", hold, source="in"):
     node.topic("in").commit("a")
     holding.wait()

@@ -310,7 +310,7 @@ def test_uvloop_works_unchanged() -> None:
 
 def test_a_defect_of_the_library_stops_its_node_alone() -> None:
     program = """
-from libring._values import Op
+from libring._native.values import Op
 async def main():
     other = await one()
     for panic in (0xF002, 0xF003):

@@ -14,7 +14,7 @@ from helpers import member_and_client, one, until
 
 import libring
 from libring import HandlerError, Misuse, NoHandler, Request, Response, RingTimeout, StreamBroken
-from libring._streams import WINDOW
+from libring._native.streams import WINDOW
 
 
 async def test_a_request_is_answered() -> None:

@@ -68,11 +68,10 @@ from libring._errors import (
     Unsupported,
 )
 from libring._events import Event, Events
-from libring._jobs import Progress
-from libring._leases import Lease
 from libring._limits import Limits
-from libring._logs import Batch, Log, LogBody, LogId
-from libring._messages import Request, Response
+from libring._native.jobs import Progress
+from libring._native.streams import Stream
+from libring._native.values import Body, Data
 from libring._node import Member, Node, Opening, Track, open, slot
 from libring._options import Options
 from libring._partition import (
@@ -86,11 +85,10 @@ from libring._partition import (
     Value,
     Watch,
 )
-from libring._proc_options import ProcOptions
-from libring._processors import Processor
-from libring._procs import Claim, Proc, ProcInfo
-from libring._requests import PendingRequest
-from libring._semaphores import (
+from libring._request.messages import Request, Response
+from libring._request.requests import PendingRequest
+from libring._semaphore.leases import Lease
+from libring._semaphore.semaphores import (
     Candidacy,
     Election,
     Holder,
@@ -101,12 +99,14 @@ from libring._semaphores import (
     Semaphore,
     SemaphoreInfo,
 )
-from libring._streams import Stream
-from libring._subscriptions import Subscription
-from libring._topics import Logs, Retention, Topic, TopicInfo
+from libring._topic.proc_options import ProcOptions
+from libring._topic.processors import Processor
+from libring._topic.procs import Claim, Proc, ProcInfo
+from libring._topic.records import Batch, Log, LogBody, LogId
+from libring._topic.subscriptions import Subscription
+from libring._topic.topics import Logs, Retention, Topic, TopicInfo
 from libring._transactions import Transaction
 from libring._transport import Transport
-from libring._values import Body, Data
 
 __version__: str = _ffi.string(_lib.ring_version()).decode()
 """The version of libring.so."""

@@ -8,10 +8,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, Literal, Required, TypedDict, Unpack
 
-from libring._core import Core, Told
-from libring._jobs import Job, OnProgress, Path, to_path
+from libring._native.core import Core, Told
+from libring._native.jobs import Job, OnProgress, Path, to_path
+from libring._native.values import to_count, to_known, to_text
 from libring._ring import lib
-from libring._values import to_count, to_known, to_text
 
 
 class NewMember(TypedDict, total=False):

@@ -9,11 +9,11 @@ from collections import deque
 from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING, Final
 
+from libring._native.streams import wake
 from libring._ring import lib
-from libring._streams import wake
 
 if TYPE_CHECKING:
-    from libring._core import Core, Told
+    from libring._native.core import Core, Told
 
 
 @dataclass(frozen=True, slots=True, repr=False)

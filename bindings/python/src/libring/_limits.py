@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple, TypedDict
 
+from libring._native.values import Duration, to_count, to_nanos
 from libring._ring import ffi, lib
-from libring._values import Duration, to_count, to_nanos
 
 
 class Limits(TypedDict, total=False):

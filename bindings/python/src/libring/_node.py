@@ -11,24 +11,14 @@ from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar, Unpack, overload
 
 from libring._backups import BackupSummary, backup_job
-from libring._core import CAUSES, Answer, Core, Told, in_thread, new_error
 from libring._errors import InvalidArgument, error_of
 from libring._events import Events, News
-from libring._exit import unwatch, watch
-from libring._handlers import Handler, Handlers, Pattern
-from libring._jobs import OnProgress, Path
-from libring._messages import Response, to_ways
-from libring._options import NodeOptions, Options
-from libring._partition import Partition
-from libring._procs import Link
-from libring._requests import PendingRequest, ask, new_request, start
-from libring._ring import ffi, lib
-from libring._semaphores import Election, Lock, Semaphore, SemaphoreInfo, to_info
-from libring._streams import wake
-from libring._subjects import describe
-from libring._topics import Topics
-from libring._transactions import Transaction, check_work, transact
-from libring._values import (
+from libring._native.core import CAUSES, Answer, Core, Told, in_thread, new_error
+from libring._native.exit import unwatch, watch
+from libring._native.jobs import OnProgress, Path
+from libring._native.streams import wake
+from libring._native.subjects import describe
+from libring._native.values import (
     Body,
     Data,
     Duration,
@@ -40,6 +30,16 @@ from libring._values import (
     to_text,
     to_view,
 )
+from libring._options import NodeOptions, Options
+from libring._partition import Partition
+from libring._request.handlers import Handler, Handlers, Pattern
+from libring._request.messages import Response, to_ways
+from libring._request.requests import PendingRequest, ask, new_request, start
+from libring._ring import ffi, lib
+from libring._semaphore.semaphores import Election, Lock, Semaphore, SemaphoreInfo, to_info
+from libring._topic.procs import Link
+from libring._topic.topics import Topics
+from libring._transactions import Transaction, check_work, transact
 
 H = TypeVar("H", bound=Handler)
 T = TypeVar("T")

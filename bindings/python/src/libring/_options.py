@@ -11,12 +11,12 @@ from asyncio import AbstractEventLoop
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, TypeAlias, TypedDict
 
-from libring._core import Core
 from libring._errors import InvalidArgument
 from libring._limits import Limits, to_limits
+from libring._native.core import Core
+from libring._native.values import Data, Duration, to_bytes, to_count, to_nanos, to_text, to_view
 from libring._ring import ffi, lib
 from libring._transport import Connections, Transport
-from libring._values import Data, Duration, to_bytes, to_count, to_nanos, to_text, to_view
 
 Log: TypeAlias = logging.Logger | Callable[[int, str], object]
 """A logger, or a function of the level (as `logging` numbers it) and the line."""

@@ -8,17 +8,17 @@ from collections.abc import Awaitable, Iterable, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from libring._backups import partition_job
-from libring._core import REFUSED, Answer, Calls, Feed, Told
 from libring._errors import Compacted, Interrupted, error_of
-from libring._jobs import OnProgress, Path
-from libring._requests import ask
+from libring._native.core import REFUSED, Answer, Calls, Feed, Told
+from libring._native.jobs import OnProgress, Path
+from libring._native.subjects import describe
+from libring._native.values import Body, Data, Duration, Op, to_count, to_nanos, to_text, to_view
+from libring._request.requests import ask
 from libring._ring import lib
-from libring._subjects import describe
-from libring._values import Body, Data, Duration, Op, to_count, to_nanos, to_text, to_view
 
 if TYPE_CHECKING:
-    from libring._messages import Response
     from libring._node import Node
+    from libring._request.messages import Response
 
 
 class Value(NamedTuple):

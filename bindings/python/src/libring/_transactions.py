@@ -9,14 +9,14 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
-from libring._core import Calls
 from libring._errors import Conflict, RingError, error_of
-from libring._leases import Lease, LeaseState
-from libring._logs import LogBody, LogId, to_ids, to_log_body, to_token
+from libring._native.core import Calls
+from libring._native.values import Data, Duration, Op, Step, to_bytes, to_count, to_nanos, to_text
 from libring._partition import Partition, Value
 from libring._results import unfinished_users
 from libring._ring import lib
-from libring._values import Data, Duration, Op, Step, to_bytes, to_count, to_nanos, to_text
+from libring._semaphore.leases import Lease, LeaseState
+from libring._topic.records import LogBody, LogId, to_ids, to_log_body, to_token
 
 if TYPE_CHECKING:
     from libring._node import Node

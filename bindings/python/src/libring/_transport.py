@@ -12,8 +12,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Any, Final, TypeAlias
 
-from libring._core import Core, Told, in_thread, new_error
 from libring._errors import InvalidArgument, error_of
+from libring._native.core import Core, Told, in_thread, new_error
 from libring._ring import ffi, lib
 
 Connect: TypeAlias = Callable[[str], socket.socket | Awaitable[socket.socket]]

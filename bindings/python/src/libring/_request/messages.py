@@ -9,12 +9,12 @@ from asyncio import Future, Task
 from collections.abc import AsyncIterable, AsyncIterator, Mapping
 from typing import Any, Final
 
-from libring._core import NOBODY, REFUSED, Core, refusal
 from libring._errors import HandlerError
-from libring._fields import Fields
+from libring._native.core import NOBODY, REFUSED, Core, refusal
+from libring._native.fields import Fields
+from libring._native.streams import End, Stream, wake
+from libring._native.values import Body, Data, Json, Op, to_body, to_view
 from libring._ring import lib
-from libring._streams import End, Stream, wake
-from libring._values import Body, Data, Json, Op, to_body, to_view
 
 
 class Message:

@@ -9,12 +9,12 @@ from contextlib import suppress
 from typing import Any, Final
 
 from libring._errors import Cancelled, Fenced, NoProc, RingClosed, RingError
-from libring._handlers import logger
-from libring._logs import Batch
-from libring._procs import GIVE_BACK_TIME, LONG_WAIT, PASSING, Claim, Link, Proc, on_claim
+from libring._native.values import to_text
+from libring._request.handlers import logger
 from libring._ring import lib
-from libring._runners import Runner
-from libring._values import to_text
+from libring._topic.procs import GIVE_BACK_TIME, LONG_WAIT, PASSING, Claim, Link, Proc, on_claim
+from libring._topic.records import Batch
+from libring._topic.runners import Runner
 
 
 class Processor:

@@ -8,13 +8,22 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Literal, Self, TypeAlias, Unpack
 
-from libring._core import Told
 from libring._errors import error_of
-from libring._logs import Log, LogBody, LogId, NewLogs, Position, to_log_body, to_position
+from libring._native.core import Told
+from libring._native.values import (
+    Duration,
+    Op,
+    ProcFields,
+    to_count,
+    to_nanos,
+    to_nanos_or_zero,
+    to_text,
+)
 from libring._partition import Pages
-from libring._proc_options import ProcOptions
-from libring._processors import Processor, to_topics
-from libring._procs import (
+from libring._ring import lib
+from libring._topic.proc_options import ProcOptions
+from libring._topic.processors import Processor, to_topics
+from libring._topic.procs import (
     Claim,
     Link,
     Proc,
@@ -24,10 +33,9 @@ from libring._procs import (
     to_proc_info,
     to_seconds,
 )
-from libring._ring import lib
-from libring._runners import BatchHandler, ProcessRunner, Runner
-from libring._subscriptions import Subscription
-from libring._values import Duration, Op, ProcFields, to_count, to_nanos, to_nanos_or_zero, to_text
+from libring._topic.records import Log, LogBody, LogId, NewLogs, Position, to_log_body, to_position
+from libring._topic.runners import BatchHandler, ProcessRunner, Runner
+from libring._topic.subscriptions import Subscription
 
 Exclusive: TypeAlias = bool | Literal["start", "end"]
 """Whether a range excludes the record at both of its bounds, or at one."""

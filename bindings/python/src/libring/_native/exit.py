@@ -9,7 +9,7 @@ import warnings
 import weakref
 from typing import Final
 
-from libring._core import Core
+from libring._native.core import Core
 
 
 def watch(node: object, core: Core, name: str) -> None:

@@ -7,12 +7,12 @@ from collections.abc import AsyncIterable, Generator, Mapping
 from contextlib import suppress
 from typing import Any
 
-from libring._core import REFUSED, SPLIT, Answer, Calls, Core
 from libring._errors import HandlerError, RingError, error_of
-from libring._messages import BODY, Response
+from libring._native.core import REFUSED, SPLIT, Answer, Calls, Core
+from libring._native.streams import End, Stream
+from libring._native.values import Body, Data, Duration, Json, Op, to_body, to_nanos, to_text
+from libring._request.messages import BODY, Response
 from libring._ring import lib
-from libring._streams import End, Stream
-from libring._values import Body, Data, Duration, Json, Op, to_body, to_nanos, to_text
 
 
 def new_request(

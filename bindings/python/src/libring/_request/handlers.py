@@ -9,11 +9,11 @@ from collections.abc import AsyncIterable, Awaitable, Callable, Mapping
 from contextlib import suppress
 from typing import Any, Final, TypeAlias
 
-from libring._core import Core, Told
 from libring._errors import Conflict, HandlerError, RingError
-from libring._messages import Request, Response
+from libring._native.core import Core, Told
+from libring._native.values import Body, Op, to_text
+from libring._request.messages import Request, Response
 from libring._ring import lib
-from libring._values import Body, Op, to_text
 
 Pattern: TypeAlias = Mapping[str, Any]
 """Fields of a JSON body or headers, each with the value that it must have.

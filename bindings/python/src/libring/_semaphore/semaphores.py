@@ -8,12 +8,12 @@ from collections.abc import Generator
 from copy import copy
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from libring._core import Answer, Calls
 from libring._errors import NotFound, Taken, error_of
-from libring._leases import Entered, Lease, LeaseState
+from libring._native.core import Answer, Calls
+from libring._native.values import Data, Duration, Op, to_count, to_nanos, to_text, to_view
 from libring._partition import Pages
 from libring._ring import lib
-from libring._values import Data, Duration, Op, to_count, to_nanos, to_text, to_view
+from libring._semaphore.leases import Entered, Lease, LeaseState
 
 if TYPE_CHECKING:
     from libring._node import Node

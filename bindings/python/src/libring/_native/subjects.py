@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from libring._native.values import Op
 from libring._ring import ffi, lib
-from libring._values import Op
 
 
 def describe(op: Op) -> str:

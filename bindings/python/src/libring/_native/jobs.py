@@ -8,10 +8,10 @@ from asyncio import CancelledError, get_running_loop
 from collections.abc import Callable, Sequence
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
-from libring._core import DONE, Core, Inbox, Told, in_thread, new_error
 from libring._errors import error_of
+from libring._native.core import DONE, Core, Inbox, Told, in_thread, new_error
+from libring._native.values import to_text
 from libring._ring import ffi, lib
-from libring._values import to_text
 
 T = TypeVar("T")
 

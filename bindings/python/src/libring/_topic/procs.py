@@ -9,12 +9,20 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
-from libring._core import NOBODY, Answer, Calls
 from libring._errors import Locked, NotFound, OutcomeUnknown, RingBusy, RingTimeout, error_of
-from libring._logs import Log, LogId, NewLogs, to_ids, to_pairs, to_token
-from libring._proc_options import ProcOptions, is_same, merge, to_fields, warn_of_offset
+from libring._native.core import NOBODY, Answer, Calls
+from libring._native.values import (
+    Duration,
+    Op,
+    ProcFields,
+    to_count,
+    to_nanos,
+    to_nanos_or_zero,
+    to_text,
+)
 from libring._ring import lib
-from libring._values import Duration, Op, ProcFields, to_count, to_nanos, to_nanos_or_zero, to_text
+from libring._topic.proc_options import ProcOptions, is_same, merge, to_fields, warn_of_offset
+from libring._topic.records import Log, LogId, NewLogs, to_ids, to_pairs, to_token
 
 if TYPE_CHECKING:
     from libring._node import Node

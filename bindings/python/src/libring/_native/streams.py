@@ -12,11 +12,11 @@ from collections.abc import AsyncIterable
 from typing import TYPE_CHECKING, Any, Final
 
 from libring._errors import StreamBroken, error_of
+from libring._native.values import Data, to_view
 from libring._ring import ffi, lib
-from libring._values import Data, to_view
 
 if TYPE_CHECKING:
-    from libring._core import Core, Told
+    from libring._native.core import Core, Told
 
 
 class End:

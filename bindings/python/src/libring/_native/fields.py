@@ -7,11 +7,11 @@ import sys
 import time
 from typing import TYPE_CHECKING, Final
 
+from libring._native.streams import End
 from libring._ring import lib
-from libring._streams import End
 
 if TYPE_CHECKING:
-    from libring._core import Core
+    from libring._native.core import Core
 
 
 class Fields:

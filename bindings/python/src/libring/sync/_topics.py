@@ -7,10 +7,10 @@ from functools import update_wrapper
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
 import libring
-from libring import _topics
-from libring._blocking import Blocking, background, now, step
-from libring._procs import Link
-from libring._values import Duration
+from libring._native.values import Duration
+from libring._topic import topics as _topics
+from libring._topic.procs import Link
+from libring.sync._blocking import Blocking, background, now, step
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -14,21 +14,21 @@ from typing import Any, TypeAlias, TypeVar, Unpack, overload
 
 import libring
 from libring._backups import BackupSummary, backup_job, partition_job
-from libring._blocking import Blocking, Relayed, background, now, step
-from libring._handlers import Pattern
-from libring._jobs import OnProgress, Path
-from libring._messages import Message
+from libring._native.jobs import OnProgress, Path
+from libring._native.values import Data, Duration, Json, to_count, to_view
 from libring._node import check_handler, slot
 from libring._options import Options
 from libring._partition import Change, Changes, Compared, Info, Item, Local, Value
-from libring._requests import ask
+from libring._request.handlers import Pattern
+from libring._request.messages import Message
+from libring._request.requests import ask
 from libring._ring import lib
-from libring._semaphores import SemaphoreInfo
-from libring._sync_backups import check_backup, list_backup, recover, restore
-from libring._sync_semaphores import Election, Lease, Lock, Observer, Semaphore
-from libring._sync_topics import Claim, Logs, Proc, Processor, Subscription, Topic, Topics
-from libring._sync_transactions import Transaction, transact
-from libring._values import Data, Duration, Json, to_count, to_view
+from libring._semaphore.semaphores import SemaphoreInfo
+from libring.sync._backups import check_backup, list_backup, recover, restore
+from libring.sync._blocking import Blocking, Relayed, background, now, step
+from libring.sync._semaphores import Election, Lease, Lock, Observer, Semaphore
+from libring.sync._topics import Claim, Logs, Proc, Processor, Subscription, Topic, Topics
+from libring.sync._transactions import Transaction, transact
 
 Body: TypeAlias = Data | Json | Iterator[Data]
 """The body of a request or a response. An iterator is sent as a stream."""

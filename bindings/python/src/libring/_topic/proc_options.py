@@ -5,12 +5,12 @@ from __future__ import annotations
 import warnings
 from typing import TYPE_CHECKING, Literal, TypedDict
 
-from libring._logs import Position, to_position
+from libring._native.values import Duration, ProcFields, to_count, to_nanos, to_text
 from libring._ring import lib
-from libring._values import Duration, ProcFields, to_count, to_nanos, to_text
+from libring._topic.records import Position, to_position
 
 if TYPE_CHECKING:
-    from libring._procs import ProcInfo
+    from libring._topic.procs import ProcInfo
 
 
 class ProcOptions(TypedDict, total=False):

@@ -12,10 +12,10 @@ import warnings
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
-from libring._core import NOBODY, Calls, Core
 from libring._errors import LeaseLost, RingError, error_of
+from libring._native.core import NOBODY, Calls, Core
+from libring._native.values import Op
 from libring._ring import lib
-from libring._values import Op
 
 if TYPE_CHECKING:
     from libring._node import Node

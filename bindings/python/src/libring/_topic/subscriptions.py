@@ -7,8 +7,10 @@ from contextlib import suppress
 from typing import Any
 
 from libring._errors import NoProc, RingError, RingTimeout, error_of
-from libring._proc_options import ProcOptions, to_fields
-from libring._procs import (
+from libring._native.values import to_count
+from libring._ring import lib
+from libring._topic.proc_options import ProcOptions, to_fields
+from libring._topic.procs import (
     GIVE_BACK_TIME,
     LONG_WAIT,
     Claim,
@@ -16,8 +18,6 @@ from libring._procs import (
     Proc,
     new_op,
 )
-from libring._ring import lib
-from libring._values import to_count
 
 
 class Subscription:

@@ -18,19 +18,19 @@ from concurrent.futures import Future as ThreadFuture
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from libring._errors import RingError, RingForked, error_of
-from libring._fields import Fields
+from libring._native.fields import Fields
+from libring._native.streams import End
+from libring._native.subjects import describe
+from libring._native.values import Op
 from libring._ring import ffi, lib
-from libring._streams import End
-from libring._subjects import describe
-from libring._values import Op
 
 Answer: TypeAlias = tuple[int, int, int, bytes, Fields | None]
 """A completion: the event's status, `a`, `b` and data, and the fields of a response."""
 
 if TYPE_CHECKING:
-    from libring._leases import LeaseState
-    from libring._messages import Request
     from libring._options import LogReader
+    from libring._request.messages import Request
+    from libring._semaphore.leases import LeaseState
     from libring._transport import Connections
 
 T = TypeVar("T")

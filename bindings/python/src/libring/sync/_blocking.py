@@ -17,10 +17,20 @@ from asyncio import AbstractEventLoop
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from libring._core import EVENT, REFUSED, Answer, Core, Events, Feed, cut, open_queue, refusal
 from libring._errors import RingError, error_of
+from libring._native.core import (
+    EVENT,
+    REFUSED,
+    Answer,
+    Core,
+    Events,
+    Feed,
+    cut,
+    open_queue,
+    refusal,
+)
+from libring._native.values import Op
 from libring._ring import lib
-from libring._values import Op
 
 if TYPE_CHECKING:
     from libring._partition import Pages

@@ -7,7 +7,7 @@ import struct
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from libring._values import Data, Json, to_bytes, to_text
+from libring._native.values import Data, Json, to_bytes, to_text
 
 
 class LogId(NamedTuple):

@@ -20,9 +20,9 @@ from functools import partial
 from multiprocessing.process import BaseProcess
 from typing import Any, Final, TypeAlias
 
-from libring._core import in_thread
-from libring._logs import Batch, to_bodies
+from libring._native.core import in_thread
 from libring._results import collect, complete
+from libring._topic.records import Batch, to_bodies
 
 BatchHandler: TypeAlias = Callable[[Batch], object]
 """Returns nothing, one body, or a list of bodies. It may be an `async def`, and may yield them."""

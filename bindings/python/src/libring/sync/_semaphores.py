@@ -6,10 +6,10 @@ import sys
 import threading
 
 import libring
-from libring._blocking import background, now, step
-from libring._leases import Entered
-from libring._semaphores import Holding, Leader, NamedClaim, SemaphoreInfo
-from libring._values import Data
+from libring._native.values import Data
+from libring._semaphore.leases import Entered
+from libring._semaphore.semaphores import Holding, Leader, NamedClaim, SemaphoreInfo
+from libring.sync._blocking import background, now, step
 
 
 class Lease:

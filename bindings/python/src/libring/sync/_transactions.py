@@ -9,10 +9,10 @@ from typing import TypeVar
 
 import libring
 from libring import _transactions
-from libring._blocking import Blocking, now
-from libring._logs import LogBody, LogId
-from libring._sync_semaphores import Lease
-from libring._values import Data, Duration
+from libring._native.values import Data, Duration
+from libring._topic.records import LogBody, LogId
+from libring.sync._blocking import Blocking, now
+from libring.sync._semaphores import Lease
 
 T = TypeVar("T")
 
