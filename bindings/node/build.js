@@ -1,10 +1,10 @@
 // @ts-check
 'use strict';
-// Builds the addon: finds the C library and puts a copy of it beside the addon. Run by npm, or by
-// the first `require`.
+// Builds the addon: finds the C library and copies it next to the addon. Run by npm, or by the
+// first `require`.
 //
-// The library is looked for in RING_LIB_DIR; in the checkout that this folder is part of, where
-// cargo builds it; and with pkg-config. Headers of Node.js are beside its binary, or in the package
+// The library is searched for in RING_LIB_DIR, then in the enclosing checkout (where cargo builds
+// it), then with pkg-config. The Node.js headers are next to its binary, or in the package
 // node-api-headers.
 
 const fs = require('node:fs');
@@ -17,7 +17,7 @@ const OUTPUT = path.join(__dirname, 'prebuilds', `${process.platform}-${process.
 const ADDON = path.join(OUTPUT, 'libring.node');
 
 /**
- * Runs a command and answers what it prints; its errors go to the user.
+ * Runs a command and returns its stdout. Its stderr goes to the user.
  * @param {string} command
  * @param {string[]} args
  * @param {string} [cwd]
@@ -109,7 +109,7 @@ function findNodeHeaders() {
 }
 
 /**
- * When the newest of these files, or of the files in these folders, was changed.
+ * Returns the latest modification time of these files, or of the files in these folders.
  * @param {string[]} places
  * @returns {number}
  */
@@ -134,7 +134,7 @@ function isFresh() {
   return built !== undefined && built.mtimeMs >= newest([SOURCES, __filename, ...sources]);
 }
 
-/** Builds the addon. Processes that do so at once do not disturb each other. */
+/** Builds the addon. Several processes can do so concurrently. */
 function build() {
   const { library, include } = findLibrary();
   const headers = findNodeHeaders();
@@ -168,8 +168,8 @@ function build() {
       '-pthread',
       '-s',
     ];
-    // A Worker that ends unloads its addons, and a node that opens then still has a thread in this
-    // one.
+    // A Worker unloads its addons when it ends, but a node that is still opening has a thread that
+    // runs this addon's code.
     const linking = [`-L${folder}`, `-l:${name}`, '-Wl,-rpath,$ORIGIN', '-Wl,-z,nodelete'];
     const includes = [headers, include, folder].map((place) => `-I${place}`);
     const addon = path.join(folder, 'libring.node');

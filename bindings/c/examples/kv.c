@@ -49,7 +49,7 @@ int main(int argc, char **argv) {
   printf("apple is %.*s\n", (int)done.data.len, (const char *)done.data.ptr);
   ring_events_release(&done, 1);
 
-  /* Scan what begins with p: events come to a queue. An event loop would watch ring_cq_fd(). */
+  /* Scan the prefix "p". Events arrive in a queue; an event loop would watch ring_cq_fd(). */
   ring_cq_t *cq = NULL;
   if (ring_cq_open(NULL, &cq, &err) != RING_OK) return failed("queue", &err);
   op.op = RING_OP_SCAN;

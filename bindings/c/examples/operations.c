@@ -1,9 +1,9 @@
-/* One example for each operation of ring.h, on a cluster of one in memory:
+/* One example for each operation of ring.h, on a one-member cluster in memory:
  *
  *   cc operations.c $(pkg-config --cflags --libs ring) -o operations && ./operations
  *
- * Each function stands for itself. `call` waits for an operation that has one answer; operations
- * that tell more, or that a request must meet, go through a completion queue. */
+ * Each function is self-contained. `call` waits for an operation that has a single result.
+ * Operations that emit several events, or that wait for a request, use a completion queue. */
 #include <ring.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -31,7 +31,7 @@ static ring_op_t on_key(uint16_t code, const char *key, const char *value) {
   return op;
 }
 
-/* Makes an operation and waits for its end. The event's data is valid until it is released. */
+/* Performs an operation and waits for it. The event's data is valid until it is released. */
 static ring_event_t call(ring_op_t op) {
   ring_error_t err = {sizeof err, RING_OK, 0, ""};
   ring_event_t done;
@@ -68,7 +68,7 @@ static void get(void) {
   release(done);
 }
 
-/* Sets a key only if nobody has changed it since it was read. */
+/* Sets a key only if it has not changed since it was read. */
 static void compare_and_set(void) {
   ring_event_t found = call(on_key(RING_OP_GET, "apple", NULL));
   ring_op_t op = on_key(RING_OP_CAS, "apple", "green");
@@ -118,7 +118,7 @@ static void scan(void) {
   }
 }
 
-/* Tells what changes, until it is cancelled. */
+/* Reports changes until it is cancelled. */
 static void watch(void) {
   ring_id_t id = begin(on_key(RING_OP_WATCH, NULL, NULL), 2);
   ring_event_t event = next_event();
@@ -201,7 +201,7 @@ static void replica(void) {
   release(done);
 }
 
-/* Takes one of two permits, renews it, sees who has it, and gives it back. */
+/* Acquires one of two permits, renews it, lists the holders, and releases it. */
 static void semaphore(void) {
   ring_op_t op = ring_op(RING_OP_CREATE);
   op.partition = ring_text("jobs");
@@ -215,7 +215,7 @@ static void semaphore(void) {
   must(held.status == RING_OK && ring_event_lease_ns(&held) > 0, "acquire");
   must(ring_lease_left(node, op.key) > 0, "it may be relied on");
 
-  op = ring_op(RING_OP_RENEW); /* only for a holder that asked with RING_BY_HAND; it does no harm */
+  op = ring_op(RING_OP_RENEW); /* needed only with RING_BY_HAND; harmless otherwise */
   op.partition = ring_text("jobs");
   op.key = ring_event_holder(&held);
   op.expect = ring_event_token(&held);
@@ -241,7 +241,7 @@ static void semaphore(void) {
   release(call(op));
 }
 
-/* Stands for election, and follows who leads. */
+/* Becomes a candidate in an election, and observes the leader. */
 static void election(void) {
   ring_op_t op = ring_op(RING_OP_ACQUIRE);
   op.partition = ring_text("printer");
@@ -277,7 +277,7 @@ static void join(void) {
   release(done);
 }
 
-/* All handlers are there: for a node that was opened with RING_HOLD. */
+/* Declares that all handlers are registered, for a node that was opened with RING_HOLD. */
 static void serve(void) {
   ring_event_t done = call(ring_op(RING_OP_SERVE));
   must(done.status == RING_OK, "serve");
@@ -312,7 +312,7 @@ static void transact(void) {
   release(done);
 }
 
-/* Makes an operation that must succeed, and returns its number `a`. */
+/* Performs an operation that must succeed, and returns its number `a`. */
 static uint64_t succeed(ring_op_t op) {
   ring_event_t done = call(op);
   must(done.status == RING_OK, "an operation on a topic");
@@ -320,15 +320,15 @@ static uint64_t succeed(ring_op_t op) {
   return done.a;
 }
 
-/* A topic is named as a partition is, and has nothing to do with the one of its name. */
+/* Topics are named like partitions, but are unrelated to a partition of the same name. */
 static void commit_and_read(void) {
   succeed(on_key(RING_OP_COMMIT, "", "apple"));
   succeed(on_key(RING_OP_COMMIT, "", "pear"));
   must(succeed(on_key(RING_OP_TOPICS, "", "")) == 2, "the topic's length");
-  ring_op_t tail = on_key(RING_OP_TAIL, ":0", ""); /* after the first log */
+  ring_op_t tail = on_key(RING_OP_TAIL, ":0", ""); /* after the first record */
   tail.limit = 1;
   begin(tail, 40);
-  begin(on_key(RING_OP_RANGE, ":1", ""), 41); /* from the second log on */
+  begin(on_key(RING_OP_RANGE, ":1", ""), 41); /* from the second record on */
   for (int ended = 0; ended < 2;) {
     ring_event_t event = next_event();
     if (event.kind == RING_EV_LOG) must(is(ring_event_log(&event).body, "pear"), "the second log");
@@ -344,7 +344,7 @@ static ring_op_t with_proc(uint16_t code, const ring_proc_t *proc) {
   return op;
 }
 
-/* Claims up to ten logs, and ends the claim with the operation `how`. */
+/* Claims up to ten records, and ends the claim with the operation `how`. */
 static void claim_and_end(const ring_proc_t *proc, uint16_t how) {
   ring_op_t op = with_proc(RING_OP_CLAIM, proc);
   op.limit = 10;
@@ -384,7 +384,7 @@ static void subscribe(void) {
   release(made);
 }
 
-/* Keeps the newest log: once, and then as a rule. */
+/* Removes all but the newest record: first once, then as a retention rule. */
 static void remove_logs(void) {
   ring_op_t op = on_key(RING_OP_GC, "", "");
   op.more_flags = RING_BY_COUNT;
@@ -394,7 +394,7 @@ static void remove_logs(void) {
   succeed(op);
 }
 
-/* Each shard is to have five replicas, once there are enough members. */
+/* Sets the replication factor to 5, which takes effect once there are enough members. */
 static void replication(void) {
   ring_op_t op = ring_op(RING_OP_SET_REPLICATION);
   op.limit = 5;

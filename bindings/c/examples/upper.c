@@ -1,5 +1,5 @@
-/* A request with streams: a member that sends back in capitals what it is sent, while it is sent, and a client of it.
- * Neither side holds more than a chunk, however long the text is and however slow the other.
+/* A request with streams: a member that echoes a text in upper case while receiving it, and its
+ * client. Neither side buffers more than one chunk, however long the text or slow the peer.
  *
  *   cc upper.c $(pkg-config --cflags --libs ring) -o upper
  *   ./upper serve 127.0.0.1:4801 1 &        # ends after one request
@@ -14,7 +14,7 @@
 
 enum { CHUNK = 64 << 10 };
 
-/* A chunk on its way out of the program: what the stream has not taken yet. */
+/* An outgoing chunk: the bytes that the stream has not accepted yet. */
 struct chunk {
   uint8_t bytes[CHUNK];
   size_t at, len;
@@ -41,7 +41,10 @@ static ring_op_t new_op(uint16_t code) {
   return op;
 }
 
-/* Writes on: RING_OK when all of the chunk is written, RING_AGAIN to be called again at RING_EV_WRITABLE. */
+/*
+ * Continues a write. Returns RING_OK when the chunk is written, or RING_AGAIN if it must be called
+ * again at RING_EV_WRITABLE.
+ */
 static ring_status_t write_on(ring_node_t *node, ring_id_t stream, struct chunk *chunk) {
   ring_bytes_t rest = {chunk->bytes + chunk->at, chunk->len - chunk->at};
   size_t taken = 0;
@@ -55,7 +58,10 @@ static struct text **find(struct text **texts, ring_id_t stream) {
   return *texts ? texts : NULL;
 }
 
-/* Writes back what came, and asks for as much again. 1: that was all, or nobody reads it. */
+/*
+ * Echoes the received bytes and grants as much new credit. Returns 1 at the end of the text, or if
+ * the reader is gone.
+ */
 static int answer_on(ring_node_t *node, struct text *text) {
   size_t before = text->chunk.at;
   ring_status_t status = write_on(node, text->stream, &text->chunk);
@@ -64,12 +70,12 @@ static int answer_on(ring_node_t *node, struct text *text) {
     (void)ring_stream_reset(node, text->stream, RING_UP | RING_DOWN);
     return 1;
   }
-  /* What is allowed and what waits here is a chunk together. RING_CLOSED: its end is in the queue. */
+  /* Credit plus buffered bytes equal one chunk. RING_CLOSED: the stream's end is in the queue. */
   (void)ring_stream_credit(node, text->stream, text->chunk.at - before);
   return 0;
 }
 
-/* One event of the server; 1 when a text is over. */
+/* Handles one event of the server. Returns 1 when a text is complete. */
 static int serve_one(ring_node_t *node, ring_cq_t *cq, struct text **texts, const ring_event_t *ev) {
   struct text **place, *text;
   if (ev->kind == RING_EV_REQUEST) {
@@ -93,7 +99,7 @@ static int serve_one(ring_node_t *node, ring_cq_t *cq, struct text **texts, cons
     text->next = *texts;
     *texts = text;
     (void)ring_stream_credit(node, text->stream, CHUNK);
-    (void)ring_submit(node, cq, &op, NULL); /* the stream goes on after the answer */
+    (void)ring_submit(node, cq, &op, NULL); /* the stream continues after the response */
     return 0;
   }
   if ((ev->kind != RING_EV_BODY && ev->kind != RING_EV_WRITABLE) || !(place = find(texts, ev->id))) return 0;
@@ -103,7 +109,7 @@ static int serve_one(ring_node_t *node, ring_cq_t *cq, struct text **texts, cons
     memmove(chunk->bytes, chunk->bytes + chunk->at, chunk->len - chunk->at);
     chunk->len -= chunk->at;
     chunk->at = 0;
-    if (ev->data.len > CHUNK - chunk->len) abort(); /* more than was allowed */
+    if (ev->data.len > CHUNK - chunk->len) abort(); /* more than the credit granted */
     for (size_t i = 0; i < ev->data.len; i++) chunk->bytes[chunk->len++] = (uint8_t)toupper(ev->data.ptr[i]);
     chunk->fin = (uint32_t)ev->b;
   }

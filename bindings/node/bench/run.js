@@ -1,12 +1,13 @@
 // @ts-check
 'use strict';
-// Calls a second from Node.js, beside the same calls from C and beside the least that a promise
-// costs. All of it runs in turn, round by round, in one go: figures of one run compare.
+// Measures calls per second from Node.js, compared with the same calls from C and with the minimum
+// cost of a promise. The variants alternate in each round, so the figures of one run are
+// comparable.
 //
 //     node bench/run.js [rounds]
 //
-// `echo` is an operation that only the library for tests has. It is left out unless LD_LIBRARY_PATH
-// names a folder where that library lies under the name of the other:
+// `echo` is an operation that only the test library has. It is skipped unless LD_LIBRARY_PATH names
+// a folder that holds that library under the regular library's name:
 //
 //     cargo build --release -p ring-ffi-test-ops
 //     mkdir -p target/echo && cp target/release/libring_test_ops.so target/echo/libring.so.0
@@ -25,10 +26,10 @@ const BODY = Buffer.alloc(64);
 const IN_FLIGHT = 64;
 
 /**
- * Makes so many calls, `IN_FLIGHT` at a time.
+ * Makes `count` calls, `IN_FLIGHT` at a time.
  * @param {() => Promise<unknown>} call
  * @param {number} count
- * @returns {Promise<number>} calls a second
+ * @returns {Promise<number>} calls per second
  */
 async function rate(call, count) {
   const begin = performance.now();

@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Many calls may share one signal. They share a listener, too: a signal warns of more than ten.
+// Many calls may share one signal. They share one listener too, because a signal warns at more than
+// ten.
 
 /** @type {WeakMap<AbortSignal, Set<() => void>>} */
 const waiting = new WeakMap();
@@ -14,7 +15,7 @@ function tellAll() {
 
 /**
  * @param {AbortSignal} signal
- * @param {() => void} listener told once, when the signal is aborted
+ * @param {() => void} listener called once, when the signal is aborted
  */
 function listen(signal, listener) {
   let listeners = waiting.get(signal);

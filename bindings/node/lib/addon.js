@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
-// The compiled addon, built first where it is missing: npm does not run the scripts of every
-// package.
+// Loads the compiled addon, and builds it first if it is missing: npm does not run the install
+// scripts of every package.
 
 const fs = require('node:fs');
 const { ADDON, SOURCES, build } = require('../build.js');
@@ -11,7 +11,7 @@ const { ADDON, SOURCES, build } = require('../build.js');
  * @typedef {{ readonly queue: unique symbol }} Handle
  */
 /**
- * What src/addon.c exports; each function is explained there.
+ * The exports of src/addon.c. Each function is documented in the C source.
  * @typedef {object} Addon
  * @property {(onMessage: (kind: number, number: number, ...line: any[]) => void,
  *   resource: object) => [slate: ArrayBuffer, records: ArrayBuffer, asked: number]} start

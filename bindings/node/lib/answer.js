@@ -13,12 +13,12 @@ const { RING_OP_RESPOND, RING_ERROR } = addon.constants;
 /** @typedef {import('./calls.js').Calls} Calls */
 /** @typedef {(error?: Error | null) => void} Done */
 
-/** Codes of errors from here on are the library's. */
+/** Error codes from this value on are reserved for the library. */
 const CODES = 0xfffffff0;
 
 /**
- * The answer to a request. What is written to it is the body. It is sent whole, at the end, unless
- * the caller opened the stream `body` to read it while it is written.
+ * The response to a request. Data written to it forms the body, which is sent whole at the end
+ * unless the caller opened the stream `body` to read it incrementally.
  */
 class Answer extends Writable {
   #calls;
@@ -32,9 +32,9 @@ class Answer extends Writable {
   #added = new Map();
   /** Headers to send. @type {{ [name: string]: string | Uint8Array }} */
   headers = {};
-  /** Whether the answer is on its way. */
+  /** Whether the response has been submitted. */
   sent = false;
-  /** Whether something is, or will be, written. */
+  /** Whether a body has been written, or will be. */
   isUsed = false;
 
   /**
@@ -49,13 +49,14 @@ class Answer extends Writable {
     this.#id = id;
     this.#onSent = onSent;
     this.#stream = stream?.writable ? stream : undefined;
-    // What is written too late, or to a caller that has gone, ends this answer and not the process.
+    // A write that comes too late, or after the caller has gone, must fail this response without
+    // crashing the process.
     this.on('error', () => {});
     this.once('pipe', () => (this.isUsed = true));
   }
 
   /**
-   * Adds a stream to the answer, for callers that take streams.
+   * Adds a stream to the response, for callers that accept streams.
    * @param {string} name
    * @param {'up' | 'down' | 'both'} ways
    * @returns {RingStream}
@@ -72,7 +73,7 @@ class Answer extends Writable {
   }
 
   /**
-   * Answers with an error.
+   * Responds with an error.
    * @param {unknown} error its text and, if it is an integer, its `code` reach the caller
    */
   fail(error) {
@@ -89,7 +90,7 @@ class Answer extends Writable {
   }
 
   /**
-   * Answers with a value, as a handler returns it.
+   * Responds with a handler's return value.
    * @param {unknown} value
    */
   finish(value) {
@@ -131,7 +132,7 @@ class Answer extends Writable {
   }
 
   /**
-   * Sends the answer unless it is sent.
+   * Sends the response unless it was already sent.
    * @param {Uint8Array | undefined} body
    * @param {Done} done
    */
@@ -159,7 +160,7 @@ class Answer extends Writable {
    * @param {number} flags
    * @param {string | Uint8Array | undefined} value
    * @param {import('./calls.js').More} more
-   * @param {Done} done told of an error when nobody waited for the answer any more
+   * @param {Done} done called with an error if the caller no longer waits
    * @returns {bigint}
    */
   #respond(flags, value, more, done) {
@@ -174,7 +175,7 @@ class Answer extends Writable {
       });
     } catch (error) {
       const { code, message } = /** @type {import('./error.js').RingError} */ (error);
-      // The request is still open after an invalid response. A node that closes has answered it.
+      // The request is still open after an invalid response. A closing node has already responded.
       if (code === 'RING_INVALID' && flags === 0) this.#respond(RING_ERROR, message, {}, () => {});
       done(/** @type {Error} */ (error));
       return 0n;
@@ -182,7 +183,8 @@ class Answer extends Writable {
   }
 
   /**
-   * An answer that ends early breaks its stream: the caller must not take it for whole.
+   * A response that ends early resets its stream, so that the caller cannot take the body as
+   * complete.
    * @param {Error | null} error
    * @param {Done} done
    */

@@ -100,7 +100,7 @@ function path(field, value) {
 }
 
 /**
- * Settles when the job has ended and cleaned up, so freeing its queue waits for nothing.
+ * Settles after the job has ended and cleaned up, so freeing its queue does not block.
  * @param {Job} job
  * @param {BackupOptions} options
  * @returns {Promise<any>}
@@ -139,7 +139,8 @@ function start(queue, { kind, node, flags = 0, replication = 0, shards = 0, dirs
 }
 
 /**
- * Takes the events of a job. An error of `onProgress` cancels the job, and is its result.
+ * Handles the events of a job. An error thrown by `onProgress` cancels the job and becomes its
+ * result.
  * @param {BackupOptions} options
  * @param {import('./origin.js').Origin} origin
  * @param {() => void} cancel

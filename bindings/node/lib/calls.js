@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The operations of one node: begun here, and ended by the events of its queue.
+// The operations of one node: submitted here, and completed by the events of its queue.
 
 const abort = require('./abort.js');
 const addon = require('./addon.js');
@@ -35,8 +35,8 @@ const OPTIONS = ['timeout', 'signal'];
  * @typedef {{ timeout?: number, signal?: AbortSignal }} CallOptions
  */
 /**
- * What an operation does, and what its end says. The upper half of `flags` are `more_flags` of
- * ring.h. `answer` is a status beside RING_OK that is an answer, too.
+ * Describes an operation and how to read its completion. The upper half of `flags` is `more_flags`
+ * of ring.h. `answer` is a status that counts as success in addition to RING_OK.
  * @typedef {object} Operation
  * @property {number} op
  * @property {number} flags
@@ -45,7 +45,7 @@ const OPTIONS = ['timeout', 'signal'];
  * @property {string[]} [options] the names of its options, if it has more than `CallOptions`
  */
 /**
- * What most operations do without.
+ * Arguments that most operations do not have.
  * @typedef {object} More
  * @property {number} [limit]
  * @property {bigint} [target]
@@ -54,18 +54,18 @@ const OPTIONS = ['timeout', 'signal'];
  * @property {number} [code]
  * @property {string | Uint8Array} [compare]
  * @property {string} [route]
- * @property {(string | Uint8Array | undefined)[]} [changes] keys and new values, in turn
- * @property {(string | Uint8Array)[]} [headers] a name and its value, and so on
- * @property {string[]} [streams] a name and its ways, a digit, and so on
+ * @property {(string | Uint8Array | undefined)[]} [changes] alternating keys and new values
+ * @property {(string | Uint8Array)[]} [headers] alternating names and values
+ * @property {string[]} [streams] alternating names and directions, each a digit
  * @property {(string | Uint8Array | undefined)[]} [steps] of a transaction
- * @property {(string | Uint8Array)[]} [logs] a topic and a body, and so on
+ * @property {(string | Uint8Array)[]} [logs] alternating topics and bodies
  * @property {(string | Uint8Array)[]} [procs]
  * @property {number} [wait] milliseconds
  * @property {number} [age] milliseconds
  * @property {number} [bytes]
  */
 
-/** An operation that has not ended. */
+/** An operation in flight. */
 class Call {
   /**
    * @param {(value: any) => void} resolve
@@ -82,9 +82,9 @@ class Call {
     this.signal = undefined;
     /** @type {(() => void) | undefined} */
     this.onAbort = undefined;
-    /** Why this node gave it up. @type {Error | undefined} */
+    /** The reason why this node cancelled it. @type {Error | undefined} */
     this.cause = undefined;
-    /** Told of events before the end. @type {((record: Record) => void) | undefined} */
+    /** Receives events before the completion. @type {((record: Record) => void) | undefined} */
     this.onEvent = undefined;
     /** @type {import('./origin.js').Origin | undefined} */
     this.origin = undefined;
@@ -108,7 +108,7 @@ class Call {
 }
 
 /**
- * What a failed operation came to.
+ * Returns the error of a failed operation.
  * @param {Record} record
  * @param {string} [call] the call and its subject, for an event that has no text
  * @returns {RingError}
@@ -125,7 +125,7 @@ function errorOf(record, call) {
 }
 
 /**
- * Submits an operation. Its id is on the slate then.
+ * Submits an operation and leaves its id on the slate.
  * @param {Handle} queue
  * @param {Operation} operation
  * @param {number} tag
@@ -134,7 +134,7 @@ function errorOf(record, call) {
  * @param {string | Uint8Array | undefined} key
  * @param {string | Uint8Array | undefined} value
  * @param {More | undefined} more
- * @returns {RingError | undefined} why it did not begin
+ * @returns {RingError | undefined} the error, if it was rejected
  */
 function submit(queue, operation, tag, timeout, partition, key, value, more) {
   words[0] = operation.op;
@@ -188,10 +188,11 @@ class Calls {
   #free = [];
   /** Ends of streams, by id. @type {Map<bigint, RingStream>} */
   #streams = new Map();
-  /** What this node holds, by holder. @type {Map<string, Lease>} */
+  /** This node's leases, by holder. @type {Map<string, Lease>} */
   leases = new Map();
   /**
-   * What ends each processor and subscription when the node closes, within some milliseconds.
+   * Functions that stop each processor and subscription when the node closes. Each takes a timeout
+   * in milliseconds.
    * @type {Set<(timeout: number) => void>}
    */
   consumers = new Set();
@@ -199,7 +200,7 @@ class Calls {
   /** Records read since the event loop was last given a turn. */
   #records = 0;
   isClosing = false;
-  /** Told of the node's own events. @type {(record: Record) => void} */
+  /** Receives the node's own events. @type {(record: Record) => void} */
   onEvent = () => {};
   /** @type {Handlers | undefined} */
   handlers = undefined;
@@ -220,14 +221,14 @@ class Calls {
     this.queue = /** @type {any} */ (undefined);
   }
 
-  /** The node has ended, and no event comes any more. */
+  /** Called when the node has ended and no more events will arrive. */
   forget() {
     removeReader(this.number);
     this.connections?.close();
     for (const stream of this.#streams.values()) stream.fail(RING_CLOSED);
   }
 
-  /** The node is closing, or has halted: it renews nothing any more. */
+  /** Marks all leases as lost: the node is closing or has halted, and no longer renews them. */
   loseLeases() {
     for (const lease of this.leases.values()) lease.lose();
   }
@@ -237,7 +238,7 @@ class Calls {
     // Node.js delivers up to 1,000 wakes in one turn of the event loop, so records are counted
     // across wakes.
     if (this.#records < TURN && !drain(this.queue, this.#onRecord)) return;
-    // Others have their turn before the rest is told.
+    // Yield to the event loop before dispatching the remaining events.
     this.#goesOn = true;
     setImmediate(() => {
       this.#goesOn = false;
@@ -275,7 +276,7 @@ class Calls {
   };
 
   /**
-   * Begins an operation; its end goes to `call`.
+   * Submits an operation whose completion goes to `call`.
    * @param {Call} call
    * @param {CallOptions | undefined} options
    * @param {string} [partition]
@@ -310,7 +311,7 @@ class Calls {
   }
 
   /**
-   * Makes an operation that one event tells.
+   * Performs an operation that completes with a single event.
    * @param {Operation} operation
    * @param {CallOptions | undefined} options
    * @param {string} [partition]
@@ -328,7 +329,7 @@ class Calls {
   }
 
   /**
-   * Asks what the node knows by itself.
+   * Performs a synchronous query of the node's local state.
    * @template T
    * @param {{ op: number, flags: number, read: (record: Record) => T }} operation
    * @param {string | Uint8Array} [key]

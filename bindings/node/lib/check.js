@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
-// Arguments: each check answers the value as the addon takes it, or throws a TypeError that names
-// the field.
+// Argument checks. Each returns the value in the form that the addon takes, or throws a TypeError
+// that names the field.
 
 const { isUint8Array, isArrayBufferView, isAnyArrayBuffer } = require('node:util/types');
 const { warnOnce } = require('./warn.js');
@@ -33,7 +33,7 @@ function tagOf(value) {
 }
 
 /**
- * An argument or an option that cannot be used. As all errors of this package it has a code.
+ * The error for an invalid argument or option. Like all errors of this package, it has a code.
  * @param {string} text
  * @returns {TypeError & { code: 'RING_INVALID' }}
  */
@@ -152,7 +152,7 @@ function entries(value) {
 }
 
 /**
- * A time in milliseconds. 0 stands for "not given" at the addon, so it is none here.
+ * A duration in milliseconds. It must not be 0, which the addon reads as "not given".
  * @param {string} field
  * @param {unknown} value
  * @returns {number}
@@ -214,7 +214,7 @@ function callable(field, value) {
 }
 
 /**
- * What a key must be: its revision, 0 if it must be absent; or its value.
+ * Checks the condition on a key: a revision (0 if the key must be absent) or a value.
  * @param {unknown} value
  * @returns {{ expect: number, compare: string | Uint8Array | undefined }}
  */
@@ -230,7 +230,7 @@ function expectation(value) {
 }
 
 /**
- * Options of a call, none of which may have a name that the call does not know.
+ * Checks the options of a call, and rejects unknown names.
  * @template {{}} T
  * @param {T | undefined} value
  * @param {readonly string[]} known

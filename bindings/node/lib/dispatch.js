@@ -1,15 +1,15 @@
 // @ts-check
 'use strict';
-// Where the addon's messages arrive: each queue has a number, and a reader that is told of it.
+// Dispatches the addon's messages. Each queue has a number, which identifies its reader.
 
 const addon = require('./addon.js');
 const { Record, listen } = require('./record.js');
 
 /** @typedef {import('./addon.js').Handle} Handle */
 /**
- * Who reads a queue.
+ * The callbacks of a queue's reader.
  * @typedef {object} Reader
- * @property {() => void} onWake events wait
+ * @property {() => void} onWake the queue has events
  * @property {() => void} [onOpened] the node is open, or did not open
  * @property {() => void} [onFreed] the node has ended
  * @property {(level: number, line: string, lost: number) => void} [onLine]
@@ -37,7 +37,7 @@ listen((kind, number, ...line) => {
  * @returns {number}
  */
 function addReader(reader) {
-  // Numbers come round after 2^32: those that are still in use are left out.
+  // Numbers wrap around at 2^32, so skip those that are still in use.
   do last = (last + 1) >>> 0;
   while (readers.has(last));
   readers.set(last, reader);
@@ -52,13 +52,13 @@ function removeReader(number) {
 const record = new Record();
 
 /**
- * So many records at once are written by the addon, and so many are read before others have their
- * turn.
+ * The number of records that the addon writes per drain, and the number read before yielding to the
+ * event loop.
  */
 const [EVENTS, TURN] = [256, 4096];
 
 /**
- * Tells the events of a queue, each as a record that is valid during the call.
+ * Passes each event of a queue to `onEvent`, as a record that is valid only during that call.
  * @param {Handle} queue
  * @param {(record: Record) => void} onEvent
  * @param {number} [most]
@@ -79,8 +79,8 @@ function drain(queue, onEvent, most = TURN) {
 }
 
 /**
- * Runs a function of the application's from within the events of a queue: what it throws is the
- * application's, and must not keep the other events from being told.
+ * Runs an application callback during event dispatch. An exception that it throws belongs to the
+ * application, and must not prevent the dispatch of the remaining events.
  * @param {() => void} run
  */
 function safely(run) {

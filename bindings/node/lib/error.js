@@ -6,7 +6,7 @@ const addon = require('./addon.js');
 const { RING_CANCELLED, RING_OUTCOME_UNKNOWN, RING_PANICKED } = addon.constants;
 
 /**
- * What a status means when the library gives no text with it.
+ * The message for each status when the library supplies none.
  * @type {{ [code: string]: string }}
  */
 const MEANINGS = {
@@ -41,12 +41,12 @@ class RingError extends Error {
     const cause = text || (MEANINGS[code] ?? code);
     super(call ? `${call}: ${cause}` : cause);
     this.code = code;
-    /** It may have happened, or may still happen. */
+    /** Whether the operation may have taken effect, or still may. */
     this.outcomeUnknown = status === RING_OUTCOME_UNKNOWN || status === RING_PANICKED;
   }
 
   /**
-   * The same error, of a call that its signal ended.
+   * Marks this error as caused by the abort of the call's signal.
    * @param {AbortSignal} signal
    */
   causedBy(signal) {
@@ -58,7 +58,7 @@ class RingError extends Error {
 RingError.prototype.name = 'RingError';
 
 /**
- * The error of a call that its signal ended before it had any effect.
+ * The error of a call that its signal aborted before it had any effect.
  * @param {string} call
  * @param {AbortSignal} signal
  */
@@ -66,7 +66,7 @@ function cancelled(call, signal) {
   return new RingError(RING_CANCELLED, undefined, call).causedBy(signal);
 }
 
-/** An error that a handler answers with: its code and its text reach the caller. */
+/** An error for a handler to respond with. The caller receives its code and message. */
 class HandlerError extends Error {
   /**
    * @param {number} code an integer of the application's own, below 0xFFFFFFF0

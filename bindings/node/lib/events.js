@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The node's own events: from the records of the addon to what listeners are told.
+// Converts the addon's records to the node events that listeners receive.
 
 const addon = require('./addon.js');
 const { RingError } = require('./error.js');
@@ -10,7 +10,7 @@ const constants = addon.constants;
 /** @typedef {import('./record.js').Record} Record */
 
 /**
- * A member, or nobody.
+ * Converts an id to a member, or 0 to undefined.
  * @param {bigint} id
  * @returns {bigint | undefined}
  */
@@ -18,7 +18,7 @@ function some(id) {
   return id === 0n ? undefined : id;
 }
 
-/** What RING_EV_STATE says of a member. */
+/** The member state changes that RING_EV_STATE reports. */
 const CHANGES = {
   [constants.RING_MEMBER_JOINED]: 'joined',
   [constants.RING_MEMBER_SUSPECT]: 'suspect',
@@ -42,7 +42,7 @@ function slotsOf(record) {
 }
 
 /**
- * An address, and what is said behind it.
+ * Splits a record's data into an address and the text that follows it.
  * @param {Record} record
  */
 function peerOf(record) {
@@ -52,7 +52,7 @@ function peerOf(record) {
 }
 
 /**
- * By kind: the event's name, and what it carries.
+ * For each kind, a function that returns the event's name and payload.
  * @type {{ [kind: number]: (record: Record) => [string, unknown] }}
  */
 const EVENTS = {

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Who answers the requests that come to this node.
+// Request handlers of a node.
 
 const { isDeepStrictEqual } = require('node:util');
 const addon = require('./addon.js');
@@ -19,7 +19,7 @@ const { RING_OP_HANDLE, RING_REST, RING_CONFLICT } = addon.constants;
 /** @typedef {(request: Incoming, response: Answer) => unknown} Handler */
 /** @typedef {{ [field: string]: unknown }} Pattern */
 /**
- * A handler and what it is for: a route, or requests that a pattern matches.
+ * A handler with its route or pattern.
  * @typedef {{ what: string | Pattern, handler: Handler }} Entry
  */
 
@@ -58,7 +58,7 @@ function fieldsOf(request) {
     const value = JSON.parse(request.body.toString());
     if (typeof value === 'object' && value !== null) body = value;
   } catch {
-    // Its headers may match.
+    // The body is not JSON, but the headers may match.
   }
   const [inBody, inHeaders] = [fieldOf(body), fieldOf(request.headers)];
   return (field) => inBody(field) ?? inHeaders(field);
@@ -69,14 +69,14 @@ class Handlers {
   #calls;
   /** In the order in which they were added. @type {Entry[]} */
   #entries = [];
-  /** For requests that no entry is for. @type {Handler | undefined} */
+  /** The fallback for requests that match no entry. @type {Handler | undefined} */
   #rest = undefined;
   /**
-   * What the library hands out requests for: each route, and '' for all others.
+   * The id of the library's handler for each route; '' stands for all other routes.
    * @type {Map<string, bigint>}
    */
   #routes = new Map();
-  /** Requests that have no answer yet. @type {Map<bigint, Incoming>} */
+  /** Requests that await a response. @type {Map<bigint, Incoming>} */
   #open = new Map();
 
   /**
@@ -89,7 +89,7 @@ class Handlers {
   }
 
   /**
-   * @param {string | Pattern | undefined} what undefined: all that nobody else handles
+   * @param {string | Pattern | undefined} what undefined for the fallback handler
    * @param {Handler} handler
    */
   add(what, handler) {
@@ -158,9 +158,9 @@ class Handlers {
   }
 
   /**
-   * Nobody waits for an answer any more.
+   * Called when the caller no longer waits for the response.
    * @param {bigint} id
-   * @param {boolean} isOver whether the request has ended; else its answer ends it
+   * @param {boolean} isOver whether the request has ended; otherwise its response ends it
    */
   onGone(id, isOver) {
     const request = this.#open.get(id);
@@ -169,7 +169,7 @@ class Handlers {
   }
 
   /**
-   * The first that was added and matches.
+   * Returns the earliest added handler that matches.
    * @param {Incoming} request
    * @returns {Handler | undefined}
    */
@@ -185,8 +185,8 @@ class Handlers {
   }
 
   /**
-   * A handler answers by what it returns, or by the response. One that throws answers with an
-   * error.
+   * Runs a handler, which responds by returning a value or through `response`. An exception becomes
+   * an error response.
    * @param {Handler} handler
    * @param {Incoming} request
    * @param {Answer} response
@@ -196,8 +196,8 @@ class Handlers {
       const returned = handler(request, response);
       const value = await returned;
       if (value === response) return; // from `source.pipe(response)`
-      // A plain function that takes the response may still write to it, and so may who writes
-      // already.
+      // A plain function that takes `response` may write to it later, and so may a handler that has
+      // started writing.
       const isLeft = response.isUsed || (returned === undefined && handler.length > 1);
       if (value !== undefined || !isLeft) response.finish(value);
     } catch (error) {

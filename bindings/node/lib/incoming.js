@@ -13,14 +13,14 @@ const { RING_FIELD_REQUEST, RING_FIELD_TIME_LEFT, RING_FIELD_ONE_WAY } = addon.c
 /** @type {Buffer} */
 const NONE = Buffer.alloc(24);
 
-/** A request that came to a handler. Its body is read from it as from a stream, or whole. */
+/** A request as passed to a handler. Its body can be read as a stream or whole. */
 class Incoming extends Message {
   route = '';
-  /** The key whose owner was asked for. @type {Buffer | undefined} */
+  /** The key by which the request was routed. @type {Buffer | undefined} */
   key = undefined;
-  /** The partition whose leader was asked for. @type {Partition | undefined} */
+  /** The partition by which the request was routed. @type {Partition | undefined} */
   partition = undefined;
-  /** Whether nobody waits for an answer. */
+  /** Whether the caller expects no response. */
   oneWay = false;
   #name = NONE;
   #end = Infinity;
@@ -38,7 +38,7 @@ class Incoming extends Message {
     const fields = [];
     super(calls, record, false, (kind, value) => fields.push([kind, value]));
     this.node = node;
-    /** How often it was sent, this time included. 1: it was certainly not handled before. */
+    /** The attempt number. If it is above 1, the request may have been handled before. */
     this.attempt = record.b;
     for (const [kind, value] of fields) {
       if (kind === RING_FIELD_ROUTE) this.route = value.toString();
@@ -51,22 +51,22 @@ class Incoming extends Message {
     }
   }
 
-  /** The member or client that asks. */
+  /** The member or client that sent the request. */
   get caller() {
     return readId(this.#name, 0);
   }
 
-  /** Names the request in the whole cluster; the same in each of its attempts. */
+  /** A cluster-wide unique id, equal in all attempts of the request. */
   get id() {
     return [0, 8, 16].map((at) => readId(this.#name, at).toString(16)).join('-');
   }
 
-  /** Milliseconds that its caller still waits. */
+  /** Milliseconds until the caller times out. */
   get timeLeft() {
     return Math.max(0, this.#end - performance.now());
   }
 
-  /** Aborted when nobody waits for the answer any more. */
+  /** Aborted when the caller no longer waits for the response. */
   get signal() {
     if (!this.#gone) {
       this.#gone = new AbortController();

@@ -2,7 +2,7 @@
 'use strict';
 
 /**
- * Makes texts of the numbers in a JSON text that JavaScript would round, as ids are.
+ * Quotes the numbers in a JSON text that JavaScript would round, such as ids.
  * @param {string} json
  * @returns {string}
  */
@@ -13,7 +13,7 @@ function toIds(json) {
   );
 }
 
-/** Fields whose names are not just written otherwise here. @type {{ [name: string]: string }} */
+/** Fields whose names differ here by more than case. @type {{ [name: string]: string }} */
 const DATES = {
   created_ms: 'createdAt',
   claimed_ms: 'claimedAt',

@@ -1,7 +1,6 @@
 // @ts-check
 'use strict';
-// What this node holds: permits, locks and leaderships. The library renews them, on its own
-// threads.
+// Leases on permits, locks and leaderships. The library renews them on its own threads.
 
 const { randomBytes } = require('node:crypto');
 const addon = require('./addon.js');
@@ -18,11 +17,11 @@ const { RING_OP_ACQUIRE, RING_OP_RELEASE, RING_TRY, RING_BY_HAND } = addon.const
 /** @typedef {import('./calls.js').CallOptions} CallOptions */
 /** @typedef {import('./record.js').Record} Record */
 /**
- * What is asked for. `flags` are the further ones of ring.h.
+ * An acquire request. `flags` is `more_flags` of ring.h.
  * @typedef {{ flags: number, permits?: number, value?: string | Uint8Array }} Want
  */
 /**
- * For how long it is held without being renewed, and how long its holder waits for its turn.
+ * The lease duration, and how long the acquire waits.
  * @typedef {{ lease?: number, wait?: number, signal?: AbortSignal }} HoldOptions
  */
 
@@ -34,10 +33,10 @@ const nothing = () => {};
  */
 const BRIEFLY = { timeout: 500 };
 
-/** What the names of this process's holders have in common, and no others. */
+/** The random part that makes this process's holder names unique. */
 const START = randomBytes(8).toString('hex');
 let last = 0;
-/** Bytes of the node's name in those of its holders: people see there who holds something. */
+/** Maximum bytes of the node's name that a holder name includes, for diagnostics. */
 const NAME_SHOWN = 200;
 
 /** @param {Calls} calls */
@@ -47,14 +46,14 @@ function newHolder(calls) {
 }
 
 /**
- * Waits for the turn of a holder. After an error the library releases what this call has taken.
+ * Acquires for a holder. After an error the library releases anything that this call acquired.
  * @param {Calls} calls
  * @param {string} name
  * @param {string} holder
  * @param {Want} want
  * @param {HoldOptions} options
- * @param {(record: Record) => any} read what the caller gets
- * @returns {Promise<any>} undefined: nothing was free, and it does not wait
+ * @param {(record: Record) => any} read builds the result
+ * @returns {Promise<any>} undefined if nothing was free and the call does not wait
  */
 async function hold(calls, name, holder, { flags, permits, value }, options, read) {
   const { lease, wait, signal } = options;
@@ -84,7 +83,7 @@ async function hold(calls, name, holder, { flags, permits, value }, options, rea
 }
 
 /**
- * Waits for a lease that this node keeps.
+ * Acquires a lease that this node renews.
  * @param {Calls} calls
  * @param {string} name
  * @param {Want} want
@@ -96,7 +95,7 @@ function acquire(calls, name, want, options) {
   const origin = sample(acquire);
   return hold(calls, name, holder, want, options, (record) => {
     const lease = new Lease(calls, name, holder, record.a, origin);
-    // Now: that it is lost may be the next event.
+    // Register it now, because the next event may report its loss.
     calls.leases.set(holder, lease);
     return lease;
   });
@@ -110,13 +109,13 @@ const RELEASE = {
 };
 
 /**
- * Gives back what a holder has.
+ * Releases a holder's lease.
  * @param {Calls} calls
  * @param {string} name
  * @param {string} holder
  * @param {number} token
  * @param {CallOptions} [options]
- * @returns {Promise<boolean>} false: it had nothing there
+ * @returns {Promise<boolean>} false if the holder had none
  */
 function giveBack(calls, name, holder, token, options) {
   return calls.run(RELEASE, options, name, holder, undefined, { expect: token });
@@ -140,20 +139,20 @@ class Lease {
   constructor(calls, name, holder, token, origin) {
     this.#calls = calls;
     this.#origin = origin;
-    /** What is held. */
+    /** The name of the semaphore, lock or election. */
     this.name = name;
-    /** The name that this node gave to its holder. */
+    /** The holder name that this node generated. */
     this.holder = holder;
-    /** Greater than that of any holder before. */
+    /** The fencing token, greater than that of every earlier holder. */
     this.token = token;
   }
 
-  /** Aborted when the lease is lost, a moment before another can have it. */
+  /** Aborted when the lease is lost, shortly before another holder can acquire it. */
   get signal() {
     return this.#lost.signal;
   }
 
-  /** Milliseconds for which it may be relied on if it is not renewed; 0: it is lost or released. */
+  /** Milliseconds for which the lease is valid without renewal; 0 if it is lost or released. */
   get left() {
     return this.signal.aborted ? 0 : addon.leaseLeft(this.#calls.queue, this.holder);
   }
@@ -163,9 +162,9 @@ class Lease {
   }
 
   /**
-   * Gives it back. To release it twice is to release it once.
+   * Releases the lease. The call is idempotent.
    * @param {unknown[]} surplus
-   * @returns {Promise<boolean>} false: it was lost before
+   * @returns {Promise<boolean>} false if it was already lost
    */
   release(...surplus) {
     check.noOptions('lease.release', surplus);
@@ -184,13 +183,13 @@ class Lease {
     }
   }
 
-  /** What the block came to counts: a lease that cannot be given back ends by itself. */
+  /** Keeps the block's outcome if the release fails: the lease then expires. */
   async [Symbol.asyncDispose]() {
     await this.release().catch(nothing);
   }
 
   /**
-   * Runs a function under it, and gives it back. Rejects as soon as it is lost.
+   * Runs a function and then releases the lease. Rejects as soon as the lease is lost.
    * @template T
    * @param {(lease: Lease) => T | Promise<T>} work
    * @param {unknown[]} surplus
@@ -205,11 +204,12 @@ class Lease {
       signal.addEventListener('abort', () => reject(signal.reason), { once: true });
     });
     const begin = async () => work(this);
-    // As any call that is under way this one keeps the process alive.
+    // Like any call in flight, this one keeps the process alive.
     addon.hold(1);
     try {
       const result = await Promise.race([begin(), lost]);
-      // The event that tells the loss may still wait. Work may also have released it by itself.
+      // The event that reports the loss may still be queued. `work` may also have released the
+      // lease itself.
       if (!this.#released) this.#mustBeHeld();
       warnIfUnfinished('run under a lease', result);
       return result;
@@ -227,13 +227,13 @@ class Lease {
     throw this.signal.reason ?? new RingError(RING_NOT_HELD, undefined, `lease of "${this.name}"`);
   }
 
-  /** A transaction has given it back. That is no loss. */
+  /** Marks the lease as released by a transaction, which is not a loss. */
   end() {
     this.#calls.leases.delete(this.holder);
     this.#released ??= Promise.resolve(true);
   }
 
-  /** Another can have it soon, or has it. */
+  /** Marks the lease as lost: another holder has it, or soon can. */
   lose() {
     this.#calls.leases.delete(this.holder);
     const text = 'the lease is lost: another can have it now';

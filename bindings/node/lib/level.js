@@ -2,8 +2,8 @@
 'use strict';
 // A partition as an abstract-level database.
 //
-// abstract-level is not a dependency: few need it, and a database must share one copy with the
-// modules around it. So the copy of the application is taken.
+// abstract-level is not a dependency: few users need it, and a database must share one copy with
+// the modules around it. The application's copy is therefore loaded.
 
 const path = require('node:path');
 const { RingError } = require('./error.js');
@@ -16,10 +16,10 @@ const { RingError } = require('./error.js');
  * @typedef {{ from: Buffer, to?: Buffer }} Range
  */
 
-/** So many entries an iterator keeps to seek in. */
+/** The number of entries that an iterator keeps for seeking. */
 const KEPT = 1000;
 const FIRST = Buffer.alloc(1);
-/** So many keys `clear` removes at once. */
+/** The number of keys that `clear` deletes per batch. */
 const CLEARED = 1000;
 
 /**
@@ -40,7 +40,7 @@ function load() {
   }
 }
 
-/** What abstract-level calls what went wrong. @type {{ [code: string]: string }} */
+/** The error codes of abstract-level, by those of libring. @type {{ [code: string]: string }} */
 const CODES = {
   RING_CLOSED: 'LEVEL_DATABASE_NOT_OPEN',
   RING_CANCELLED: 'LEVEL_ABORTED',
@@ -50,7 +50,7 @@ const CODES = {
 };
 
 /**
- * An error as users of abstract-level know it; its cause is the library's.
+ * Converts an error to abstract-level's form, with the library's error as its cause.
  * @param {unknown} error
  * @returns {unknown}
  */
@@ -65,7 +65,7 @@ function toLevel(error) {
 }
 
 /**
- * The first key behind this one.
+ * Returns the smallest key greater than this one.
  * @param {Bytes} key
  * @returns {Buffer}
  */
@@ -74,7 +74,7 @@ function behind(key) {
 }
 
 /**
- * The keys that the options of abstract-level ask for.
+ * Converts the range options of abstract-level.
  * @param {{ lt?: Bytes, lte?: Bytes, gt?: Bytes, gte?: Bytes }} options
  * @returns {Range}
  */
@@ -86,7 +86,8 @@ function rangeOf({ gte, gt, lte, lt }) {
 }
 
 /**
- * The options of a scan. It has no limit of 0, and takes an empty end for that of the partition.
+ * Converts a range to scan options. A scan rejects a limit of 0, and takes an empty end as the end
+ * of the partition.
  * @param {Range} range
  * @param {number | undefined} limit
  */
@@ -117,11 +118,11 @@ function toFormat(bytes, format) {
 function define() {
   const { AbstractLevel, AbstractIterator } = load();
 
-  /** Reads one state of the partition: that in which it is when the iterator is made. */
+  /** Reads a snapshot of the partition as of the iterator's creation. */
   class Iterator extends AbstractIterator {
     #partition;
     #options;
-    /** What the options allow, and what is scanned: less after a seek. */
+    /** The range that the options allow, and the range being scanned, which a seek narrows. */
     #range;
     #scanned;
     /** @type {import('./pages.js').Scan | undefined} */
@@ -142,11 +143,11 @@ function define() {
       this.#partition = partition;
       this.#options = options;
       this.#range = this.#scanned = rangeOf(options);
-      // A seek that comes at once is only another range. Writes wait until the state is fixed.
+      // An immediate seek only changes the range. Writes wait until the snapshot is fixed.
       db.holdWrites(Promise.resolve().then(() => this.#begin().begun()));
     }
 
-    /** The scan, begun. */
+    /** Starts the scan if needed, and returns it. */
     #begin() {
       if (!this.#scan) {
         const { reverse, limit, signal } = this.#options;
@@ -157,7 +158,7 @@ function define() {
       return this.#scan;
     }
 
-    /** Takes what the scan has read. */
+    /** Takes the entries that the scan has buffered. */
     #take() {
       if (this.#scan) this.#kept.push(...this.#scan.take());
       if (this.#at <= KEPT) return;
@@ -200,7 +201,8 @@ function define() {
     }
 
     /**
-     * Stays within the state that was read as far as it was; else the state of now is read.
+     * Seeks within the snapshot if the target is in the part already read. Otherwise reads the
+     * current state.
      * @param {Bytes} target
      */
     _seek(target) {
@@ -210,7 +212,7 @@ function define() {
       const place = this.#kept.findIndex(
         (item) => Buffer.compare(item.key, key) * (reverse ? -1 : 1) >= 0,
       );
-      // Without one as far as that, the target is known only if the scan went to its end.
+      // If no kept entry reaches the target, the result is known only if the scan ran to its end.
       const isRead = place >= 0 || (this.#options.limit < 0 && this.#scan?.isOver);
       if (this.#scan && isRead && (place > 0 || this.#isWhole) && holds(this.#scanned, key)) {
         this.#at = place < 0 ? this.#kept.length : place;
@@ -237,7 +239,7 @@ function define() {
     #young = 0;
     /** @type {(() => void)[]} */
     #held = [];
-    /** What is under way. @type {Set<Promise<unknown>>} */
+    /** Operations in flight. @type {Set<Promise<unknown>>} */
     #pending = new Set();
 
     /**
@@ -323,7 +325,7 @@ function define() {
       return this.#write(() => this.#partition.delete(key));
     }
 
-    /** One change of the partition: all or none. @param {any[]} operations */
+    /** Applies the operations atomically. @param {any[]} operations */
     _batch(operations) {
       const changes = operations.map(({ type, key, value }) => ({
         type: type === 'del' ? 'delete' : type,
@@ -354,7 +356,7 @@ function define() {
       return new Iterator(this, this.#partition, options);
     }
 
-    /** Other users of the partition go on; only what was begun here is waited for. */
+    /** Waits only for this database's operations. Other users of the partition are unaffected. */
     async _close() {
       await Promise.allSettled(this.#pending);
     }

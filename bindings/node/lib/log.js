@@ -1,12 +1,12 @@
 // @ts-check
 'use strict';
-// Logs and their bodies. Worker threads load this file, so it does without the addon.
+// Topic records and their bodies. Worker threads load this file, so it does not use the addon.
 
 const { isArrayBufferView, isAnyArrayBuffer } = require('node:util/types');
 const check = require('./check.js');
 const { toJson } = require('./encode.js');
 
-/** One entry of a topic. */
+/** One record of a topic. Also exported as `Record`. */
 class Log {
   /**
    * @param {number} ms
@@ -30,7 +30,7 @@ class Log {
 }
 
 /**
- * Bytes and text stay as they are, a log gives its body, and any other value becomes JSON.
+ * Bytes and strings stay unchanged, a `Log` contributes its body, and any other value becomes JSON.
  * @param {unknown} body
  * @returns {string | Uint8Array}
  */
@@ -42,7 +42,7 @@ function toBody(body) {
 }
 
 /**
- * Topics and bodies in turn, as the addon takes them.
+ * Flattens records into alternating topics and bodies, as the addon takes them.
  * @param {unknown} logs one `{ topic, body }`, or an array of them
  */
 function flattenLogs(logs) {
@@ -54,7 +54,7 @@ function flattenLogs(logs) {
 }
 
 /**
- * The ids in the end of a commit.
+ * Parses the record ids in a commit's completion event.
  * @param {import('./record.js').Record} record
  */
 function idsOf(record) {

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// What requests and responses have in common: headers, a body, named streams.
+// The parts common to requests and responses: headers, a body and named streams.
 
 const { Readable } = require('node:stream');
 const { isAnyArrayBuffer, isGeneratorObject } = require('node:util/types');
@@ -19,7 +19,7 @@ const { RING_FIELD_HEADER, RING_FIELD_STREAM } = addon.constants;
 /** The name of the stream that carries a body which is not sent whole. */
 const BODY = 'body';
 
-/** The most streams of one request or response. */
+/** The maximum number of streams in one request or response. */
 const STREAMS_MAX = 64;
 
 /** Numbers of events are in the byte order of the machine. */
@@ -59,7 +59,7 @@ function readId(bytes, at) {
   return IS_LITTLE ? bytes.readBigUInt64LE(at) : bytes.readBigUInt64BE(at);
 }
 
-/** A request as its handler has it, or a response as its caller has it. */
+/** A received request or response. */
 class Message {
   /**
    * Names and values, in their order; a value is any bytes.
@@ -75,7 +75,7 @@ class Message {
    * @param {Calls} calls
    * @param {Record} record
    * @param {boolean} isCaller
-   * @param {(kind: number, value: Buffer) => void} [onField] told of all other fields
+   * @param {(kind: number, value: Buffer) => void} [onField] receives all other fields
    */
   constructor(calls, record, isCaller, onField) {
     const [data, end] = [record.bytes(), record.a];
@@ -96,20 +96,20 @@ class Message {
   }
 
   /**
-   * The headers as texts; of several with one name the last.
+   * The headers as strings. If a name occurs several times, the last value wins.
    * @returns {{ [name: string]: string }}
    */
   get headers() {
     return Object.fromEntries(this.rawHeaders.map(([name, value]) => [name, value.toString()]));
   }
 
-  /** The stream that has the body; also one that broke, which must not be taken for an end. */
+  /** The body's stream, even if it was reset: a reset must not look like the end of the body. */
   get #stream() {
     const stream = this.streams[BODY];
     return stream?.comes ? stream : undefined;
   }
 
-  /** The body as a stream, whichever way it comes. @returns {Readable} */
+  /** The body as a stream, whether or not it was sent as one. @returns {Readable} */
   get readable() {
     return (
       this.#stream ?? Readable.from(this.body.length ? [this.body] : [], { objectMode: false })
@@ -137,8 +137,8 @@ class Message {
 }
 
 /**
- * A body to send: text and bytes as they are, a stream or a generator as a stream, nothing as
- * nothing, all else as JSON.
+ * Converts a body for sending. Strings and bytes stay unchanged, a stream or a generator is
+ * streamed, an absent body stays absent, and anything else becomes JSON.
  * @param {unknown} value
  * @returns {{ whole?: string | Uint8Array, source?: AsyncIterable<any> }}
  */
@@ -174,7 +174,7 @@ function toHeaders(headers) {
   ]);
 }
 
-/** What the ways of a stream are called. @type {{ [ways: string]: number }} */
+/** The flags for each stream direction. @type {{ [ways: string]: number }} */
 const WAYS = { up: RING_UP, down: RING_DOWN, both: RING_UP | RING_DOWN };
 
 /**

@@ -52,7 +52,7 @@ const {
 /** @typedef {{ signal?: AbortSignal, onNext?: OnNext }} TrackOptions */
 /** @typedef {(value?: any) => void} Settle */
 
-/** Milliseconds for which a node that closes tries to end its claims and subscriptions. */
+/** Milliseconds for which a closing node tries to end its claims and subscriptions. */
 const GIVE_BACK_TIME = 1000;
 const SLOT_MAX = 0xffff;
 
@@ -139,7 +139,7 @@ function open(given) {
     }
     calls.queue = queue;
     if (transport) calls.connections = new Connections(transport, queue);
-    // The process lives until it is known what became of it.
+    // Keep the process alive until the open succeeds or fails.
     addon.hold(1);
     // The promise is rejected when the node has stopped, so that its port can be used again.
     const onAbort = () => addon.cancelOpen(queue);
@@ -177,15 +177,15 @@ class RingNode extends Topics {
   #handlers;
   #onGathering;
   /**
-   * Events that came before the node was handed out.
+   * Events that arrived before `open` resolved.
    * @type {[name: string, event: unknown][] | undefined}
    */
   #early = [];
-  /** Who waits for this member to have left. @type {{ resolve: Settle, reject: Settle }[]} */
+  /** Pending calls of `leave`. @type {{ resolve: Settle, reject: Settle }[]} */
   #leaving = [];
   /** @type {Promise<void> | undefined} */
   #closed = undefined;
-  /** Told how the node ended. @type {(status: number) => void} */
+  /** Receives the node's final status. @type {(status: number) => void} */
   #onClosed = () => {};
   #isHeld = false;
 
@@ -207,13 +207,13 @@ class RingNode extends Topics {
     return this.#calls.ask(WHOAMI);
   }
 
-  /** The id of the cluster, which tells two clusters of one name apart. */
+  /** The cluster's id, which distinguishes clusters with the same name. */
   clusterId() {
     return this.#calls.ask(CLUSTER_ID);
   }
 
   /**
-   * Who is registered, and what is thought of them.
+   * Lists the registered members and their states.
    * @param {{ clients?: boolean }} [options]
    */
   members(options) {
@@ -223,7 +223,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * What a member says of itself.
+   * Returns the status of a member.
    * @param {bigint} [member] this one if it is left out
    * @param {CallOptions} [options]
    */
@@ -234,7 +234,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * Numbers about this node, as Prometheus reads them.
+   * Returns this node's metrics in the Prometheus text format.
    * @param {CallOptions} [options]
    * @returns {Promise<string>}
    */
@@ -243,7 +243,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * Dials more addresses: further ways to the members of the cluster.
+   * Adds seed addresses through which to reach the members of the cluster.
    * @param {string | string[]} addresses
    * @param {CallOptions} [options]
    */
@@ -255,8 +255,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * Leaves the cluster: what this member holds moves to others first. Resolves when it holds
-   * nothing.
+   * Leaves the cluster. Resolves when this member's replicas have moved to other members.
    * @param {unknown[]} surplus
    */
   async leave(...surplus) {
@@ -274,7 +273,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * Tells another member to leave. Resolves when it knows, with what it says of itself.
+   * Requests that another member leave. Resolves with its status once it has received the request.
    * @param {bigint} member
    * @param {CallOptions & { force?: boolean }} [options]
    */
@@ -298,7 +297,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * Asks the cluster how many replicas each shard is to have.
+   * Reads the cluster's replication factor.
    * @param {CallOptions} [options]
    */
   async replication(options) {
@@ -306,7 +305,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * Sets how many replicas each shard is to have, 1 to 9. They move afterwards.
+   * Sets the replication factor, 1 to 9. Replicas are added or removed afterwards.
    * @param {number} replicas
    * @param {CallOptions} [options]
    */
@@ -316,7 +315,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * Copies the whole cluster to a file while calls go on.
+   * Writes an online backup of the whole cluster to a file.
    * @param {import('../index.js').Path} file
    * @param {import('../index.js').BackupOptions} [options]
    */
@@ -333,7 +332,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * Who owns a key; undefined: nobody.
+   * Returns the owner of a key, or undefined if there is none.
    * @param {Bytes} key
    * @returns {bigint | undefined}
    */
@@ -342,7 +341,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * The first members in line for a key, its owner first.
+   * Returns a key's owner and its successors in order, `count` members at most.
    * @param {Bytes} key
    * @param {number} count
    * @returns {bigint[]}
@@ -353,7 +352,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * The first members in line for the keys of a slot, its owner first.
+   * Returns a slot's owner and its successors in order, `count` members at most.
    * @param {number} slot
    * @param {number} count
    * @returns {bigint[]}
@@ -366,7 +365,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * The first in line for a key who is neither its owner nor one of `skip`.
+   * Returns the first successor of a key's owner that is not in `skip`.
    * @param {Bytes} key
    * @param {bigint[]} [skip]
    * @returns {bigint | undefined}
@@ -383,7 +382,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * Resolves when a key that this member owns leaves it, with the new owner, if there is one.
+   * Resolves when a key moves away from this member, with the new owner if there is one.
    * @param {Bytes} key
    * @param {TrackOptions} [options]
    * @returns {Promise<bigint | undefined>}
@@ -429,7 +428,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * Begins a transaction that the caller commits. To drop it is to abort it.
+   * Begins a transaction that the caller commits. Dropping it aborts it.
    * @param {CallOptions} [options] for each read and for the commit
    */
   transaction(options) {
@@ -437,11 +436,11 @@ class RingNode extends Topics {
   }
 
   /**
-   * Runs a function in a transaction and commits it. If something that it read has changed, the
-   * function runs again, so it must have no other effects.
+   * Runs a function in a transaction and commits it. If data that it read has changed, the function
+   * runs again, so it must have no side effects.
    * @template T
    * @param {(transaction: Transaction) => T | Promise<T>} work
-   * @param {CallOptions} [options] no try begins after `timeout`
+   * @param {CallOptions} [options] no attempt starts after `timeout`
    * @returns {Promise<T>}
    */
   transact(work, options) {
@@ -449,8 +448,8 @@ class RingNode extends Topics {
   }
 
   /**
-   * A semaphore. With a number of permits it is made when it is first used.
-   * @param {string} name one that begins with `{partition}` lives beside that partition
+   * Returns a handle to a semaphore. With `permits`, its first use creates it.
+   * @param {string} name a name that begins with `{partition}` is stored in that partition's shard
    * @param {number} [permits]
    * @param {unknown[]} surplus
    */
@@ -480,7 +479,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * Has a request handled by the owner of a key.
+   * Sends a request to the owner of a key, and returns the response.
    * @param {Bytes} key
    * @param {string} route
    * @param {unknown} [body]
@@ -491,7 +490,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * Has a request handled by one member, which may be this one.
+   * Sends a request to one member, which may be this one.
    * @param {bigint} member
    * @param {string} route
    * @param {unknown} [body]
@@ -502,7 +501,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * Sends a request to the owner of a key that nobody answers. Resolves when it is on its way.
+   * Sends a one-way request to the owner of a key. Resolves when it is sent.
    * @param {Bytes} key
    * @param {string} route
    * @param {unknown} [body]
@@ -524,7 +523,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * Adds a handler: for a route, for requests whose fields match a pattern, or for the rest.
+   * Adds a handler for a route, for requests that match a pattern, or as the fallback.
    * @param {string | Pattern | Handler} what
    * @param {Handler} [handler]
    * @param {unknown[]} surplus
@@ -538,15 +537,15 @@ class RingNode extends Topics {
   }
 
   /**
-   * Removes a handler; what it was given it still answers.
-   * @param {string | Pattern} [what] as it was added; the handler for the rest if it is left out
+   * Removes a handler. Requests that it has already received still complete.
+   * @param {string | Pattern} [what] as it was added; omit it for the fallback handler
    * @returns {boolean} whether it was there
    */
   unhandle(what) {
     return this.#handlers.remove(what);
   }
 
-  /** All handlers are there: ends what `holdRequests` began. */
+  /** Declares that all handlers are registered, which ends `holdRequests`. */
   serve() {
     this.#calls.ask(SERVE);
   }
@@ -565,8 +564,8 @@ class RingNode extends Topics {
   }
 
   /**
-   * Closes the node; what is under way ends first, or when the time is up. Closing twice is closing
-   * once.
+   * Closes the node once the calls in flight have completed or `timeout` has passed. Closing is
+   * idempotent.
    * @param {{ timeout?: number }} [options]
    * @returns {Promise<void>}
    */
@@ -613,7 +612,7 @@ class RingNode extends Topics {
       throw new RingError(how, 'a disk does not answer: its directory stays locked', 'close');
   }
 
-  /** The node is up and about to be handed out: its events wait until that has been done. */
+  /** Emits the early events, once the caller of `open` has received the node. */
   tellEarly() {
     setImmediate(() => {
       const early = this.#early ?? [];

@@ -9,7 +9,7 @@ const { checkTransport } = require('./transport.js');
 
 const { RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD } = addon.constants;
 
-/** Levels of logs. The number of a level is its place, counted from 1. */
+/** Log levels. A level's number is its index plus 1. */
 const LEVELS = ['error', 'warn', 'info', 'debug', 'trace'];
 
 /**
@@ -50,7 +50,7 @@ const upTo65535 = (/** @type {string} */ field, /** @type {unknown} */ value) =>
   check.positive(field, value, 0xffff);
 
 /**
- * Numbers, in the order in which src/node.c has them behind the flags. Each has the check for it.
+ * Numeric options and their checks, in the order in which src/node.c reads them after the flags.
  */
 const NUMBERS = {
   shards: (/** @type {string} */ field, /** @type {unknown} */ value) =>
@@ -104,7 +104,7 @@ function warnOfProcs(_, line) {
 }
 
 /**
- * Where lines of the log go.
+ * Returns the destination of log output.
  * @param {unknown} log
  * @returns {{ write?: Log, level: number }}
  */

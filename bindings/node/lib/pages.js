@@ -1,8 +1,8 @@
 // @ts-check
 'use strict';
-// Scans, watches, and observers of elections. Each has a queue of its own, which is read when its
-// reader wants more: the library asks for the next page when the page before is read, so neither
-// side holds more than that.
+// Scans, watches and election observers. Each has its own queue, which is drained on demand. The
+// library fetches the next page once the previous one is read, so neither side buffers more than
+// one page.
 
 const abort = require('./abort.js');
 const addon = require('./addon.js');
@@ -26,11 +26,11 @@ const { RING_EV_ELECTED } = addon.constants;
  * @typedef {{ call: string, submit: (queue: Handle) => RingError | undefined }} Source
  */
 
-/** Milliseconds. A scan's state is let go when no page of it was asked for in 30 s. */
+/** Milliseconds. A scan's snapshot is released if no page is requested for 30 s. */
 const AHEAD = 10_000;
 
 /**
- * What an operation tells by many events, as an async iterator.
+ * An async iterator over the events of an operation.
  * @template T
  */
 class Pages {
@@ -42,7 +42,7 @@ class Pages {
   #queue = undefined;
   /** @type {'new' | 'open' | 'ended'} */
   #state = 'new';
-  /** Read and not taken, from `#at` on. @type {T[]} */
+  /** Buffered items. Those from `#at` on have not been taken. @type {T[]} */
   #items = [];
   #at = 0;
   /** @type {Error | undefined} */
@@ -53,7 +53,7 @@ class Pages {
   #last = Promise.resolve();
   #waiting = 0;
   #isBegun = false;
-  /** Whether a reader may be slower than the library waits for it. */
+  /** Whether to prefetch pages, so that the library does not time out a slow reader. */
   readsAhead = false;
   /** @type {NodeJS.Timeout | undefined} */
   #timer = undefined;
@@ -73,7 +73,7 @@ class Pages {
   }
 
   /**
-   * What an event adds, if anything.
+   * Converts an event to an item, if it carries one.
    * @param {Record} _record
    * @returns {T | undefined}
    */
@@ -81,7 +81,7 @@ class Pages {
     return undefined;
   }
 
-  /** Begins; `next` does so by itself. */
+  /** Starts the operation. `next` does so implicitly. */
   begin() {
     if (this.#state !== 'new') return;
     this.#state = 'open';
@@ -109,7 +109,7 @@ class Pages {
     return next;
   }
 
-  /** What was read and not taken, without waiting. @returns {T[]} */
+  /** Takes the buffered items without waiting. @returns {T[]} */
   take() {
     const items = this.#items.slice(this.#at);
     this.#items = [];
@@ -117,12 +117,12 @@ class Pages {
     return items;
   }
 
-  /** Whether all was read, and nothing failed. */
+  /** Whether all items were read without an error. */
   get isOver() {
     return this.#state === 'ended' && !this.#error;
   }
 
-  /** Waits for the first event: the state that is read stands. */
+  /** Waits for the first event, which fixes the state being read. */
   async begun() {
     await this.#begun;
     if (this.#error) throw this.#error;
@@ -154,7 +154,7 @@ class Pages {
     }
   }
 
-  /** Reads what waits. @returns {boolean} whether there was anything */
+  /** Drains the queue. @returns {boolean} whether it had any events */
   #fill() {
     if (!this.#queue) return true;
     if (this.#at > 0) {
@@ -188,7 +188,7 @@ class Pages {
   }
 
   #onWake() {
-    // The first events are read at once: somebody may wait for the beginning alone.
+    // Read the first events immediately, because a caller may be waiting only for the start.
     if (!this.#isBegun) this.#fill();
     this.#wake();
   }
@@ -201,7 +201,7 @@ class Pages {
       this.#timer = setInterval(() => this.#readAhead(), AHEAD).unref();
   }
 
-  /** Reads a page more, so that the state lives which the pages behind it belong to. */
+  /** Prefetches one page, which keeps the snapshot alive for the later pages. */
   #readAhead() {
     while (this.#fill());
   }
@@ -282,7 +282,7 @@ class Scan extends Pages {
 }
 
 /**
- * What lasts until its node is closed.
+ * An iterator that continues until its node is closed.
  * @template T
  * @extends {Pages<T>}
  */
@@ -301,7 +301,7 @@ class Watch extends Lasting {
   #revision = 0;
 
   /**
-   * Resolves when the watch stands: every change after this revision is told.
+   * Resolves when the watch is established. Every change after the returned revision is reported.
    * @returns {Promise<number>}
    */
   async ready() {
@@ -321,7 +321,10 @@ class Watch extends Lasting {
 
 /** @typedef {{ value: Buffer, token: number }} Leader */
 
-/** Tells who leads. Nobody is null: undefined is the end. @extends {Lasting<Leader | null>} */
+/**
+ * Yields an election's leaders. "No leader" is null, because undefined marks the end. @extends
+ * {Lasting<Leader | null>}
+ */
 class Observer extends Lasting {
   /** @param {Record} record @returns {Leader | null | undefined} */
   read(record) {

@@ -105,7 +105,7 @@ class Partition {
   }
 
   /**
-   * As some replica has it; asks no majority.
+   * Reads a key from any replica, without a majority.
    * @param {Bytes} key
    * @param {CallOptions} [options]
    * @returns {Promise<{ value?: Buffer, revision?: number, staleness: number }>}
@@ -115,7 +115,7 @@ class Partition {
   }
 
   /**
-   * Sets a key: for ever, for `ttl` milliseconds, or for as long as this node is up.
+   * Sets a key: permanently, for `ttl` milliseconds, or while this node is up.
    * @param {Bytes} key
    * @param {Bytes} value
    * @param {PutOptions} [options]
@@ -146,7 +146,7 @@ class Partition {
   }
 
   /**
-   * Sets a key if it is as expected, or removes it where there is no new value.
+   * Sets a key if it is as expected, or deletes it if no new value is given.
    * @param {Bytes} key
    * @param {Expect} expect
    * @param {Bytes} [value]
@@ -162,7 +162,7 @@ class Partition {
   }
 
   /**
-   * Makes several changes at one revision, all or none.
+   * Applies several changes atomically, at one revision.
    * @param {Change[]} changes
    * @param {CallOptions} [options]
    * @returns {Promise<number>} their revision
@@ -195,7 +195,7 @@ class Partition {
   }
 
   /**
-   * Tells the changes of a range of keys, in the order in which they were committed.
+   * Yields the changes in a range of keys, in commit order.
    * @param {WatchOptions} [options]
    */
   watch(options) {
@@ -234,7 +234,7 @@ class Partition {
   }
 
   /**
-   * Numbers about the partition. Its keys are counted, which takes a while on a large one.
+   * Returns statistics of the partition. It counts the keys, which is slow if it is large.
    * @param {CallOptions} [options]
    */
   async info(options) {
@@ -242,7 +242,7 @@ class Partition {
   }
 
   /**
-   * Writes a backup's keys into this partition, with new revisions. Says how many they are.
+   * Writes a backup's keys into this partition, with new revisions. Returns the number of keys.
    * @param {import('../index.js').Path} file
    * @param {import('../index.js').PartitionRestoreOptions} [options]
    */
@@ -251,7 +251,7 @@ class Partition {
   }
 
   /**
-   * Has a request handled by the leader of this partition, beside its data.
+   * Sends a request to the leader of this partition, which has its data locally.
    * @param {string} route
    * @param {unknown} [body]
    * @param {import('./requests.js').RequestOptions} [options]

@@ -42,7 +42,7 @@ function hasEnded(stream) {
 }
 
 /**
- * Runs code of a stream that is being given up, where an error can change nothing.
+ * Runs code of a stream that is being discarded, and ignores its errors.
  * @param {() => void} run
  */
 function quietly(run) {
@@ -54,8 +54,8 @@ function quietly(run) {
 }
 
 /**
- * Ends a stream for good. `end` comes first: old streams have no `destroy`, and a stream that is
- * piped somewhere passes on only its end.
+ * Closes a stream. `end` comes first: old streams have no `destroy`, and a piped stream propagates
+ * only its end.
  * @param {Stream} stream
  */
 function discard(stream) {
@@ -137,8 +137,8 @@ class Pipe {
   }
 
   /**
-   * `from` has ended, failed or closed. What it sent is still delivered: it may be the reason for
-   * a refusal.
+   * Called when `from` has ended, failed or closed. Its data is still delivered, because it may
+   * hold the reason for a refusal.
    * @param {Stream} from
    * @param {Stream} to
    */

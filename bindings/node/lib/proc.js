@@ -34,13 +34,13 @@ const DESTROY = { op: constants.RING_OP_PROC_DESTROY, flags: 0, read: nothing };
 const PROCS = { op: constants.RING_OP_PROCS, flags: 0, read: infoOf };
 const WAIT = { op: constants.RING_OP_WAIT_FOR_PROCS, flags: 0, read: nothing };
 
-/** Codes of errors that come of an outage or of load. */
+/** Codes of transient errors, caused by an outage or by load. */
 const PASSING = ['RING_AGAIN', 'RING_TIMEOUT', 'RING_OUTCOME_UNKNOWN', 'RING_LOCKED'];
 /** Bytes of a number in a claim. */
 const WORD = 8;
 const WITHOUT_END = (1n << 64n) - 1n;
 
-/** A named reader of a topic. It hands out the next logs to one holder at a time. */
+/** A durable, named consumer of a topic. It delivers records to one holder at a time. */
 class Proc {
   #calls;
   #fields;
@@ -53,7 +53,7 @@ class Proc {
    * @param {Calls} calls
    * @param {string} topic
    * @param {string} name
-   * @param {ProcOptions} [options] without them it must exist
+   * @param {ProcOptions} [options] if omitted, the proc must exist
    */
   constructor(calls, topic, name, options) {
     this.#calls = calls;
@@ -65,7 +65,7 @@ class Proc {
   }
 
   /**
-   * Claims from any of some procs. A disabled one counts as one without logs.
+   * Claims from any of several procs. A disabled proc counts as having no records.
    * @param {Calls} calls
    * @param {Proc[]} procs
    * @param {ClaimOptions} [options]
@@ -85,7 +85,7 @@ class Proc {
   }
 
   /**
-   * Makes it now. One that exists keeps its place, and takes the other options.
+   * Creates the proc now. An existing one keeps its position and takes the other options.
    * @param {CallOptions} [options]
    */
   async create(options) {
@@ -95,7 +95,10 @@ class Proc {
     if (this.#given.offset) await this.#stored(options).catch(nothing);
   }
 
-  /** Claims the next logs; undefined: there were none in time. @param {ClaimOptions} [options] */
+  /**
+   * Claims the next records, or returns undefined if none arrive in time. @param {ClaimOptions}
+   * [options]
+   */
   claim(options) {
     return Proc.#claim(this.#calls, [this], 0, options);
   }
@@ -144,7 +147,7 @@ class Proc {
     const operation = { op: RING_OP_CLAIM, flags: flags << 16, answer: RING_NOT_FOUND, read };
     const claimed = await calls.run(operation, rest, undefined, undefined, undefined, more);
     if (!rest.signal?.aborted) return claimed;
-    // It was in the queue when its caller gave up.
+    // The claim was already in the queue when the caller aborted.
     await claimed?.giveBack().catch(nothing);
     throw cancelled(call(), rest.signal);
   }
@@ -195,7 +198,7 @@ class Proc {
   }
 }
 
-/** Logs that the caller alone holds, until it acks or reclaims them, or their time is over. */
+/** Records that the caller holds exclusively until it acks or reclaims them, or times out. */
 class Claim {
   #calls;
   #until;
@@ -223,7 +226,7 @@ class Claim {
     }
   }
 
-  /** Milliseconds for which it lasts at least. */
+  /** Milliseconds for which the claim is guaranteed to stay open. */
   get left() {
     return Math.max(0, this.#until - performance.now());
   }

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Processors: handlers that claim logs by themselves, and commit their output with the ack.
+// Processors: handlers that claim records automatically and commit their output with the ack.
 
 const { setMaxListeners } = require('node:events');
 const { setTimeout: sleep } = require('node:timers/promises');
@@ -17,7 +17,7 @@ const { warnOnce } = require('./warn.js');
 /** @typedef {import('./runner.js').Runner} Runner */
 /** @typedef {{ to: string[], count: number, onError: (error: any, claim?: any) => void }} Work */
 
-/** Milliseconds. The pause after a failure doubles from the first to the second. */
+/** The first and the maximum exponential backoff after a failure, in milliseconds. */
 const [PAUSE_FIRST, PAUSE_MAX] = [20, 2560];
 /** A longer timer would fire at once. */
 const TIMER_MAX = 2 ** 31 - 1;
@@ -25,12 +25,14 @@ const OPTIONS = ['from', 'to', 'count', 'concurrency', 'restartAfter', 'onError'
 
 const nothing = () => undefined;
 
-/** A handler at work on this node. */
+/** A handler running on this node. */
 class Processor {
   #calls;
   #work;
   #stop = new AbortController();
-  /** The claims in hand, each with what ends its run. @type {Map<Claim, AbortController>} */
+  /**
+   * The claims being processed, each with its abort controller. @type {Map<Claim, AbortController>}
+   */
   #runs = new Map();
   /** @type {unknown} */
   #error = undefined;
@@ -49,7 +51,7 @@ class Processor {
     calls.consumers.add(this.#onClose);
     const isShared = runners.length < procs.length;
     const loops = runners.map((runner, i) => this.#serve(isShared ? procs : [procs[i]], runner));
-    /** Resolves when it has stopped: with an error if it did so by itself. */
+    /** Resolves when the processor has stopped, with the error if one caused the stop. */
     this.ended = Promise.all(loops).then(() => {
       calls.consumers.delete(this.#onClose);
       return this.#error;
@@ -57,7 +59,7 @@ class Processor {
   }
 
   /**
-   * Claims no more logs, and waits for the runs under way. Its procs stay.
+   * Stops claiming records and waits for running handlers. The procs are not destroyed.
    * @param {unknown[]} surplus
    */
   async stop(...surplus) {
@@ -131,14 +133,16 @@ class Processor {
     try {
       const bodies = await runner.run(claim, run.signal).finally(() => clearTimeout(timer));
       const logs = this.#work.to.flatMap((topic) => bodies.map((body) => ({ topic, body })));
-      // An outage of the output's shard is no fault of the logs. The first of both calls counts.
+      // Release the claim before it times out, so that an outage of the output's shard does not
+      // count as a failure of the records. Of the ack and the release, the first wins.
       const patience = after(claim.left * 0.75, () => claim.giveBack().catch(nothing));
       await this.#insist(() => claim.ackCommit(logs)).finally(() => clearTimeout(patience));
     } catch (error) {
       this.#report(error, claim);
-      // The claim is kept through the pause, so that other nodes do not use up the tries at once.
+      // Keep the claim during the backoff, so that other nodes do not use up the attempts
+      // immediately.
       await this.#pause(Math.min(PAUSE_FIRST * 2 ** claim.reclaims, PAUSE_MAX, claim.left));
-      // Whatever else it meets has ended the claim, or the node.
+      // Any other error means that the claim or the node has ended.
       await this.#insist(() => claim.reclaim()).catch(nothing);
     } finally {
       this.#runs.delete(claim);
@@ -175,7 +179,7 @@ class Processor {
 }
 
 /**
- * Makes the procs of a processor, and starts it.
+ * Creates the procs of a processor, and starts it.
  * @param {Calls} calls
  * @param {string} name
  * @param {import('../index.js').ProcessorOptions} options
@@ -218,7 +222,7 @@ async function processor(calls, name, options, handler) {
 }
 
 /**
- * A topic goes on with its proc when its processor gains or loses other sources.
+ * Creates or updates the procs. A topic keeps its proc when other sources come or go.
  * @param {Calls} calls
  * @param {string} name the processor's
  * @param {string} topic
@@ -240,7 +244,7 @@ function after(time, act) {
 }
 
 /**
- * A wrong name among the outputs would otherwise show only as a failure of every log.
+ * Validates topic names. An invalid output name would otherwise fail every record.
  * @param {string} field
  * @param {string | string[]} topics
  */

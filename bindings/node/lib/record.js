@@ -11,7 +11,7 @@ const resource = { hasRef: () => addon.hold(0) > 0 };
 const [slate, records, asked] = addon.start((...message) => listener(...message), resource);
 
 /**
- * Sets who is told that a queue has events, and of lines of logs.
+ * Sets the listener for queue wakeups and log lines.
  * @param {typeof listener} onMessage
  */
 function listen(onMessage) {
@@ -38,7 +38,8 @@ const BY_HAND_MAX = 96;
 const UPPER = 2 ** 32;
 
 /**
- * An event. What it answers is the caller's; the record itself is only valid until the next one.
+ * A view of an event. It is valid only until the next event, but the values that it returns belong
+ * to the caller.
  */
 class Record {
   /** Where it begins, in words. */
@@ -84,13 +85,13 @@ class Record {
     return words[this.at + 10];
   }
 
-  /** The data, in memory of its own. */
+  /** Returns a copy of the data. */
   bytes() {
     const [body, length] = [words[this.at + 11], this.length];
     if (body !== 0) return this.bodies[body - 1];
     const bytes = Buffer.allocUnsafe(length);
     const begin = (this.at + HEAD_WORDS) * 4;
-    // `copy` makes a view first, which costs more than to copy a few bytes here.
+    // `copy` creates a view first, which costs more than copying a few bytes in a loop.
     if (length > BY_HAND_MAX) memory.copy(bytes, 0, begin, begin + length);
     else for (let i = 0; i < length; i++) bytes[i] = memory[begin + i];
     return bytes;

@@ -21,7 +21,7 @@ const { RING_UP, RING_DOWN } = addon.constants;
  * @property {number} [timeout]
  * @property {AbortSignal} [signal]
  * @property {{ [name: string]: string | Uint8Array } | [string, string | Uint8Array][]} [headers]
- * @property {boolean} [once] handled once at most: it is not sent again
+ * @property {boolean} [once] at-most-once delivery: the request is not resent
  * @property {boolean} [stream] the response's body comes as a stream
  * @property {{ [name: string]: 'up' | 'down' | 'both' }} [streams]
  * @property {boolean} [takeStreams] takes the streams that the response adds
@@ -30,7 +30,8 @@ const { RING_UP, RING_DOWN } = addon.constants;
 const OPTIONS = ['timeout', 'signal', 'headers', 'once', 'stream', 'streams', 'takeStreams'];
 
 /**
- * Begins a request. The promise has the streams that it opens: they are there before the response.
+ * Sends a request. The promise carries the request's streams, which are usable before the response
+ * arrives.
  * @param {Calls} calls
  * @param {Target} target
  * @param {string} route
@@ -68,7 +69,8 @@ function request(calls, target, route, body, given) {
     }
     if (!source) return;
     pipeline(source, streams[BODY], (error) => {
-      // A handler may answer without reading all of it. But a source that fails ends the request.
+      // A handler may respond without reading the whole body, but a failing source ends the
+      // request.
       if (!error || error instanceof RingError) return;
       call.cause = error;
       addon.cancel(calls.queue, id);
@@ -78,7 +80,7 @@ function request(calls, target, route, body, given) {
 }
 
 /**
- * Sends a request that nobody answers.
+ * Sends a one-way request.
  * @param {Calls} calls
  * @param {Target} target
  * @param {string} route

@@ -17,7 +17,7 @@ const PROC_OPTIONS = ['offset', 'maxReclaims', 'reclaimTimeout', 'onMaxReclaims'
  * A proc as `read_procs` of src/op.c takes it.
  * @param {string} topic
  * @param {string} name
- * @param {ProcOptions} [options] without them it must exist
+ * @param {ProcOptions} [options] if omitted, the proc must exist
  */
 function flattenProc(topic, name, options) {
   const given = check.options(options, PROC_OPTIONS);

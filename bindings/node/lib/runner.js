@@ -18,10 +18,10 @@ const { outputOf } = require('./result.js');
  * @property {() => void} close
  */
 
-/** As a text it also starts under `--input-type`, which a worker inherits. */
+/** Given as source text, so that it also starts under `--input-type`, which a worker inherits. */
 const PROGRAM = `import(${JSON.stringify(pathToFileURL(require.resolve('./worker.js')))})`;
 
-/** A module on a worker thread. The thread is replaced when it dies, hangs or has had its runs. */
+/** A module on a worker thread, which is replaced when it dies, hangs or reaches `runsMax`. */
 class Thread {
   #workerData;
   #runsMax;
@@ -30,7 +30,9 @@ class Thread {
   #worker = undefined;
   /** The worker's directory in /proc. @type {string | undefined} */
   #task = undefined;
-  /** Gets the worker's next answer. @type {(answer: { error?: unknown, bodies?: any }) => void} */
+  /**
+   * Receives the worker's next reply. @type {(answer: { error?: unknown, bodies?: any }) => void}
+   */
   #settle = () => {};
 
   /**
@@ -79,7 +81,7 @@ class Thread {
   async #answer(signal) {
     const next = new Promise((resolve) => (this.#settle = resolve));
     const answer = await unlessAborted(next, signal).catch((error) => {
-      // The next attempt must not run beside the programs of this one.
+      // The next attempt must not run concurrently with the child processes of this one.
       const started = this.#worker && this.#task ? children.descendantsOf(this.#task) : [];
       this.close();
       children.kill(started);

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Semaphores, locks and elections: names under which some hold a lease, and others wait for it.
+// Distributed semaphores, locks and leader elections.
 
 const addon = require('./addon.js');
 const check = require('./check.js');
@@ -58,7 +58,7 @@ const OBSERVE = { op: RING_OP_OBSERVE, flags: 0, read: nothing };
 
 const HOLD = ['lease', 'wait', 'signal'];
 
-/** What only some can hold at once: others wait, and the first that came is the next. */
+/** The methods common to semaphores and locks. Waiters are served in FIFO order. */
 class Queue {
   #calls;
   #want;
@@ -75,7 +75,7 @@ class Queue {
   }
 
   /**
-   * Waits for its turn.
+   * Waits in the queue and acquires a lease.
    * @param {HoldOptions} [options]
    * @returns {Promise<Lease>}
    */
@@ -93,8 +93,7 @@ class Queue {
   }
 
   /**
-   * Runs a function when its turn has come, and lets the next one have its turn. Rejects as soon as
-   * the lease is lost.
+   * Acquires a lease, runs a function and releases the lease. Rejects as soon as the lease is lost.
    * @template T
    * @param {(lease: Lease) => T | Promise<T>} work
    * @param {HoldOptions} [options]
@@ -107,7 +106,7 @@ class Queue {
   }
 
   /**
-   * Who holds it, and how many wait; undefined: there is none.
+   * Returns the holders and the number of waiters, or undefined if it does not exist.
    * @param {CallOptions} [options]
    */
   async read(options) {
@@ -115,7 +114,8 @@ class Queue {
   }
 
   /**
-   * Acquires for a named holder, which renews by itself. A repeated call returns what it has.
+   * Acquires for a named holder, which must call `renew`. Repeating the call returns its current
+   * lease.
    * @param {string} holder
    * @param {HoldOptions} [options]
    * @returns {Promise<Holding>}
@@ -145,7 +145,7 @@ class Queue {
   }
 
   /**
-   * Makes a lease last from now on; never shortens it.
+   * Extends a lease from now; never shortens it.
    * @param {string} holder
    * @param {number} token
    * @param {CallOptions & { lease?: number }} [options]
@@ -162,7 +162,7 @@ class Queue {
   }
 
   /**
-   * Releases what a named holder has.
+   * Releases a named holder's lease.
    * @param {string} holder
    * @param {number} [token] without it the holder's current lease is released, whichever that is
    * @param {CallOptions} [options]
@@ -174,7 +174,7 @@ class Queue {
   }
 }
 
-/** A number of permits, which as many can hold at once. */
+/** A distributed counting semaphore. */
 class Semaphore extends Queue {
   #calls;
   #permits;
@@ -192,7 +192,7 @@ class Semaphore extends Queue {
   }
 
   /**
-   * Makes it, unless it is there with as many permits.
+   * Creates the semaphore, unless it exists with the same number of permits.
    * @param {CallOptions} [options]
    * @returns {Promise<void>}
    */
@@ -202,7 +202,7 @@ class Semaphore extends Queue {
   }
 
   /**
-   * Removes it. Permits that are out count until they end, also for a new one of this name.
+   * Deletes the semaphore. Held permits count until they end, even for a new one of this name.
    * @param {CallOptions} [options]
    * @returns {Promise<void>}
    */
@@ -211,7 +211,7 @@ class Semaphore extends Queue {
   }
 }
 
-/** A lock that one holds alone, or several share. */
+/** A distributed lock, exclusive or shared. */
 class Lock extends Queue {
   #calls;
 
@@ -225,13 +225,13 @@ class Lock extends Queue {
     this.#calls = calls;
   }
 
-  /** The same lock, for those who hold it beside others. */
+  /** The same lock in shared mode. */
   get shared() {
     return new Lock(this.#calls, this.name, RING_SHARED);
   }
 }
 
-/** At most one of those who stand for it leads, and all can see who. */
+/** A leader election: at most one candidate leads, and any node can observe which. */
 class Election {
   #calls;
 
@@ -245,8 +245,8 @@ class Election {
   }
 
   /**
-   * Stands for it, and resolves when this node leads. To resign is to release the lease.
-   * @param {string | Uint8Array} value what all can read of the leader: an address, say
+   * Becomes a candidate, and resolves when this node is elected. Releasing the lease resigns.
+   * @param {string | Uint8Array} value the value to publish as the leader, such as an address
    * @param {HoldOptions} [options]
    * @returns {Promise<Lease>}
    */
@@ -256,7 +256,7 @@ class Election {
   }
 
   /**
-   * Tells who leads: now, and whenever that changes.
+   * Yields the current leader and each new one.
    * @param {{ signal?: AbortSignal }} [options]
    */
   observe(options) {
@@ -265,7 +265,7 @@ class Election {
   }
 
   /**
-   * Who leads, and how many stand for it; undefined: nobody.
+   * Returns the leader and the number of candidates, or undefined if there are none.
    * @param {CallOptions} [options]
    */
   async read(options) {

@@ -12,12 +12,12 @@ const { RING_OK, RING_AGAIN, RING_CLOSED, RING_UP, RING_DOWN } = addon.constants
 /** @typedef {import('./calls.js').Calls} Calls */
 /** @typedef {(error?: Error | null) => void} Done */
 
-/** So many bytes a stream takes that its reader has not read. */
+/** The number of unread bytes that a stream buffers. */
 const HIGH_WATER_MARK = 64 << 10;
 
 /**
- * This node's end of a stream of a request. What its reader allows is credit for the other end, so
- * a reader that stops stops the writer.
+ * This node's end of a request's stream. Reading grants credit to the other end, so a stalled
+ * reader stalls the writer.
  */
 class RingStream extends Duplex {
   /** @type {Calls} */
@@ -25,14 +25,14 @@ class RingStream extends Duplex {
   #name;
   /** @type {bigint | undefined} */
   #id;
-  /** The ways in which this end reads and writes, 0 when that is over. */
+  /** The directions in which this end reads and writes; 0 once a direction has ended. */
   #reads;
   #writes;
   #ways;
-  /** Bytes that were allowed and have not come. */
+  /** Credit that was granted and not yet used, in bytes. */
   #allowed = 0;
   /**
-   * What the library did not take yet.
+   * The data that the library has not accepted yet.
    * @type {{ chunk: Uint8Array, fin: boolean, done: Done } | undefined}
    */
   #rest;
@@ -53,17 +53,17 @@ class RingStream extends Duplex {
       writable: writes !== 0,
       highWaterMark: HIGH_WATER_MARK,
     };
-    // Else `for await` would end the way out together with the way in.
+    // Otherwise `for await` would close the writable side together with the readable side.
     super({ ...options, autoDestroy: false });
     this.#calls = calls;
     this.#name = name;
     this.#reads = reads;
     this.#writes = writes;
     this.#ways = ways;
-    /** Whether bytes come here, or came. */
+    /** Whether this end is or was readable. */
     this.comes = reads !== 0;
-    // Its other end may go at any time. Whoever reads or writes is told; a process does not end by
-    // it.
+    // The other end may disappear at any time. Readers and writers get the error, but it must not
+    // crash the process.
     this.on('error', () => {});
     const onEnd = () => {
       if ((!reads || this.readableEnded) && (!writes || this.writableFinished)) this.destroy();
@@ -72,7 +72,7 @@ class RingStream extends Duplex {
   }
 
   /**
-   * The stream is there, and has an id.
+   * Binds the stream to the id that the library assigned.
    * @param {bigint} id
    */
   open(id) {
@@ -80,7 +80,7 @@ class RingStream extends Duplex {
     // The other end of a stream that was destroyed before its response left must not wait.
     if (this.destroyed) return void addon.reset(this.#calls.queue, id, this.#ways);
     this.#calls.addStream(id, this);
-    // A handler that answers gives up what it has not allowed by then.
+    // When a handler responds, streams that have no credit yet are reset.
     if (this.#reads) this._read();
     this.#write();
   }
@@ -123,7 +123,7 @@ class RingStream extends Duplex {
     this.#write();
   }
 
-  /** Writes what the library takes. */
+  /** Writes as much as the library accepts. */
   #write() {
     const rest = this.#rest;
     if (!rest || this.#id === undefined) return;

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Subscriptions: procs without a name of their own, as async iterators of claims.
+// Subscriptions: anonymous procs, used as async iterators of claims.
 
 const { setTimeout: sleep } = require('node:timers/promises');
 const abort = require('./abort.js');
@@ -15,7 +15,7 @@ const { PROC_OPTIONS, flattenProc } = require('./rules.js');
 
 /** @type {import('./calls.js').Operation} */
 const SUBSCRIBE = { op: constants.RING_OP_SUBSCRIBE, flags: 0, read: (record) => record.text() };
-/** Milliseconds: the wait of one call for logs, and the pause after one that failed. */
+/** The duration of one long poll for records, and the pause after a failed one, in milliseconds. */
 const [LONG_WAIT, PAUSE] = [30_000, 20];
 
 const nothing = () => undefined;
@@ -45,7 +45,7 @@ class Subscription {
   }
 
   /**
-   * Waits for the next logs. They come once the last claim has ended.
+   * Waits for the next records, which are delivered once the previous claim has ended.
    * @returns {Promise<IteratorResult<Claim, undefined>>}
    */
   async next() {

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Topics: commits, ranges and tails, and the removal of logs.
+// Topics: commits, ranges, tails and retention.
 
 const { constants } = require('./addon.js');
 const check = require('./check.js');
@@ -40,7 +40,7 @@ const SKIPS = new Map()
   .set('end', RING_SKIP_END)
   .set(true, RING_SKIP_START | RING_SKIP_END);
 
-/** An ordered, replicated log. It begins with its first commit. */
+/** An ordered, replicated sequence of records. Its first commit creates it. */
 class Topic {
   #calls;
 
@@ -54,7 +54,7 @@ class Topic {
   }
 
   /**
-   * Adds a log. Commits of one node to one topic keep the order in which they began.
+   * Appends a record. One node's commits to a topic keep the order in which they began.
    * @param {unknown} body
    * @param {CallOptions} [options]
    * @returns {Promise<string>} its id
@@ -64,7 +64,7 @@ class Topic {
   }
 
   /**
-   * Adds logs, all of them or none, with no other log between them.
+   * Appends records atomically and contiguously.
    * @param {unknown[]} bodies
    * @param {CallOptions} [options]
    */
@@ -76,7 +76,7 @@ class Topic {
   }
 
   /**
-   * The logs between two places, the oldest first.
+   * Yields the records between two positions, oldest first.
    * @param {LogRangeOptions} [options]
    */
   range(options) {
@@ -84,7 +84,7 @@ class Topic {
   }
 
   /**
-   * The same logs as `range` with the same bounds, the newest first.
+   * Yields the same records as `range` with the same bounds, newest first.
    * @param {LogRangeOptions} [options]
    */
   revrange(options) {
@@ -92,7 +92,7 @@ class Topic {
   }
 
   /**
-   * All logs from an offset on, also those to come. It begins at once.
+   * Yields records from an offset on, and waits for more. It starts immediately.
    * @param {CallOptions & { offset?: string, limit?: number }} [options]
    */
   tail(options) {
@@ -103,7 +103,7 @@ class Topic {
     return tail;
   }
 
-  /** How many logs it keeps. @param {CallOptions} [options] */
+  /** Returns the number of stored records. @param {CallOptions} [options] */
   async length(options) {
     return this.#calls.run(LENGTH, options, this.name);
   }
@@ -113,13 +113,13 @@ class Topic {
     return this.#calls.run(TOPICS, options, this.name);
   }
 
-  /** Removes logs once, and says how many. @param {PruneOptions} options */
+  /** Removes records once, and returns their number. @param {PruneOptions} options */
   async gc(options) {
     return gc(this.#calls, this.name, options);
   }
 
   /**
-   * Lets the cluster remove logs from now on. Without a limit the rule is taken away.
+   * Sets the retention rule. With no limit given, clears the rule.
    * @param {PruneOptions & { interval?: number }} [options]
    */
   async retain(options) {
@@ -138,7 +138,7 @@ class Topic {
   }
 
   /**
-   * A proc of this topic that no claim makes.
+   * Returns a handle to an existing proc of this topic. Claims do not create it.
    * @param {string} name
    * @param {unknown[]} surplus
    */
@@ -192,7 +192,7 @@ class Logs extends Pages {
     return record.kind === RING_EV_LOG ? new Log(record.a, record.b, record.bytes()) : undefined;
   }
 
-  /** All that are left, in memory. */
+  /** Reads all remaining records into memory. */
   async toArray() {
     const all = [];
     for await (const log of this) all.push(log);
@@ -201,7 +201,9 @@ class Logs extends Pages {
 }
 
 class Tail extends Logs {
-  /** Resolves when its offset stands: `$>` has every log that is committed from now on. */
+  /**
+   * Resolves when the offset is fixed. With `$>`, every record committed afterwards is delivered.
+   */
   ready() {
     return this.begun();
   }

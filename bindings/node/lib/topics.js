@@ -21,7 +21,7 @@ class Topics extends EventEmitter {
   }
 
   /**
-   * @param {string} name one that begins with `{partition}` lives beside that partition
+   * @param {string} name a name that begins with `{partition}` is stored in that partition's shard
    * @param {unknown[]} surplus
    */
   topic(name, ...surplus) {
@@ -30,7 +30,7 @@ class Topics extends EventEmitter {
   }
 
   /**
-   * Adds logs to any topics, all of them or none.
+   * Appends records to any topics atomically.
    * @param {unknown} logs
    * @param {CallOptions} [options]
    */

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Transactions. Reads and changes are gathered here; the library gets them as one list of steps.
+// Transactions. Reads and changes are buffered here and submitted as one list of steps.
 
 const { setTimeout: sleep } = require('node:timers/promises');
 const addon = require('./addon.js');
@@ -34,9 +34,9 @@ const { RING_STEP_APPEND, RING_STEP_ACK, RING_OP_SCAN } = addon.constants;
  * @property {number} [expect]
  */
 
-/** Most keys in all ranges that a transaction has read. */
+/** The maximum number of keys in all ranges that a transaction has read. */
 const RANGE_KEYS_MAX = 4096;
-/** Milliseconds. The longest pause after a conflict doubles from the first to the second. */
+/** The first and the maximum exponential backoff after a conflict, in milliseconds. */
 const [PAUSE_FIRST, PAUSE_MAX] = [2, 250];
 
 const CALL = 'transaction';
@@ -47,15 +47,15 @@ const nothing = () => undefined;
 class Transaction {
   #calls;
   #options;
-  /** By place, what was found first. @type {Map<string, { step: Step, value?: Buffer }>} */
+  /** The first value read for each key. @type {Map<string, { step: Step, value?: Buffer }>} */
   #reads = new Map();
   /** @type {Step[]} */
   #scans = [];
-  /** Expectations, releases, logs and acks. @type {Step[]} */
+  /** Expectations, releases, appends and acks. @type {Step[]} */
   #stated = [];
-  /** By place, the last change. @type {Map<string, Step>} */
+  /** The last change of each key. @type {Map<string, Step>} */
   #changes = new Map();
-  /** Of its logs, after the commit. @type {string[]} */
+  /** The ids of the appended records, after the commit. @type {string[]} */
   #ids = [];
   /** Reads under way. */
   #reading = 0;
@@ -97,7 +97,7 @@ class Transaction {
         if (hasPromises(result)) await all(result);
         else warnIfUnfinished('transact', result);
       } catch (error) {
-        // An error may come of reads that show a state which never was.
+        // The error may result from reads of an inconsistent state.
         stale = await transaction.#checkReads();
         if (!stale) throw error;
       }
@@ -110,7 +110,7 @@ class Transaction {
   }
 
   /**
-   * The value of a key. The transaction commits only if nobody else has changed the key since.
+   * Reads a key. The transaction commits only if the key has not changed since.
    * @param {string} partition
    * @param {Bytes} key
    * @param {unknown[]} surplus
@@ -135,8 +135,8 @@ class Transaction {
   }
 
   /**
-   * The keys of a range with their values. The transaction commits only if nobody else has
-   * changed, added or removed a key since, as far as the range was read.
+   * Reads a range. The transaction commits only if no key in the part that was read has since been
+   * changed, added or deleted.
    * @param {string} partition
    * @param {import('../index.js').TransactionScanOptions} [options]
    * @returns {Promise<{ key: Buffer, value: Buffer }[]>}
@@ -161,7 +161,7 @@ class Transaction {
       const text = `a transaction scans at most ${RANGE_KEYS_MAX} keys`;
       throw new RingError(RING_INVALID, text, describe(RING_OP_SCAN, partition));
     }
-    // A scan that its limit has cut has seen nothing beyond its last key.
+    // A scan that reached its limit has read nothing beyond its last key.
     const last = items.at(wanted - 1)?.key;
     if (last && reverse) step.key = Buffer.from(last);
     else if (last) step.value = Buffer.concat([last, Buffer.alloc(1)]);
@@ -177,7 +177,7 @@ class Transaction {
   }
 
   /**
-   * Sets a key. Of several changes of one key the last counts.
+   * Sets a key. The last change of a key wins.
    * @param {string} partition
    * @param {Bytes} key
    * @param {Bytes} value
@@ -215,7 +215,7 @@ class Transaction {
   }
 
   /**
-   * Gives a lease back with the commit. The transaction commits only if it is still held.
+   * Releases a lease as part of the commit, which succeeds only if it is still held.
    * @param {Lease} lease
    */
   release(lease) {
@@ -237,7 +237,7 @@ class Transaction {
   }
 
   /**
-   * Adds a log to a topic with the commit.
+   * Appends a record to a topic as part of the commit.
    * @param {string} topic
    * @param {unknown} body
    * @param {unknown} [options] there are none
@@ -249,7 +249,7 @@ class Transaction {
   }
 
   /**
-   * Acks a claim with the commit. The transaction commits only if the claim is still open.
+   * Acks a claim as part of the commit, which succeeds only if the claim is still open.
    * @param {string} token
    */
   ack(token) {
@@ -259,7 +259,8 @@ class Transaction {
   }
 
   /**
-   * Makes all changes or none, and ends the transaction. Resolves with the ids of its logs.
+   * Applies all changes atomically and ends the transaction. Resolves with the ids of the appended
+   * records.
    * @param {unknown[]} surplus
    */
   async commit(...surplus) {
@@ -294,7 +295,7 @@ class Transaction {
     return this.#send([...this.#stated, ...this.#changes.values()]);
   }
 
-  /** Ends it without its changes. One read alone cannot be of two moments. */
+  /** Aborts the transaction and validates its reads. A single read is always consistent. */
   async #checkReads() {
     this.#isOver = true;
     return this.#reads.size + this.#scans.length > 1 ? this.#send([]).catch(nothing) : undefined;
@@ -322,7 +323,7 @@ class Transaction {
     const conflict = await this.#calls
       .run(operation, this.#options, undefined, undefined, undefined, { steps: flatten(steps) })
       .catch((error) => {
-        // The commit may have given them back, so their holders must stop.
+        // The commit may have released them, so their holders must stop.
         for (const lease of error.outcomeUnknown ? leases : []) {
           lease.lose();
           lease.release().catch(nothing);

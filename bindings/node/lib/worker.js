@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// A worker thread of a processor: it loads the handler's module, and answers each batch of logs.
+// A processor's worker thread. It loads the handler's module and replies to each batch of records.
 
 const { inspect } = require('node:util');
 const { parentPort, workerData } = require('node:worker_threads');
@@ -15,7 +15,7 @@ function revive({ ms, seq, body }) {
   return new Log(ms, seq, Buffer.from(body.buffer, body.byteOffset, body.byteLength));
 }
 
-/** The thread may be ended after its answer, so what it printed goes first. @param {object} what */
+/** Flushes output before replying, since the thread may then be terminated. @param {object} what */
 async function answer(what) {
   for (const stream of [process.stdout, process.stderr]) {
     if (stream.writableLength > 0) await new Promise((resolve) => stream.write('', resolve));

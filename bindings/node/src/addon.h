@@ -1,12 +1,12 @@
-/* What the files of the addon share.
+/* Declarations shared by the files of the addon.
  *
- * Each load of the addon, on the main thread or in a Worker, has its own Node-API environment and
- * is a host. It has one thread-safe function, through which the library's threads tell it that
- * events wait, and any number of queues.
- * Everything here runs on the thread of its environment but for three things, which take the host's
- * lock: `post`, the opening of a node, and the end of an environment that meets a node which still
- * opens.
- */
+ * Each load of the addon, on the main thread or in a Worker, has its own Node-API environment,
+ * called a host. A host has any number of queues, and one thread-safe function through which the
+ * library's threads signal new events.
+ *
+ * All code runs on the thread of its environment, with three exceptions that take the host's
+ * lock: `post`, the opening of a node, and the teardown of an environment while a node is still
+ * opening. */
 #ifndef LIBRING_ADDON_H
 #define LIBRING_ADDON_H
 
@@ -17,7 +17,7 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 
-/* Memory for what one call needs. All of it is given back at once. */
+/* An arena for the memory of one call, which is freed all at once. */
 struct block;
 typedef struct {
   struct block *first;
@@ -27,8 +27,9 @@ void *arena_take(arena_t *arena, size_t size);
 void arena_clear(arena_t *arena);
 void arena_free(arena_t *arena);
 
-/* The numbers of an operation and of its answer. JavaScript writes and reads them in place: an
- * argument of a call costs more than the rest of it. lib/record.js names the same places. */
+/* The numeric arguments and results of an operation. JavaScript writes and reads them in place,
+ * because passing an argument costs more than the rest of the call. lib/record.js has the same
+ * layout. */
 typedef struct {
   uint32_t op, flags, tag, code;
   double timeout; /* milliseconds; 0: the node's own */
@@ -54,8 +55,8 @@ typedef struct queue {
   struct queue *next;
 } queue_t;
 
-/* A node opens, is open (perhaps because opening it failed), and is freed. An abandoned one is
- * freed by the thread that opens it; nothing else touches it then. */
+/* A node is opening, then open (also if opening failed), then freed. An abandoned node is freed
+ * by the thread that opens it, and nothing else touches it. */
 enum node_state { NODE_OPENING, NODE_OPEN, NODE_FREED, NODE_ABANDONED };
 
 struct node {
@@ -73,8 +74,9 @@ struct node {
 
 enum { EVENTS = 256, INLINE_MAX = 1024 };
 
-/* A record of `drain`, as ring_cq_drain_packed() has it; but `body` is not 0 when the data is not
- * behind the record: it is then that element of the list of bodies, counted from 1. */
+/* A record of `drain`, laid out as by ring_cq_drain_packed(), with one difference: if `body` is
+ * not 0, the data does not follow the record but is that element of the list of bodies, counted
+ * from 1. */
 typedef struct {
   uint64_t tag, id;
   uint32_t kind;
@@ -83,16 +85,16 @@ typedef struct {
   uint32_t length, body;
 } record_t;
 
-/* Room for the records of one `drain`, and behind them for the one of `ask`: what `drain` has told
- * may ask. */
+/* Space for the records of one `drain`, followed by the record of `ask`, because an event
+ * handler may call `ask` during a drain. */
 enum { RECORD_SIZE = sizeof(record_t) + INLINE_MAX, RECORDS_SIZE = EVENTS * RECORD_SIZE };
 
 struct host {
   atomic_int references; /* the environment, and nodes */
   pthread_mutex_t lock;
   napi_threadsafe_function wakes; /* under the lock; NULL: the environment has ended */
-  uint32_t lines;                 /* under the lock: lines of logs on their way */
-  uint32_t lost;                  /* under the lock: lines that found no room */
+  uint32_t lines;                 /* under the lock: log lines in transit */
+  uint32_t lost;                  /* under the lock: log lines dropped */
   napi_env env;
   uint32_t pending; /* what keeps the process alive */
   queue_t *queues;
@@ -103,7 +105,7 @@ struct host {
   ring_event_t events[EVENTS];
 };
 
-/* host.c: what a message says of a queue. Their values are the low bits of a message. */
+/* host.c: the kinds of message about a queue. Their values are the low bits of a message. */
 enum message { MESSAGE_LINE, MESSAGE_WAKE, MESSAGE_OPENED, MESSAGE_FREED };
 
 void host_post(host_t *host, enum message message, uint32_t number);

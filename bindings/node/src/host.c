@@ -1,4 +1,6 @@
-/* One Node.js environment: how the library's threads wake it, what keeps it alive, and its end. */
+/*
+ * One Node.js environment: how the library's threads wake it, its keep-alive count, its teardown.
+ */
 #include "addon.h"
 
 #include <stdlib.h>
@@ -6,7 +8,7 @@
 
 enum { KIND_BITS = 2, LINES_MAX = 10000 };
 
-/* A line of a log on its way. */
+/* A log line in transit. */
 typedef struct {
   uint32_t number, lost;
   int32_t level;
@@ -14,7 +16,7 @@ typedef struct {
   char text[];
 } line_t;
 
-/* A message is one word: a number and its kind; or the address of a line, which ends in zeros. */
+/* A message is one word: a number and a kind, or the address of a line, whose low bits are zero. */
 void host_post(host_t *host, enum message message, uint32_t number) {
   void *word = (void *)((uintptr_t)number << KIND_BITS | message);
   pthread_mutex_lock(&host->lock);
@@ -38,7 +40,7 @@ void host_log(host_t *host, uint32_t number, int32_t level, ring_bytes_t text) {
   pthread_mutex_unlock(&host->lock);
 }
 
-/* Tells JavaScript: (kind, number), or (MESSAGE_LINE, number, level, text, lost). */
+/* Calls JavaScript with (kind, number), or (MESSAGE_LINE, number, level, text, lost). */
 static void on_message(napi_env env, napi_value callback, void *context, void *word) {
   enum message kind = (uintptr_t)word & ((1 << KIND_BITS) - 1);
   line_t *line = kind == MESSAGE_LINE ? word : NULL;
@@ -67,7 +69,7 @@ static void on_message(napi_env env, napi_value callback, void *context, void *w
   napi_call_function(env, undefined, callback, count, args, NULL);
 }
 
-/* The process lives while something is pending, and no longer. */
+/* Keeps the process alive exactly while something is pending. */
 void host_hold(host_t *host, int32_t change) {
   uint32_t before = host->pending;
   host->pending = before + (uint32_t)change;
@@ -76,8 +78,9 @@ void host_hold(host_t *host, int32_t change) {
   if (before != 0 && host->pending == 0) napi_unref_threadsafe_function(host->env, host->wakes);
 }
 
-/* The environment ends. Nodes that are open stop, and with them the threads that could call it. A
- * node that still opens is cancelled: its thread frees it, and finds no environment to tell. */
+/* Tears down the environment. Open nodes stop, and with them the threads that could call it. A
+ * node that is still opening is cancelled: its thread frees it, and has no environment to
+ * notify. */
 static void on_end(void *arg) {
   host_t *host = arg;
   pthread_mutex_lock(&host->lock);

@@ -1,5 +1,5 @@
-/* The life of a node: opened on a thread of its own, closed by the library, freed on the thread of
- * its environment. */
+/* The lifecycle of a node: opened on its own thread, closed by the library, freed on the thread
+ * of its environment. */
 #include "addon.h"
 
 #include <stdlib.h>
@@ -12,7 +12,7 @@ void node_forget(node_t *node) {
   free(node);
 }
 
-/* Stops a node, at once unless it was closed, and waits for its threads. */
+/* Stops a node, immediately unless it was closed, and joins its threads. */
 void node_end(node_t *node) {
   ring_node_free(node->handle);
   node->handle = NULL;
@@ -27,8 +27,8 @@ static void on_log(void *arg, int32_t level, ring_bytes_t line) {
   host_log(node->host, node->queue.number, level, line);
 }
 
-/* ring_node_open() waits for other members, perhaps for ever: a thread of Node.js's pool would be
- * lost to it. */
+/* ring_node_open() may wait indefinitely for other members, so it must not occupy a thread of
+ * the Node.js pool. */
 static void *open_thread(void *arg) {
   node_t *node = arg;
   host_t *host = node->host;
@@ -84,8 +84,8 @@ static bool read_options(napi_env env, node_t *node, napi_value *args) {
   if (napi_get_typedarray_info(env, args[0], &type, &n_numbers, &data, NULL, NULL) != napi_ok) return false;
   if (type != napi_float64_array || n_numbers != NUMBERS) return false;
   ring_options_init(o, sizeof *o);
-  /* Bytes would belong to JavaScript, and the thread that opens reads them later: all of these are
-   * texts, except the secret, which is copied below. */
+  /* The opening thread reads these later, so they must not point into JavaScript's memory. All
+   * are strings, which are copied, except the secret, which is copied below. */
   if (!read_list(env, &node->texts, args[1], &texts, &n_texts) || n_texts != TEXTS) return false;
   if (!read_list(env, &node->texts, args[2], &members, &o->n_members)) return false;
   if (!read_list(env, &node->texts, args[3], &join, &o->n_join)) return false;
@@ -187,8 +187,7 @@ napi_value node_cancel_open(napi_env env, napi_callback_info info) {
   return NULL;
 }
 
-/* (queue, milliseconds) => status. RING_EV_CLOSED follows. Negative: it may take as long as it
- * takes. */
+/* (queue, milliseconds) => status. RING_EV_CLOSED follows. A negative time means no limit. */
 napi_value node_close(napi_env env, napi_callback_info info) {
   size_t argc = 2;
   napi_value args[2];
@@ -201,8 +200,8 @@ napi_value node_close(napi_env env, napi_callback_info info) {
   return make_number(env, ring_node_close(queue->node->handle, queue->cq, 0, timeout_ns));
 }
 
-/* (queue): ends a node that was closed, or did not open. MESSAGE_FREED follows, behind the last
- * line of its log. */
+/* (queue): frees a node that was closed, or did not open. MESSAGE_FREED follows its last log
+ * line. */
 napi_value node_free(napi_env env, napi_callback_info info) {
   queue_t *queue = read_queue(env, info);
   if (!queue || queue->node->state != NODE_OPEN) return NULL;

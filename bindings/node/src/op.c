@@ -8,7 +8,7 @@ enum {
   QUEUE, PARTITION, KEY, VALUE, COMPARE, ROUTE, CHANGES, HEADERS, STREAMS, STEPS, LOGS, PROCS, ARGS
 };
 
-/* Changes: a key and its new value, or undefined to remove it. */
+/* Changes: a key and its new value, or undefined to delete it. */
 static bool read_changes(napi_env env, arena_t *arena, napi_value list, ring_op_t *op) {
   ring_bytes_t *views;
   size_t count;
@@ -28,7 +28,7 @@ static bool read_changes(napi_env env, arena_t *arena, napi_value list, ring_op_
   return true;
 }
 
-/* Streams: a name and its ways, each a text. */
+/* Streams: a name and its directions, each a string. */
 static bool read_streams(napi_env env, arena_t *arena, napi_value list, ring_op_t *op) {
   ring_bytes_t *views;
   size_t count;
@@ -69,7 +69,7 @@ static bool read_steps(napi_env env, arena_t *arena, napi_value list, ring_op_t 
   return true;
 }
 
-/* Logs: a topic and a body of each. */
+/* Records: a topic and a body for each. */
 static bool read_logs(napi_env env, arena_t *arena, napi_value list, ring_op_t *op) {
   ring_bytes_t *views;
   size_t count;
@@ -160,7 +160,7 @@ napi_value op_submit(napi_env env, napi_callback_info info) {
   return result;
 }
 
-/* (queue, key, bodies) => status. An operation that ends at once; its record is behind those of
+/* (queue, key, bodies) => status. A synchronous operation, whose record follows those of
  * `drain`. */
 napi_value op_ask(napi_env env, napi_callback_info info) {
   size_t argc = 3;
@@ -200,7 +200,7 @@ napi_value op_cancel(napi_env env, napi_callback_info info) {
   return make_number(env, node ? ring_cancel(node, id) : RING_CLOSED);
 }
 
-/* (queue, holder) => milliseconds for which it may rely on what it has; 0: it has nothing. */
+/* (queue, holder) => milliseconds for which its lease is valid; 0 if it has none. */
 napi_value op_lease_left(napi_env env, napi_callback_info info) {
   size_t argc = 2;
   napi_value args[2];

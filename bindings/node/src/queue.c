@@ -14,7 +14,7 @@ ring_status_t queue_begin(queue_t *queue, ring_error_t *error) {
   return ring_cq_open(&options, &queue->cq, error);
 }
 
-/* What was under way there ends unheard. */
+/* Operations in flight on the queue end without an event. */
 void queue_end(queue_t *queue) {
   host_t *host = queue->host;
   queue_t **place = &host->queues;
@@ -26,7 +26,7 @@ void queue_end(queue_t *queue) {
   if (*place) *place = queue->next;
 }
 
-/* A node has ended: what was under way in its other queues has, too, whether it is read or not. */
+/* The node has ended, and with it the operations in its other queues, whether drained or not. */
 void queue_forget(host_t *host, const node_t *node) {
   for (queue_t *queue = host->queues; queue; queue = queue->next) {
     if (queue->node != node) continue;
@@ -69,16 +69,16 @@ napi_value queue_open(napi_env env, napi_callback_info info) {
   return result;
 }
 
-/* (queue): what is under way there is cancelled, and nobody is told. */
+/* (queue): cancels its operations in flight, without an event. */
 napi_value queue_free(napi_env env, napi_callback_info info) {
   queue_t *queue = read_queue(env, info);
   if (queue && queue->cq) queue_end(queue);
   return NULL;
 }
 
-/* Writes a record at `to` and says how long it is. Much data becomes a buffer of its own, in
- * `bodies`: so it is copied once. Little data stands behind the record: a buffer costs more than to
- * copy it again. */
+/* Writes a record at `to` and returns its length. Large data becomes its own buffer in `bodies`,
+ * so it is copied only once. Small data follows the record, because a buffer costs more than a
+ * second copy. */
 size_t pack(napi_env env, const ring_event_t *event, unsigned char *to, napi_value bodies,
             uint32_t *n_bodies) {
   record_t record = {.tag = event->tag,

@@ -5,7 +5,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-/* Its events come to the node's queue. False: it is wanted and cannot be made. */
+/* Its events go to the node's queue. Returns false if a requested transport cannot be created. */
 bool transport_begin(napi_env env, node_t *node, napi_value wanted) {
   bool is_wanted = false;
   napi_get_value_bool(env, wanted, &is_wanted);
@@ -30,7 +30,7 @@ static ring_transport_t *to_transport(napi_env env, napi_value value) {
   return is_alive ? node->options.transport : NULL;
 }
 
-/* A text for the log, cut to what the library keeps of it. */
+/* A text for log output, truncated to the length that the library keeps. */
 typedef struct {
   char bytes[256];
 } short_text_t;

@@ -1,4 +1,4 @@
-/* JavaScript's values as the library's views, and the other way round. */
+/* Conversions between JavaScript values and the library's views. */
 #include "addon.h"
 
 #include <stdlib.h>
@@ -21,7 +21,7 @@ static struct block *new_block(arena_t *arena, size_t size) {
   return arena->first = block;
 }
 
-/* NULL: there is no memory. */
+/* Returns NULL if out of memory. */
 void *arena_take(arena_t *arena, size_t size) {
   struct block *block = arena->first;
   size = (size + ALIGNMENT - 1) & ~(size_t)(ALIGNMENT - 1);
@@ -129,7 +129,7 @@ napi_value make_failure(napi_env env, const ring_error_t *error) {
   return both;
 }
 
-/* NULL: it is none. */
+/* Returns NULL if the value is not a queue. */
 queue_t *to_queue(napi_env env, napi_value value) {
   void *queue = NULL;
   return napi_get_value_external(env, value, &queue) == napi_ok ? queue : NULL;

@@ -1,5 +1,5 @@
-/* What the package adds to libring: operations from plain arguments, so that one call from Python
- * submits one, and a log that goes to a socket, so that no thread of the library runs Python. */
+/* The package's C helpers. They build operations from plain arguments, so that submitting takes
+ * one call from Python, and send log output to a socket, so that no library thread runs Python. */
 #include <pthread.h>
 #include <stdint.h>
 #include <string.h>
@@ -38,7 +38,7 @@ static ring_status_t py_node_open(py_node_t *n, const ring_options_t *o, ring_cq
   return status;
 }
 
-/* Blocks until the node's threads have ended. Calls that come later answer RING_CLOSED. */
+/* Blocks until the node's threads have ended. Later calls return RING_CLOSED. */
 static void py_node_free(py_node_t *n) {
   pthread_rwlock_wrlock(&n->lock);
   ring_node_t *node = n->node;
@@ -114,7 +114,7 @@ static ring_status_t py_stream_write(py_node_t *n, ring_id_t s, const char *chun
   return status;
 }
 
-/* Nanoseconds; 0: the lease is over, or the node. */
+/* Nanoseconds; 0 if the lease or the node has ended. */
 static int64_t py_lease_left(py_node_t *n, const char *holder, size_t len) {
   int64_t left = 0;
   pthread_rwlock_rdlock(&n->lock);
@@ -154,7 +154,7 @@ static uint64_t py_request(py_node_t *n, ring_cq_t *cq, uint64_t tag, uint16_t f
   return py_submit(n, cq, &op);
 }
 
-/* An answer without headers and streams; with RING_ERROR in `flags` an error. */
+/* A response without headers and streams; an error response if `flags` has RING_ERROR. */
 static uint64_t py_respond(py_node_t *n, ring_cq_t *cq, uint64_t tag, uint64_t request,
                            uint16_t flags, uint32_t code, const char *body, size_t body_len) {
   ring_op_t op = ring_op(RING_OP_RESPOND);
@@ -170,8 +170,8 @@ static int py_log_fd(void *arg) {
   return (int)(intptr_t)arg;
 }
 
-/* A message is the level and the line. When nobody reads in time lines are lost: the library must
- * not wait. */
+/* A message is the level followed by the line. Lines are dropped if they are not read in time,
+ * because the library must not block. */
 static void py_log(void *arg, int32_t level, ring_bytes_t line) {
   struct iovec parts[2] = {{&level, sizeof level}, {(void *)(uintptr_t)line.ptr, line.len}};
   struct msghdr message;

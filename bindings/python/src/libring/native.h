@@ -1,4 +1,4 @@
-/* What native.c has for Python, as cffi reads it. */
+/* The declarations of native.c, as cffi reads them. */
 typedef struct { ...; } py_node_t;
 void py_node_init(py_node_t *n);
 void py_node_forked(py_node_t *n);
