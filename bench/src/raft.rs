@@ -105,7 +105,7 @@ pub(crate) fn run(plan: &Plan) -> Section {
                 plan.bytes
             ),
             format!(
-                "A second is one of the thread's processor time. Medians of {} rounds in turn; the \
+                "A second is one of the thread's CPU time. Medians of {} rounds in turn; the \
                  ratio is the median of the rounds' ratios.",
                 plan.rounds
             ),
@@ -130,7 +130,7 @@ fn measure<G: Commits>(in_flight: usize, bytes: usize, proposals: u64) -> f64 {
 
 fn thread_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
-    Duration::try_from(time).expect("processor time is never negative")
+    Duration::try_from(time).expect("CPU time is never negative")
 }
 
 struct Group {

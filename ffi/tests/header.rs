@@ -89,8 +89,8 @@ fn declarations(header: &str) -> String {
     made
 }
 
-const DECLARATIONS: &str = "/* Made from ring.h by `make header`: its constants, structs and functions \
-alone, for tools of other languages\n * that read C declarations (Python's cffi, say). Not for C compilers. */\n";
+const DECLARATIONS: &str = "/* Made from ring.h by `make header`: only its constants, structs and \
+functions, for tools\n * that read C declarations, such as Python's cffi. Not for C compilers. */\n";
 
 fn config() -> Config {
     let mut config = Config {

@@ -1,5 +1,4 @@
-/* The layout that ABI 0 has on 64-bit machines; the same numbers stand in ffi/src/header/layout.rs. Compiled as C11 and as
- * The layout of ABI 0 on 64-bit machines. The crate in ffi/ asserts the same numbers. Compiled as
+/* The layout of ABI 0 on 64-bit machines. The crate in ffi/ asserts the same numbers. Compiled as
  * C11 and as C++11. */
 #include "ring.h"
 

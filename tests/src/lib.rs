@@ -1,27 +1,28 @@
-//! Whole programs: the command `ring` as processes, on real sockets and disks, killed and damaged.
+//! Support for tests of whole programs: `ring` processes on real sockets and disks, with injected
+//! faults.
 //!
 //! | module | what it is |
 //! |---|---|
 //! | [`program`] | a process, its output, its end |
 //! | [`members`] | a cluster of `ring serve` processes |
-//! | [`network`] | networks of their own for members, whose cables can be pulled |
+//! | [`network`] | network namespaces for members, with links that can be cut |
 //! | [`ports`] | ports that no other test uses |
-//! | [`disks`] | disks of their own for members, whose power can be cut |
-//! | [`native`] | what safe Rust cannot do: system calls that fail, power cuts |
+//! | [`disks`] | loop-mounted disks for members, with simulated power loss |
+//! | [`native`] | C helpers for failing system calls and power loss |
 //! | [`library`] | the C library, and programs that are linked with it |
-//! | [`load`] | clients that write, and what must be found of it |
+//! | [`load`] | writing clients, and the check of their acknowledged writes |
 //! | [`churn`] | large values and compactions beside that load |
-//! | [`answers`] | what the parts of the suite for all languages share |
-//! | [`askers`] | clients that ask, and must be answered |
-//! | [`followers`] | clients that watch, and must be told of what is acknowledged |
-//! | [`handled`] | what members that handle requests write down of them |
+//! | [`answers`] | code shared by the conformance suite |
+//! | [`askers`] | clients whose requests must be answered |
+//! | [`followers`] | watching clients, which must see every acknowledged write |
+//! | [`handled`] | the record that request handlers keep |
 //! | [`one`] | a cluster of one with a tiny log, and a fixed workload |
-//! | [`journal`] | what clients saw, written as a history |
-//! | [`whole`] | when a cluster is as it should be again |
+//! | [`journal`] | the history of the clients' operations |
+//! | [`whole`] | waits until a cluster has recovered |
 //! | [`skip`] | tests that this machine cannot run |
 //!
-//! Nothing here sleeps: every wait is for a condition, with a deadline, and says what it waited for
-//! when that passes.
+//! No test sleeps. Every wait is for a condition, has a deadline, and names the condition if it
+//! times out.
 
 pub mod answers;
 pub mod askers;
@@ -44,16 +45,15 @@ pub mod whole;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How long a test waits for anything: long past what a healthy machine needs, so that a slow one
-/// passes too.
+/// The timeout of every wait. It is generous, so that a slow machine passes too.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Locks it, also after a thread of the test has panicked: what failed first is to be told.
+/// Locks a mutex even if it is poisoned, so that the first failure is the one reported.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// What a key or a value says, to be read.
+/// A key or a value as readable text.
 pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }

@@ -42,7 +42,8 @@ fn python_answers_as_all_do() {
     all_calls("Python", driver);
 }
 
-/// `docs/reference/calls.md` matches the calls that the drivers report, and no language lacks a call.
+/// `docs/reference/calls.md` matches the calls that the drivers report, and no language lacks a
+/// call.
 #[test]
 fn the_table_of_calls_has_no_hole() {
     let name = "the_table_of_calls_has_no_hole";

@@ -1,9 +1,9 @@
-//! What the README and the pages of `docs/` tell users to type works.
+//! Runs the commands of the README and of the pages in `docs/`.
 //!
-//! The `sh` blocks of a page are typed in order, in one directory; programs that stay run until
-//! their section ends. Behind ` # ` stands the last line that a command prints. A `toml` block is a
-//! file, which the text before it names. Rust blocks are doctests of this crate, C programs are in
-//! `c.rs`, and what is for several machines is in `tls.rs`. `# Destroyed: NAME` kills a member.
+//! The `sh` blocks of a page run in order, in one directory. A server runs until its section ends.
+//! The text after ` # ` is the last line that a command prints. A `toml` block is a file, named in
+//! the text before it. Rust blocks are doctests of this crate, C programs run in `c.rs`, and
+//! commands for several machines in `tls.rs`. `# Destroyed: NAME` kills a member.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -36,7 +36,7 @@ fn every_command_of_the_command_line_page_works() {
     type_page("docs/reference/cli.md");
 }
 
-/// From a list, one after the other, and all at once; one member leaves.
+/// Clusters from a fixed list, by joining and by discovery. One member leaves.
 #[test]
 fn the_clusters_of_the_pages_form() {
     type_page("docs/guide/clusters.md");
@@ -58,12 +58,12 @@ fn the_configuration_file_of_the_pages_is_taken() {
     type_page("docs/reference/configuration.md");
 }
 
-/// A program in a language that nobody compiles or types would grow wrong unnoticed.
+/// A block in a language that no test runs would become wrong unnoticed.
 #[test]
 fn every_block_is_under_test() {
     let (c, tls) = (include_str!("c.rs"), include_str!("tls.rs"));
     for page in pages() {
-        // Typed by the tests of their packages.
+        // The packages' own tests run these.
         if ["docs/reference/node.md", "docs/reference/python.md"].contains(&&*page) {
             continue;
         }
@@ -150,7 +150,7 @@ fn every_option_is_in_the_table() {
     }
 }
 
-/// Types all that a page tells to type.
+/// Runs all commands of a page.
 fn type_page(page: &str) {
     let text = read(page);
     let user = User::new(&text);
@@ -158,15 +158,15 @@ fn type_page(page: &str) {
     assert!(typed > 0, "{page} has nothing to type");
 }
 
-/// Somebody who types a page, in a directory and with ports of their own.
+/// A simulated reader of a page, with a private directory and ports.
 struct User {
     home: TempDir,
     ports: Ports,
-    /// What the page has in place of these ports, in order.
+    /// The ports that the page names, in the order of their replacements.
     addresses: Vec<String>,
 }
 
-/// A program that stays, and the line that started it.
+/// A server, and the command line that started it.
 type Running = Vec<(String, Program)>;
 
 impl User {
@@ -183,7 +183,7 @@ impl User {
         }
     }
 
-    /// How many lines were typed.
+    /// The number of commands that ran.
     fn type_section(&self, section: &str) -> usize {
         let mut running = Running::new();
         let mut exported = Vec::new();
@@ -263,7 +263,7 @@ impl User {
         }
     }
 
-    /// Saves a file under the name that stands last before it.
+    /// Saves a file under the last name that precedes its block.
     fn save(&self, block: &Block) {
         let mut names = block.before.split('`').filter(|name| name.ends_with(".toml"));
         let name = names.next_back().expect("the text before a file says how it is called");
@@ -271,7 +271,7 @@ impl User {
         written.expect("the temporary directory can be written");
     }
 
-    /// The same with this user's ports.
+    /// Replaces the page's ports with this reader's.
     fn own(&self, text: &str) -> String {
         let addresses = self.addresses.iter().enumerate();
         addresses
@@ -279,7 +279,7 @@ impl User {
     }
 }
 
-/// Members that found a cluster wait for each other, so none is waited for before all are started.
+/// Initial members wait for each other, so all are started before any is awaited.
 fn wait_up(running: &Running) {
     for (line, program) in running {
         if line.contains(" serve ") && !program.has_ended() {

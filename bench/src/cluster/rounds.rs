@@ -182,7 +182,7 @@ fn section(plan: &Plan, all: &[Contender], results: &Results, notes: Vec<String>
             format!(
                 "{} keys of 20 bytes, values of {} bytes, everything synced before it is answered. \
                  The callers are shared among the client processes, which have one connection a \
-                 server each. `client` is the processor time of all of them.",
+                 server each. `client` is the CPU time of all of them.",
                 plan.keys, plan.value_bytes
             ),
             format!(

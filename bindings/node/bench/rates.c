@@ -16,7 +16,7 @@ static void submit(ring_node_t *node, ring_cq_t *cq, ring_op_t *op) {
   if (ring_submit(node, cq, op, NULL) != RING_OK) exit(1);
 }
 
-/* So many operations, so many at a time. A handler answers with the body that it is sent. */
+/* Runs a number of operations with a fixed number in flight. A handler echoes the body. */
 static double run(ring_node_t *node, ring_cq_t *cq, ring_op_t *op, long count, long at_once) {
   ring_event_t events[EVENTS];
   ring_op_t answer = {.size = sizeof answer, .op = RING_OP_RESPOND, .tag = 2};

@@ -89,7 +89,7 @@ class Host {
   events = {};
   /** @type {Buffer[]} */
   notes = [];
-  /** So many requests came to handlers that wait. */
+  /** The number of requests that reached handlers that wait. */
   waiting = 0;
   /** @type {{ [key: string]: Promise<unknown> }} */
   tracked = {};

@@ -208,7 +208,7 @@ test('requests without a handler wait until the member serves', async (t) => {
 
 const BIG = 3 << 20;
 
-/** So many bytes, in chunks. @param {number} size */
+/** `size` bytes, in chunks. @param {number} size */
 async function* chunks(size) {
   for (let at = 0; at < size; at += 10_000)
     yield Buffer.alloc(Math.min(10_000, size - at), at / 10_000);

@@ -174,7 +174,7 @@ test('what runs under a lost lease is told, and its caller, too', async (t) => {
   const run = lock.run(
     (lease) => {
       aborted = once(lease.signal, 'abort');
-      // Somebody else gives it back: the client is told when it renews the lease.
+      // Another node releases it: the client is notified when it renews the lease.
       member.semaphore('door').release(lease.holder, lease.token);
       return new Promise(() => {});
     },

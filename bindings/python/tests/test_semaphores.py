@@ -152,7 +152,7 @@ async def test_what_a_block_makes_of_its_loss_counts() -> None:
                 except asyncio.CancelledError:
                     pass  # a block that ignores it is not taken for one that held the lock
 
-        # Somebody else cancels the task, too: it stays cancelled.
+        # Another caller cancels the task, too: it stays cancelled.
         losing = asyncio.create_task(lose(lambda: losing.cancel()))
         with pytest.raises(asyncio.CancelledError):
             await losing

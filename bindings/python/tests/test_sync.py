@@ -224,7 +224,7 @@ def test_a_block_says_at_its_end_that_its_lease_was_lost() -> None:
             went_on = True
         assert went_on
 
-        # Nobody waits for what another thread has given back, or for a node that is closed.
+        # No call waits for a lease that another thread has released, or for a closed node.
         ends: tuple[Callable[[sync.Lease], object], ...] = (
             lambda lease: lease.release(),
             lambda _: client.close(),

@@ -193,7 +193,7 @@ fn files_are_recovered_and_removed_oldest_first() {
     std::fs::write(dir.path().join("notes.txt"), "not ours").unwrap();
     assert_eq!(segment_ids(dir.path()).unwrap(), [1, 2, 3].map(SegmentId));
 
-    let recovered = storage::recover(&mut Segments::of(dir.path()).unwrap()).unwrap();
+    let recovered = wal::recover(&mut Segments::of(dir.path()).unwrap()).unwrap();
     assert_eq!(recovered.boot, Boot(1));
     assert_eq!(recovered.tail.next_seq, LogSeq(6));
     assert_eq!(recovered.tail.last, Some(SegmentId(3)));
@@ -201,7 +201,7 @@ fn files_are_recovered_and_removed_oldest_first() {
 
     writer.work_off(&mut vec![WalTask::Discard { below: SegmentId(3) }]).unwrap();
     assert_eq!(segment_ids(dir.path()).unwrap(), [SegmentId(3)]);
-    let again = storage::recover(&mut Segments::of(dir.path()).unwrap()).unwrap();
+    let again = wal::recover(&mut Segments::of(dir.path()).unwrap()).unwrap();
     assert_eq!(again.tail.next_seq, LogSeq(6));
 }
 
@@ -221,10 +221,10 @@ fn startup_rewrites_bytes_that_no_batch_proves_durable() {
     let files = || Files::of(dir.path(), FdRetry::until(|| true));
     Writer::new(files()).work_off(&mut appends(&made)).unwrap();
 
-    let tail = storage::recover(&mut Segments::of(dir.path()).unwrap()).unwrap().tail;
-    let path = dir.path().join(storage::segment_name(SegmentId(1)));
+    let tail = wal::recover(&mut Segments::of(dir.path()).unwrap()).unwrap().tail;
+    let path = dir.path().join(wal::segment_name(SegmentId(1)));
     let bytes = std::fs::read(&path).unwrap();
-    let unsure = |len| storage::unsure_from(&bytes, SegmentId(1), len);
+    let unsure = |len| wal::unsure_from(&bytes, SegmentId(1), len);
     assert_eq!(unsure(tail.last_len), made[3].offset, "batches 4 and 5: the last one knew of 3");
     assert_eq!(unsure(made[1].offset), 0, "one batch alone is in doubt");
     files().secure(&tail).unwrap();
@@ -238,7 +238,7 @@ fn a_cleanly_closed_wal_has_no_zeros_and_matches_its_marker() {
     mailbox.push_all(&mut appends(&batches(&[true, false, true, false])));
     mailbox.close();
     assert!(run(Writer::new(Files::of(dir.path(), FdRetry::until(|| true))), &mailbox, &shared));
-    let report = storage::inspect(&mut Segments::of(dir.path()).unwrap());
+    let report = wal::inspect(&mut Segments::of(dir.path()).unwrap());
     assert_eq!(report.segments.iter().map(|segment| segment.void).collect::<Vec<_>>(), [0, 0]);
     crate::data_dir::clean_shutdown::mark(dir.path(), dir.path()).unwrap();
     let tail = Segments::of(dir.path()).unwrap().recover().unwrap().tail;
@@ -261,7 +261,7 @@ fn a_power_cut_in_prepared_blocks_is_distinguished_from_damage() {
         };
         let made: Vec<Batch> = (0..count).map(batch).collect();
         log.on_stored(writer.work_off(&mut appends(&made)).unwrap().unwrap());
-        (fs::read(dir.path().join(storage::segment_name(SegmentId(1)))).unwrap(), made)
+        (fs::read(dir.path().join(wal::segment_name(SegmentId(1)))).unwrap(), made)
     };
     let ((before, _), (after, made)) = (write(90), write(30));
     assert_eq!(before.len(), after.len(), "the blocks were prepared");
@@ -277,21 +277,21 @@ fn a_power_cut_in_prepared_blocks_is_distinguished_from_damage() {
         let same = len_u64(torn.iter().zip(&after).take_while(|(a, b)| a == b).count());
         let whole = made.iter().map(|batch| batch.offset + batch.len).rfind(|end| *end <= same);
         let mut files = BTreeMap::from([(SegmentId(1), bytes::Bytes::from(torn))]);
-        let tail = storage::recover(&mut files).unwrap().tail;
+        let tail = wal::recover(&mut files).unwrap().tail;
         assert_eq!(tail.last_len, whole.unwrap_or(made[0].offset), "{landed:b}");
 
         let (mut next, mut opening) = (Log::new(&tail, 1 << 20), Vec::new());
         next.open_segment(Checkpoint { boot: Boot(1), ..Checkpoint::default() });
-        storage::encode_batch(&next.seal().unwrap(), &mut opening);
+        wal::encode_batch(&next.seal().unwrap(), &mut opening);
         files.insert(SegmentId(2), opening.into());
-        assert_eq!(storage::inspect(&mut files).damage, None, "{landed:b}");
+        assert_eq!(wal::inspect(&mut files).damage, None, "{landed:b}");
     }
 
     for at in (0..len_usize(made[0].offset)).step_by(SECTOR) {
         let mut rotten = after.clone();
         rotten[at..at + SECTOR].fill(0);
         let mut files = BTreeMap::from([(SegmentId(1), bytes::Bytes::from(rotten))]);
-        let damage = storage::inspect(&mut files).damage;
-        assert!(matches!(damage, Some(storage::RecoveryError::Damaged { .. })), "{at}: {damage:?}");
+        let damage = wal::inspect(&mut files).damage;
+        assert!(matches!(damage, Some(wal::RecoveryError::Damaged { .. })), "{at}: {damage:?}");
     }
 }

@@ -1,12 +1,13 @@
-//! Plants known bugs, one at a time, and sees what notices them: `planted`, `planted R1 W6`,
-//! `planted --check`.
+//! Mutation testing: plants known bugs, one at a time, and reports the check that detects each.
+//! Usage: `planted`, `planted R1 W6`, `planted --check`.
 //!
-//! Each file in `sim/planted` is a patch of a few lines. The sources are copied beneath the target
-//! folder, the patch is applied there, and seeds are run until a check notices, or the budget is
-//! spent. The build is a release build: the assertions of core are on in it, as they are for users,
-//! so a bug may end a run before a check has seen it. Therefore an assertion that fails does not
-//! end the search: seeds are run on until a check notices too, and a bug that only assertions
-//! notice is a warning. One that nothing notices is work to do, and fails this program.
+//! Each file in `sim/planted` is a patch of a few lines. The runner copies the sources into the
+//! target directory, applies a patch there, and runs seeds until a check fails or the budget is
+//! spent.
+//!
+//! The build is a release build, which keeps core's assertions. A failed assertion can therefore
+//! end a run before a check sees the bug, so the search continues after one. A bug that only
+//! assertions detect is a warning. An undetected bug fails this program.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,22 +18,22 @@ use std::process::{Command, ExitCode, Output};
 use clap::Parser;
 use sim::swarm::unchecked::NOT_ALL_CHECKED;
 
-/// Plants known bugs and sees what notices them.
+/// Plants known bugs and reports the checks that detect them.
 #[derive(Parser)]
 #[command(version)]
 struct Args {
-    /// Which patches; all if none is named.
+    /// Ids of the patches. Default: all.
     ids: Vec<String>,
-    /// Most seeds for each.
+    /// Maximum number of seeds per patch.
     #[arg(long, default_value_t = 1000)]
     seeds: u64,
-    /// The first of them.
+    /// The first seed.
     #[arg(long, default_value_t = 0)]
     first: u64,
-    /// Only see whether every patch applies.
+    /// Only check that every patch applies.
     #[arg(long)]
     check: bool,
-    /// Only say which there are.
+    /// Only list the patches.
     #[arg(long)]
     list: bool,
 }
@@ -45,16 +46,16 @@ struct Patch {
     suite: Suite,
 }
 
-/// What is to notice it.
+/// The suite that must detect a bug.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Suite {
     /// Seeds of the simulator.
     Swarm,
-    /// Seeds in all of which members come and go.
+    /// Seeds in which members join and leave.
     Churn,
-    /// Seeds in all of which disks forget what they had confirmed.
+    /// Seeds in which disks lose acknowledged writes.
     Torn,
-    /// Seeds about semaphores, locks, elections and keys that end.
+    /// Seeds about semaphores, locks, elections and keys that expire.
     Leases,
     /// Seeds about transactions.
     Transactions,
@@ -64,9 +65,9 @@ enum Suite {
     Backups,
     /// Seeds in which all workloads share keys and names.
     Mixed,
-    /// Drawn lives of small clusters of failure detectors.
+    /// Random trials of small clusters of failure detectors.
     Gossip,
-    /// The tests of core: for what a simulated cluster does not do yet.
+    /// Core's unit tests, for behaviour that the simulator does not reach.
     Core,
 }
 
@@ -76,10 +77,10 @@ struct Bed {
     copy: PathBuf,
 }
 
-/// What came of a planted bug.
+/// The result of planting a bug.
 #[derive(Default)]
 struct Finding {
-    /// The check that noticed, and after how many seeds.
+    /// The check that detected the bug, and after how many seeds.
     check: Option<(String, u64)>,
     /// The assertion that failed first, and after how many seeds.
     assertion: Option<(String, u64)>,
@@ -176,7 +177,7 @@ fn row(patch: &Patch, finding: &Finding, cpu: u64) -> String {
     format!("| {id} | {name} | {check} | {when} | {assertion} | {cpu} s |")
 }
 
-/// Runs seeds until a check notices. A process runs a few only, and in bounded memory.
+/// Runs seeds until a check fails. Each process runs only a few, with a memory limit.
 fn search(program: &Path, suite: Suite, args: &Args) -> Result<Finding, Error> {
     let mut finding = Finding::default();
     let mut crashes = 0;
@@ -190,7 +191,7 @@ fn search(program: &Path, suite: Suite, args: &Args) -> Result<Finding, Error> {
             .output()?;
         let said = String::from_utf8_lossy(&run.stdout);
         let Some((seed, class, problem)) = said.lines().find_map(failure) else {
-            // Nothing was noticed: what was not judged is no failure of the bug's.
+            // A history that could not be checked does not count as a detection.
             let is_unchecked = said.lines().any(|line| line == NOT_ALL_CHECKED);
             if !run.status.success() && !is_unchecked {
                 return Err(died("the simulator", &run));
@@ -210,7 +211,7 @@ fn search(program: &Path, suite: Suite, args: &Args) -> Result<Finding, Error> {
     Ok(finding)
 }
 
-/// What tells the program to run these seeds.
+/// The arguments that select these seeds.
 fn seeds(suite: Suite, first: u64, count: u64) -> Vec<String> {
     let words = match suite {
         Suite::Gossip => format!("--seed {first} --trials {count}"),
@@ -254,7 +255,7 @@ fn panic_place(line: &str) -> Option<&str> {
     Some(place.trim_end_matches(':'))
 }
 
-/// The check and the class; of what did not happen in time, what that was.
+/// The check and its class. For a liveness failure, also the condition that timed out.
 fn described(class: &str, problem: &str) -> String {
     match class {
         "liveness" => {
@@ -270,7 +271,7 @@ impl Bed {
     fn new(folder: &str) -> Result<Self, Error> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize()?;
         let program = std::env::current_exe()?;
-        // The program stands in <target>/<profile>.
+        // The executable is in <target>/<profile>.
         let target = program.ancestors().nth(2).ok_or("no target folder")?;
         Ok(Self { root, copy: target.join(folder) })
     }
@@ -328,8 +329,8 @@ impl Bed {
         Ok(())
     }
 
-    /// Copies what is needed to build core and sim. A file that is the same is left alone, so that
-    /// only what a patch touches is built again.
+    /// Copies the sources of core and sim. Unchanged files are not rewritten, so only the patched
+    /// code is rebuilt.
     fn copy_sources(&self) -> Result<(), Error> {
         let mut wanted = BTreeSet::new();
         for folder in ["core", "sim/src"] {
@@ -373,12 +374,12 @@ impl Bed {
     }
 
     fn cargo(&self, seconds: &str, args: &[&str]) -> Result<Output, Error> {
-        // With a limit for it and its children: a planted bug may be a loop without an end.
+        // The limit covers child processes too: a planted bug may be an infinite loop.
         let mut cargo = Command::new("timeout");
         cargo.arg(seconds).arg(std::env::var_os("CARGO").unwrap_or("cargo".into()));
         cargo.args(args).current_dir(&self.copy).env_remove("RUSTFLAGS");
         cargo.env("CARGO_INCREMENTAL", "1").env("CARGO_PROFILE_RELEASE_LTO", "off");
-        // What fails is enough; the least of it is not looked for.
+        // Any failing case is enough, so shrinking is disabled.
         cargo.env("PROPTEST_MAX_SHRINK_ITERS", "0");
         Ok(cargo.env("CARGO_TARGET_DIR", self.copy.join("target")).output()?)
     }
@@ -394,8 +395,7 @@ impl Bed {
         }
     }
 
-    /// Runs core's own tests, and says which of them failed; of those that do not end only that
-    /// they were running.
+    /// Runs core's unit tests, and returns those that failed or were still running at the timeout.
     fn test_core(&self) -> Result<Finding, Error> {
         let output =
             self.cargo(TEST_SECONDS, &["test", "--offline", "-p", "ring-core", "--lib"])?;
@@ -453,17 +453,16 @@ fn put(file: &Path, content: &[u8]) -> Result<(), Error> {
     Ok(())
 }
 
-/// CPU time of all processes that this one has waited for; 0 where the system does not tell.
+/// CPU time of all child processes that have ended, or 0 if the system does not report it.
 fn cpu_seconds() -> u64 {
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // Behind the name come state, parent, ...: user and system time of children are the 14th and
-    // 15th, in hundredths.
+    // Fields 14 and 15 after the name are the children's user and system time, in units of 10 ms.
     let (_, numbers) = stat.rsplit_once(')').unwrap_or_default();
     let ticks = numbers.split_whitespace().skip(13).take(2);
     ticks.filter_map(|ticks| ticks.parse::<u64>().ok()).sum::<u64>() / 100
 }
 
-/// A patch changes little: built piece by piece and with less optimization, it is built in seconds.
+/// An incremental build with less optimization compiles a patch in seconds.
 const QUICK_BUILDS: &str = "
 [profile.release.package.ring-core]
 opt-level = 1
@@ -472,15 +471,15 @@ debug = false
 opt-level = 1
 debug = false
 ";
-/// For a build, which may get only the processor time that others leave.
+/// The timeout of a build, which may get only the CPU time that other work leaves.
 const BUILD_SECONDS: &str = "3600";
-/// For a build and core's tests.
+/// The timeout of a build together with core's tests.
 const TEST_SECONDS: &str = "900";
-/// What `timeout` exits with when the time is over.
+/// The exit code of `timeout` when the time is up.
 const TIMED_OUT: i32 = 124;
-/// What the test harness says of a test that takes long.
+/// The test harness's notice about a slow test.
 const STILL_RUNNING: &str = " has been running for over 60 seconds";
-/// A process of the simulator grows with each run.
+/// A simulator process uses more memory with each run.
 const SEEDS_AT_ONCE: u64 = 50;
-/// So many failed assertions, and no check has noticed: none will.
+/// The number of failed assertions after which the search for a failing check ends.
 const CRASHES_MAX: u64 = 30;

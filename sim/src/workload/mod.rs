@@ -3,7 +3,7 @@
 //! | module | clients |
 //! |---|---|
 //! | [`kv`] | key-value operations, one at a time |
-//! | `stale_read` | local reads from replicas, in quick succession |
+//! | `stale_read` | local reads from replicas, in bursts |
 //! | `watch` | watches of key ranges |
 //! | `ttl` | keys with a TTL, and ephemeral keys |
 //! | `semaphore` | holders of semaphores, locks and leaderships |

@@ -55,7 +55,7 @@ class ClusterNode extends EventEmitter {
       } else if (!callback) {
         this.emit('error', error);
       } else {
-        // The old callback had no argument, so many programs do not look at it.
+        // The old callback had no argument, so a program may not look at it.
         if (this.listenerCount('error') > 0) this.emit('error', error);
         else host.warn('start failed', error);
         callback(error);

@@ -33,7 +33,7 @@ use crate::store::WriteBatch;
 /// keeps a few numbers for each shard, and no data.
 ///
 /// Pass every piece to [`batch`](Self::batch) or [`split`](Self::split), write the results and then
-/// [`finish`](Self::finish), and call [`found`](crate::backup::restore()).
+/// [`finish`](Self::finish), and call [`found`](crate::backup::found()).
 #[derive(Debug)]
 pub struct Resharder {
     placer: Placer,
