@@ -12,6 +12,7 @@
 //! | `quorum.rs` | majorities of one or two voter sets |
 //! | `log.rs` | the Raft log after the compaction point, and the memberships in it |
 //! | `mod.rs` | the replica's state, terms, and message dispatch |
+//! | `effects.rs` | the outputs of a replica |
 //! | `election.rs` | pre-vote, vote, leadership transfer |
 //! | `failover.rs` | fast failover: an early election when the connection to the leader closes |
 //! | `replication.rs` | appends, commit, heartbeats, check-quorum, membership changes |
@@ -27,6 +28,7 @@
 //! Limits: there are no lease reads; a read costs one round of heartbeats.
 
 mod data_loss;
+mod effects;
 mod election;
 mod failover;
 pub mod log;
@@ -42,7 +44,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::ids::{GroupId, LogIndex, LogSeq, MemberId, ReplicaId, SnapshotId, Term};
+use crate::ids::{GroupId, LogIndex, LogSeq, MemberId, ReplicaId, Term};
 use crate::raft::message::Role;
 use crate::rng::Rng;
 use crate::store::StoreState;
@@ -50,6 +52,7 @@ use crate::time::Instant;
 use crate::wal::record::Record;
 use data_loss::DataLossState;
 pub use data_loss::Loss;
+pub use effects::{Effects, Install};
 use failover::Failover;
 use log::Log;
 use message::{Body, Entry, EntryBody, Membership, Message, Replica};
@@ -212,46 +215,6 @@ enum Waiting {
     },
     /// The compaction point of an installed snapshot.
     Cut,
-}
-
-/// The output of one or more steps of a replica, for the node to carry out.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Effects {
-    /// WAL records to persist, in order.
-    pub records: Vec<Record>,
-    /// Messages to send immediately.
-    pub sends: Vec<(MemberId, Message)>,
-    /// Messages to send once all of this replica's WAL records so far are durable.
-    #[doc(alias = "acknowledgements")]
-    pub promises: Vec<(MemberId, Message)>,
-    /// Local reads, each with the index that must be applied before it is served. `None` means that
-    /// the read must be retried elsewhere.
-    pub reads: Vec<(u64, Option<LogIndex>)>,
-    /// Chunks to be read from the store.
-    pub loads: Vec<(SnapshotId, u64)>,
-    /// Snapshots that are no longer read.
-    pub unloads: Vec<SnapshotId>,
-    /// Chunks to be written to the store.
-    pub installs: Vec<Install>,
-    /// Whether the known leader has changed, including to or from no leader.
-    pub leader_changed: bool,
-    /// Protocol violations: the peer and a description.
-    pub faults: Vec<(MemberId, &'static str)>,
-    /// Detected losses of acknowledged writes.
-    pub losses: Vec<Loss>,
-}
-
-/// A chunk of a snapshot for the store.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Install {
-    /// The snapshot's id.
-    pub id: SnapshotId,
-    /// Number of the chunk.
-    pub chunk: u64,
-    /// The chunk's data.
-    pub data: bytes::Bytes,
-    /// Whether this is the last chunk.
-    pub last: bool,
 }
 
 /// The reason why a proposal or membership change was rejected. No state has changed.

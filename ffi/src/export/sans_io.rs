@@ -9,10 +9,10 @@ use ring_core::Config;
 
 use super::node::{EMPTY, read_members, read_texts};
 use crate::error::Fault;
+use crate::header::sans_io::{RING_FX_NONE, ring_core_options_t, ring_effect_t, ring_input_t};
 use crate::header::status::ring_status_t;
 use crate::header::types::{
-    RING_CLIENT, RING_FX_NONE, ring_bytes_t, ring_core_options_t, ring_effect_t, ring_error_t,
-    ring_event_t, ring_id_t, ring_input_t, ring_op_t,
+    RING_CLIENT, ring_bytes_t, ring_error_t, ring_event_t, ring_id_t, ring_op_t,
 };
 use crate::node::sans_io::Machine;
 use crate::op::Op;

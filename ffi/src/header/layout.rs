@@ -6,6 +6,7 @@ use std::mem::{offset_of, size_of};
 
 use super::backup::ring_backup_t;
 use super::limits::{ring_limit_info_t, ring_limit_t};
+use super::sans_io::{ring_core_options_t, ring_effect_t, ring_input_t};
 use super::topic::ring_proc_t;
 use super::types::*;
 

@@ -8,12 +8,13 @@
 //! |---|---|
 //! | `status` | status codes |
 //! | `types` | options, operations and events |
-//! | `topic`, `backup`, `limits`, `transport` | the constants and structs of these features |
+//! | `topic`, `backup`, `limits`, `transport`, `sans_io` | the constants and structs of these features |
 //! | `layout` | compile-time assertions of struct sizes and field offsets |
 
 pub(crate) mod backup;
 mod layout;
 pub(crate) mod limits;
+pub(crate) mod sans_io;
 pub(crate) mod status;
 pub(crate) mod topic;
 pub(crate) mod transport;

@@ -26,13 +26,13 @@ use ring_core::{Config, Input, Node, Outbox, Restored, World, carry_out};
 
 use super::event::{done, event_from, failed};
 use crate::error::{Fault, code_of_refused};
-use crate::header::status;
-use crate::header::types::{
-    RING_EV_DONE, RING_FX_CONNECT, RING_FX_DISCARD, RING_FX_DISCONNECT, RING_FX_EVENT,
-    RING_FX_HALT, RING_FX_SEND, RING_FX_STORE, RING_IN_BYTES, RING_IN_CONNECT_FAILED,
-    RING_IN_CONNECTED, RING_IN_DISCONNECTED, RING_IN_STORE_FAILED, RING_IN_STORED, RING_IN_WAKEUP,
-    RING_IN_WALL_CLOCK,
+use crate::header::sans_io::{
+    RING_FX_CONNECT, RING_FX_DISCARD, RING_FX_DISCONNECT, RING_FX_EVENT, RING_FX_HALT,
+    RING_FX_SEND, RING_FX_STORE, RING_IN_BYTES, RING_IN_CONNECT_FAILED, RING_IN_CONNECTED,
+    RING_IN_DISCONNECTED, RING_IN_STORE_FAILED, RING_IN_STORED, RING_IN_WAKEUP, RING_IN_WALL_CLOCK,
 };
+use crate::header::status;
+use crate::header::types::RING_EV_DONE;
 use crate::op::scan::Paging;
 use crate::op::topic::{self, Ending, answers};
 use crate::op::{Listed, LocalQuery, Op, There, What, answered};

@@ -10,10 +10,11 @@ use std::mem::{MaybeUninit, align_of, offset_of, size_of};
 use crate::error::Fault;
 use crate::header::backup::ring_backup_t;
 use crate::header::limits::ring_limit_t;
+use crate::header::sans_io::{ring_core_options_t, ring_input_t};
 use crate::header::topic::ring_proc_t;
 use crate::header::types::{
-    ring_bytes_t, ring_change_t, ring_core_options_t, ring_cq_options_t, ring_error_t,
-    ring_input_t, ring_op_t, ring_options_t, ring_pair_t, ring_step_t, ring_stream_t,
+    ring_bytes_t, ring_change_t, ring_cq_options_t, ring_error_t, ring_op_t, ring_options_t,
+    ring_pair_t, ring_step_t, ring_stream_t,
 };
 
 /// A struct that the host fills. It starts with its size as a `u32`, and every bit pattern is

@@ -1,6 +1,7 @@
 //! Tests of the data-loss rules, one at a time. `lost.rs` runs them together.
 
 use super::*;
+use crate::ids::SnapshotId;
 
 fn beat(commit: u64, round: u64) -> Body {
     Body::Beat(Beat { commit: LogIndex(commit), round })

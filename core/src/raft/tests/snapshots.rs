@@ -1,6 +1,7 @@
 //! Snapshots, and logs that they replace.
 
 use super::*;
+use crate::ids::SnapshotId;
 
 /// A snapshot's state as the store reports it.
 fn state(index: u64, term: u64) -> StoreState {

@@ -1,0 +1,48 @@
+//! The outputs of a replica.
+
+use alloc::vec::Vec;
+
+use super::Loss;
+use super::message::Message;
+use crate::ids::{LogIndex, MemberId, SnapshotId};
+use crate::wal::record::Record;
+
+/// The output of one or more steps of a replica, for the node to carry out.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Effects {
+    /// WAL records to persist, in order.
+    pub records: Vec<Record>,
+    /// Messages to send immediately.
+    pub sends: Vec<(MemberId, Message)>,
+    /// Messages to send once all of this replica's WAL records so far are durable.
+    #[doc(alias = "acknowledgements")]
+    pub promises: Vec<(MemberId, Message)>,
+    /// Local reads, each with the index that must be applied before it is served. `None` means that
+    /// the read must be retried elsewhere.
+    pub reads: Vec<(u64, Option<LogIndex>)>,
+    /// Chunks to be read from the store.
+    pub loads: Vec<(SnapshotId, u64)>,
+    /// Snapshots that are no longer read.
+    pub unloads: Vec<SnapshotId>,
+    /// Chunks to be written to the store.
+    pub installs: Vec<Install>,
+    /// Whether the known leader has changed, including to or from no leader.
+    pub leader_changed: bool,
+    /// Protocol violations: the peer and a description.
+    pub faults: Vec<(MemberId, &'static str)>,
+    /// Detected losses of acknowledged writes.
+    pub losses: Vec<Loss>,
+}
+
+/// A chunk of a snapshot for the store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Install {
+    /// The snapshot's id.
+    pub id: SnapshotId,
+    /// Number of the chunk.
+    pub chunk: u64,
+    /// The chunk's data.
+    pub data: bytes::Bytes,
+    /// Whether this is the last chunk.
+    pub last: bool,
+}

@@ -1,0 +1,107 @@
+//! The constants and structs of the sans-IO interface.
+
+use super::types::{ring_bytes_t, ring_event_t};
+
+/// Options of a sans-IO member.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct ring_core_options_t {
+    /// sizeof(ring_core_options_t).
+    pub size: u32,
+    /// RING_CLIENT or 0.
+    pub flags: u32,
+    /// As in ring_options_t.
+    pub name: ring_bytes_t,
+    /// As in ring_options_t.
+    pub cluster: ring_bytes_t,
+    /// As in ring_options_t; addresses come back in RING_FX_CONNECT as they are given here.
+    pub members: *const ring_bytes_t,
+    /// The number of members.
+    pub n_members: usize,
+    /// As in ring_options_t.
+    pub join: *const ring_bytes_t,
+    /// The number of addresses.
+    pub n_join: usize,
+    /// As in ring_options_t.
+    pub shards: u32,
+    /// As in ring_options_t.
+    pub replication: u32,
+    /// The seed of all random choices. Use a different one for each member and each start.
+    pub seed: u64,
+    /// The host's monotonic clock.
+    pub now_ns: u64,
+}
+
+/// An input from the host to a sans-IO member. Zero the struct, then set the fields that the kind
+/// needs.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct ring_input_t {
+    /// sizeof(ring_input_t).
+    pub size: u32,
+    /// One of RING_IN_*.
+    pub kind: u32,
+    /// The host's number for the connection: not 0, and never reused.
+    pub peer: u64,
+    /// Depends on `kind`.
+    pub token: u64,
+    /// Depends on `kind`.
+    pub data: ring_bytes_t,
+}
+
+/// The time from ring_core_deadline() has been reached.
+pub const RING_IN_WAKEUP: u32 = 1;
+/// Connection `peer` is established. `token` is that of its RING_FX_CONNECT, or 0 for an accepted
+/// connection.
+pub const RING_IN_CONNECTED: u32 = 2;
+/// The RING_FX_CONNECT with this `token` failed.
+pub const RING_IN_CONNECT_FAILED: u32 = 3;
+/// `data` arrived on connection `peer`: the next bytes of the stream, in a chunk of any size.
+pub const RING_IN_BYTES: u32 = 4;
+/// Connection `peer` is gone.
+pub const RING_IN_DISCONNECTED: u32 = 5;
+/// Everything up to the RING_FX_STORE with this `token` is durable.
+pub const RING_IN_STORED: u32 = 6;
+/// A WAL write failed; `data` gives the cause. The member halts.
+pub const RING_IN_STORE_FAILED: u32 = 7;
+/// The wall clock is at `token` milliseconds since 1970. The member advances it with the monotonic
+/// clock. Pass it after ring_core_open() and whenever the clock is set. Only record ids and the
+/// timestamps of procs use it; without this input they use the monotonic clock.
+pub const RING_IN_WALL_CLOCK: u32 = 8;
+
+/// An action that a sans-IO member requests from the host. Views are valid until the next call on
+/// the member.
+#[repr(C)]
+#[derive(Clone, Copy, Debug)]
+pub struct ring_effect_t {
+    /// sizeof(ring_effect_t), set by the library.
+    pub size: u32,
+    /// One of RING_FX_*.
+    pub kind: u32,
+    /// The connection.
+    pub peer: u64,
+    /// Depends on `kind`.
+    pub token: u64,
+    /// Depends on `kind`.
+    pub data: ring_bytes_t,
+    /// RING_FX_EVENT: the event. Do not release its `data`.
+    pub event: ring_event_t,
+}
+
+/// Nothing to do until the next input.
+pub const RING_FX_NONE: u32 = 0;
+/// Connect to the address in `data`, then pass RING_IN_CONNECTED or RING_IN_CONNECT_FAILED with
+/// `token`.
+pub const RING_FX_CONNECT: u32 = 1;
+/// Send `data` on connection `peer`, in order.
+pub const RING_FX_SEND: u32 = 2;
+/// Close connection `peer` once everything is sent. No input confirms this.
+pub const RING_FX_DISCONNECT: u32 = 3;
+/// Append `data` to WAL segment `peer`, in order, then pass RING_IN_STORED with `token`.
+pub const RING_FX_STORE: u32 = 4;
+/// WAL segments before `token` are no longer needed.
+pub const RING_FX_DISCARD: u32 = 5;
+/// `event` happened.
+pub const RING_FX_EVENT: u32 = 6;
+/// The member has halted permanently; `data` gives the cause.
+pub const RING_FX_HALT: u32 = 7;
