@@ -7,6 +7,8 @@
 `libring.sync` has the same calls for programs without an event loop.
 """
 
+import sys as _sys
+
 from libring._ring import ffi as _ffi
 from libring._ring import lib as _lib
 
@@ -115,6 +117,17 @@ __version__: str = _ffi.string(_lib.ring_version()).decode()
 Record = Log
 RecordId = LogId
 Records = Logs
+
+# Pickles written by 0.2.0 name these modules.
+for _old, _new in {
+    "_jobs": "_native.jobs",
+    "_logs": "_topic.records",
+    "_procs": "_topic.procs",
+    "_semaphores": "_semaphore.semaphores",
+    "_topics": "_topic.topics",
+    "_values": "_native.values",
+}.items():
+    _sys.modules[f"libring.{_old}"] = _sys.modules[f"libring.{_new}"]
 
 __all__ = [
     "Acked",
