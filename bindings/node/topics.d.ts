@@ -23,7 +23,7 @@ export interface LogRangeOptions extends CallOptions {
   start?: Position | undefined;
   /** The newer bound. */
   end?: Position | undefined;
-  /** Excludes the record at both bounds, or at one. */
+  /** Excludes the records at both bounds (`true`), or at the named bound. */
   exclusive?: boolean | 'start' | 'end' | undefined;
   limit?: number | undefined;
 }
@@ -175,8 +175,8 @@ export class Topic {
   /** Removes records once, and returns the number removed. */
   gc(options: PruneOptions): Promise<number>;
   /**
-   * Sets the retention rule, which removes each record within `interval` (default: 30,000) of its
-   * exceeding a limit. With no limit given, clears the rule.
+   * Sets the retention rule. A record that exceeds a limit is removed within `interval`
+   * milliseconds (default: 30,000). With no limit given, clears the rule.
    */
   retain(options?: PruneOptions & { interval?: number | undefined }): Promise<void>;
   /**

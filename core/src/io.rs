@@ -40,7 +40,7 @@ pub enum Input {
     Connected {
         /// The id that the world assigned to the connection.
         conn: ConnId,
-        /// The dial of the `Connect` that requested the connection, or `None` for an inbound
+        /// The id from the `Connect` that requested the connection, or `None` for an inbound
         /// connection.
         dial: Option<Dial>,
     },

@@ -5,13 +5,13 @@
 //! |---|---|
 //! | [`frames`] | the decoder of a connection, and that of single frames |
 //! | [`handshake`] | a member, from the first message of a connection on |
-//! | [`log_recovery`] | recovery of a log directory |
+//! | [`log_recovery`] | WAL recovery |
 //! | [`snapshot_chunks`] | the store thread's installation of snapshots |
 //! | [`entries`] | the store thread's apply |
 //! | [`node`] | a whole member among hostile peers, with an honest disk and store |
 //! | [`membership`] | the failure detector |
-//! | [`world`] | the honest disk and store, and the peers, of such a member |
-//! | [`topics`] | what several targets draw about topics and procs |
+//! | [`world`] | helper: the disk, store and peers of the member under test |
+//! | [`topics`] | helper: generators of topic and proc operations |
 //! | [`datagrams`] | the opener of sealed datagrams |
 
 pub mod datagrams;

@@ -25,7 +25,7 @@ use tokio::sync::oneshot;
 const HOUR: Duration = Duration::from_secs(3600);
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Each key is a piece of its own.
+/// Options for an in-memory node, with chunks so small that a backup reads one key at a time.
 fn in_memory() -> Options {
     Options {
         data: Data::Memory,
@@ -117,7 +117,7 @@ async fn a_restore_keeps_data_ends_leases_and_keeps_numbers_rising() {
     assert_eq!((&read, read.contents.keys, listing.semaphores["jobs"]), (&taken, 6, 1));
     assert_eq!((listing.topics["t"], listing.procs.len()), (Size { count: 2, bytes: 2 }, 1));
 
-    // The last two come from a backup of the first.
+    // The second and third clusters are restored from a backup of the first.
     for name in ["first", "second", "third"] {
         let new = restored(&file, &dir.path().join(name)).await;
         assert!(all_of(&new, "p").await == kept);
@@ -335,7 +335,7 @@ async fn a_backup_outlives_a_move_or_names_the_shard_whose_replicas_are_gone() {
             let new = Options { join, listen: free_addresses(1).pop(), ..in_memory() };
             let new = if count == 2 { Some(Node::open(new).await.unwrap()) } else { None };
             if let Some(new) = &new {
-                // The registry's leader refuses a leave while it misses a member.
+                // The registry's leader refuses a leave while it is not connected to every member.
                 for node in nodes.iter().chain([new]) {
                     until(node, |status| status.connected.len() == 2).await;
                 }

@@ -75,7 +75,7 @@ static void respond(struct pair *p, ring_id_t session) {
 
 static uint8_t byte(size_t at) { return (uint8_t)(at * 7 + at / 251); }
 
-/* Writes as much of BIG bytes as there is room for; 1 when all are written, and ended. */
+/* Writes as much of BIG bytes as fits. Returns 1 once all are written and the stream is ended. */
 static int write_on(ring_node_t *node, ring_id_t s, size_t *at) {
   static uint8_t chunk[100000];
   for (;;) {
@@ -157,7 +157,7 @@ static void both_ways(struct pair *p) {
 static void pressure(struct pair *p) {
   ring_id_t session, theirs, id = begin(p, RING_UP, &session, &theirs), ours = id + 1;
   size_t up;
-  CHECK_STATUS(ring_stream_credit(p->here, ours, 1), RING_INVALID); /* it does not come here */
+  CHECK_STATUS(ring_stream_credit(p->here, ours, 1), RING_INVALID); /* this end only writes */
   CHECK_STATUS(ring_stream_write(p->there, theirs, none(), 1, NULL), RING_INVALID);
   CHECK_STATUS(ring_stream_write(p->here, ours, none(), 2, NULL), RING_INVALID);
   CHECK_STATUS(ring_stream_reset(p->here, ours, 4), RING_INVALID);
@@ -194,7 +194,7 @@ static void pressure(struct pair *p) {
   expect(p->cq, RING_EV_DONE, id, RING_OK);
 }
 
-/* Abandoned by the reader; by the request's failure; by a cancel; by the handler's queue. */
+/* Streams broken by the reader's reset, by a handler error, and by a cancel. */
 static void broken(struct pair *p) {
   ring_id_t session, theirs, id = begin(p, RING_DOWN, &session, &theirs), ours = id + 1;
   CHECK_STATUS(ring_stream_reset(p->here, ours, RING_DOWN), RING_OK);
@@ -443,7 +443,7 @@ static void all(struct pair *p) {
   early(p);
   queues(p);
   serve(p);
-  /* The node ends under open streams: each way ends, then nothing comes any more. */
+  /* The node closes with open streams: each direction is reset, and no events follow CLOSED. */
   ring_id_t session, theirs, id = begin(p, RING_UP | RING_DOWN, &session, &theirs);
   CHECK_STATUS(ring_stream_credit(p->there, theirs, 1), RING_OK);
   respond(p, session);

@@ -25,8 +25,8 @@ pub struct Followers {
 struct Followed {
     partition: String,
     told: Vec<(Revision, String, Option<String>)>,
-    /// Ranges of revisions that were no longer in the history, excluding the first and including
-    /// the second. The client scanned at the second and resumed its watch there.
+    /// Revision ranges `(from, to]` that were no longer in the history. The client scanned at `to`
+    /// and resumed its watch there.
     gaps: Vec<(Revision, Revision)>,
     /// The results of the scans.
     scanned: BTreeMap<String, (Revision, String)>,

@@ -224,7 +224,7 @@ fn table_of_modules(text: &str) -> BTreeMap<String, Option<u8>> {
             continue;
         };
         let layer = layers.and_then(|column: usize| cells[column].parse().ok());
-        // [`mod@inspect`], `election.rs`, [`Encoder`] of the module `encoder`.
+        // A cell may be written as [`mod@inspect`], `election.rs`, or [`Encoder`] for `encoder`.
         for name in cells[names].split('`').skip(1).step_by(2) {
             let name = name.trim_start_matches("mod@").trim_end_matches(".rs");
             modules.insert(name.trim_end_matches('/').to_ascii_lowercase(), layer);
@@ -277,7 +277,7 @@ fn files() -> Vec<String> {
     let mut dirs = vec![(root.clone(), Vec::new())];
     while let Some((dir, mut ignored)) = dirs.pop() {
         let own = fs::read_to_string(dir.join(".gitignore")).unwrap_or_default();
-        // `/data` is ignored here, `target` also further below.
+        // A pattern such as `/data` applies only here; one such as `target` also in subdirectories.
         let (here, below): (Vec<&str>, Vec<&str>) =
             own.lines().partition(|line| line.starts_with('/'));
         ignored.extend(below.iter().map(|line| line.trim_end_matches('/').to_owned()));

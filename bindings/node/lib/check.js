@@ -261,8 +261,8 @@ function lenientOptions(call, value, known) {
 }
 
 /**
- * Surplus arguments of a call without options. As a callback it gets values that are no options:
- * an index from `map`, or a signal's name from `process.on`.
+ * Checks the surplus arguments of a call that takes no options. Only plain objects are checked:
+ * used as a callback, the call may get an index from `map` or a signal name from `process.on`.
  * @param {string} call
  * @param {unknown[]} surplus
  */

@@ -28,8 +28,8 @@ const { RING_OP_ACQUIRE, RING_OP_RELEASE, RING_TRY, RING_BY_HAND } = addon.const
 const nothing = () => {};
 
 /**
- * For the release of a lease that the caller no longer uses. `close()` waits for every call, and
- * the library keeps trying a release after a short timeout.
+ * Options for releasing a lease that the caller no longer uses. The timeout is short because
+ * `close()` waits for every call; the library keeps retrying the release afterwards.
  */
 const BRIEFLY = { timeout: 500 };
 

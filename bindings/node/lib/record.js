@@ -68,7 +68,7 @@ class Record {
     return words[this.at + 6] + words[this.at + 7] * UPPER;
   }
 
-  /** `a` as a member. */
+  /** `a` as a member id. */
   get aId() {
     return ids[(this.at + 6) >> 1];
   }

@@ -26,7 +26,7 @@ function programsOf(page) {
 }
 
 /**
- * Runs a program in a folder that has the package, and answers what it prints.
+ * Runs a program in a folder where the package is installed, and returns its output.
  * @param {import('node:test').TestContext} t
  * @param {string} program
  */
@@ -41,7 +41,7 @@ async function run(t, program) {
   return out;
 }
 
-/** A port with free ones behind it, for a moment. @returns {Promise<number>} */
+/** Returns a port that was free a moment ago. @returns {Promise<number>} */
 async function findPort() {
   const server = net.createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');

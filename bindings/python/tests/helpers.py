@@ -31,13 +31,13 @@ async def member_and_client() -> AsyncIterator[tuple[libring.Node, libring.Node]
 
 
 async def until(is_so: Callable[[], object]) -> None:
-    """Lets the loop run until something is so."""
+    """Runs the event loop until the condition holds."""
     while not is_so():
         await asyncio.sleep(0.001)
 
 
 def find_ports(count: int) -> int:
-    """The first of some free ports in a row."""
+    """Returns the first of `count` consecutive free ports."""
     while True:
         first = random.randrange(20_000, 30_000)
         taken = [socket.socket() for _ in range(count)]

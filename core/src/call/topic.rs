@@ -11,9 +11,9 @@ use crate::shard::topic::id::{ClaimToken, Offset};
 use crate::shard::topic::query::{Log, ProcInfo, TopicQuery};
 use crate::time::Instant;
 
-/// An operation on a topic, which the call's partition names. A name that begins with `{partition}`
-/// is stored in the shard of that partition. Any operation can return `Reply::Topic` with a
-/// refusal. A commit to several topics, or one with an ack, is a transaction.
+/// An operation on a topic. The call's `partition` field holds the topic's name. A topic whose name
+/// begins with `{partition}` is stored in the shard of that partition. Any operation can return
+/// `Reply::Topic` with a refusal. A commit to several topics, or one with an ack, is a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TopicAction {
     /// Appends or removes records. Returns `Reply::Topic`. Writes to one topic keep their order.
@@ -153,7 +153,7 @@ impl TopicAction {
         if let Self::Claim(wish) | Self::ClaimWith { wish, .. } = self { Some(wish) } else { None }
     }
 
-    /// The size of the action's record bodies and their containers, in bytes.
+    /// The approximate size in bytes of the action's record bodies or its list of procs.
     pub(super) fn weight(&self) -> usize {
         match self {
             Self::Write(TopicCommand::Commit { bodies }) => {

@@ -16,7 +16,7 @@ impl Node {
         self.links.on_heard(now, conn, &message);
         match self.links.member_of(conn) {
             // The accepting side completes the handshake when it sends `Welcome`. The dialler
-            // checks it only then, so a refusal can still follow.
+            // validates the peer only on receiving that, so it can still refuse.
             Some(from) if let Message::Refuse(reason) = message => {
                 if from.is_client() {
                     self.peer_fault(Some(from), "a client refused its member");

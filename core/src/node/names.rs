@@ -1,4 +1,4 @@
-//! Host names in `join` of a member that bootstraps with `expect`, and the members behind them.
+//! Tracks which members answer at each host name in `join`, for a bootstrap with `expect`.
 //!
 //! The world resolves each name repeatedly and calls [`Node::on_resolved`]. During peer discovery
 //! every address is dialled, and every member that answers must be an initial member. Afterwards
@@ -6,11 +6,12 @@
 //! An entry of `join` that the world never resolves stands for the one member that answers there.
 //!
 //! A name is *covered*, and no longer delays the bootstrap, when each address was tried and more
-//! than half of them have answered. Two members that resolve the name alike then share a member,
-//! even if the network is split. There are two concessions to hosts with unused addresses:
+//! than half of them have answered. Two members that resolve the name to the same addresses then
+//! reach a common member, even if the network is split. Two exceptions allow for hosts with
+//! addresses at which nothing listens:
 //!
 //! 1. Only IPv4 addresses are counted, or only IPv6 addresses if no IPv4 address answers.
-//! 2. If `join` has an entry for each of several initial members, one answer covers a name.
+//! 2. If `join` has at least `expect` entries, and at least two, one answer covers a name.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};

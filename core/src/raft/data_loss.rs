@@ -10,16 +10,17 @@
 //!    connection closes, the peer may have crashed and may restart with fewer entries. The leader
 //!    probes the peer's log again ([`Raft::on_peer_lost`]) and counts none of its entries until it
 //!    responds. Earlier acknowledgements are used only to detect a loss.
-//! 2. **A replica does not respond to a leader that counts it for entries that it lacks.** Leaders
-//!    of earlier releases do not implement rule 1. Without responses they step down, and the next
-//!    leader probes again. The silence ends after a timeout. For the same reason a heartbeat
-//!    commits only an entry of its own term, which cannot be confused with an older entry.
+//! 2. **A replica stops responding to a leader that believes it has entries that it lacks.**
+//!    Leaders of earlier releases do not implement rule 1. Without responses they step down, and
+//!    the next leader probes again. The silence ends after a timeout. Because of such leaders, a
+//!    heartbeat also commits only an entry of its own term, which cannot be confused with an older
+//!    entry.
 //! 3. **A log that ends before a known commit index gets no vote**, and a replica with such a log
 //!    does not campaign. If no acknowledged write was lost, such a candidate could not win anyway.
 //! 4. **After an unclean shutdown a replica leaves the election to the others.** For one election
-//!    timeout it neither votes nor campaigns. For three more it votes only for logs that are not
-//!    behind that of any candidate seen since startup. It campaigns in a term that it cannot have
-//!    used before the restart. A replica without other voters is exempt.
+//!    timeout it neither votes nor campaigns. For three more it votes only for the most up-to-date
+//!    candidate log seen since startup. It campaigns in a term that it cannot have used before the
+//!    restart. A replica without other voters is exempt.
 //! 5. **Terms are also compared below the replica's own commit index.** If they differ, the group
 //!    has lost entries that were committed here. This replica may hold the only copy, so it is
 //!    quarantined and takes no further part.

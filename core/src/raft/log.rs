@@ -53,7 +53,7 @@ impl Log {
         self.cut_index
     }
 
-    /// The term at that index.
+    /// The term of the last compacted entry.
     #[must_use]
     pub fn cut_term(&self) -> Term {
         self.cut_term
@@ -71,7 +71,7 @@ impl Log {
         self.entries.back().map_or(self.cut_index, |entry| entry.index)
     }
 
-    /// The term at that index.
+    /// The term at the last index.
     #[must_use]
     pub fn last_term(&self) -> Term {
         self.entries.back().map_or(self.cut_term, |entry| entry.term)

@@ -7,9 +7,10 @@
 //! 1. *A request ends exactly once*, at its deadline at the latest. The caller's table holds it
 //!    from `request` until its single [`Effect::Answered`]. No durable state is needed, because a
 //!    crashed caller awaits no response.
-//! 2. *At most one delivery per connection.* Each part carries its offset in the connection's
-//!    traffic (`lanes.rs`), and the receiver accepts only increasing offsets. So nothing is handled
-//!    twice if a connection duplicates or reorders messages, and a lost message affects no other.
+//! 2. *At most one delivery per connection.* Each message of this protocol (a *part*) carries its
+//!    offset in the connection's traffic (`lanes.rs`), and the receiver accepts only increasing
+//!    offsets. So nothing is handled twice if a connection duplicates or reorders messages, and a
+//!    lost message affects no other.
 //! 3. *A rejection is definite.* The receiver sends [`Fault::NotOwner`], [`Fault::NoRoute`],
 //!    [`Fault::Busy`] or [`Fault::TooLarge`] before it invokes the handler, so these mean that the
 //!    request was not handled. If the connection is lost after a request was sent, the outcome is
@@ -83,13 +84,14 @@ use streams::Streams;
 #[doc(hidden)]
 pub use crate::wire::request as message;
 
-/// Maximum unacknowledged weight on a connection. One part may exceed it.
+/// Maximum unacknowledged bytes on a connection, as counted by `Part::weight`. One part may exceed
+/// it.
 pub const WINDOW: u64 = 4 << 20;
 /// Maximum number of parts in a window.
 const WINDOW_PARTS: u64 = WINDOW / WEIGHT_MIN;
 /// Maximum number of responses queued for a connection's window, in addition to one per handler. A
-/// correct peer never causes more: the acknowledgements that let it send again arrive after the
-/// earlier responses, which it therefore has consumed.
+/// correct peer never causes more: it can send further requests only after an acknowledgement, and
+/// it reads the earlier responses before that acknowledgement.
 const REPLIES_MAX: u64 = 4 * WINDOW_PARTS;
 /// Maximum number of bytes by which a stream's writer may be ahead of its reader.
 pub const STREAM_WINDOW: u64 = 512 << 10;
@@ -154,8 +156,8 @@ pub struct Handle {
     /// Identifies the request across all its attempts.
     pub id: RequestName,
     /// The number of this attempt, from 1. Attempts rejected as misdirected or for lack of room
-    /// count too. So 1 means that the request was not handled before, but a higher number does not
-    /// imply that it may have been.
+    /// count too. So 1 guarantees that the request was not handled before; with a higher number it
+    /// may or may not have been.
     pub attempt: u32,
     /// The target that the caller specified.
     pub target: Target,

@@ -10,9 +10,10 @@
 //! 2. `complete` is at most the lowest position of a range.
 //!
 //! # Limits
-//! Watches have no identity: a query continues any watch of its node that has reached its revision,
-//! unless it is marked as a first one. A closed watch is not announced, so its position stays until
-//! [`Watches::shed`] or a sweep removes it. A watch without a position falls back to the history.
+//! Watches have no identity: unless a query is marked as the first of its watch, it continues any
+//! watch of the same node that has reached its revision. A closed watch is not announced, so its
+//! position stays until [`Watches::shed`] or a sweep removes it. A watch without a position falls
+//! back to the history.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -53,9 +54,10 @@ struct Range {
     complete: Revision,
     backlog: VecDeque<Arc<Changed>>,
     backlog_bytes: usize,
-    /// The last query of each watch, by the revision that it asked after.
+    /// The position of each watch: its last query, ordered by that query's `after` revision.
     positions: BTreeSet<(Revision, ReadId)>,
-    /// The positions that were answered, by the revision after which the next query will ask.
+    /// The positions whose query has been answered, ordered by the `after` revision expected in the
+    /// next query.
     answered: BTreeSet<(Revision, Peer, Revision, ReadId)>,
     /// Queries to wake at the next change.
     waiting: BTreeSet<ReadId>,

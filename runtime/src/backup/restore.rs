@@ -126,7 +126,7 @@ impl NewMember {
 pub(super) struct Site {
     pub(super) loader: Loader,
     pub(super) new: NewCluster,
-    /// Dropped after the loader, whose files it removes.
+    /// Declared after `loader` so that it is dropped later: dropping it removes the loader's files.
     directory: Unfinished,
 }
 

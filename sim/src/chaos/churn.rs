@@ -120,8 +120,9 @@ impl Chaos {
         true
     }
 
-    /// Copies a data directory. In each group known to the copy, it must lack two voters to decide
-    /// alone: otherwise no peer could distinguish its messages from those of the real group.
+    /// Copies a data directory, provided that each group in it has at least three voters. If the
+    /// copy could decide alone, no peer could distinguish its messages from those of the real
+    /// group.
     fn copy(&mut self, cluster: &Cluster, m: usize) -> bool {
         let machine = &cluster.sim.machines[m];
         let state = machine.state();
@@ -191,7 +192,7 @@ impl Chaos {
 
     /// The machine, if its disk may be lost.
     fn may_lose(&self, cluster: &Cluster, machine: Option<usize>) -> Option<usize> {
-        // Any shard may be about to have three replicas, which tolerate only one undetected loss.
+        // The plan may change any shard to three replicas, which tolerate only one undetected loss.
         if cluster.plan().replicates() && cluster.sim.oracle(|oracle| oracle.is_lost_linked()) {
             return None;
         }

@@ -1,5 +1,6 @@
-//! How operations ended. A cluster that answers "unknown" to everything would pass every other
-//! checker, so the share of `info` has a bound, and something must have happened at all.
+//! Checks the outcomes of operations. A cluster that answers "unknown" to everything would pass
+//! every other checker, so this one limits the share of unknown outcomes (`info`) and requires a
+//! minimum number of successes.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -6,7 +6,7 @@
 //! | `search.rs` | what can happen in a state, and the search |
 //! | `member.rs` | one replica with its disk and store, and what a step of it does |
 //! | `invariants.rs` | what must hold in every state |
-//! | `table.rs` | distinct things and their numbers |
+//! | `table.rs` | interning of values as numeric ids |
 //! | `configurations.rs` | the bounds that are searched |
 //!
 //! In each state any event may come next: a message in flight is delivered, and may stay in flight
@@ -52,7 +52,7 @@ pub struct Bounds {
     pub term: u64,
     /// Maximum messages in flight.
     pub in_flight: usize,
-    /// Batches that a disk has been given and not stored.
+    /// Maximum WAL batches that a disk has received but not yet made durable.
     pub unstored: usize,
     /// Entries in one append.
     pub append_entries: usize,
@@ -69,7 +69,8 @@ pub struct Times {
     pub crashes: u8,
     /// Messages that are delivered and stay in flight.
     pub repeats: u8,
-    /// Leader ticks. Without ticks and reads, a new leader's first heartbeats are lost too.
+    /// Leader ticks. If this and `reads` are both 0, all heartbeats are dropped, including a new
+    /// leader's first ones.
     pub beats: u8,
     /// Entries proposed.
     pub proposals: u8,
@@ -126,13 +127,13 @@ impl Times {
 pub struct Report {
     /// Distinct states.
     pub states: usize,
-    /// Steps from one to another, those to states that were known included.
+    /// Transitions between states, including those to states already visited.
     pub transitions: u64,
     /// Steps to the farthest state.
     pub depth: usize,
     /// Distinct states of a single replica.
     pub members: usize,
-    /// Distinct pairs of those and an input: how often the real code ran.
+    /// Distinct pairs of replica state and input, which is how often the real code ran.
     pub runs: usize,
     /// Wall time.
     pub took: Duration,

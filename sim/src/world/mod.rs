@@ -76,7 +76,7 @@ pub struct Pace {
     /// One in this number of acknowledgements is checked by recovering a copy of the disk; 0
     /// disables the check.
     pub promise_sample: u64,
-    /// Each node asks others about this often; 0: never.
+    /// The approximate interval between the requests that each node sends; 0 disables them.
     #[serde(default)]
     pub requests: Nanos,
     /// A member compacts its WAL on request about this often; 0: never.
@@ -85,15 +85,17 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// True when connections carry large bodies and streams beside everything else.
+    /// Whether the queues and windows of connections are big enough for large request bodies and
+    /// streams.
     pub(crate) fn is_wide(&self) -> bool {
         self.queue_bytes >= WIDE_QUEUE && self.window_bytes >= WIDE_WINDOW
     }
 }
 
-/// Requests have a window of 4 MiB on each connection; a queue of less is closed when it is used.
+/// The request window of a connection, 4 MiB. A full window would overflow a smaller queue and
+/// close the connection.
 const WIDE_QUEUE: usize = 4 << 20;
-/// Less would carry no large body in the time that a caller has.
+/// With a smaller window, a large body would not arrive before the caller's deadline.
 const WIDE_WINDOW: usize = 64 << 10;
 
 /// The observers of a run.
@@ -215,20 +217,20 @@ impl Sim {
         (0..self.machines.len()).filter(serves).collect()
     }
 
-    /// Keeps a line about a machine.
+    /// Adds a line of text about a machine to the trace.
     pub fn say(&self, machine: usize, words: String) {
         let now = self.now();
         self.trace(|trace| trace.line(machine, now, What::Said(words)));
     }
 }
 
-/// The member that a machine is.
+/// The member id that corresponds to a machine index.
 #[must_use]
 pub fn member_id(machine: usize) -> MemberId {
     MemberId(ring_core::ids::len_u64(machine) + 1)
 }
 
-/// The machine that a member is.
+/// The machine index that corresponds to a member id.
 #[must_use]
 pub fn machine_of(member: MemberId) -> usize {
     ring_core::ids::len_usize(member.0 - 1)

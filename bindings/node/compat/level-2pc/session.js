@@ -53,7 +53,8 @@ class Session {
   }
 
   /**
-   * Adds the database's own keys at its first start in this cluster, and then follows.
+   * Imports the database's keys at its first start in this cluster, then applies the cluster's
+   * changes to it.
    * @param {{ name: string, initial: string[] } | undefined} member undefined: a client
    * @returns {Promise<void>}
    */

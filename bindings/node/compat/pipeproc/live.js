@@ -19,7 +19,7 @@ const { checkTopic, encodeLogs } = require('./logs.js');
  * @property {import('../../index.js').Subscription} subscription
  */
 
-/** Milliseconds: the wait of one call for logs, and the pause after an error. */
+/** Milliseconds: how long one claim waits for records, and the pause after an error. */
 const [LONG_WAIT, PAUSE] = [30_000, 500];
 /** Milliseconds after which logs that were not acked come again. */
 const RECLAIM_TIMEOUT = 10_000;
@@ -49,7 +49,7 @@ class Live {
   constructor(options, current) {
     this.#options = { ...options };
     this.#current = current;
-    // A failure is reported by the call that tries again.
+    // Ignore a failure here: the next call subscribes again and reports it.
     this.#subscribe().catch(nothing);
   }
 

@@ -117,7 +117,8 @@ class Program extends EventEmitter {
   }
 
   /**
-   * Cuts the program's own connections and datagrams to exactly these ports, until the next call.
+   * Blocks the program's outgoing connections and datagrams to these ports. Replaces the previous
+   * list.
    * @param {number[]} ports
    */
   block(ports) {

@@ -56,7 +56,8 @@ impl Issued {
         let text = read_if_there(&path)?.unwrap_or_default();
         // A damaged file must not block the renewal that replaces it.
         let placed = Certificate::parse_all(&path, &text).unwrap_or_default();
-        // Release 0.1.0 records nothing. Its certificates are written with the next record.
+        // Release 0.1.0 did not record certificates. Add this one, so that the next `record` saves
+        // it.
         if !placed.is_empty() && !self.text.contains(text.trim()) {
             self.text.extend([text.trim(), "\n"]);
         }

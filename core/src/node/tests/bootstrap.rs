@@ -120,7 +120,8 @@ fn three_members_discover_each_other_and_bootstrap_one_cluster() {
 fn a_proposer_on_a_copy_voids_nothing() {
     for restarts in [false, true] {
         let mut cluster = expecting(3, &[0, 1, 2]);
-        // The writes of each member from the time when it may dial.
+        // Let each member complete the first write, which it needs in order to dial. Then stall all
+        // disks.
         cluster.until(|cluster| {
             cluster.members.iter().all(|member| member.node.log.stored() > LogSeq(0))
         });
@@ -161,8 +162,9 @@ fn a_proposer_on_a_copy_voids_nothing() {
     }
 }
 
-/// If a listed member is disconnected when the genesis is persisted, its next handshake sets its
-/// start. An earlier start from a copy of its data directory does not count.
+/// If an initial member is disconnected when the genesis is persisted, its start counter is taken
+/// from its next handshake. A counter seen earlier, from a copy of its data directory, is
+/// discarded.
 #[test]
 fn an_earlier_start_of_a_disconnected_member_does_not_count() {
     let mut cluster = expecting(3, &[0, 1, 2]);
@@ -250,7 +252,7 @@ fn later_members_join() {
 fn a_crash_at_any_moment_only_delays_bootstrap() {
     for turns in (0..36).step_by(3) {
         let mut cluster = expecting(3, &[0, 1, 2]);
-        // From deadline to deadline until all are connected; then turn by turn.
+        // Run until all members are connected, then step one turn at a time.
         cluster.run(Duration::from_millis(60));
         for _ in 0..turns {
             cluster.step(Duration::from_millis(20));

@@ -40,8 +40,8 @@ fn ack(Claimed { token, .. }: &Claimed) -> Op<Bytes> {
     Op::Topic { topic: token.topic.clone(), op }
 }
 
-/// A claim for one record from these shards' procs. Claims of a proc that it creates never time
-/// out.
+/// A request to claim one record from these shards' procs. If it creates a proc, that proc has no
+/// claim timeout.
 fn wish(shards: &[u32], wait: Duration) -> ClaimWish {
     let create = || Some((Offset::All, ProcRules { reclaim_timeout: None, ..Default::default() }));
     let source =
@@ -134,7 +134,8 @@ impl Cluster {
     }
 }
 
-/// Holds on the leader, both followers and a client, even after the query has been renewed.
+/// The caller is the leader, each follower and a client in turn. The longer wait outlasts a renewal
+/// of the query.
 #[test]
 fn a_waiting_claim_writes_nothing_and_a_commit_wakes_it_at_once() {
     for (member, idle) in (0..=CALLER).flat_map(|member| [(member, MOMENT), (member, SECOND * 9)]) {
@@ -365,7 +366,7 @@ fn a_claim_is_released_after_an_outage_that_outlasts_the_session() {
     assert_eq!(cluster.claimed(SECOND * 15, 0, next).reclaims, 0);
 }
 
-/// The node is gone in the turn in which its `Close` is answered.
+/// The node is disconnected in the same turn in which its `Close` completes.
 #[test]
 fn a_close_after_each_turn_leaves_no_subscription_and_no_claim_without_a_caller() {
     for turns in 0..16 {

@@ -6,7 +6,7 @@ use super::*;
 use crate::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
 use crate::shard::ttl::Life;
 
-/// An entry removes 2,000: 1,000 before its commands, and 1,000 after them.
+/// More keys than two entries can remove. Each removes 1,000 before its commands and 1,000 after.
 const KEYS: u64 = 5000;
 
 /// All keys have just expired, and the first entry since then has been applied.
@@ -21,7 +21,7 @@ fn expiring(version: u8) -> Shard {
     shard
 }
 
-/// Whether expired keys remain, and the reads that were answered.
+/// Applies an empty entry. Returns whether expired keys remain, and the reads that were answered.
 fn tick(shard: &mut Shard) -> (bool, Vec<(u64, Answer)>) {
     let done = shard.done(SECOND, Vec::new());
     let StoreDone::Applied { news, .. } = &done[0] else { panic!("{done:?}") };

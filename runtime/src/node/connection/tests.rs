@@ -367,7 +367,8 @@ async fn an_awaited_message_is_confirmed_after_its_last_byte() {
     assert!(is_confirmed().await, "later messages do not count");
 }
 
-/// Their sender retransmits them, and its leases need the connection.
+/// Dropping them is safe because their sender retransmits. Closing the connection would endanger
+/// the sender's leases.
 #[test]
 fn large_writes_beyond_the_queue_are_dropped_and_the_connection_stays() {
     let (link, _far) = open_link();

@@ -1,5 +1,5 @@
-//! The model of a restore with another number of shards. It moves its own state by its own
-//! placement, and never reads the backup's bytes.
+//! The reference model of a restore with a different number of shards. It redistributes the model's
+//! state with an independent placement function, and never reads the backup's bytes.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +47,7 @@ impl Content {
     }
 }
 
-/// The partition in front of a name, or else the name.
+/// The partition that decides a name's shard: its `{partition}` prefix, or else the whole name.
 fn beside(name: &[u8]) -> &[u8] {
     let inner = name.strip_prefix(b"{").filter(|rest| rest.contains(&b'}'));
     let inner = inner.and_then(|rest| rest.split(|byte| *byte == b'}').next());

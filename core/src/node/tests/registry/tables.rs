@@ -130,8 +130,8 @@ fn a_former_member_does_not_come_back_on_a_copy() {
     }
 }
 
-/// A member also tracks an initial member's start that it saw before it knew the cluster, and
-/// refuses a copy that lacks that start.
+/// A joining member records the start of an initial member that it saw before it learned the
+/// genesis. It then refuses a copy of that member's data directory that lacks this start.
 #[test]
 fn a_new_member_tracks_the_start_of_the_peer_that_admitted_it() {
     let mut cluster = Cluster::alone();
@@ -161,8 +161,8 @@ fn a_new_member_tracks_the_start_of_the_peer_that_admitted_it() {
     assert_eq!(cluster.members[0].halt, Some(Halt::RolledBack { seen: boot }));
 }
 
-/// Starts on another data directory do not count against an initial member, because that directory
-/// may have used the same id.
+/// A start seen from another data directory is not attributed to an initial member, even if that
+/// directory used the same member id.
 #[test]
 fn starts_on_another_directory_do_not_count() {
     for (birth, counts) in [(0, true), (1, false)] {
@@ -330,7 +330,7 @@ fn a_batch_holds_one_table() {
     assert!(at(tables[0]) < dropped && dropped < made);
 }
 
-/// A queued snapshot starts when the snapshots ahead of it end with their group.
+/// Dropping a replica closes its snapshots, so that a queued snapshot of another group starts.
 #[test]
 fn a_dropped_replica_makes_room_for_other_snapshots() {
     use crate::ids::SnapshotId;

@@ -119,7 +119,8 @@ fn removed_records_are_deleted_in_steps_even_after_a_restart_or_snapshot() {
     }
 }
 
-/// Each commit has an ack, and several blocks in two topics. The store is full at each batch.
+/// Each commit has an ack, and several blocks in two topics. The test lets the store run out of
+/// space at each batch in turn.
 #[test]
 fn a_full_store_leaves_all_of_a_commit_or_nothing() {
     let mut bench = Bench::with_proc(ProcRules::default());
