@@ -1,4 +1,4 @@
-# verify changes nothing; fix does.
+# `make verify` changes no source file. `make fix` does.
 
 SEED ?= 1
 N ?= 100
@@ -13,22 +13,22 @@ fix:
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged -- -D warnings
 	cargo fmt --all
 
-# One seed of the simulator again: make sim SEED=42
+# Replays one simulator seed: make sim SEED=42
 sim:
 	cargo run --release -p sim --bin swarm -- --seed $(SEED)
 
-# Many seeds, from a new place each time: make swarm N=1000
+# Runs many seeds, from a different first seed each time: make swarm N=1000
 swarm:
 	cargo run --release -p sim --bin swarm -- --seeds $(N) --jobs 2
 
-# include/ring.h and include/ring.cdef.h from the sources of ffi.
+# Generates include/ring.h and include/ring.cdef.h from the sources of ffi.
 header:
 	RING_WRITE_HEADER=1 cargo test -p ring-ffi --test header the_header_is_fresh
 
-# The C library, its header and the command: make install PREFIX=/usr/local DESTDIR=
+# Installs the C library, its header and the command: make install PREFIX=/usr/local DESTDIR=
 install:
 	@PREFIX="$(PREFIX)" DESTDIR="$(DESTDIR)" BUILT="$(BUILT)" bindings/c/install
 
-# Every way to install libring, in clean folders, with the quick start of each language.
+# Tests every installation method in a clean directory, with the quick start of each language.
 packages:
 	tests/packages/all

@@ -1,7 +1,7 @@
-"""Builds the module that calls libring, and lays libring.so beside it.
+"""Builds the extension module that calls libring, and copies libring.so next to it.
 
-The library is looked for in this order: in RING_LIB_DIR (its header in RING_INCLUDE_DIR), in the
-checkout that this folder is part of, where cargo builds it, and with pkg-config.
+The search order for the library is: RING_LIB_DIR (with the header in RING_INCLUDE_DIR), the
+enclosing checkout, where cargo builds it, and pkg-config.
 """
 
 import json
@@ -24,7 +24,7 @@ SOURCES = HERE / "src" / "libring"
 
 
 class Library(NamedTuple):
-    """Where libring.so and its headers are."""
+    """The locations of libring.so and its headers."""
 
     file: Path
     include: Path
@@ -56,7 +56,7 @@ def find_library() -> Library:
 
 
 def build_library() -> Path:
-    """Has cargo build the library of this checkout; says where it is."""
+    """Builds the library of this checkout with cargo, and returns its path."""
     cargo = shutil.which("cargo")
     if cargo is None:
         fail(
@@ -87,19 +87,19 @@ def ask_pkg_config() -> Library | None:
 
 
 def read_elf(tool: str, option: str, file: Path) -> str:
-    """What a tool of binutils, which every C compiler comes with, says of a file."""
+    """Returns the output of a binutils tool for a file. Every C compiler comes with binutils."""
     return subprocess.check_output(
         [tool, option, str(file)], text=True, env={**os.environ, "LC_ALL": "C"}
     )
 
 
 def strip(file: Path) -> None:
-    """Removes what only debuggers read."""
+    """Removes debug information and symbols."""
     subprocess.run(["strip", str(file)], check=True)
 
 
 def without_home(library: bytes) -> bytes:
-    """The library, where messages do not tell in whose home cargo keeps its sources."""
+    """Removes cargo's home directory from the source paths in the library's messages."""
     home = os.environ.get("CARGO_HOME") or os.path.expanduser("~/.cargo")
     return library.replace(home.encode() + b"/", b"/cargo".ljust(len(home.encode()), b"/") + b"/")
 
@@ -122,7 +122,7 @@ class BuildExt(build_ext):
         source = build / "_ring.c"
         ffi.emit_c_code(str(source))
 
-        # Linked by the name under which it lies in the package.
+        # Link against the name that the library has in the package.
         soname = re.search(r"SONAME.*\[(.+)\]", read_elf("readelf", "-d", library.file))
         name = soname[1] if soname else "libring.so"
         linked = build / "libring.so"
@@ -133,14 +133,14 @@ class BuildExt(build_ext):
         module.sources = [str(source)]
         module.include_dirs = [str(library.include)]
         module.library_dirs = [str(build)]
-        self.force = True  # what an earlier build left may be linked with another library
+        self.force = True  # the output of an earlier build may be linked with another library
         super().run()
         built = Path(self.get_ext_fullpath("libring._ring"))
         strip(built)
         shutil.copy2(linked, built.with_name(name))
 
     def build_extensions(self) -> None:
-        # Python's own settings may name folders of this machine, where libraries are looked for.
+        # Python's build settings may add library search paths of the build machine.
         linker = self.compiler.linker_so
         self.compiler.linker_so = [word for word in linker if not word.startswith("-Wl,-rpath")]
         super().build_extensions()
@@ -161,7 +161,7 @@ class BuildExt(build_ext):
 
 
 class BdistWheel(bdist_wheel):
-    """Names the oldest glibc that the compiled files run with, as package indexes ask."""
+    """Tags the wheel with the oldest glibc that its binaries support, as indexes require."""
 
     def get_tag(self) -> tuple[str, str, str]:
         python, abi, platform = super().get_tag()

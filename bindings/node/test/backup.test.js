@@ -10,10 +10,10 @@ const { Worker } = require('node:worker_threads');
 const { checkBackup, listBackup, open, recover, restore } = require('../index.js');
 const { makeFolder, neighbours, openOne, openTwo, runAlone } = require('./nodes.js');
 
-/** Calls as no type checker would let them pass. @param {unknown} value @returns {any} */
+/** Bypasses the type checker. @param {unknown} value @returns {any} */
 const any = (value) => value;
 
-/** A backup with one of each. @param {import('node:test').TestContext} t */
+/** Creates a backup with each kind of data. @param {import('node:test').TestContext} t */
 async function saved(t) {
   const [node, folder] = [await openOne(t), makeFolder(t)];
   const revision = await node.partition('users').put('ada', 'countess');
@@ -24,7 +24,7 @@ async function saved(t) {
   return { node, folder, file, revision, summary: await node.backup(file) };
 }
 
-test('a backup says what it holds, also to a process without a node', async (t) => {
+test('the contents of a backup can be read, also in a process without a node', async (t) => {
   const begun = Date.now();
   const { file, summary } = await saved(t);
   assert.equal(summary.bytes, fs.statSync(file).size);
@@ -80,7 +80,7 @@ test('the large numbers of a restored cluster stay exact, and it can be recovere
   assert.deepEqual([cluster, shards.length, shards[0].source], ['second', 4, first.data]);
 });
 
-test('bad files and arguments have their codes', async (t) => {
+test('bad files and arguments fail with the right codes', async (t) => {
   const { node, folder, file, summary } = await saved(t);
   fs.truncateSync(file, summary.bytes - 1);
   await assert.rejects(checkBackup(file), { code: 'RING_BAD_BACKUP', outcomeUnknown: false });
@@ -99,7 +99,7 @@ test('bad files and arguments have their codes', async (t) => {
   }
 });
 
-test('a signal, an error of `onProgress` and a close end a backup that is stuck', async (t) => {
+test('a signal, an error in `onProgress` or a close ends a stalled backup', async (t) => {
   const [{ member, client }, folder] = [await openTwo(t), makeFolder(t)];
   await member.close();
   const ends = async (/** @type {object} */ options, /** @type {object} */ error) => {

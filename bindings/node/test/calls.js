@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Operations by their numbers, for those that only the library for tests has.
+// Runs operations by number, for operations that exist only in the test build of the library.
 
 const addon = require('../lib/addon.js');
 const { Calls } = require('../lib/calls.js');
@@ -13,7 +13,7 @@ const [ECHO, PANIC_HERE, PANIC_THERE] = [0xf001, 0xf002, 0xf003].map((op) => ({
   read,
 }));
 
-/** A node without the API on top of it. */
+/** Opens a node without the public API. */
 async function openCalls() {
   const calls = new Calls();
   const { numbers, texts, members, join, tags, limits } = options.read({

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The child process of a test: it has a node of its own.
+// A child process that opens its own node.
 
 const { open } = require('../index.js');
 

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Backups, and the number of replicas: a part of conform.js.
+// The calls of conform.js for backups and the replica count.
 
 const { checkBackup, listBackup, recover, restore } = require('../index.js');
 

@@ -1,11 +1,11 @@
 // @ts-check
 'use strict';
-// Topics and procs: a part of conform.js.
+// The calls of conform.js for topics and procs.
 
 /** @typedef {import('../index.js').RingNode} RingNode */
 /** @typedef {import('./conform.js').Args} Args */
 
-/** Each call, and how it is spelled here. */
+/** The Node.js name of each call. */
 const SPELLINGS = {
   commit: 'topic.commit',
   commit_all: 'topic.commitAll',

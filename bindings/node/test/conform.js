@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
-// The driver of tests/conformance: a call on each line of its input, its answer on a line of its
-// output. tests/conformance/README.md has the calls and their answers.
+// The Node.js driver for tests/conformance. It reads one call per input line and writes one response
+// per output line. tests/conformance/README.md lists the calls and their responses.
 
 const { once } = require('node:events');
 const readline = require('node:readline');
@@ -16,7 +16,7 @@ const { TOPIC_CALLS } = require('./conform-topics.js');
 /** @typedef {import('../index.js').Watch} Watch */
 /** @typedef {[name: string, value: unknown]} Pair */
 
-/** A pair's value: texts with commas between them, every other byte that is not plain as `%XX`. */
+/** Encodes a value, and escapes each byte that is not a plain character as `%XX`. */
 const encode = (/** @type {unknown} */ value) => {
   const bytes = value instanceof Uint8Array ? Buffer.from(value) : Buffer.from(String(value));
   return [...bytes]
@@ -38,7 +38,7 @@ function decode(text) {
   );
 }
 
-/** The pairs of a call. */
+/** The `name=value` arguments of a call. */
 class Args {
   /** @param {string[]} words */
   constructor(words) {
@@ -83,13 +83,13 @@ class Args {
   }
 }
 
-/** What a node of this driver has told, and what it is still to be asked for. */
+/** A node of this driver, with its events and the state that later calls use. */
 class Host {
   /** @type {{ [kind: string]: number }} */
   events = {};
   /** @type {Buffer[]} */
   notes = [];
-  /** The number of requests that reached handlers that wait. */
+  /** The number of requests that reached a `wait` handler. */
   waiting = 0;
   /** @type {{ [key: string]: Promise<unknown> }} */
   tracked = {};
@@ -124,7 +124,7 @@ class Host {
   }
 
   /**
-   * Waits until something is there.
+   * Waits until `look` returns a value.
    * @template T
    * @param {() => T | undefined | false} look
    * @returns {Promise<T>}
@@ -138,7 +138,7 @@ class Host {
   }
 }
 
-/** The kinds of events that a driver is asked for, by the names that they have here. */
+/** Maps Node.js event names to the event kinds of the suite. */
 const KINDS = { steal: 'steal', member: 'state' };
 
 /** @type {Map<string, Host>} */
@@ -147,7 +147,7 @@ const hosts = new Map();
 const upper = (/** @type {Buffer} */ text) =>
   Buffer.from(text.map((byte) => (byte >= 0x61 && byte <= 0x7a ? byte - 0x20 : byte)));
 
-/** What handlers do. @type {{ [does: string]: (host: Host) => Handler }} */
+/** Handlers by name. @type {{ [does: string]: (host: Host) => Handler }} */
 const DOES = {
   upper: () => (request, response) => {
     response.headers = Object.fromEntries(request.rawHeaders);
@@ -202,10 +202,10 @@ function expectOf(args) {
 const holdOf = (args) => ({ wait: args.number('wait_ms'), lease: args.number('lease_ms') });
 
 /**
- * Keeps a lease under its name.
+ * Stores a lease under its name.
  * @param {Host} host
  * @param {Args} args
- * @param {Lease | undefined} lease undefined: others hold it
+ * @param {Lease | undefined} lease undefined if the permits are taken
  * @returns {Pair[]}
  */
 function keep(host, args, lease) {
@@ -223,7 +223,7 @@ const requestOf = (args) => ({
 });
 
 /**
- * Each call: how this language spells it, and what it does. It answers pairs, or nothing.
+ * The Node.js name and the implementation of each call. A call returns pairs or nothing.
  * @type {{ [call: string]: [spelling: string, run: (host: Host, args: Args) => any] }}
  */
 const CALLS = {
@@ -277,7 +277,7 @@ const CALLS = {
           resolve([['next', next]]);
         };
         const tracked = host.node.track(key, { onNext });
-        tracked.catch(reject); // a key that is not this node's
+        tracked.catch(reject); // this node does not own the key
       });
     },
   ],
@@ -286,8 +286,8 @@ const CALLS = {
     async (host, args) => {
       const key = args.text('key');
       const replica = host.node.replica(key);
-      replica.catch(() => {}); // `replicated` says it
-      if (host.node.isMine(key)) await replica; // which is refused
+      replica.catch(() => {}); // `replicated` reports the error
+      if (host.node.isMine(key)) await replica; // rejects for a key that this node owns
       host.replicated[key] = replica;
     },
   ],
@@ -592,7 +592,7 @@ const CALLS = {
 };
 
 /**
- * Calls that only tests make: they use what others began.
+ * Test-only calls, which use the state of earlier calls.
  * @type {{ [call: string]: (host: Host, args: Args) => any }}
  */
 const STEPS = {

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The programs of the manual run as they are printed.
+// Runs the programs in the documentation unchanged.
 
 const assert = require('node:assert/strict');
 const { execFile, spawn } = require('node:child_process');
@@ -26,7 +26,7 @@ function programsOf(page) {
 }
 
 /**
- * Runs a program in a folder that has the package, and answers what it prints.
+ * Runs a program in a directory that has the package, and returns its output.
  * @param {import('node:test').TestContext} t
  * @param {string} program
  */
@@ -41,7 +41,7 @@ async function run(t, program) {
   return out;
 }
 
-/** A port with free ones behind it, for a moment. @returns {Promise<number>} */
+/** Returns a port that was free a moment ago. @returns {Promise<number>} */
 async function findPort() {
   const server = net.createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
@@ -51,12 +51,12 @@ async function findPort() {
   return port;
 }
 
-test('the quick start prints what the manual says', async (t) => {
+test('the quick start prints the documented output', async (t) => {
   assert.equal(PROGRAMS.length, 6);
   assert.equal(await run(t, PROGRAMS[0]), 'ada: countess\nhello, Ada\n');
 });
 
-test('so do the programs with leases', async (t) => {
+test('the programs with leases print the documented output', async (t) => {
   assert.equal(await run(t, PROGRAMS[2]), 'one of five\nalone, with token 1\n');
   assert.equal(await run(t, PROGRAMS[3]), '10.0.0.1:80 leads\nnobody leads\n');
   const [program, ...others] = programsOf('docs/guide/semaphores.md');
@@ -64,23 +64,23 @@ test('so do the programs with leases', async (t) => {
   assert.equal(await run(t, program), 'saved with token 1\n');
 });
 
-test('the program of the page about semaphores prints what it says', async (t) => {
+test('the program of the semaphore guide prints the documented output', async (t) => {
   const page = fs.readFileSync(path.join(ROOT, 'docs/guide/semaphores.md'), 'utf8');
   const [program] = [...page.matchAll(/^```js\n(.*?)^```/gms)].map(([, text]) => text);
   assert.equal(await run(t, program), 'saved with token 1\n');
 });
 
-test('the transfer of the page about transactions prints what it says', async (t) => {
+test('the transfer of the transaction guide prints the documented output', async (t) => {
   const [program, ...others] = programsOf('docs/guide/transactions.md');
   assert.equal(others.length, 0);
   assert.equal(await run(t, program), '70 left\n');
 });
 
-test('the pipeline of the page about topics prints what it says', async (t) => {
+test('the pipeline of the topic guide prints the documented output', async (t) => {
   assert.equal(await run(t, programsOf('docs/guide/topics.md')[0]), 'HELLO\nWORLD\n');
 });
 
-test('the counter of the key-value guide prints what the guide says', async (t) => {
+test('the counter of the key-value guide prints the documented output', async (t) => {
   assert.equal(await run(t, programsOf('docs/guide/kv.md')[0]), 'visits: 1\n');
 });
 
@@ -119,11 +119,11 @@ test('the backup of the manual is restored', async (t) => {
   assert.equal(await run(t, PROGRAMS[4]), 'countess\n');
 });
 
-test('the program with a transport prints what the manual says', async (t) => {
+test('the program with a transport prints the documented output', async (t) => {
   assert.equal(await run(t, PROGRAMS[5]), 'countess\n');
 });
 
-test('the client of the manual talks to `ring dev`', async (t) => {
+test('the client of the manual connects to `ring dev`', async (t) => {
   const data = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
   const port = await findPort();
   const dev = spawn(findBuilt('ring', 'ring-cli'), [

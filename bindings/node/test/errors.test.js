@@ -7,7 +7,7 @@ const { test } = require('node:test');
 const { open, RingError } = require('../index.js');
 const { findBuilt, lonely, makeFolder, openOne, openTwo } = require('./nodes.js');
 
-/** Calls as no type checker would let them pass. @param {unknown} value @returns {any} */
+/** Bypasses the type checker. @param {unknown} value @returns {any} */
 const any = (value) => value;
 
 test('a wrong option is a TypeError that names the field', async () => {
@@ -61,7 +61,7 @@ test('an option that the library refuses is a TypeError, too', async () => {
   });
 });
 
-test('a wrong argument is a TypeError that names it, and rejects where a promise is due', async (t) => {
+test('a wrong argument is a TypeError that names it, and async calls reject', async (t) => {
   const node = await openOne(t);
   const users = node.partition('users');
   /** @type {[string, () => unknown][]} */
@@ -140,7 +140,7 @@ test('a wrong argument is a TypeError that names it, and rejects where a promise
   }
 });
 
-test('what the library refuses it explains', async (t) => {
+test('the library explains why it rejects a call', async (t) => {
   const users = (await openOne(t)).partition('users');
   const invalid = { name: 'RingError', code: 'RING_INVALID', outcomeUnknown: false };
   await assert.rejects(users.put('x'.repeat(65 << 10), ''), { ...invalid, message: /key/ });
@@ -148,7 +148,7 @@ test('what the library refuses it explains', async (t) => {
   assert.equal(await users.get('x'), undefined);
 });
 
-test('a node that cannot open says why', async (t) => {
+test('a failed open reports its cause', async (t) => {
   const { join } = lonely(t);
   await assert.rejects(open({ client: true, join, openTimeout: 200 }), {
     name: 'RingError',
@@ -161,7 +161,7 @@ test('a node that cannot open says why', async (t) => {
   });
 });
 
-test('a signal cancels a call, which says whether it may have happened', async (t) => {
+test('a signal cancels a call, and the error shows if the outcome is unknown', async (t) => {
   const { client, member } = await openTwo(t);
   member.handle('wait', () => new Promise(() => {}));
   const reason = new Error('enough');
@@ -174,7 +174,7 @@ test('a signal cancels a call, which says whether it may have happened', async (
     assert.equal(error.cause, reason);
     return true;
   });
-  // Both take the same way, so the first has come when the second is answered.
+  // Both requests take the same path, so the first has arrived when the second completes.
   member.handle('seen', () => controller.abort(reason));
   await client.request('key', 'seen');
   await rejected;
@@ -203,7 +203,7 @@ test('a call ends at its deadline', async (t) => {
   });
 });
 
-test('more calls than `maxInflight` are refused, the others end', async (t) => {
+test('calls beyond `maxInflight` are rejected, and the others complete', async (t) => {
   const node = await openOne(t, { maxInflight: 10 });
   const users = node.partition('users');
   const puts = await Promise.allSettled(
@@ -214,7 +214,7 @@ test('more calls than `maxInflight` are refused, the others end', async (t) => {
   assert.equal((await users.info()).keys, 1000 - refused.length);
 });
 
-test('a call beyond the right of the keys is denied', async (t) => {
+test('a call that exceeds the permission of the keys is denied', async (t) => {
   const keys = makeFolder(t);
   const names = ['--member', 'a', '--client', 'x', '--right', 'read'];
   execFileSync(findBuilt('ring', 'ring-cli'), ['keys', 'new', keys, ...names]);

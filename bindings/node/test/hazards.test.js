@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// What has gone wrong in bindings of this kind: ends of nodes, threads and processes, at bad times.
+// Common hazards of native bindings: nodes, threads and processes that end at awkward times.
 
 const assert = require('node:assert/strict');
 const { execFileSync, fork } = require('node:child_process');
@@ -12,7 +12,7 @@ const { lonely, openOne, runAlone } = require('./nodes.js');
 
 const MEMORY = { memory: true, shards: 4 };
 
-test('whatever is under way when a node closes ends', async () => {
+test('pending operations end when their node closes', async () => {
   const node = await open(MEMORY);
   const users = node.partition('users');
   node.handle('wait', () => new Promise(() => {}));
@@ -31,7 +31,7 @@ test('whatever is under way when a node closes ends', async () => {
   }
 });
 
-test('a node is closed once, however often that is asked', async () => {
+test('closing a node is idempotent', async () => {
   const node = await open(MEMORY);
   const [first, second] = [node.close(), node.close()];
   assert.equal(first, second);
@@ -40,7 +40,7 @@ test('a node is closed once, however often that is asked', async () => {
   await node[Symbol.asyncDispose]();
 });
 
-test('a closed node refuses what is asked of it', async () => {
+test('a closed node rejects calls', async () => {
   const node = await open(MEMORY);
   const users = node.partition('users');
   node.handle('greet', () => 'hello');
@@ -61,7 +61,7 @@ test('a closed node refuses what is asked of it', async () => {
   assert.equal(node.unhandle('greet'), true);
 });
 
-test('a child process has a node of its own, and nothing of its parent', async (t) => {
+test('a child process opens its own node and inherits nothing from its parent', async (t) => {
   const node = await openOne(t, { listen: '127.0.0.1:0' });
   const child = fork(require.resolve('./child.js'));
   const [found] = await once(child, 'message');
@@ -76,7 +76,7 @@ test('a child process has a node of its own, and nothing of its parent', async (
   assert.equal(await node.partition('users').get('ada'), undefined);
 });
 
-test('a worker that is terminated takes its nodes with it, whatever they do', async (t) => {
+test('terminating a worker stops its nodes in any state', async (t) => {
   const program = () => `
     const { open } = require(${JSON.stringify(require.resolve('../index.js'))});
     const { parentPort } = require('node:worker_threads');
@@ -98,7 +98,7 @@ test('a worker that is terminated takes its nodes with it, whatever they do', as
   }
 });
 
-test('a process ends by itself when nothing is pending, with nodes open or closed', async () => {
+test('a process exits when nothing is pending, with nodes open or closed', async () => {
   const out = await runAlone(`
     const closed = await open({ memory: true });
     await closed.close();
@@ -108,7 +108,7 @@ test('a process ends by itself when nothing is pending, with nodes open or close
   assert.equal(out, 'done\n');
 });
 
-test('what nobody reads keeps no process alive whose node is closed', async () => {
+test('an unread watch or observer keeps no process alive after the close', async () => {
   const out = await runAlone(`
     const node = await open({ memory: true });
     await node.partition('users').watch().ready();
@@ -119,14 +119,14 @@ test('what nobody reads keeps no process alive whose node is closed', async () =
   assert.equal(out, 'false true\n');
 });
 
-test('a lease alone keeps no process alive', async () => {
+test('a lease alone does not keep a process alive', async () => {
   const out = await runAlone(`
     const node = await open({ memory: true });
     console.log((await node.lock('door').acquire()).isHeld);`);
   assert.equal(out, 'true\n');
 });
 
-test('a node that was given up while it opened disturbs nobody', async (t) => {
+test('an aborted open rejects, and the process exits cleanly', async (t) => {
   const program = () => `
     const controller = new AbortController();
     const opening = open({ ...${JSON.stringify(lonely(t))}, signal: controller.signal });
@@ -137,7 +137,7 @@ test('a node that was given up while it opened disturbs nobody', async (t) => {
   }
 });
 
-test('a process lives while it has a handler, a stream or a node that it holds', async () => {
+test('a handler, a stream or a referenced node keeps a process alive', async () => {
   // The timer alone does not keep the process alive.
   const later = (/** @type {string} */ run) =>
     `setTimeout(() => { console.log('alive'); ${run} }, 200).unref();`;
@@ -166,7 +166,7 @@ test('a process may exit at any time', async (t) => {
   for (let round = 0; round < 5; round++) await runAlone(`${busy()} process.exit();`);
 });
 
-test('what a listener throws is the application’s, and no other event is lost', async () => {
+test('an exception in a listener reaches the application, and no event is lost', async () => {
   const out = await runAlone(`
     const errors = new Set();
     process.on('uncaughtException', (error) => errors.add(error.message));
@@ -182,9 +182,9 @@ test('what a listener throws is the application’s, and no other event is lost'
   assert.equal(out, 'close,log,steal\n');
 });
 
-test('a thousand rounds of open and close leave nothing behind', () => {
-  // A process of its own with one arena of malloc, measured after a collection: garbage, earlier
-  // tests and the number of cores must not count.
+test('a thousand rounds of open and close leak nothing', () => {
+  // Measure in a separate process with one malloc arena, after a garbage collection, so that
+  // garbage, earlier tests and the number of cores do not affect the result.
   const program = require.resolve('./rounds.js');
   const env = { ...process.env, MALLOC_ARENA_MAX: '1' };
   const out = execFileSync(process.execPath, ['--expose-gc', program], { env, encoding: 'utf8' });
@@ -195,7 +195,7 @@ test('a thousand rounds of open and close leave nothing behind', () => {
   assert.ok(grown < 50, `${grown.toFixed()} MiB more`);
 });
 
-test('the event loop goes on while a node opens, works and closes', async (t) => {
+test('the event loop keeps running while a node opens, works and closes', async (t) => {
   let [last, longest, turns] = [performance.now(), 0, 0];
   let isOver = false;
   const beat = () => {
@@ -219,6 +219,6 @@ test('the event loop goes on while a node opens, works and closes', async (t) =>
   await assert.rejects(opening, { name: 'AbortError' });
   isOver = true;
   assert.ok(turns > 20, `${turns} turns`);
-  // Far more than a turn takes on a busy machine, and less than any wait of the library.
+  // 3 s is far longer than a turn on a busy machine, and shorter than any wait in the library.
   assert.ok(longest < 3000, `${longest.toFixed()} ms without a turn`);
 });

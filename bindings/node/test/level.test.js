@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The whole suite of abstract-level.
+// Runs the full test suite of abstract-level.
 
 const tape = require('tape');
 // @ts-ignore: it has no types

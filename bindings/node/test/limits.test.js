@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Limits by name: declared as the library lists them, checked, and effective.
+// Named limits: the declarations match the library, and values are validated and take effect.
 
 const assert = require('node:assert/strict');
 const fs = require('node:fs');
@@ -10,12 +10,12 @@ const { open } = require('../index.js');
 const { NAMES } = require('../lib/limits.js');
 const { neighbours, openOne } = require('./nodes.js');
 
-test('the declared limits are those of the library', () => {
+test('the declared limits match those of the library', () => {
   const declarations = fs.readFileSync(`${__dirname}/../limits.d.ts`, 'utf8');
   assert.deepEqual(declarations.match(/\w+(?=\?: number)/g), NAMES);
 });
 
-test('a wrong limit is named, with what is allowed', async () => {
+test('the error for a wrong limit names it and the allowed values', async () => {
   /** @type {[limits: any, message: RegExp][]} */
   const cases = [
     [5, /^limits: an object is wanted/],

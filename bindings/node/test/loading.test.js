@@ -32,7 +32,7 @@ test('copies of the package work side by side, and an idle one has no open handl
   assert.equal(out, '1048576\nfalse\n1048576\nfalse\n1048576\ntrue\nfalse\n');
 });
 
-test('code that was moved away from the addon says to keep the package external', (t) => {
+test('code bundled without the addon advises keeping the package external', (t) => {
   const folder = makeFolder(t);
   for (const name of ['index.js', 'build.js', 'lib'])
     fs.cpSync(path.join(INDEX, '..', name), path.join(folder, name), { recursive: true });

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// What an error tells: the call, its subject, and the caller's frame.
+// The contents of an error: the call, its subject, and the caller's stack frame.
 
 const assert = require('node:assert/strict');
 const fs = require('node:fs');
@@ -34,7 +34,7 @@ test('an error has the frame of a caller that does not await it, and no empty fi
 
 test('under load an error has the frame of the function that awaits it', async (t) => {
   const topic = (await openOne(t)).topic('none');
-  // With a clock that stands still, the calls use up the stacks that may be captured.
+  // With a frozen clock, the calls exhaust the budget for capturing stacks.
   const now = performance.now();
   t.mock.method(performance, 'now', () => now);
   async function theCaller() {
@@ -45,7 +45,7 @@ test('under load an error has the frame of the function that awaits it', async (
   assert.match(errors[499].stack, /async theCaller/);
 });
 
-test('errors that the package makes name the call and its subject', async (t) => {
+test('errors that the package creates name the call and its subject', async (t) => {
   const node = await openOne(t);
   const lease = await node.lock('door').acquire();
   /** @type {[string, (options?: { signal: AbortSignal }) => Promise<unknown>][]} */

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// What the tests share: nodes that are closed when their test ends, and programs of their own.
+// Shared test helpers: nodes that close when their test ends, and programs in separate processes.
 
 const assert = require('node:assert/strict');
 const { spawn } = require('node:child_process');
@@ -14,7 +14,7 @@ const { open } = require('../index.js');
 /** @typedef {import('../index.js').Options} Options */
 
 /**
- * A cluster of one, in memory.
+ * Opens a single-member cluster in memory.
  * @param {TestContext} t
  * @param {Options} [options]
  */
@@ -25,7 +25,7 @@ async function openOne(t, options) {
 }
 
 /**
- * A folder of its own, for a test.
+ * Creates a temporary directory for a test.
  * @param {TestContext} t
  */
 function makeFolder(t) {
@@ -35,7 +35,7 @@ function makeFolder(t) {
 }
 
 /**
- * How members of one test reach each other.
+ * Returns a function that builds the options for members of one test cluster.
  * @param {TestContext} t
  * @returns {(name: string) => Options & { listen: string }}
  */
@@ -51,7 +51,7 @@ function neighbours(t) {
 }
 
 /**
- * A member, and a client of it.
+ * Opens a member and a client that is connected to it.
  * @param {TestContext} t
  */
 async function openTwo(t) {
@@ -63,7 +63,7 @@ async function openTwo(t) {
 }
 
 /**
- * Options of a member that waits for another, which never comes: it knows itself alone.
+ * Returns the options of a member that waits for a peer that never starts.
  * @param {TestContext} t
  * @returns {Options & { join: string[] }}
  */
@@ -73,7 +73,7 @@ function lonely(t) {
 }
 
 /**
- * What cargo has built: beside the library that is tested, or in the checkout.
+ * Finds a file built by cargo, next to the library under test or in the checkout.
  * @param {string} name
  * @param {string} crate
  * @returns {string}
@@ -91,7 +91,7 @@ function findBuilt(name, crate) {
 }
 
 /**
- * Runs a program of its own, which has `open` and `libring`. It must end by itself, with code 0.
+ * Runs a program in a new process, with `open` and `libring` in scope. It must exit with code 0.
  * @param {string} program
  */
 async function runAlone(program, env = {}) {
@@ -112,7 +112,7 @@ async function runAlone(program, env = {}) {
 /**
  * Collects the package's warnings during a test.
  * @param {TestContext} t
- * @returns {() => string[]} those since it was last called
+ * @returns {() => string[]} a function that returns the warnings since its previous call
  */
 function warnings(t) {
   const { mock } = t.mock.method(process, 'emitWarning', () => {});

@@ -7,7 +7,7 @@ const { test } = require('node:test');
 const { open } = require('../index.js');
 const { neighbours, openOne, warnings } = require('./nodes.js');
 
-test('every call rejects `ttl`, `delay`, `EX`, `PX`, and options that are no object', async (t) => {
+test('every call rejects `ttl`, `delay`, `EX`, `PX`, and non-object options', async (t) => {
   /** @type {any} */
   const node = await openOne(t);
   const [p, topic, jobs] = [node.partition('p'), node.topic('t'), node.semaphore('jobs', 1)];

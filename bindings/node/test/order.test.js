@@ -10,14 +10,14 @@ const { makeFolder, neighbours, openOne, openTwo } = require('./nodes.js');
 
 /** @typedef {import('../index.js').RingNode} RingNode */
 
-/** More than a handler has places in its queue. */
+/** Exceeds the capacity of a handler's queue. */
 const COUNT = 2500;
 const LARGE = Buffer.alloc(200_000);
 const timeout = 120_000;
 const ALL = Array.from({ length: COUNT }, (_, number) => number);
 
 /**
- * Adds handlers, and resolves with the numbers of `COUNT` requests as they got them.
+ * Adds handlers, and resolves with the numbers of `COUNT` requests in order of arrival.
  * @param {RingNode} node
  * @returns {Promise<number[]>}
  */

@@ -18,7 +18,7 @@ test("the library's text names the call and its subject once", async (t) => {
   await assert.rejects(node.lock('door').acquire({ wait: 1 }), taken);
 });
 
-test('watch, observe and tail resume after an outage that calls time out in', async (t) => {
+test('watch, observe and tail resume after an outage in which calls time out', async (t) => {
   const folder = makeFolder(t);
   const options = { data: `${folder}/data`, listen: `unix:${folder}/a`, shards: 1, gossip: false };
   let member = await open(options);

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The package file is all that another machine needs.
+// The package file is self-contained.
 
 const assert = require('node:assert/strict');
 const { execFileSync } = require('node:child_process');
@@ -21,7 +21,7 @@ test('a package file installs and runs without a compiler, cargo or any other pa
   npm(['pack', '--pack-destination', folder], path.resolve(__dirname, '..'));
   const [file] = fs.readdirSync(folder);
   fs.writeFileSync(path.join(folder, 'package.json'), '{}');
-  // Whatever would be built fails.
+  // Make any attempt to build fail.
   const nothing = { CC: 'no-compiler', RING_LIB_DIR: '/nowhere' };
   npm(['install', '--offline', `./${file}`], folder, nothing);
   assert.deepEqual(

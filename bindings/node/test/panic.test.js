@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// A defect of the library ends its node, and neither the process nor its other nodes.
+// A panic in the library stops its node, but not the process or other nodes.
 
 const assert = require('node:assert/strict');
 const fs = require('node:fs');
@@ -10,7 +10,7 @@ const { ADDON } = require('../build.js');
 const { findBuilt, makeFolder, runAlone } = require('./nodes.js');
 
 /**
- * A folder in which the library for tests has the name of the other.
+ * Creates a directory that has the test build of the library under the regular name.
  * @param {import('node:test').TestContext} t
  */
 function replaceLibrary(t) {
@@ -21,7 +21,7 @@ function replaceLibrary(t) {
   return folder;
 }
 
-test('a panic in a call, or in a completion, is an error of the node that it met', async (t) => {
+test('a panic in a call or in a completion fails only the affected node', async (t) => {
   const program = `
     const { openCalls } = require(${JSON.stringify(require.resolve('./calls.js'))});
     const other = await open({ memory: true });

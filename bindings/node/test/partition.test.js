@@ -33,7 +33,7 @@ test('keys and values are any bytes, of any length', async (t) => {
   assert.equal((await bytes.get(new DataView(view.buffer, 0, 6)))?.value.length, 6);
 });
 
-test('a key is set if it is as expected', async (t) => {
+test('a key is set only if its condition holds', async (t) => {
   const users = (await openOne(t)).partition('users');
   const absent = await users.compareAndSet('ada', { absent: true }, 'countess');
   assert.equal(absent.swapped, true);
@@ -51,7 +51,7 @@ test('a key is set if it is as expected', async (t) => {
   });
 });
 
-test('a scan reads one state, in order, and a batch makes one', async (t) => {
+test('a scan reads one snapshot in order, and a batch is atomic', async (t) => {
   const fruit = (await openOne(t)).partition('fruit');
   const changes = Array.from({ length: 1000 }, (_, i) => ({
     type: /** @type {const} */ ('put'),
@@ -86,7 +86,7 @@ test('a scan reads one state, in order, and a batch makes one', async (t) => {
   assert.equal((await fruit.info()).keys, 999);
 });
 
-test('a scan that is left early lets go of everything', async (t) => {
+test('a scan that is abandoned early releases its resources', async (t) => {
   const node = await openOne(t);
   const many = node.partition('many');
   await many.batch(
@@ -100,7 +100,7 @@ test('a scan that is left early lets go of everything', async (t) => {
   }
 });
 
-test('a watch tells what changes, in order, from any revision on', async (t) => {
+test('a watch reports changes in order, from any revision', async (t) => {
   const { member, client } = await openTwo(t);
   const users = member.partition('users');
   const first = await users.put('a1', 'one');
@@ -135,7 +135,7 @@ test('a watch ends with its node', async (t) => {
   assert.equal((await next).done, true);
 });
 
-test('of two who iterate at once each gets an item of its own', async (t) => {
+test('two concurrent readers of an iterator get different items', async (t) => {
   const few = (await openOne(t)).partition('few');
   await few.batch([
     { type: 'put', key: 'a', value: '1' },

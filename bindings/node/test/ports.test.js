@@ -25,7 +25,7 @@ async function until(holds) {
   while (!holds()) await delay(10);
 }
 
-/** An address that a closed member has just had. */
+/** Returns the address of a member that was just closed. */
 async function freeAddress() {
   const node = await open({ memory: true, shards: 1, listen: ANY });
   const address = addressOf(node);
@@ -67,7 +67,7 @@ test('an open that is aborted when its node is up already frees the port', async
   const options = { memory: true, shards: 1, listen: await freeAddress() };
   const end = new AbortController();
   const opening = open({ ...options, signal: end.signal });
-  // The node comes up while the event loop stands still.
+  // The node starts while the event loop is blocked.
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
   end.abort();
   await assert.rejects(opening, { name: 'AbortError' });
@@ -94,7 +94,7 @@ test('a worker that ends while it opens a node frees the port', { timeout: 60_00
   const worker = new Worker(program, { eval: true, workerData });
   await once(worker, 'message');
   await worker.terminate();
-  // The worker's end does not wait for the thread that opens.
+  // Terminating the worker does not wait for the thread that opens the node.
   let node;
   while (!(node = await open({ memory: true, listen }).catch(() => delay(10, undefined))));
   await node.close();

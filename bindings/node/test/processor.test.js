@@ -33,7 +33,7 @@ function moduleOf(t, source) {
   return file;
 }
 
-test('several sources take turns, and each output topic gets all', async (t) => {
+test('several sources take turns, and each output topic gets all results', async (t) => {
   const node = await openOne(t);
   for (const topic of 'ab') await node.topic(topic).commitAll([1, 2, 3]);
   const options = { from: ['a', 'b'], to: ['x', 'y'], count: 2, concurrency: 1, onError };
@@ -50,7 +50,7 @@ test('several sources take turns, and each output topic gets all', async (t) => 
   assert.equal(procs[0].name, 'p__b');
 });
 
-test('a log that always fails is moved, while another processor hangs', async (t) => {
+test('a failing record is dead-lettered while another processor hangs', async (t) => {
   const node = await openOne(t);
   await node.topic('in').commitAll(['1', 'bad', '3']);
   await node.processor('stuck', { from: 'in', reclaimTimeout: Infinity }, never);
@@ -60,7 +60,7 @@ test('a log that always fails is moved, while another processor hangs', async (t
   assert.deepEqual([await texts(node, 'out'), await texts(node, 'dead')], [['1', '3'], ['bad']]);
 });
 
-test('a run that hangs loses its logs, on this thread and on a worker', async (t) => {
+test('a run that hangs loses its records, on this thread and on a worker', async (t) => {
   const node = await openOne(t);
   await node.topic('in').commit('a');
   const options = { from: 'in', to: 'out', reclaimTimeout: 200, maxReclaims: 1000, onError };
@@ -71,7 +71,7 @@ test('a run that hangs loses its logs, on this thread and on a worker', async (t
   assert.deepEqual(await texts(node, 'out'), ['a', 'a']);
 });
 
-test('a worker is replaced when it has died, and after its runs', async (t) => {
+test('a worker is replaced after it dies, and after `restartAfter` runs', async (t) => {
   const node = await openOne(t);
   await node.topic('in').commitAll(['throw', 'exit', 'a', 'b']);
   const source = `export default ({ logs: [log], reclaims }) => {
@@ -103,7 +103,7 @@ test('an ack with an unknown outcome is repeated, and the handler is not', async
   assert.deepEqual([await texts(node, 'out'), ackCommit.mock.callCount()], [['a', 'b'], 3]);
 });
 
-test('logs whose ack takes too long are given back', async (t) => {
+test('records whose ack takes too long are released', async (t) => {
   const node = await openOne(t);
   await node.topic('in').commit('a');
   const given = new Promise((resolve) => {
@@ -114,7 +114,7 @@ test('logs whose ack takes too long are given back', async (t) => {
   await given;
 });
 
-test('stopping waits for a run, and closing gives its logs back', async (t) => {
+test('stopping waits for a run, and closing releases its records', async (t) => {
   const { member, client } = await openTwo(t);
   await member.topic('in').commitAll(['a', 'b']);
   const runs = new EventEmitter();
@@ -129,7 +129,7 @@ test('stopping waits for a run, and closing gives its logs back', async (t) => {
   assert.deepEqual([claim?.logs[0].text(), claim?.reclaims], ['b', 0]);
 });
 
-test('a processor that cannot work makes no proc', async (t) => {
+test('an invalid processor creates no proc', async (t) => {
   const node = await openOne(t);
   const wrongs = [{ from: [] }, { to: 'a b' }, { count: 0 }, { restartAfter: 1 }, { offset: '?' }];
   for (const wrong of [...wrongs, { to: ['a', 'a'] }]) {

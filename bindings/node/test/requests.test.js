@@ -9,7 +9,7 @@ const { test } = require('node:test');
 const { HandlerError } = require('../index.js');
 const { openOne, openTwo } = require('./nodes.js');
 
-test('a handler answers by what it returns: text, bytes, JSON or nothing', async (t) => {
+test('the return value of a handler is the response: text, bytes, JSON or none', async (t) => {
   const { client, member } = await openTwo(t);
   member.handle('greet', (request) => `hello, ${request.body}`);
   member.handle('sum', async (request) => {
@@ -46,7 +46,7 @@ test('fireTo sends a one-way request to one member', async (t) => {
   await assert.rejects(client.fireTo('ada', 'note'), { name: 'TypeError', message: /member/ });
 });
 
-test('a handler knows what is asked, and by whom', async (t) => {
+test('a handler sees the request and its sender', async (t) => {
   const { client, member } = await openTwo(t);
   /** @type {import('../index.js').Incoming[]} */
   const seen = [];
@@ -80,7 +80,7 @@ test('a handler knows what is asked, and by whom', async (t) => {
   assert.ok(seen.some((request) => request.oneWay));
 });
 
-test('a handler that throws answers with its error, and the process goes on', async (t) => {
+test('a handler that throws responds with its error, and the process continues', async (t) => {
   const { client, member } = await openTwo(t);
   member.handle('fail', (request) => {
     throw new HandlerError(7, `no ${request.body}`);
@@ -100,7 +100,7 @@ test('a handler that throws answers with its error, and the process goes on', as
   await assert.rejects(client.request('ada', 'nobody'), { code: 'RING_NO_HANDLER' });
 });
 
-test('a handler that answers twice answers once', async (t) => {
+test('a handler that responds twice sends only one response', async (t) => {
   const { client, member } = await openTwo(t);
   member.handle('twice', (_request, response) => {
     response.end('one');
@@ -119,7 +119,7 @@ test('a handler that answers twice answers once', async (t) => {
   assert.equal(await (await client.request('ada', 'twice')).text(), 'one');
 });
 
-test('a handler that never answers ends with its caller, who is told', async (t) => {
+test('a handler that never responds ends with the call, which fails', async (t) => {
   const { client, member } = await openTwo(t);
   const gone = new Promise((resolve) => {
     member.handle('never', (request) => {
@@ -133,7 +133,7 @@ test('a handler that never answers ends with its caller, who is told', async (t)
   await gone;
 });
 
-test('a plain function may answer later, by its response', async (t) => {
+test('a plain function may respond later through its response object', async (t) => {
   const node = await openOne(t);
   node.handle('later', (request, response) => {
     response.headers = { kind: 'late' };
@@ -143,7 +143,7 @@ test('a plain function may answer later, by its response', async (t) => {
   assert.deepEqual([response.headers, response.body.toString()], [{ kind: 'late' }, 'hello']);
 });
 
-test('handlers are tried in the order in which they were added, by route and by pattern', async (t) => {
+test('handlers are tried in the order of registration, by route and by pattern', async (t) => {
   const node = await openOne(t);
   const ask = async (
     /** @type {string} */ route,
@@ -208,7 +208,7 @@ test('requests without a handler wait until the member serves', async (t) => {
 
 const BIG = 3 << 20;
 
-/** `size` bytes, in chunks. @param {number} size */
+/** Yields `size` bytes in chunks. @param {number} size */
 async function* chunks(size) {
   for (let at = 0; at < size; at += 10_000)
     yield Buffer.alloc(Math.min(10_000, size - at), at / 10_000);
@@ -241,7 +241,7 @@ test('bodies of any length are streamed, both ways at once', async (t) => {
   });
   assert.ok((await response.bytes()).equals(sent.map((byte) => ~byte)));
   assert.equal(await (await client.request('ada', 'count', chunks(BIG))).text(), String(BIG));
-  // A caller that reads no streams gets the body whole.
+  // A caller that does not request a stream gets the whole body.
   assert.equal((await client.request('ada', 'make')).body.length, BIG);
 });
 
@@ -258,7 +258,7 @@ test('a reader that stops stops the writer', async (t) => {
     member.handle('endless', (_request, response) => pipeline(endless(), response).catch(resolve));
   });
   const response = await client.request('ada', 'endless', '', { stream: true });
-  // What the writer may write ahead is bounded by the windows of both sides: it comes to rest.
+  // The windows of both sides bound how far the writer can get ahead, so it eventually blocks.
   let before = -1;
   while (before !== written) {
     before = written;
@@ -274,7 +274,7 @@ test('a reader that stops stops the writer', async (t) => {
   assert.equal((await isOver).code, 'RING_RESET');
 });
 
-test('named streams go beside a request, and outlive its answer', async (t) => {
+test('named streams accompany a request and outlive its response', async (t) => {
   const { client, member } = await openTwo(t);
   member.handle('upper', ({ streams: { text } }) => {
     pipeline(
@@ -313,7 +313,7 @@ test('a stream that is destroyed before its response is sent breaks at the calle
   await assert.rejects(streams.lines.toArray(), { code: 'RING_RESET' });
 });
 
-test('a stream that breaks breaks at its other end, and nothing else', async (t) => {
+test('a broken stream fails at its other end and affects nothing else', async (t) => {
   const { client, member } = await openTwo(t);
   let isRead = () => {};
   const begun = new Promise((resolve) => (isRead = () => resolve(undefined)));
@@ -343,7 +343,7 @@ test('a stream that breaks breaks at its other end, and nothing else', async (t)
   });
   const response = await client.request('ada', 'half', '', { stream: true });
   await assert.rejects(response.text(), { code: 'RING_RESET' });
-  // A handler need not read what it is sent.
+  // A handler does not have to read the request body.
   member.handle('ignore', () => 'fine');
   assert.equal(await (await client.request('ada', 'ignore', chunks(BIG))).text(), 'fine');
 });

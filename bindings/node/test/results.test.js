@@ -38,7 +38,7 @@ async function runOnce(node, name, handler, options) {
   return outcome;
 }
 
-/** Each calls `step` for 'a' and 'b', only after it has returned. */
+/** Each function calls `step` for 'a' and 'b', but only after it has returned. */
 const LAZY = {
   asyncGenerator: async function* (/** @type {Function} */ step) {
     for (const item of 'ab') yield await step(item);
@@ -54,7 +54,7 @@ const LAZY = {
   stream: (step) => Readable.from(['a', 'b']).map((item) => step(item)),
 };
 
-test('lazy results become the output, and their failure is that of the run', async (t) => {
+test('lazy results become the output, and their failure fails the run', async (t) => {
   const node = await openOne(t);
   warnings(t);
   await node.topic('in').commit('x');
@@ -102,7 +102,7 @@ test('a generator runs on a worker thread, too', async (t) => {
   assert.deepEqual(await texts(node, 'out'), ['x', '1']);
 });
 
-test('the programs of a worker end with its run', { timeout: 60_000 }, async (t) => {
+test('the child processes of a worker end with its run', { timeout: 60_000 }, async (t) => {
   const folder = makeFolder(t);
   const server = net.createServer().listen(`${folder}/socket`);
   t.after(() => server.close());
@@ -123,7 +123,7 @@ test('the programs of a worker end with its run', { timeout: 60_000 }, async (t)
   }
 });
 
-test('a value that JSON would empty is rejected wherever a body is taken', async (t) => {
+test('a body whose content JSON would drop is rejected by every call', async (t) => {
   const node = await openOne(t);
   const topic = node.topic('t');
   const values = [

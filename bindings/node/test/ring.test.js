@@ -12,7 +12,7 @@ test('a member owns the keys of a cluster of one; a client owns none', async (t)
   const { client, member } = await openTwo(t);
   const me = member.whoami();
   assert.equal(typeof me, 'bigint');
-  while (client.owner('ada') === undefined) await client.status(me); // it has just come
+  while (client.owner('ada') === undefined) await client.status(me); // it has just connected
   for (const node of [client, member]) {
     assert.equal(node.owner('ada'), me);
     assert.deepEqual(node.owners('ada', 3), [me]);
@@ -25,7 +25,7 @@ test('a member owns the keys of a cluster of one; a client owns none', async (t)
   assert.match(version, /^\d+\.\d+\.\d+/);
 });
 
-test('members, their state and their numbers are told', async (t) => {
+test('members, their states and their statistics are reported', async (t) => {
   const { client, member } = await openTwo(t);
   const status = await client.status(member.whoami());
   const [one, ...others] = client.members();
@@ -42,7 +42,7 @@ test('members, their state and their numbers are told', async (t) => {
   assert.deepEqual(info.replicas, [member.whoami()]);
 });
 
-test('keys that come and go are told, as members come and go', async (t) => {
+test('ownership changes are reported as members join and leave', async (t) => {
   const options = neighbours(t);
   const first = await openOne(t, { ...options('first'), replication: 1 });
   /** @type {[bigint, bigint | undefined][]} */
@@ -81,10 +81,10 @@ test('keys that come and go are told, as members come and go', async (t) => {
   )) {
     assert.equal(/** @type {any} */ (reason).name, 'AbortError');
   }
-  await assert.rejects(first.leave(), { code: 'RING_INVALID' }); // the last one stays
+  await assert.rejects(first.leave(), { code: 'RING_INVALID' }); // the last member cannot leave
 });
 
-test('what a node logs is told, line by line', async () => {
+test('the log output of a node is delivered line by line', async () => {
   /** @type {[string, string][]} */
   const lines = [];
   const node = await open({
@@ -105,7 +105,7 @@ test('what a node logs is told, line by line', async () => {
   assert.equal(lines.length, count, 'nothing is told after the node has closed');
 });
 
-test('whoever waits for the others that found a cluster is told who is here', async (t) => {
+test('a member that waits for the bootstrap reports the peers found so far', async (t) => {
   const controller = new AbortController();
   const gathering = new Promise((resolve) => {
     open({ ...lonely(t), signal: controller.signal, onGathering: resolve }).catch(() => {});
@@ -114,7 +114,7 @@ test('whoever waits for the others that found a cluster is told who is here', as
   controller.abort();
 });
 
-test('numbers of JSON that JavaScript would round become texts', () => {
+test('JSON numbers that JavaScript would round become strings', () => {
   const json =
     '{"id":18446744073709551615,"small":12,"text":"18446744073709551615 \\" 12345678901234567890"}';
   assert.deepEqual(JSON.parse(toIds(json)), {

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Opens and closes a thousand nodes, and prints what the process holds before and after that.
+// Opens and closes a thousand nodes, and prints the resource usage before and after.
 
 const assert = require('node:assert/strict');
 const fs = require('node:fs');
@@ -24,7 +24,7 @@ async function round() {
   await node.close();
 }
 
-/** Several at a time: each waits for the election of its shard. @param {number} times */
+/** Runs rounds concurrently, as each waits for an election. @param {number} times */
 async function rounds(times) {
   for (let i = 0; i < times; i += 20) await Promise.all(Array.from({ length: 20 }, round));
 }
@@ -34,7 +34,7 @@ async function main() {
   const before = await count();
   await rounds(1000);
   let after = await count();
-  // The system lists a thread for a moment after it was joined.
+  // The kernel still lists a thread briefly after it was joined.
   for (let i = 0; i < 100 && after.threads > before.threads; i++) after = await count();
   console.log(JSON.stringify({ before, after }));
 }

@@ -44,7 +44,7 @@ test('a wrong secret or cluster name fails before the timeout', { timeout: 60_00
   });
 });
 
-test('a secret that cannot be used is refused without being shown', async () => {
+test('an invalid secret is rejected without being shown', async () => {
   /** @type {[unknown, RegExp][]} */
   const cases = [
     ['', /^secret: empty/],
@@ -61,7 +61,7 @@ test('a secret that cannot be used is refused without being shown', async () => 
   }
 });
 
-test('neither the log nor the inspected node shows the secret', async (t) => {
+test('neither the log output nor the inspected node shows the secret', async (t) => {
   /** @type {string[]} */
   const lines = [];
   const { member } = await secured(t, { logLevel: 'trace', log: (_, line) => lines.push(line) });

@@ -12,7 +12,7 @@ const { neighbours, openOne, openTwo } = require('./nodes.js');
 /** @typedef {import('../index.js').Holders} Holders */
 
 /**
- * Waits until a semaphore, a lock or an election is as expected.
+ * Waits until a semaphore, a lock or an election has the expected state.
  * @param {{ read: () => Promise<Holders | undefined> }} what
  * @param {(found: Partial<Holders>) => boolean} isExpected
  */
@@ -20,7 +20,7 @@ async function until(what, isExpected) {
   while (!isExpected((await what.read()) ?? { active: 0, waiting: 0 }));
 }
 
-test('permits are limited, and handed on to who waits', async (t) => {
+test('permits are limited, and pass to waiters', async (t) => {
   const { client, member } = await openTwo(t);
   const [ours, theirs] = [client.semaphore('jobs', 2), member.semaphore('jobs', 2)];
   const first = await ours.acquire();
@@ -45,7 +45,7 @@ test('permits are limited, and handed on to who waits', async (t) => {
   assert.ok(third.left > 5000 && third.left < 10_000, `${third.left} ms`);
 });
 
-test('what runs under a permit gives it back, also when it throws', async (t) => {
+test('`run` releases its permit, also when the function throws', async (t) => {
   const jobs = (await openOne(t)).semaphore('jobs', 1);
   /** @type {import('../index.js').Lease | undefined} */
   let seen;
@@ -74,7 +74,7 @@ test('what runs under a permit gives it back, also when it throws', async (t) =>
   assert.equal((await jobs.read())?.active, 0);
 });
 
-test('a lock is held alone, or shared', async (t) => {
+test('a lock is exclusive or shared', async (t) => {
   const lock = (await openOne(t)).lock('door');
   const readers = [await lock.shared.acquire(), await lock.shared.acquire()];
   assert.equal(await lock.tryAcquire(), undefined);
@@ -89,7 +89,7 @@ test('a lock is held alone, or shared', async (t) => {
   assert.equal(await lock.read(), undefined);
 });
 
-test('a name is one thing, and an error says which', async (t) => {
+test('a name has only one kind, and the error reports which', async (t) => {
   const node = await openOne(t);
   await node.semaphore('jobs', 2).create();
   await node.semaphore('jobs', 2).create();
@@ -118,7 +118,7 @@ test('a name is one thing, and an error says which', async (t) => {
   assert.equal(lease.isHeld, true);
 });
 
-test('a holder that names itself has one permit, wherever it asks', async (t) => {
+test('a named holder has one permit, whichever node acquires it', async (t) => {
   const { client, member } = await openTwo(t);
   const [ours, theirs] = [client.semaphore('jobs', 1), member.semaphore('jobs', 1)];
   const { token, left } = await ours.acquireAs('me', { lease: 5000 });
@@ -148,7 +148,7 @@ test('a named holder tries without waiting, and is released without a token', as
   await assert.rejects(ours.release('you', 0), /token/);
 });
 
-test('a lock has named holders, alone or shared', async (t) => {
+test('a lock has named holders, exclusive or shared', async (t) => {
   const { client, member } = await openTwo(t);
   const [ours, theirs] = [client.lock('door'), member.lock('door')];
   const lease = 60_000;
@@ -165,7 +165,7 @@ test('a lock has named holders, alone or shared', async (t) => {
   assert.equal(await ours.shared.tryAcquireAs('ada'), undefined);
 });
 
-test('what runs under a lost lease is told, and its caller, too', async (t) => {
+test('a lost lease is reported to the running function and to its caller', async (t) => {
   const { client, member } = await openTwo(t);
   const lock = client.lock('door');
   /** @type {Promise<unknown> | undefined} */
@@ -191,7 +191,7 @@ test('what runs under a lost lease is told, and its caller, too', async (t) => {
   assert.equal(await lease.release(), false);
 });
 
-test('a process that was stopped for longer than its lease knows it at once', async (t) => {
+test('a process that was stopped for longer than its lease detects it at once', async (t) => {
   const options = neighbours(t)('one');
   const lock = (await openOne(t, options)).lock('door');
   const program = `
@@ -216,7 +216,7 @@ test('a process that was stopped for longer than its lease knows it at once', as
   assert.equal((await lines.next()).done, true);
 });
 
-test('whoever gives up waiting leaves the queue at once, also in the moment of the grant', async (t) => {
+test('a cancelled waiter leaves the queue at once, even during the grant', async (t) => {
   const { client, member } = await openTwo(t);
   const lock = client.lock('door');
   const reason = new Error('enough');
@@ -231,17 +231,17 @@ test('whoever gives up waiting leaves the queue at once, also in the moment of t
       (error) => assert.deepEqual([error.code, error.cause], ['RING_CANCELLED', reason]),
     );
     await until(lock, (found) => found.waiting === 1);
-    // Each round a little later: before the grant, at the same time, behind it.
+    // Each round aborts slightly later: before, during and after the grant.
     const released = held.release();
     for (let turn = 0; turn < round; turn++) await new Promise(setImmediate);
     controller.abort(reason);
     await Promise.all([ended, released]);
   }
-  // Nothing is left that the client renews.
+  // The client has no lease left to renew.
   await member.lock('door').run(() => {}, { wait: 5000 });
 });
 
-test('everybody sees who leads', async (t) => {
+test('observers see the current leader', async (t) => {
   const { client, member } = await openTwo(t);
   const observer = client.election('boss').observe();
   assert.deepEqual(await observer.next(), { done: false, value: null });
@@ -254,7 +254,7 @@ test('everybody sees who leads', async (t) => {
   await first.release();
   const second = await standing;
   for await (const leader of observer) {
-    // That nobody led for a moment may be told.
+    // The observer may report a brief period without a leader.
     if (leader === null) continue;
     assert.deepEqual(leader, { value: Buffer.from('two'), token: second.token });
     break;
@@ -269,7 +269,7 @@ test('everybody sees who leads', async (t) => {
   assert.equal((await next).done, true);
 });
 
-test('a node that closes gives back what it holds, and its keys end', async (t) => {
+test('closing a node releases its leases and expires its ephemeral keys', async (t) => {
   const options = neighbours(t)('one');
   const member = await openOne(t, options);
   const last = await open({ client: true, join: [options.listen] });
@@ -292,7 +292,7 @@ test('a node that closes gives back what it holds, and its keys end', async (t) 
   await watch.return();
 });
 
-test('a key ends in its time, and watchers see it', async (t) => {
+test('a key expires after its TTL, and watchers see it', async (t) => {
   const sessions = (await openOne(t)).partition('sessions');
   const watch = sessions.watch();
   await watch.ready();

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// What this package adds to topics and procs. tests/conformance has the calls themselves.
+// This package's additions to topics and procs. tests/conformance covers the calls themselves.
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
@@ -61,11 +61,11 @@ test('a commit wakes a tail, a claim and a subscription, and closing ends them',
   assert.equal((await member.procs()).length, 1);
 });
 
-test('a claim whose caller has gone is given back', async (t) => {
+test('a claim is released if its caller has cancelled', async (t) => {
   const topic = (await openOne(t)).topic('t');
   const proc = topic.proc('p', { reclaimTimeout: Infinity });
   await topic.commit('a');
-  // While the event loop stands still, the claim gets as far as its queue.
+  // While the event loop is blocked, the claim's result reaches the queue.
   for (const pause of [0, 1, 30]) {
     const end = new AbortController();
     const claiming = proc.claim({ signal: end.signal });
@@ -89,7 +89,7 @@ test('a signal cancels a subscription', async (t) => {
   assert.deepEqual(await topic.procs(), []);
 });
 
-test('a transaction has the ids of its logs, and refuses a claim that never was', async (t) => {
+test('a transaction has the ids of its records, and rejects an unknown claim', async (t) => {
   const node = await openOne(t);
   const transaction = node.transaction();
   for (const topic of ['a', 'b', 'a']) transaction.append(topic, { topic });

@@ -8,7 +8,7 @@ const { openTwo } = require('./nodes.js');
 
 /** @typedef {import('../index.js').Transaction} Transaction */
 
-/** Calls as no type checker would let them pass. @param {unknown} value @returns {any} */
+/** Bypasses the type checker. @param {unknown} value @returns {any} */
 const any = (value) => value;
 
 /** @type {import('../index.js').RingNode} */
@@ -20,7 +20,7 @@ after(() => node.close());
 const stored = async (partition, key) =>
   (await node.partition(partition).get(key))?.value.toString();
 
-test('transfers at the same time lose nothing', async () => {
+test('concurrent transfers lose no update', async () => {
   await node.partition('checking').put('ada', '100');
   const transfer = async (/** @type {Transaction} */ t) => {
     const [from, to] = await Promise.all([t.get('checking', 'ada'), t.get('savings', 'ada')]);
@@ -55,7 +55,7 @@ test('reads repeat and see own changes, and no bytes are shared with the caller'
   assert.equal(await stored('other', 'b'), undefined);
 });
 
-test('a scan conflicts as far as it has read', async () => {
+test('a scan conflicts only within the range that it has read', async () => {
   const bytes = (/** @type {string} */ text) => Buffer.from(text, 'latin1');
   /** @type {[range: object, outside: string, inside: string][]} */
   const cases = [
@@ -77,7 +77,7 @@ test('a scan conflicts as far as it has read', async () => {
   }
 });
 
-test('a function runs again for stale reads, and for nothing else', async () => {
+test('a function is retried only for stale reads', async () => {
   let runs = 0;
   const throws = async (/** @type {Transaction} */ t) => {
     await t.get('again', 'a');
@@ -100,7 +100,7 @@ test('a function runs again for stale reads, and for nothing else', async () => 
   assert.equal(runs, 3);
 });
 
-test('conflicts end with the timeout of the node', async (context) => {
+test('retries after conflicts stop at the timeout of the node', async (context) => {
   let now = 0;
   context.mock.method(performance, 'now', () => now);
   const loses = async (/** @type {Transaction} */ t) => {
@@ -112,7 +112,7 @@ test('conflicts end with the timeout of the node', async (context) => {
   assert.equal(now, 75_000);
 });
 
-test('a lease that a commit gives back is not lost', async () => {
+test('a lease that a commit releases is not lost', async () => {
   const lease = await node.lock('door').acquire({ lease: 600_000 });
   const refused = node.transaction();
   refused.release(lease);
@@ -128,7 +128,7 @@ test('a lease that a commit gives back is not lost', async () => {
   await node.lock('door').run(() => {});
 });
 
-test('after an unknown outcome nothing runs again, and the lease is lost', async (context) => {
+test('an unknown outcome is not retried, and the lease is lost', async (context) => {
   const { member, client } = await openTwo(context);
   const lease = await client.lock('door').acquire({ lease: 600_000 });
   await member.close();
@@ -159,7 +159,7 @@ test('a transaction ends once, and not while it reads', async () => {
   }
 });
 
-test('a wrong argument is named, and a limit is told', async () => {
+test('errors name a wrong argument or an exceeded limit', async () => {
   const t = node.transaction();
   const wrong = {
     work: () => node.transact(any(7)),

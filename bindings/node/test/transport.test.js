@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Clusters over a transport of the application.
+// Clusters that run over a transport provided by the application.
 
 const assert = require('node:assert/strict');
 const { execFileSync } = require('node:child_process');
@@ -17,7 +17,7 @@ const { Wires, openFor, pair } = require('./wires.js');
 /** @typedef {import('node:stream').Duplex} Duplex */
 /** @typedef {import('../index.js').RingNode} RingNode */
 
-// None of these could be listened at, or resolved.
+// Without a transport, these addresses could not be bound or resolved.
 const ADDRESSES = ['localhost:3000', '0.0.0.0:0', 'the third one'];
 const PATIENT = { timeout: 60_000 };
 
@@ -33,7 +33,7 @@ async function replicates([writer, ...readers], bytes = 16) {
     assert.ok((await reader.partition('p').get('k', PATIENT))?.value.equals(value));
 }
 
-/** Answers a request of 6 MiB with its body. @param {RingNode} member @param {RingNode} caller */
+/** Echoes a request of 6 MiB. @param {RingNode} member @param {RingNode} caller */
 async function echoesMuch(member, caller) {
   const body = randomBytes(6 << 20);
   member.handle('echo', (request) => request.body);
@@ -41,7 +41,7 @@ async function echoesMuch(member, caller) {
 }
 
 /**
- * Begins to open a client that never connects. Returns a function that aborts it.
+ * Starts to open a client that never connects. Returns a function that aborts the open.
  * @param {import('../index.js').Connect} connect
  */
 function dialling(connect, options = {}) {
@@ -65,7 +65,7 @@ describe('a transport', { concurrency: true, timeout: 120_000 }, () => {
     await echoesMuch(members[0], members[1]);
   });
 
-  test('carries them over sockets of `net`', async (t) => {
+  test('works over `net` sockets', async (t) => {
     const servers = ADDRESSES.map(() => net.createServer().listen(0, '127.0.0.1'));
     t.after(() => servers.forEach((server) => server.close()));
     await Promise.all(servers.map((server) => once(server, 'listening')));
@@ -98,7 +98,7 @@ describe('a transport', { concurrency: true, timeout: 120_000 }, () => {
     });
   }
 
-  test('reconnects after a cut', async (t) => {
+  test('reconnects after a network split', async (t) => {
     const wires = new Wires();
     const options = { expect: 3, join: ADDRESSES };
     const members = await Promise.all(ADDRESSES.map((at) => wires.member(t, at, options)));
@@ -286,7 +286,7 @@ test('a stream that throws or yields text loses its connection, with a warning',
   }
 });
 
-test('a stream that takes nothing for 30 s is destroyed', async (t) => {
+test('a stream that accepts no data for 30 s is destroyed', async (t) => {
   const wires = new Wires();
   const [member, client] = [await wires.member(t, 'a'), await wires.client(t, 'a')];
   await client.status(member.whoami(), PATIENT);
@@ -323,7 +323,7 @@ async function isSecured(t, ofMember, ofClient) {
   await assert.rejects(wires.client(t, 'a', { transport: wires.at('stranger'), timeout: 500 }));
 }
 
-/** Prints how many descriptors three rounds leak, and then ends with connected nodes. */
+/** Prints how many descriptors three rounds leak, and then exits with connected nodes. */
 const ALONE = `
   const fs = require('node:fs');
   const net = require('node:net');

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Networks for the tests of transports: pairs of streams within the process.
+// Networks for transport tests, built from in-process stream pairs.
 
 const { Duplex } = require('node:stream');
 const { Transport, open } = require('../index.js');
@@ -9,7 +9,7 @@ const { Transport, open } = require('../index.js');
 /** @typedef {import('../index.js').OpenOptions} OpenOptions */
 
 /**
- * Two connected streams with backpressure. The end and the destruction of one end the other.
+ * Returns two connected streams with backpressure. Ending or destroying one ends the other.
  * @param {typeof Duplex} [Kind] an older implementation
  * @returns {Duplex[]}
  */
@@ -42,7 +42,7 @@ function pair(Kind = Duplex) {
 class Wires {
   /** @type {Map<string, Transport>} */
   #transports = new Map();
-  /** Each connection that was made: the dialler's end, then the other. @type {Duplex[][]} */
+  /** All connections, each with the dialling end first. @type {Duplex[][]} */
   made = [];
   isCut = false;
   #Kind;
@@ -52,7 +52,7 @@ class Wires {
     this.#Kind = Kind;
   }
 
-  /** The same transport for each call with an address. @param {string} address */
+  /** Returns the one transport of an address. @param {string} address */
   at(address) {
     const transport = this.#transports.get(address) ?? new Transport((to) => this.#connect(to));
     this.#transports.set(address, transport);
@@ -79,7 +79,7 @@ class Wires {
   }
 }
 
-/** Closed when the test ends. @param {TestContext} t @param {OpenOptions} options */
+/** Opens a node for one test. @param {TestContext} t @param {OpenOptions} options */
 async function openFor(t, options) {
   const node = await open({ signal: t.signal, ...options });
   t.after(() => node.close({ timeout: 1 }));

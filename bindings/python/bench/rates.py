@@ -1,9 +1,9 @@
-"""Rates of the package beside the bare floor of the language: a future over `call_soon`.
+"""Measures the package's throughput against Python's baseline: a future resolved by `call_soon`.
 
     python bench/rates.py [--seconds 1] [--rounds 5] [--at-once 64]
 
-The echo operation is only in the library for tests: `LD_PRELOAD=.../libring_test_ops.so`. With a
-compiled `bindings/node/bench/rates.c` in `--c` it also says what C makes of the same library.
+The echo operation needs the test build of the library: `LD_PRELOAD=.../libring_test_ops.so`. If
+`--c` names a compiled `bindings/node/bench/rates.c`, the rates of C are reported too.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ BODY: Final = bytes(64)
 
 
 def to_operations(node: libring.Node) -> dict[str, Operation]:
-    """What is measured."""
+    """Returns the operations to measure."""
     loop = asyncio.get_running_loop()
     core, partition = node.core, node.partition("bench")
 
@@ -54,7 +54,7 @@ def to_operations(node: libring.Node) -> dict[str, Operation]:
 
 
 async def measure(operation: Operation, seconds: float, at_once: int) -> float:
-    """Operations per second, so many at a time."""
+    """Returns operations per second, with `at_once` operations in flight."""
     begin = time.perf_counter()
     until = begin + seconds
 
@@ -71,7 +71,7 @@ async def measure(operation: Operation, seconds: float, at_once: int) -> float:
 
 
 def measure_c(program: str, name: str, at_once: int, rounds: int) -> float:
-    """What C makes of the same operation; not a number if it has none."""
+    """Returns the rate of the same operation in C, or NaN if the C program lacks it."""
     count = 50_000
     command = [program, name, str(count), str(at_once), str(rounds)]
     ended = subprocess.run(command, check=False, stdout=subprocess.PIPE, text=True)
@@ -93,7 +93,7 @@ async def main() -> None:
         try:
             await operations["echo"]()
         except libring.InvalidArgument:
-            del operations["echo"]  # this library has none
+            del operations["echo"]  # only the test build has this operation
         rates: dict[str, list[float]] = {name: [] for name in operations}
         for _ in range(args.rounds):
             for name, operation in operations.items():

@@ -1,4 +1,4 @@
-"""Handlers for processors. A process imports them faster than it would a module of tests."""
+"""Processor handlers, in a separate module because it imports faster than a test module."""
 
 import os
 import signal
@@ -9,7 +9,7 @@ from libring import Batch
 
 
 def troubled(batch: Batch) -> int:
-    """At its first try it does what the log says."""
+    """On the first attempt, misbehaves in the way that the record names."""
     does = "" if batch.reclaims else batch.logs[0].text()
     if does == "raise":
         raise ValueError("as asked")
@@ -26,7 +26,7 @@ async def yields(batch: Batch) -> AsyncIterator[str]:
 
 
 def signalled(_: Batch) -> int:
-    """Gets a supervisor's SIGTERM. Returns how a program of its own reacts to that signal."""
+    """Receives a supervisor's SIGTERM, and returns how a child process reacts to that signal."""
     os.kill(os.getpid(), signal.SIGTERM)
     with subprocess.Popen(["sleep", "100"]) as program:
         program.terminate()
@@ -34,6 +34,6 @@ def signalled(_: Batch) -> int:
 
 
 def starts_a_program(batch: Batch) -> None:
-    """The program holds the FIFO that the log names, until it is killed."""
+    """Starts a child process that holds the record's FIFO open until it is killed."""
     with open(batch.logs[0].text(), "w") as fifo:
         subprocess.run(["sh", "-c", "echo started; sleep 1000; true"], stdout=fifo, check=True)

@@ -1,6 +1,6 @@
-"""The driver of tests/conformance: each line of its input is a call, each line it prints an answer.
+"""The Python driver for tests/conformance. It reads one call and prints one response per line.
 
-tests/conformance/README.md has the calls and their answers.
+tests/conformance/README.md lists the calls and their responses.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ Run: TypeAlias = Callable[["Host", "Args"], Awaitable[Pairs | None]]
 
 
 def encode(value: object) -> str:
-    """A value, each byte that is not plain as %XX; a tuple with commas between its parts."""
+    """Encodes a value, with special bytes as %XX and commas between the parts of a tuple."""
     if isinstance(value, tuple):
         return ",".join(encode(part) for part in value)
     if isinstance(value, bool):
@@ -39,13 +39,13 @@ def decode(text: str) -> bytes:
 
 
 class Args:
-    """The pairs of a call."""
+    """The `name=value` arguments of a call."""
 
     def __init__(self, words: list[str]) -> None:
         self._pairs = [word.split("=", 1) for word in words]
 
     def parts(self, name: str) -> list[list[bytes]]:
-        """Each value of this name, in its parts."""
+        """Returns each value of this name, split into its parts."""
         found = [value for key, value in self._pairs if key == name]
         return [[decode(part) for part in value.split(",")] for value in found]
 
@@ -75,7 +75,7 @@ class Args:
 
 
 class Host:
-    """A node of this driver, and what its calls have begun."""
+    """A node of this driver, with the state that later calls use."""
 
     def __init__(self, node: libring.Node) -> None:
         self.node = node
@@ -100,14 +100,14 @@ class Host:
         )
 
     def keep(self, args: Args, lease: libring.Lease | None) -> Pairs:
-        """Keeps a lease, if there is one, under its name for later calls."""
+        """Stores a lease under its name for later calls. Raises `Taken` if there is none."""
         if lease is None:
             raise Taken(code=lib.RING_TAKEN)
         self.leases[args.text("as")] = lease
         return [("token", lease.token)]
 
     def handler(self, does: str) -> Callable[[Request], Awaitable[Response | libring.Body]]:
-        """What a handler does, by its name in the table."""
+        """Returns the handler with the given name."""
 
         async def upper(request: Request) -> Response:
             return Response(request.body.upper(), request.headers)
@@ -139,7 +139,7 @@ hosts: Final[dict[str, Host]] = {}
 
 
 def find_port() -> int:
-    """A free port: a member that joins has to say where it is reached."""
+    """Returns a free port, because a joining member must advertise its address."""
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         port: int = probe.getsockname()[1]
@@ -236,7 +236,7 @@ async def replica(host: Host, args: Args) -> None:
     key = args.text("key")
     waits = host.replicas[key] = asyncio.create_task(host.node.replica(key))
     if host.node.is_mine(key):
-        await waits  # which is refused
+        await waits  # raises for a key that this node owns
 
 
 async def replicated(host: Host, args: Args) -> None:
@@ -539,7 +539,7 @@ async def close(host: Host, args: Args) -> None:
     await host.node.close()
 
 
-# Each call, how Python spells it, and what makes it.
+# The Python name and the implementation of each call.
 CALLS: Final[dict[str, tuple[str, Run]]] = {
     "whoami": ("node.whoami", whoami),
     "members": ("node.members", members),
@@ -606,7 +606,7 @@ CALLS: Final[dict[str, tuple[str, Run]]] = {
     "tell_to_leave": ("node.tell_to_leave", tell_to_leave),
     "close": ("node.close", close),
 }
-# Calls that only the suite makes: they use what others began.
+# Test-only calls, which use the state of earlier calls.
 STEPS: Final[dict[str, Run]] = {
     "find": find,
     "tracked": tracked,

@@ -1,4 +1,4 @@
-"""Backups, and the number of replicas: a part of conform.py."""
+"""The calls of conform.py for backups and the replica count."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import libring
 if TYPE_CHECKING:
     from conform import Args, Pairs
 
-# Each call, and how Python spells it.
+# The Python name of each call.
 BACKUP_CALLS: Final = {
     "backup": "node.backup",
     "check_backup": "libring.check_backup",

@@ -1,4 +1,4 @@
-"""Topics and procs: a part of conform.py."""
+"""The calls of conform.py for topics and procs."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from libring import Batch, Claim, Log, LogId, Node, Proc, Topic
 if TYPE_CHECKING:
     from conform import Args, Pairs
 
-# Each call, and how Python spells it.
+# The Python name of each call.
 TOPIC_CALLS: Final = {
     "commit": "topic.commit",
     "commit_all": "topic.commit_all",

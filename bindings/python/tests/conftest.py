@@ -1,4 +1,4 @@
-"""Tests that are coroutines run on an event loop of their own."""
+"""Runs each coroutine test on its own event loop."""
 
 from __future__ import annotations
 
@@ -23,4 +23,4 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
     return True
 
 
-LIMIT = 120  # seconds for one test, on a machine that does much else
+LIMIT = 120  # seconds per test, enough for a busy machine

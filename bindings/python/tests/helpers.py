@@ -1,4 +1,4 @@
-"""What the tests share."""
+"""Shared test helpers."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ import libring
 
 
 def one(**options: Any) -> libring.Opening:
-    """A cluster of one in memory. It opens faster with few shards."""
+    """Opens a single-member cluster in memory, with few shards so that it opens faster."""
     return libring.open(**{"memory": True, "shards": 4, **options})
 
 
 @asynccontextmanager
 async def member_and_client() -> AsyncIterator[tuple[libring.Node, libring.Node]]:
-    """A cluster of one, and a client of it."""
+    """Opens a single-member cluster and a client that is connected to it."""
     address = f"127.0.0.1:{find_ports(1)}"
     client = libring.open(client=True, join=address, name="client")
     async with one(listen=address) as member, client as opened:
@@ -31,13 +31,13 @@ async def member_and_client() -> AsyncIterator[tuple[libring.Node, libring.Node]
 
 
 async def until(is_so: Callable[[], object]) -> None:
-    """Lets the loop run until something is so."""
+    """Runs the event loop until the condition holds."""
     while not is_so():
         await asyncio.sleep(0.001)
 
 
 def find_ports(count: int) -> int:
-    """The first of some free ports in a row."""
+    """Returns the first of `count` consecutive free ports."""
     while True:
         first = random.randrange(20_000, 30_000)
         taken = [socket.socket() for _ in range(count)]
@@ -53,7 +53,7 @@ def find_ports(count: int) -> int:
 
 
 def find_built(name: str) -> Path:
-    """A file that cargo builds."""
+    """Finds a file built by cargo."""
     folders = [Path(os.environ["RING_LIB_DIR"])] if "RING_LIB_DIR" in os.environ else []
     target = os.environ.get("CARGO_TARGET_DIR", CHECKOUT / "target")
     folders += [CHECKOUT / target / profile for profile in ("release", "debug")]
@@ -65,7 +65,7 @@ def find_built(name: str) -> Path:
 def run_python(
     program: str, *, library: Path | None = None, warnings: str = "error"
 ) -> subprocess.CompletedProcess[str]:
-    """Runs a program in a process of its own, perhaps with another libring.so."""
+    """Runs a program in a new process, optionally with another libring.so."""
     environment = dict(os.environ)
     if library is not None:
         environment["LD_PRELOAD"] = str(library)

@@ -1,4 +1,4 @@
-"""What a caller gives counts, or is reported. Errors name the call and its subject."""
+"""Every argument takes effect or is reported. Errors name the call and its subject."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ async def test_an_offset_without_effect_is_reported() -> None:
                 await call
 
 
-async def test_a_timedelta_is_a_time() -> None:
+async def test_a_timedelta_is_accepted_as_a_duration() -> None:
     minute = timedelta(minutes=1)
     async with one(timeout=minute) as node:
         assert node.timeout == 60
@@ -65,7 +65,7 @@ async def test_a_timedelta_is_a_time() -> None:
             await node.partition("p").put("k", "v", ttl=timedelta(0))
 
 
-async def test_nothing_is_misread() -> None:
+async def test_no_argument_is_misinterpreted() -> None:
     async with one() as node:
         users: Any = node.partition("users")
         for changes in (["ab"], [{"key": "k", "value": "v"}]):

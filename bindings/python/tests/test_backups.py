@@ -17,7 +17,7 @@ from libring import BackupListing, BackupSummary, Progress, Size
 
 
 async def save(file: Path) -> BackupSummary:
-    """A backup with one of each."""
+    """Creates a backup with each kind of data."""
     async with one() as node, node.semaphore("jobs", 2):
         await node.partition("users").put("ada", "countess")
         await node.topic("words").commit("hello")
@@ -25,7 +25,7 @@ async def save(file: Path) -> BackupSummary:
         return await node.backup(file)
 
 
-async def test_a_backup_says_what_it_holds(tmp_path: Path) -> None:
+async def test_a_backup_reports_its_contents(tmp_path: Path) -> None:
     summary = await save(file := tmp_path / "saved")
     assert summary.bytes == file.stat().st_size
     told: list[Progress] = []
@@ -64,7 +64,7 @@ async def test_a_restored_cluster_has_large_numbers_and_can_be_recovered(tmp_pat
     assert (found.cluster, len(found.shards), found.shards[0].source) == ("second", 4, str(data))
 
 
-async def test_bad_files_and_arguments_have_their_exceptions(tmp_path: Path) -> None:
+async def test_bad_files_and_arguments_raise_the_right_exceptions(tmp_path: Path) -> None:
     (file := tmp_path / "letter").write_text("a letter that somebody wants to keep")
     descriptors = os.listdir("/proc/self/fd")
     with pytest.raises(libring.BadBackup):
@@ -113,7 +113,7 @@ async def test_a_cancel_an_exception_and_a_close_end_a_stuck_backup(tmp_path: Pa
         await client.backup(file)
 
 
-def test_threads_have_the_same_calls(tmp_path: Path) -> None:
+def test_the_sync_api_has_the_same_calls(tmp_path: Path) -> None:
     file, data = tmp_path / "saved", tmp_path / "new"
     with libring.sync.open(memory=True, shards=4) as node:
         node.partition("users").put("ada", "countess")

@@ -19,7 +19,7 @@ MANUAL = (CHECKOUT / "docs/reference/python.md").read_text()
 
 
 def blocks(heading: str) -> list[str]:
-    """The programs under a heading."""
+    """Returns the programs under a heading."""
     [section] = re.findall(rf"^#+ {heading}\n(.*?)(?=^#+ |\Z)", MANUAL, re.MULTILINE | re.DOTALL)
     found: list[str] = re.findall(r"```python\n(.*?)```", section, re.DOTALL)
     assert found
@@ -128,7 +128,7 @@ def test_the_wsgi_application_works_on_both_sides_of_a_fork(
 
 
 async def run_part(text: str, node: libring.Node) -> dict[str, object]:
-    """Runs a part of a program that has `node`."""
+    """Runs a program fragment with `node` in scope."""
     names: dict[str, object] = {"re": re, "libring": libring}
     body = textwrap.indent(text + "\nreturn locals()", "  ")
     exec(f"async def part(node):\n{body}", names)
@@ -174,7 +174,7 @@ async def test_the_backup_of_the_manual(tmp_path: Path, monkeypatch: pytest.Monk
         assert (await run_part(blocks("Backups")[0], node))["ada"] == (b"countess", 1)
 
 
-def test_the_semaphores_of_threads() -> None:
+def test_the_semaphores_of_the_sync_api() -> None:
     ended = run_python(blocks("Semaphores, locks and elections")[1])
     assert (ended.stdout, ended.stderr) == ("part 1\npart 2\npart 3\n", "")
 

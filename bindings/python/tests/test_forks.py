@@ -1,4 +1,4 @@
-"""Children of fork() open nodes of their own, and programs exit whatever they leave open."""
+"""Children of fork() open their own nodes, and programs exit even with resources left open."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_gunicorn_with_preload_forks_200_times_under_load(tmp_path: Path) -> Non
 
 
 def ask(port: int) -> int:
-    """The process that has answered a request."""
+    """Sends a request, and returns the id of the process that responded."""
     connection = HTTPConnection("127.0.0.1", port, timeout=120)
     try:
         connection.request("GET", "/")
@@ -112,7 +112,7 @@ node.close(timeout=0.01)
     assert printed(OPEN + program) == "a True\n"
 
 
-def test_a_fork_does_not_catch_the_loop_with_a_lock() -> None:
+def test_a_fork_waits_while_the_loop_holds_a_lock() -> None:
     program = """
 lock, holding = threading.Lock(), threading.Event()
 async def hold(batch):

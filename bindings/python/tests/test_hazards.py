@@ -1,4 +1,4 @@
-"""What goes wrong in a host's process must harm neither it nor the library."""
+"""Hazards in the host process must harm neither the process nor the library."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ async def test_a_cancelled_call_is_cancelled_in_the_library() -> None:
         assert await users.put("ada", "countess") > 0
 
 
-async def test_a_node_that_is_forgotten_ends() -> None:
+async def test_an_unreferenced_node_stops() -> None:
     node = await one(name="lost")
     core = node.core
     with pytest.warns(ResourceWarning, match="'lost' was not closed"):
@@ -80,7 +80,7 @@ async def test_a_node_that_is_forgotten_ends() -> None:
     assert not core.queue
 
 
-async def test_opening_that_is_cancelled_leaves_nothing() -> None:
+async def test_a_cancelled_open_leaks_nothing() -> None:
     threads = count_threads()
     opening = asyncio.ensure_future(one().__aenter__())
     await asyncio.sleep(0)
@@ -127,7 +127,7 @@ async def test_a_thousand_nodes_one_after_the_other_leak_nothing() -> None:
     assert grown < 800 * 10_000, f"{grown // 800} bytes for each node"
 
 
-async def test_a_child_of_fork_leaves_the_node_alone() -> None:
+async def test_a_child_of_fork_does_not_affect_the_node() -> None:
     async with one() as node:
         await node.partition("users").put("ada", "countess")
         context = multiprocessing.get_context("fork")
@@ -191,13 +191,13 @@ def use_in_child(
         " await asyncio.sleep(0)\n",
     ],
 )
-def test_the_interpreter_ends_with_operations_under_way(program: str) -> None:
+def test_the_interpreter_exits_with_pending_operations(program: str) -> None:
     for _ in range(5):
         ended = run_python(f"{OPEN}{program}asyncio.run(main())", warnings="ignore")
         assert (ended.returncode, ended.stderr) == (0, "")
 
 
-def test_the_interpreter_ends_while_threads_wait() -> None:
+def test_the_interpreter_exits_while_threads_wait() -> None:
     program = """
 import threading, time, libring.sync
 node = libring.sync.open(memory=True, shards=4)
@@ -290,7 +290,7 @@ async def test_another_loop_is_refused() -> None:
                 asyncio.run(node.partition("users").put("ada", "countess"))
 
         await asyncio.to_thread(use)
-        # What needs no wait any thread may ask for.
+        # Any thread may make calls that do not wait.
         assert await asyncio.to_thread(node.owner, "ada") == node.whoami()
 
 
@@ -308,7 +308,7 @@ def test_uvloop_works_unchanged() -> None:
         runner.run(use())
 
 
-def test_a_defect_of_the_library_stops_its_node_alone() -> None:
+def test_a_panic_in_the_library_stops_only_its_node() -> None:
     program = """
 from libring._native.values import Op
 async def main():
@@ -331,7 +331,7 @@ asyncio.run(main())
     assert (ended.stdout, ended.returncode) == ("ended well\n", 0), ended.stderr
 
 
-def test_all_errors_say_what_they_are() -> None:
+def test_errors_have_the_expected_classes_and_attributes() -> None:
     assert issubclass(libring.RingTimeout, TimeoutError)
     assert issubclass(RingForked, RingClosed)
     assert RingPanicked("x").outcome_unknown and libring.OutcomeUnknown("x").outcome_unknown

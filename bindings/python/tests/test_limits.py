@@ -1,4 +1,4 @@
-"""Limits by name: declared as the library lists them, checked, and effective."""
+"""Named limits: the declarations match the library, and values are validated and take effect."""
 
 from __future__ import annotations
 

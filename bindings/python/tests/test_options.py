@@ -1,4 +1,4 @@
-"""Options: what is wrong is named, what is right arrives."""
+"""Options: invalid ones are named in the error, and valid ones reach the library."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_a_wrong_option_is_named(options: Any, error: type[Exception], text: str
         libring.open(**options)
 
 
-async def test_what_the_library_refuses_is_named() -> None:
+async def test_an_option_that_the_library_rejects_is_named() -> None:
     for options, text in (
         ({"listen": "nowhere"}, "listen"),
         ({"client": True}, "join"),
@@ -71,7 +71,7 @@ async def test_a_member_has_its_name_and_tags(tmp_path: Path) -> None:
         "max_inflight": 100,
     }
     async with libring.open(**options) as node:
-        await until(lambda: node.members()[0].weight == 3)  # it is registered as others are
+        await until(lambda: node.members()[0].weight == 3)  # it registers like any other member
         [member] = node.members()
         assert (member.name, member.tags) == ("a", {"zone": "north"})
         assert (member.id, member.state) == (node.whoami(), "alive")
@@ -95,7 +95,7 @@ async def test_a_node_logs_to_python(caplog: pytest.LogCaptureFixture) -> None:
         await until(lambda: any(level == logging.DEBUG for level, _ in lines))
 
 
-async def test_a_log_that_raises_stops_nothing() -> None:
+async def test_a_log_callback_that_raises_stops_nothing() -> None:
     errors: list[dict[str, Any]] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
 
@@ -107,7 +107,7 @@ async def test_a_log_that_raises_stops_nothing() -> None:
     assert errors
 
 
-async def test_a_call_beyond_the_right_of_the_keys_is_denied(tmp_path: Path) -> None:
+async def test_a_call_that_exceeds_the_permission_of_the_keys_is_denied(tmp_path: Path) -> None:
     names = ["--member", "a", "--client", "x", "--right", "read"]
     command = [str(find_built("ring")), "keys", "new", str(tmp_path), *names]
     await asyncio.to_thread(subprocess.check_output, command)

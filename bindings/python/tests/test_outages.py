@@ -34,7 +34,7 @@ async def test_streams_outlast_an_outage_that_fails_calls(tmp_path: Path) -> Non
         streams = asyncio.gather(anext(watch), anext(tail), anext(observer))
 
         await member.close()
-        # One fetch of a watch lasts 10 s at least, whatever the node's timeout.
+        # A single fetch of a watch lasts at least 10 s, regardless of the node's timeout.
         with pytest.raises(libring.RingTimeout) as failed:
             await client.partition("users").get("ada", timeout=11)
         assert str(failed.value) == 'get in "users": no member is reachable; it did not happen'

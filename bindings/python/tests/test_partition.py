@@ -1,4 +1,4 @@
-"""Partitions: what is written is read, from consistent states and as it changes."""
+"""Partitions: reads, writes, consistent scans and watches."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ async def test_a_value_is_set_only_if_it_is_as_expected() -> None:
             await users.compare_and_set("ada", "x")
 
 
-async def test_a_local_read_says_how_stale_it_may_be() -> None:
+async def test_a_local_read_reports_its_staleness() -> None:
     async with one() as node:
         users = node.partition("users")
         revision = await users.put("ada", "countess")
@@ -52,7 +52,7 @@ async def test_a_local_read_says_how_stale_it_may_be() -> None:
         assert (await users.get_local("nobody")).value is None
 
 
-async def test_a_scan_reads_one_state_in_order() -> None:
+async def test_a_scan_reads_one_snapshot_in_order() -> None:
     async with one() as node:
         fruit = node.partition("fruit")
         revision = await fruit.batch({"apple": "red", "pear": "green", "plum": "blue", "fig": None})
@@ -88,7 +88,7 @@ async def test_a_long_scan_comes_page_by_page() -> None:
         assert [item async for item in abandoned] == []
 
 
-async def test_a_watch_tells_each_change_once() -> None:
+async def test_a_watch_reports_each_change_once() -> None:
     async with one() as node:
         fruit = node.partition("fruit")
         before = await fruit.put("pear", "green")
@@ -98,7 +98,7 @@ async def test_a_watch_tells_each_change_once() -> None:
             both = await fruit.batch({"pear": "yellow", "plum": "blue"})
             await fruit.delete("plum")
             assert await anext(watch) == Change(b"pear", b"yellow", both)
-            # The batch is not over: a watch that goes on from here gets all of it again.
+            # The batch is incomplete, so a watch that resumes here gets the whole batch again.
             assert watch.revision is not None and watch.revision < both
             assert await anext(watch) == Change(b"plum", b"blue", both)
             assert watch.revision == both
@@ -110,7 +110,7 @@ async def test_a_watch_tells_each_change_once() -> None:
         assert [change async for change in again] == []
 
 
-async def test_a_watch_of_forgotten_changes_says_so(tmp_path: Path) -> None:
+async def test_a_watch_of_discarded_changes_fails(tmp_path: Path) -> None:
     options: libring.Options = {"data": tmp_path / "data", "shards": 4}
     async with libring.open(**options) as node:
         revision = await node.partition("users").put("ada", "countess")
@@ -122,7 +122,7 @@ async def test_a_watch_of_forgotten_changes_says_so(tmp_path: Path) -> None:
         assert error.value.first > revision
 
 
-async def test_numbers_about_a_partition() -> None:
+async def test_partition_statistics() -> None:
     async with one() as node:
         await node.partition("users").put("ada", "countess")
         info = await node.partition("users").info()
@@ -151,7 +151,7 @@ async def test_a_wrong_argument_is_named() -> None:
         assert await users.get("ada") is None
 
 
-async def test_what_is_not_used_is_not_held() -> None:
+async def test_unread_results_are_not_buffered() -> None:
     """A slow reader does not make the library send everything."""
     async with one() as node:
         many = node.partition("many")

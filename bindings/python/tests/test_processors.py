@@ -25,7 +25,7 @@ async def hangs_once(batch: Batch) -> object:
     return batch.reclaims or await asyncio.Event().wait()
 
 
-async def test_several_sources_take_turns_and_each_output_gets_all() -> None:
+async def test_several_sources_take_turns_and_each_output_gets_all_results() -> None:
     async def label(batch: Batch) -> object:
         return [batch.topic, *batch.logs]
 
@@ -42,7 +42,7 @@ async def test_several_sources_take_turns_and_each_output_gets_all() -> None:
         assert (await node.processor("p", label, source="b")).procs[0].name == "p__b"
 
 
-async def test_a_log_that_always_fails_is_moved_while_another_processor_hangs() -> None:
+async def test_a_failing_record_is_dead_lettered_while_another_processor_hangs() -> None:
     def parse(batch: Batch) -> object:
         return [log.json() or sys.exit() for log in batch.logs]
 
@@ -56,7 +56,7 @@ async def test_a_log_that_always_fails_is_moved_while_another_processor_hangs() 
         assert (await texts(node, "out"), await texts(node, "dead")) == (["1", "3"], ["bad", "0"])
 
 
-async def test_a_run_that_hangs_loses_its_logs_wherever_it_is() -> None:
+async def test_a_run_that_hangs_loses_its_records_wherever_it_runs() -> None:
     over = threading.Event()
     options: dict[str, Any] = dict(source="in", to="out", reclaim_timeout=0.2, max_reclaims=1000)
     async with one() as node:
@@ -98,7 +98,7 @@ async def test_an_ack_with_an_unknown_outcome_is_repeated(monkeypatch: pytest.Mo
         assert await texts(node, "out") == ["0"]
 
 
-async def test_logs_whose_ack_takes_too_long_are_given_back(
+async def test_records_whose_ack_takes_too_long_are_released(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     given = asyncio.Event()
@@ -109,7 +109,7 @@ async def test_logs_whose_ack_takes_too_long_are_given_back(
         await given.wait()
 
 
-async def test_stopping_waits_for_a_run_and_closing_gives_its_logs_back() -> None:
+async def test_stopping_waits_for_a_run_and_closing_releases_its_records() -> None:
     runs: asyncio.Queue[asyncio.Event] = asyncio.Queue()
 
     async def handler(_: Batch) -> None:
@@ -127,7 +127,7 @@ async def test_stopping_waits_for_a_run_and_closing_gives_its_logs_back() -> Non
         assert claim and (claim.logs[0].text(), claim.reclaims) == ("b", 0)
 
 
-async def test_a_processor_that_cannot_work_makes_no_proc() -> None:
+async def test_an_invalid_processor_creates_no_proc() -> None:
     wrongs = dict(source=[], to="a b", count=0, restart_after=1, processes=True, offset="?", cout=1)
     async with one() as node:
         for name, wrong in wrongs.items():

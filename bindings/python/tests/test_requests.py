@@ -17,7 +17,7 @@ from libring import HandlerError, Misuse, NoHandler, Request, Response, RingTime
 from libring._native.streams import WINDOW
 
 
-async def test_a_request_is_answered() -> None:
+async def test_a_request_gets_a_response() -> None:
     async with one() as node:
 
         @node.handle("upper")
@@ -76,7 +76,7 @@ async def test_errors_of_a_handler_reach_the_caller(caplog: pytest.LogCaptureFix
             await node.request("k", "unknown")
 
 
-async def test_a_handler_that_never_answers_ends_with_its_request() -> None:
+async def test_a_handler_that_never_responds_ends_with_its_request() -> None:
     async with one() as node:
         ended = asyncio.Event()
 
@@ -93,7 +93,7 @@ async def test_a_handler_that_never_answers_ends_with_its_request() -> None:
         await node.close()
 
 
-async def test_a_second_answer_is_refused() -> None:
+async def test_a_second_response_is_rejected() -> None:
     async with one() as node:
         refused: asyncio.Future[Exception] = asyncio.get_running_loop().create_future()
 
@@ -113,7 +113,7 @@ def answer(name: str, request: Request) -> str:
     return name
 
 
-async def test_the_first_handler_that_fits_answers() -> None:
+async def test_the_first_matching_handler_responds() -> None:
     async with one() as node:
         patterns: dict[str, dict[str, Any]] = {
             "deep": {"user": {"name": re.compile("^a")}},
@@ -150,7 +150,7 @@ async def test_the_first_handler_that_fits_answers() -> None:
         assert node.unhandle(None) and not node.unhandle(None)
 
 
-async def test_a_handler_learns_that_its_caller_gave_up() -> None:
+async def test_a_handler_is_notified_when_its_caller_cancels() -> None:
     async with one() as node:
         began, gone = asyncio.Event(), asyncio.Event()
 
@@ -160,7 +160,7 @@ async def test_a_handler_learns_that_its_caller_gave_up() -> None:
                 async with asyncio.timeout(0):
                     await request.cancelled()
             began.set()
-            await request.cancelled()  # that the first wait was given up does not end this one
+            await request.cancelled()  # cancelling the first wait does not end this one
             gone.set()
 
         asked = asyncio.create_task(node.request("k", "wait"))
@@ -171,7 +171,7 @@ async def test_a_handler_learns_that_its_caller_gave_up() -> None:
         await gone.wait()
 
 
-async def test_a_request_that_wants_no_answer() -> None:
+async def test_a_one_way_request() -> None:
     async with one() as node:
         came: asyncio.Future[Request] = asyncio.get_running_loop().create_future()
         node.handle("note", lambda request: came.set_result(request))
@@ -191,7 +191,7 @@ async def test_a_one_way_request_to_a_member() -> None:
             await client.fire_to(0, "note")
 
 
-async def test_requests_are_held_until_all_handlers_are_there() -> None:
+async def test_requests_are_held_until_all_handlers_are_registered() -> None:
     async with one(hold_requests=True) as node:
         asked = asyncio.create_task(node.request("k", "late"))
         node.handle("late", lambda request: "there")
@@ -199,7 +199,7 @@ async def test_requests_are_held_until_all_handlers_are_there() -> None:
         assert (await asked).text() == "there"
 
 
-async def test_the_leader_of_a_partition_is_asked() -> None:
+async def test_a_partition_request_reaches_the_leader() -> None:
     async with one() as node:
         node.handle("where", lambda request: request.partition)
         assert (await node.partition("users").request("where")).text() == "users"
@@ -282,7 +282,7 @@ async def test_a_reader_that_does_not_read_stops_the_writer() -> None:
         assert (await pending).json() == 256 * (64 << 10)
 
 
-async def test_a_stream_that_is_given_up_breaks_at_the_other_end() -> None:
+async def test_an_abandoned_stream_fails_at_the_other_end() -> None:
     async with one() as node:
 
         @node.handle("ignores")
@@ -307,7 +307,7 @@ async def test_a_stream_that_is_given_up_breaks_at_the_other_end() -> None:
         with pytest.raises(StreamBroken):
             await response.stream("text").read()
         unread = await node.start_request("k", "breaks", streams={"text": "down"})
-        del unread  # gives its stream up
+        del unread  # abandons its stream
 
 
 async def test_requests_reach_their_handlers_in_order() -> None:

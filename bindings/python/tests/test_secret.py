@@ -38,7 +38,7 @@ assert children and not any(os.waitpid(child, 0)[1] for child in children)
 """
 
 
-async def test_a_secret_is_a_text_or_its_bytes() -> None:
+async def test_a_secret_is_a_string_or_its_bytes() -> None:
     address = f"127.0.0.1:{find_ports(1)}"
     secret = bytearray(f"{SECRET}\n".encode())
     client = libring.open(client=True, join=address, secret=secret)

@@ -1,4 +1,4 @@
-"""Semaphores, locks and elections: what is held, what is waited for, and what is lost."""
+"""Semaphores, locks and elections: holding, waiting and lost leases."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from libring import (
 async def until_read(
     place: libring.Semaphore | libring.Lock | libring.Election, **numbers: int
 ) -> None:
-    """Reads it until the numbers are these."""
+    """Polls until the holder and waiter counts match."""
     while True:
         found = await place.read()
         if found is not None and found._asdict() | numbers == found._asdict():
@@ -35,11 +35,11 @@ async def until_read(
 
 
 async def take_away(node: libring.Node, name: str, lease: libring.Lease) -> None:
-    """Ends the lease of another node: that learns it when it renews."""
+    """Releases another node's lease. That node notices at its next renewal."""
     assert await node.semaphore(name).release(lease.holder, lease.token)
 
 
-async def test_permits_are_limited_and_handed_on() -> None:
+async def test_permits_are_limited_and_pass_to_waiters() -> None:
     async with member_and_client() as (member, client):
         jobs = member.semaphore("jobs", 2)
         first = await jobs.acquire()
@@ -62,7 +62,7 @@ async def test_permits_are_limited_and_handed_on() -> None:
         assert not await first.release()
 
 
-async def test_a_block_gives_back_what_it_held() -> None:
+async def test_a_block_releases_its_lease() -> None:
     async with one() as node:
         jobs = node.semaphore("jobs", 1)
         async with jobs as lease:
@@ -72,7 +72,7 @@ async def test_a_block_gives_back_what_it_held() -> None:
             async with jobs:
                 raise KeyError("a mistake in the block")
         async with jobs as lease:
-            await lease.release()  # early, which is no mistake
+            await lease.release()  # an early release is allowed
         lease = await jobs.acquire()
         async with lease:
             pass
@@ -127,7 +127,7 @@ async def test_a_block_is_cancelled_when_its_lease_is_lost() -> None:
                 break
 
 
-async def test_what_a_block_makes_of_its_loss_counts() -> None:
+async def test_the_outcome_of_a_block_depends_on_how_it_handles_a_lost_lease() -> None:
     async with member_and_client() as (member, client):
 
         async def lose(end: Callable[[], object]) -> None:
@@ -150,7 +150,7 @@ async def test_what_a_block_makes_of_its_loss_counts() -> None:
                     await lease.lost()
                     await asyncio.Event().wait()
                 except asyncio.CancelledError:
-                    pass  # a block that ignores it is not taken for one that held the lock
+                    pass  # the block still fails if it ignores the cancellation
 
         # Another caller cancels the task, too: it stays cancelled.
         losing = asyncio.create_task(lose(lambda: losing.cancel()))
@@ -158,7 +158,7 @@ async def test_what_a_block_makes_of_its_loss_counts() -> None:
             await losing
 
 
-async def test_a_time_limit_ends_a_block_and_gives_back() -> None:
+async def test_a_timeout_ends_a_block_and_releases_its_lease() -> None:
     async with one() as node:
         door = node.lock("door")
         with pytest.raises(TimeoutError) as ended:
@@ -173,7 +173,7 @@ async def test_a_time_limit_ends_a_block_and_gives_back() -> None:
             await until_read(door, active=1, waiting=0)
 
 
-async def test_whoever_gives_up_waiting_leaves_the_queue() -> None:
+async def test_a_cancelled_waiter_leaves_the_queue() -> None:
     async with member_and_client() as (_, client):
         door = client.lock("door")
         lease = await door.acquire()
@@ -182,7 +182,7 @@ async def test_whoever_gives_up_waiting_leaves_the_queue() -> None:
         for task in tasks:
             task.cancel()
         await until_read(door, active=1, waiting=0)
-        # Also about the moment in which its turn comes: then it has the lock, or has given it back.
+        # Also cancel around the time of the grant: the waiter then holds or has released the lock.
         for at in range(100):
             gives_up, waits = (asyncio.create_task(door.acquire()) for _ in range(2))
             releasing = asyncio.create_task(lease.release())
@@ -198,7 +198,7 @@ async def test_whoever_gives_up_waiting_leaves_the_queue() -> None:
         assert not client.core.leases
 
 
-async def test_a_lease_that_is_dropped_is_given_back() -> None:
+async def test_a_dropped_lease_is_released() -> None:
     async with one() as node:
         door = node.lock("door")
         lease = await door.acquire()
@@ -208,7 +208,7 @@ async def test_a_lease_that_is_dropped_is_given_back() -> None:
         await (await door.acquire()).release()
 
 
-async def test_a_holder_that_names_itself() -> None:
+async def test_a_named_holder() -> None:
     async with member_and_client() as (member, client):
         jobs, same = member.semaphore("jobs", 1, lease=5), client.semaphore("jobs", 1, lease=5)
         with pytest.raises(ValueError, match="holder: the name is empty"):
@@ -240,7 +240,7 @@ async def test_named_holders_of_a_lock_try_and_are_released_without_a_token() ->
         assert await door.shared().try_acquire_as("ada") is None
 
 
-async def test_a_name_is_one_thing_and_says_so() -> None:
+async def test_a_name_has_only_one_kind_and_the_error_reports_which() -> None:
     async with one() as node:
         await node.semaphore("jobs", 2).create()
         await node.semaphore("jobs", 2).create()
@@ -288,7 +288,7 @@ async def test_a_wrong_argument_is_named() -> None:
         assert not node.core.leases
 
 
-async def test_a_lock_is_shared_or_held_alone() -> None:
+async def test_a_lock_is_shared_or_exclusive() -> None:
     async with one() as node:
         door = node.lock("door")
         async with door.shared(), door.shared():
@@ -299,7 +299,7 @@ async def test_a_lock_is_shared_or_held_alone() -> None:
         assert await door.read() is None
 
 
-async def test_everybody_sees_who_leads() -> None:
+async def test_observers_see_the_current_leader() -> None:
     async with member_and_client() as (member, client):
         boss = member.election("boss")
         observer = client.election("boss").observe()
@@ -310,7 +310,7 @@ async def test_everybody_sees_who_leads() -> None:
             await until_read(boss, waiting=1)
             found = await boss.read()
             assert found is not None and found.holders[0].value == "one"
-        leader = await anext(observer) or await anext(observer)  # nobody led for a moment
+        leader = await anext(observer) or await anext(observer)  # briefly no leader
         assert leader == Leader(b"two", (await second).token)
         with pytest.raises(Taken):
             await member.election("boss", wait=0.1).elect("three")
@@ -365,7 +365,7 @@ async def test_waiting_for_the_loss_ends_with_the_lease() -> None:
         await waits
 
 
-async def test_keys_end_in_their_time_or_with_their_node() -> None:
+async def test_keys_expire_after_their_ttl_or_with_their_node() -> None:
     async with member_and_client() as (member, client):
         services = member.partition("services")
         async with services.watch() as watch:

@@ -1,4 +1,4 @@
-"""The synchronous API: the same words, from one thread and from several."""
+"""The synchronous API, used from one thread and from several."""
 
 from __future__ import annotations
 
@@ -138,7 +138,7 @@ def test_a_closed_node(node: sync.Node) -> None:
         node.request("k", "route")
 
 
-def test_a_call_ends_at_its_time(node: sync.Node) -> None:
+def test_a_call_ends_at_its_timeout(node: sync.Node) -> None:
     node.handle("never", lambda request: request.cancelled())
     begin = time.monotonic()
     with pytest.raises(libring.RingError):
@@ -210,7 +210,7 @@ def test_threads_take_turns(node: sync.Node) -> None:
     assert (inside, most) == (0, 1)
 
 
-def test_a_block_says_at_its_end_that_its_lease_was_lost() -> None:
+def test_a_block_reports_a_lost_lease_when_it_exits() -> None:
     address = f"127.0.0.1:{find_ports(1)}"
     with (
         sync.open(memory=True, shards=4, listen=address) as member,

@@ -1,4 +1,4 @@
-"""What this package adds to topics and procs. tests/conformance has the calls themselves."""
+"""This package's additions to topics and procs. tests/conformance covers the calls themselves."""
 
 from __future__ import annotations
 
@@ -69,14 +69,14 @@ async def test_a_commit_wakes_all_readers_and_closing_ends_them() -> None:
         assert [info.name for info in await member.procs()] == ["p"]
 
 
-async def test_a_claim_whose_caller_has_gone_is_given_back() -> None:
+async def test_a_claim_is_released_if_its_caller_has_cancelled() -> None:
     async with one() as node:
         await node.topic("t").commit("a")
         proc = node.topic("t").proc("p", reclaim_timeout=None)
         for pause in (0, 0.001, 0.03):
             claiming = asyncio.create_task(proc.claim())
             await asyncio.sleep(0)
-            time.sleep(pause)  # while the loop stands still, the claim gets as far as its queue
+            time.sleep(pause)  # while the loop is blocked, the claim's result reaches the queue
             if not claiming.cancel() and (early := claiming.result()):
                 await early.give_back()
             claim = await proc.claim(wait=60)
@@ -84,7 +84,7 @@ async def test_a_claim_whose_caller_has_gone_is_given_back() -> None:
             await claim.give_back()
 
 
-async def test_to_leave_its_loop_cancels_a_subscription() -> None:
+async def test_leaving_its_loop_cancels_a_subscription() -> None:
     async with one() as node:
         await node.topic("t").commit("a")
         async for _ in node.topic("t").subscribe():
@@ -93,7 +93,7 @@ async def test_to_leave_its_loop_cancels_a_subscription() -> None:
         assert await node.procs() == []
 
 
-def test_the_same_without_an_event_loop() -> None:
+def test_topics_work_without_an_event_loop() -> None:
     with ThreadPoolExecutor() as pool, sync.open(memory=True, shards=4) as node:
         words, out = node.topic("words"), node.topic("out")
         with out.tail("$>") as tail, out.subscribe() as subscription:

@@ -1,4 +1,4 @@
-"""Transactions: what commits, what runs again, and what becomes of leases."""
+"""Transactions: commits, retries and the release of leases."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def node() -> Iterator[sync.Node]:
         yield opened
 
 
-async def test_transfers_at_the_same_time_lose_nothing() -> None:
+async def test_concurrent_transfers_lose_no_update() -> None:
     async def transfer(t: Transaction) -> int:
         found = await asyncio.gather(t.get("checking", "ada"), t.get("savings", "ada"))
         checking, savings = (int(value or 0) for value in found)
@@ -35,7 +35,7 @@ async def test_transfers_at_the_same_time_lose_nothing() -> None:
         assert await node.transact(lambda t: t.scan("savings")) == [(b"ada", b"8")]
 
 
-def test_threads_count_together(node: sync.Node) -> None:
+def test_threads_increment_one_counter(node: sync.Node) -> None:
     def count(t: sync.Transaction) -> int:
         found = int(t.get("count", "k") or 0)
         t.put("count", "k", str(found + 1))
@@ -72,7 +72,7 @@ def test_reads_repeat_and_see_own_changes(node: sync.Node) -> None:
         ({"prefix": b"\xff"}, b"c", b"\xff\xff"),
     ],
 )
-def test_a_scan_conflicts_as_far_as_it_has_read(
+def test_a_scan_conflicts_only_within_the_range_that_it_has_read(
     node: sync.Node, keys: dict[str, Any], outside: bytes, inside: bytes
 ) -> None:
     partition = node.partition(repr(keys))
@@ -85,7 +85,7 @@ def test_a_scan_conflicts_as_far_as_it_has_read(
         partition.put(inside, "")
 
 
-def test_a_function_runs_again_for_stale_reads_only(node: sync.Node) -> None:
+def test_a_function_is_retried_only_for_stale_reads(node: sync.Node) -> None:
     runs = []
 
     def raises(t: sync.Transaction) -> None:
@@ -107,7 +107,7 @@ def test_a_function_runs_again_for_stale_reads_only(node: sync.Node) -> None:
     assert runs == [None, b"changed", None]
 
 
-def test_conflicts_end_with_the_timeout(node: sync.Node, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_retries_stop_at_the_timeout(node: sync.Node, monkeypatch: pytest.MonkeyPatch) -> None:
     runs: list[bytes | None] = []
     clock = SimpleNamespace(monotonic=lambda: 25 * len(runs))
     monkeypatch.setattr("libring._transactions.time", clock)
@@ -121,7 +121,7 @@ def test_conflicts_end_with_the_timeout(node: sync.Node, monkeypatch: pytest.Mon
     assert len(runs) == 3
 
 
-def test_a_lease_that_a_commit_gives_back_is_not_lost(node: sync.Node) -> None:
+def test_a_lease_that_a_commit_releases_is_not_lost(node: sync.Node) -> None:
     with node.lock("door", lease=600) as lease:
         with pytest.raises(Conflict), node.transaction() as t:
             t.release(lease)
@@ -133,7 +133,7 @@ def test_a_lease_that_a_commit_gives_back_is_not_lost(node: sync.Node) -> None:
     node.transact(lambda t: t.release(node.lock("door", lease=600).acquire()))
 
 
-async def test_what_is_under_way_at_the_commit() -> None:
+async def test_operations_that_are_pending_at_the_commit() -> None:
     async with member_and_client() as (member, client):
         door = client.lock("door", lease=600)
         async with door as lease, client.transaction() as t:
@@ -199,7 +199,7 @@ def test_a_wrong_argument_is_named(node: sync.Node) -> None:
             call()
 
 
-def test_a_limit_is_told(node: sync.Node) -> None:
+def test_an_exceeded_limit_is_reported(node: sync.Node) -> None:
     with pytest.raises(InvalidArgument, match="4096"), node.transaction() as t:
         for key in range(4097):
             t.put("many", str(key), "")

@@ -1,4 +1,4 @@
-"""Clusters over a transport of the application."""
+"""Clusters that run over a transport provided by the application."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ import libring
 import libring.sync
 from libring import Transport
 
-# None of these could be listened at, or resolved.
+# Without a transport, these addresses could not be bound or resolved.
 ADDRESSES = ["localhost:3000", "0.0.0.0:0", "the third one"]
 
 
@@ -100,7 +100,7 @@ async def test_three_members_bootstrap_serve_a_client_and_reconnect() -> None:
         await replicates(client, *members)
 
 
-async def test_keys_keep_strangers_out(tmp_path: Path) -> None:
+async def test_a_node_without_keys_is_rejected(tmp_path: Path) -> None:
     keys, names = tmp_path / "keys", ["--cluster", "ring", "--member", "a", "--client", "app"]
     subprocess.run([find_built("ring"), "keys", "new", keys, *names], check=True)
     wires = Wires()
@@ -191,7 +191,7 @@ async def test_a_failed_attempt_is_logged_and_repeated(
     await cancel(opening)
 
 
-async def test_an_attempt_that_is_given_up_is_cancelled_or_its_socket_closed() -> None:
+async def test_an_abandoned_attempt_is_cancelled_or_its_socket_closed() -> None:
     loop = asyncio.get_running_loop()
     cancelled, may_return = asyncio.Event(), threading.Event()
     near, far = socket.socketpair()

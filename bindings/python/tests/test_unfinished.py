@@ -124,7 +124,7 @@ async def test_a_transaction_with_unfinished_work_commits_nothing() -> None:
         assert list(other.transact(lambda t: (key for key, _ in t.scan("accounts")))) == []
 
 
-async def test_sigterm_leaves_a_run_alone_but_not_its_programs() -> None:
+async def test_sigterm_spares_a_run_but_not_its_child_processes() -> None:
     async with one() as node:
         await node.topic("in").commit("a")
         await node.processor("p", signalled, source="in", to="out", processes=True, max_reclaims=1)
@@ -132,7 +132,7 @@ async def test_sigterm_leaves_a_run_alone_but_not_its_programs() -> None:
         assert await texts(node, "out") == ["-15"]
 
 
-async def test_a_run_that_is_cut_off_ends_with_its_programs(tmp_path: Path) -> None:
+async def test_an_aborted_run_ends_with_its_child_processes(tmp_path: Path) -> None:
     os.mkfifo(path := tmp_path / "fifo")
     async with one() as node:
         await node.topic("in").commit(str(path))
@@ -163,7 +163,7 @@ input()
         assert fifo.read() == ""
 
 
-async def test_a_late_ack_is_no_failure_of_the_handler(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_late_ack_is_not_a_handler_failure(caplog: pytest.LogCaptureFixture) -> None:
     async with one() as node:
 
         async def loses_its_claim(batch: Batch) -> None:

@@ -1,4 +1,4 @@
-// Every call and option of the package, as a user writes them. Only compiled.
+// Uses every call and option of the package. This file is compiled but not run.
 import { HandlerError, open, Partition, RingError, RingNode, version } from '../../index.js';
 import { Election, Lease, Lock, Semaphore, Transaction, Transport } from '../../index.js';
 import type {
@@ -140,11 +140,11 @@ async function semaphores(node: RingNode): Promise<void> {
   await leadership.run((lease) => lease.isHeld);
   for await (const leader of election.observe({ signal })) {
     if (leader) console.log(leader.value.toString(), leader.token);
-    // @ts-expect-error nobody may lead
+    // @ts-expect-error there may be no leader
     console.log(leader.token);
   }
   const [most] = await node.contended();
-  // @ts-expect-error one that tries does not wait
+  // @ts-expect-error `tryAcquire` has no `wait` option
   await lock.tryAcquire({ wait: 100 });
   console.log(answer, text, left, released, holders?.holders[0].value, most.waiting);
 }

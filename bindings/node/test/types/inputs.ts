@@ -1,4 +1,4 @@
-// Arguments as programs have them: interfaces, readonly arrays, undefined values. Only compiled.
+// Typical arguments: interfaces, readonly arrays, undefined values. Compiled but not run.
 import { open, RingError } from '../../index.js';
 import type { Options, Partition } from '../../index.js';
 

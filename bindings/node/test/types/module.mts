@@ -1,4 +1,4 @@
-// The same from an ES module.
+// Uses the package from an ES module.
 import { open, RingError } from '../../index.mjs';
 
 const node = await open({ memory: true });

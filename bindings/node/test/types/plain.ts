@@ -1,4 +1,4 @@
-// For projects that have no `await using`: the types ask for no library of the newest TypeScript.
+// For projects without `await using`: the types must not require the newest TypeScript libraries.
 import { open } from '../../index.js';
 
 async function main(): Promise<string> {

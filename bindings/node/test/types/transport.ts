@@ -8,5 +8,5 @@ createServer((socket) => transport.accept(socket));
 void open({ memory: true, listen: 'a', transport });
 void open({ client: true, join: 'a', transport: new Transport(async () => new PassThrough()) });
 
-// @ts-expect-error: it cannot be written
+// @ts-expect-error: the stream is not writable
 transport.accept(new Readable());
