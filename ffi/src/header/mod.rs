@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `status` | status codes |
 //! | `types` | options, operations and events |
-//! | `topic`, `backup`, `limits`, `transport`, `sans_io` | the constants and structs of these features |
+//! | `topic`, `backup`, `limits`, `transport`, `sans_io` | the items of these features |
 //! | `layout` | compile-time assertions of struct sizes and field offsets |
 
 pub(crate) mod backup;
