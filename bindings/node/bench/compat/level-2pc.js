@@ -1,6 +1,8 @@
 // @ts-check
 'use strict';
 // Three nodes on disk in one process. It needs the tests' packages: run `npm ci` in `test`.
+// Callers are spread over the nodes, and a single one takes them in turn, so that the result does
+// not depend on which node leads.
 
 const { once } = require('node:events');
 const fs = require('node:fs');
@@ -12,7 +14,7 @@ const Replicator = require('../../compat/level-2pc/index.js');
 const { open } = require('../../index.js');
 
 /** @typedef {Pick<import('../../index.js').Partition, 'put' | 'get'>} Data */
-/** @typedef {{ data: Data, close(): Promise<unknown> }} Cluster */
+/** @typedef {{ data: Data[], close(): Promise<unknown> }} Cluster */
 
 const HOST = '127.0.0.1';
 const KEYS = 1000;
@@ -31,7 +33,10 @@ async function replicated(folder) {
     server.on('connection', (socket) => socket.pipe(replicator.createServer()).pipe(socket));
     return { db, close: () => (replicator.close(), server.close(), db.close()) };
   });
-  return { data: nodes[0].db, close: () => Promise.all(nodes.map((node) => node.close())) };
+  return {
+    data: nodes.map(({ db }) => db),
+    close: () => Promise.all(nodes.map((node) => node.close())),
+  };
 }
 
 /** @param {string} folder @returns {Promise<Cluster>} */
@@ -43,8 +48,8 @@ async function native(folder) {
     const options = { name, data: path.join(folder, name), listen: `${HOST}:0`, gossip: false };
     nodes.push(await open({ ...options, ...role }));
   }
-  const data = nodes[0].partition('data');
-  while ((await data.info()).replicas.length < nodes.length) await data.put('wait', VALUE);
+  const data = nodes.map((node) => node.partition('data'));
+  while ((await data[0].info()).replicas.length < nodes.length) await data[0].put('wait', VALUE);
   return { data, close: () => Promise.all(nodes.map((node) => node.close())) };
 }
 
@@ -56,14 +61,14 @@ async function native(folder) {
 async function subject(start, call, callers) {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
   const { data, close } = await start(folder);
-  await Promise.all(Array.from({ length: KEYS }, (_, key) => data.put(`k${key}`, VALUE)));
+  await Promise.all(Array.from({ length: KEYS }, (_, key) => data[0].put(`k${key}`, VALUE)));
   return {
     async run(/** @type {number} */ count) {
-      const caller = async () => {
-        while (count-- > 0)
-          await (call === 'put'
-            ? data.put(`k${count % KEYS}`, VALUE)
-            : data.get(`k${count % KEYS}`));
+      const caller = async (/** @type {unknown} */ _, /** @type {number} */ index) => {
+        while (count-- > 0) {
+          const [db, key] = [data[(callers === 1 ? count : index) % 3], `k${count % KEYS}`];
+          await (call === 'put' ? db.put(key, VALUE) : db.get(key));
+        }
       };
       await Promise.all(Array.from({ length: callers }, caller));
     },

@@ -137,10 +137,16 @@ class Calls {
     } catch (error) {
       this.#onRefused(group, toError(error));
     }
-    this.#isCommitting = false;
     if (group.some((call) => call === this.#backlog && call.isSent)) this.#endBacklog();
-    this.drive();
+    // A batch costs each node several messages, so a short queue waits here and grows.
+    const next = () => {
+      this.#isCommitting = false;
+      this.drive();
+    };
+    const isPipelined = this.#writes.size >= GROUP_CHANGES || this.#backlog !== undefined;
+    if (isPipelined) next();
     if (revision !== undefined) await this.#finish(group, session.confirm(revision, deadline));
+    if (!isPipelined) next();
     session.busy--;
   }
 

@@ -20,6 +20,8 @@ class Follower {
   applied = -1;
   /** Why the database refused the last write. @type {Error | undefined} */
   error;
+  /** Called after each batch, with the member that wrote it. */
+  onApplied = (/** @type {bigint | undefined} */ _writer) => {};
   #partition;
   #context;
 
@@ -66,9 +68,11 @@ class Follower {
         if (change.key[0] !== HEAD[0]) continue;
         await this.#write(changes);
         // levelup emits the events of this node's own writes.
-        if (value?.toString() !== settings.id) store.announce(changes);
+        const [id, writer] = String(value).split(' ');
+        if (id !== settings.id) store.announce(changes);
         changes = [];
         this.applied = change.revision;
+        this.onApplied(writer ? BigInt(writer) : undefined);
         changed.notify();
       }
     } finally {

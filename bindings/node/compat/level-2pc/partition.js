@@ -5,7 +5,7 @@
 // | key          | value                                                             |
 // | `d` + key    | the value in the databases                                        |
 // | `f` + name   | this member has added its keys; the initial members, if it is one |
-// | `h`          | the head: the id of the replicator that wrote last                |
+// | `h`          | the head: the ids of the replicator and member that wrote last    |
 //
 // Every write ends with a put of the head. So the head's revision is the partition's, and a
 // follower knows where a batch ends.

@@ -2,6 +2,9 @@
 'use strict';
 // Learns how far the other members' databases are. The requests use the native node's
 // connections, so keys or a secret authenticate every confirmation.
+//
+// A member reports each batch to its writer in a one-way message. The writer asks only if a report
+// is late, which covers a lost report, a member that is starting, and a database that fails.
 
 const { failure, toError } = require('../shared/callbacks.js');
 const { pause, scope } = require('./condition.js');
@@ -19,16 +22,21 @@ const { pause, scope } = require('./condition.js');
  */
 
 const ROUTE = 'level-2pc/applied';
+const REPORT = 'level-2pc/report';
 const STARTING = 'starting';
 /** Milliseconds for which writes wait for a member that compares its database. */
 const STARTING_MAX = 3000;
 const REFRESH = 250;
 const RETRY = 100;
+/** Milliseconds for which a writer relies on reports before it asks. */
+const ASK_DELAY = 20;
 
 class Replicas {
   /** By member id. @type {Map<bigint, Replica>} */
   #all = new Map();
   #wanted = 0;
+  #latest = 0;
+  #isAskDue = false;
   #node;
   #context;
   #signal;
@@ -53,6 +61,15 @@ class Replicas {
   /** Answers the other members' requests. @param {import('./follower.js').Follower} follower */
   serve(follower) {
     const opened = performance.now();
+    follower.onApplied = (writer) => {
+      if (writer === undefined || !this.#all.has(writer)) return;
+      this.#node.fireTo(writer, REPORT, String(follower.applied)).catch(() => {});
+    };
+    this.#node.handle(REPORT, ({ caller, body }) => {
+      const replica = this.#all.get(caller);
+      if (replica) replica.applied = Math.max(replica.applied, Number(body.toString()) || 0);
+      this.#context.changed.notify();
+    });
     this.#node.handle(ROUTE, (request) => {
       const revision = Number(request.body.toString());
       const deadline = performance.now() + request.timeLeft;
@@ -75,11 +92,18 @@ class Replicas {
     return false;
   }
 
-  /** Starts asking for a revision. @param {number} revision @returns {void} */
+  /** Asks soon for a revision. @param {number} revision @returns {void} */
   want(revision) {
     if (this.#context.settings.minConsensus === 0) return;
-    this.#wanted = revision;
-    for (const [member, replica] of this.#all) void this.#ask(member, replica);
+    this.#latest = revision;
+    if (this.#isAskDue) return;
+    this.#isAskDue = true;
+    setTimeout(() => {
+      this.#isAskDue = false;
+      this.#wanted = revision;
+      for (const [member, replica] of this.#all) void this.#ask(member, replica);
+      if (this.#latest > revision) this.want(this.#latest);
+    }, ASK_DELAY).unref();
   }
 
   /**
@@ -140,7 +164,8 @@ class Replicas {
       try {
         const { body } = await this.#node.requestTo(member, ROUTE, String(revision), { signal });
         const response = body.toString();
-        if (Number(response) >= revision) replica.applied = Number(response);
+        if (Number(response) >= revision)
+          replica.applied = Math.max(replica.applied, Number(response));
         else if (response === STARTING && isOptional) replica.excused = revision;
         else await pause(RETRY, signal);
       } catch (error) {

@@ -31,6 +31,8 @@ class Session {
   refusal;
   #context;
   #partition;
+  /** The value of the head for this node's writes. @type {string | undefined} */
+  #head;
   #follower;
   #life;
   /** @type {Promise<void> | undefined} */
@@ -82,7 +84,11 @@ class Session {
    */
   commit(changes, deadline) {
     const batch = changes.map(toPartition);
-    batch.push({ type: 'put', key: HEAD, value: this.#context.settings.id });
+    batch.push({
+      type: 'put',
+      key: HEAD,
+      value: (this.#head ??= `${this.#context.settings.id} ${this.node.whoami()}`),
+    });
     return this.#partition.batch(batch, this.#callOptions(deadline));
   }
 
