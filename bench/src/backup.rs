@@ -1,8 +1,8 @@
 //! `bench backup`: `ring backup` and `ring restore` beside `cp`, and writes during a backup.
 //!
-//! Three members as processes are filled as in `bench move`. Each shard has one replica, so that
-//! data, backup and copy fit on the disk. `cp` copies the backup and syncs the copy. Each command
-//! begins with none of its input in the page cache.
+//! Three member processes are filled as in `bench move`. Each shard has one replica, so that the
+//! data, the backup and its copy fit on the disk. `cp` copies the backup and syncs the copy. Each
+//! command begins with none of its input in the page cache.
 //!
 //! Not measured: a network, and small values, which cost more CPU time per byte.
 
@@ -20,7 +20,7 @@ use crate::moving::{Load, come_to_rest, connect, fill, mark};
 use crate::process::{Directory, Server};
 use crate::report::{Columns, Section, float, show};
 
-/// One command.
+/// The measurements of one command.
 #[derive(Debug, serde::Serialize)]
 struct Timed {
     name: &'static str,

@@ -1,8 +1,8 @@
 //! `bench idle`: the cost of an idle cluster.
 //!
-//! Three members as processes on this machine with 16 shards each, beside three nodes of etcd and
-//! one redis if they are there: all started, written to once, left alone until they have settled,
-//! then watched together.
+//! Three member processes with 16 shards run on this machine, beside three etcd nodes and one redis
+//! server if those are installed. Each system gets one write and is left to settle. Then all are
+//! measured at the same time.
 //!
 //! Not measured: memory after long use, other numbers of shards.
 
@@ -18,7 +18,7 @@ use crate::cluster::{self, Servers, System, Use};
 use crate::process::{Directory, Memory, Server};
 use crate::report::{Columns, Section, float, show};
 
-/// The empty task: an idle cluster gets only the write that shows it to be up.
+/// The empty task. An idle cluster gets only the write that checks that it is up.
 struct Nothing;
 
 impl Use for Nothing {

@@ -56,7 +56,7 @@ pub(crate) struct Plan {
     pub(crate) data: PathBuf,
 }
 
-/// A client whose callers have a lock each.
+/// A client that gives each caller its own lock.
 trait Locks: Client {
     /// A lock. One call acquires and releases it.
     type Lock: Caller + Clone;
@@ -79,7 +79,7 @@ impl Caller for Lock {
     }
 }
 
-/// Puts to the shard in which the lock of this number lives.
+/// A caller that puts values to the shard of lock `number`.
 struct Writer<C> {
     number: u64,
     client: C,
@@ -107,7 +107,7 @@ type Cores = [f64; 2];
 /// The CPU use of a cluster in each turn, without and with a held lock.
 type Held = Vec<[Cores; 2]>;
 
-/// Measures, round by round.
+/// Runs the benchmark.
 pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
     let mut notes = Vec::new();
     let ring = cluster::ring::build()?;
@@ -118,7 +118,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
     Ok(section(plan, &results, &changed, &held, notes))
 }
 
-/// Free locks and puts of one system in one round.
+/// Measures uncontended locks and puts for one system in one round.
 fn run_round(
     plan: &Plan,
     system: System,
@@ -151,7 +151,7 @@ fn run_round(
     })
 }
 
-/// Starts three members and a client that has had a lock.
+/// Starts three members and a client, and waits until the client can acquire a lock.
 async fn start(ring: &Path, dir: &Path, partitions: u64) -> Result<(Servers, Ring), String> {
     let mut servers = cluster::ring::start(ring, dir)?;
     let addresses = servers.addresses.clone();
@@ -182,7 +182,7 @@ async fn free_locks<C: Locks>(
     let mut all = Vec::new();
     for &callers in &plan.callers {
         if system == System::Spread && callers == 1 {
-            continue; // its lock is in one shard, as that of `System::Ring`
+            continue; // One caller uses one shard, which `System::Ring` already measures.
         }
         for turn in 0..plan.turns {
             // Each call comes first in every other turn.
@@ -210,7 +210,7 @@ fn run_one_lock(plan: &Plan, ring: &Path) -> Result<(HandOvers, Held), String> {
     runtime.block_on(async {
         let (servers, client) = start(ring, dir.path(), 1).await?;
         let other = Ring::connect(&servers.addresses, 1).await?;
-        // On a thread of the runtime, where the waiter is too.
+        // Spawned, so that the holder runs on a worker thread like the waiter.
         let passed = tokio::spawn(pass_on(plan.hand_overs, client.clone(), other.clone())).await;
         let passed = passed.map_err(|e| format!("the lock was not passed on: {e}")).flatten()?;
         other.close().await?;
@@ -221,7 +221,7 @@ fn run_one_lock(plan: &Plan, ring: &Path) -> Result<(HandOvers, Held), String> {
     })
 }
 
-/// Passes a lock to and fro.
+/// Passes a lock between two clients `count` times.
 async fn pass_on(count: usize, mut holder: Ring, mut waiter: Ring) -> Result<HandOvers, String> {
     let mut times = HandOvers::default();
     let mut dice = Rng::new(0);
@@ -232,8 +232,8 @@ async fn pass_on(count: usize, mut holder: Ring, mut waiter: Ring) -> Result<Han
             let lease = acquire(&lock).await?;
             Ok::<_, String>((lease, Instant::now()))
         });
-        // Query through the waiter's own node. By the time that it sees a waiter, it has learned
-        // its place in the queue and has sent its request to be notified of its turn.
+        // Query through the waiter's own node. Once that node sees a waiter, it knows its position
+        // in the queue and has asked to be notified when the lock is free.
         let lock = waiter.lock(0);
         loop {
             let info = lock.read().await.map_err(|e| e.to_string())?;
@@ -265,17 +265,17 @@ async fn acquire(lock: &Lock) -> Result<Lease, String> {
     lock.exclusive().await.map_err(|e| e.to_string())
 }
 
-/// Watches the cluster without a lock and with one, in turns.
+/// Measures the cluster's CPU use, alternately without and with a held lock.
 async fn hold(plan: &Plan, servers: &Servers, lock: &Lock) -> Result<Held, String> {
     let mut held = Vec::new();
     for turn in 0..plan.watches {
         let mut cores = [[0.0; 2]; 2];
-        // Each comes first in every other turn: a cluster needs less the longer it is left alone.
+        // Alternate the order, because a cluster uses less CPU time the longer it is idle.
         for is_held in [turn % 2 == 1, turn % 2 == 0] {
             if is_held {
                 let lease = acquire(lock).await?;
                 cores[1] = watch(servers, plan.watch).await;
-                // It fails if the lease was lost meanwhile.
+                // The release fails if the lease was lost during the measurement.
                 lease.release().await.map_err(|e| e.to_string())?;
             } else {
                 cores[0] = watch(servers, plan.watch).await;

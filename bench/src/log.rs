@@ -47,7 +47,7 @@ struct Measured {
     p99: f64,
 }
 
-/// Measures, in turns.
+/// Runs the benchmark. The three loops alternate.
 pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
     let mut table = Columns::new(&[
         "writers",
@@ -163,7 +163,7 @@ fn create(path: &Path, written_before: bool) -> io::Result<File> {
     Ok(file)
 }
 
-/// Every turn makes one entry of each writer durable.
+/// Repeats `turn` for the length of `window`. Each call makes one entry per writer durable.
 fn loop_for(
     window: Duration,
     writers: u64,

@@ -13,7 +13,7 @@ pub(crate) struct Machine {
     cores: usize,
     memory_mib: u64,
     kernel: String,
-    /// Of the data directories: file system, device, options.
+    /// The file system, device and mount options of the data directories.
     filesystem: String,
     /// The one-minute load average before the benchmark. A high value means that other processes
     /// were running.
@@ -21,7 +21,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// This machine, with the data in `data`, which exists.
+    /// Describes this machine. The directory `data` must exist.
     pub(crate) fn here(data: &Path) -> Self {
         let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
         let first = |text: String| text.split_whitespace().next().unwrap_or("?").to_owned();
@@ -53,7 +53,7 @@ impl Machine {
     }
 }
 
-/// The first line `name: value`.
+/// The value of the first line of the form `name: value`.
 fn field(text: &str, name: &str) -> Option<String> {
     text.lines().find_map(|line| {
         let (key, value) = line.split_once(':')?;
@@ -73,7 +73,7 @@ fn filesystem(path: &Path, mounts: &str) -> String {
         let (kind, source) = (kind.next()?, kind.next()?);
         path.starts_with(place).then(|| (place.len(), format!("{kind} ({source}, {options})")))
     });
-    // Of two mounts on one place the later one is seen.
+    // Of two mounts at the same path, the later one is visible.
     holding.max_by_key(|(len, _)| *len).map_or_else(|| String::from("?"), |(_, text)| text)
 }
 

@@ -413,7 +413,7 @@ impl Common {
         }
     }
 
-    /// The usual amount, or that of a short run.
+    /// Returns `short` in a run with `--short`, and `usual` otherwise.
     fn pick<T>(&self, usual: T, short: T) -> T {
         if self.short { short } else { usual }
     }

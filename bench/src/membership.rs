@@ -42,7 +42,7 @@ use crate::report::{Columns, Section, float, median, show};
 pub(crate) struct Plan {
     pub(crate) members: Vec<usize>,
     pub(crate) rounds: usize,
-    /// Members times periods of one measurement.
+    /// The length of one measurement, as the number of members times the number of periods.
     pub(crate) member_periods: usize,
 }
 
@@ -61,7 +61,7 @@ trait Machine: Sized {
         bytes: &[u8],
         out: &mut Outbox<Self::Timer>,
     );
-    /// Bytes of a comparison, over a connection.
+    /// Handles a view-comparison message, which arrives over a connection.
     fn on_stream(&mut self, now: Instant, from: usize, bytes: &[u8], out: &mut Outbox<Self::Timer>);
     fn on_timer(&mut self, now: Instant, timer: Self::Timer, out: &mut Outbox<Self::Timer>);
     /// The number of members that it considers alive, including itself.
@@ -95,7 +95,7 @@ struct Cluster<M: Machine> {
     out: Outbox<M::Timer>,
     number: u64,
     now: Instant,
-    /// Datagrams lost, in 1,000.
+    /// The number of datagrams lost per 1,000.
     loss: u64,
     rng: Rng,
     sent: Sent,
@@ -124,7 +124,7 @@ struct Turns {
     peer: Vec<Figures>,
 }
 
-/// Measures, in turns.
+/// Runs the benchmark. The implementations alternate by round.
 pub(crate) fn run(plan: &Plan) -> Section {
     let header =
         ["members", "lost", "", "CPU µs", "datagrams", "bytes", "on streams", "CPU / foca"];
@@ -191,7 +191,7 @@ fn objects(figures: &[Figures]) -> Vec<Value> {
 }
 
 impl<M: Machine> Cluster<M> {
-    /// Members that have met.
+    /// Creates a cluster, and runs it until every pair of members has met.
     fn warm(members: usize) -> Self {
         let mut cluster = Self {
             machines: Vec::with_capacity(members),
@@ -312,7 +312,7 @@ impl<T> Ord for Happening<T> {
 struct Ours {
     machine: Membership,
     effects: Effects,
-    /// When it is woken next.
+    /// The time of the next scheduled wakeup.
     wake: Instant,
 }
 
@@ -438,7 +438,7 @@ fn nanos_since(began: Timespec) -> f64 {
 
 const PERIOD: Duration = Duration::from_secs(1);
 const DELAY: (Duration, Duration) = (Duration::from_micros(500), Duration::from_millis(5));
-/// UDP over IPv4.
+/// The bytes of the UDP and IPv4 headers of one datagram.
 const HEADERS: u64 = 28;
 
 #[cfg(test)]

@@ -12,8 +12,8 @@
 //!
 //! Then the member that leads the most groups is repeatedly killed (SIGKILL). One write starts at
 //! once in each partition that it led, and the time from the kill to its completion is measured.
-//! The member is restarted. Before the next kill it has caught up, and the second in which it does
-//! not vote has passed.
+//! The member is restarted. The next kill waits until the member has caught up and votes again,
+//! which it does not do for one second after a start.
 //!
 //! Not measured: a network (all members share loopback, the disk and the cores, so a move slows the
 //! load more than between machines), deletion of moved data, a leader that falls silent.
@@ -57,7 +57,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
     let mut servers = cluster::ring::start(&ring, dir.path())?;
     let (moved, outages) = runtime.block_on(async {
         let client = connect(&mut servers).await?;
-        // The fourth member gets three of four shards.
+        // The fourth member gets a replica of three quarters of the shards.
         let held = fill(&client, plan.moved_bytes * 4 / 3).await?;
         come_to_rest(&servers).await;
         let moved = join(plan, &ring, dir.path(), &mut servers, &client, &held).await?;
@@ -83,25 +83,25 @@ struct Moved {
 #[derive(Debug)]
 pub(crate) struct Rates {
     pub(crate) per_second: f64,
-    /// In the slowest whole second.
+    /// The number of writes in the slowest whole second.
     least: f64,
     p50_micros: f64,
     p99_micros: f64,
     errors: u64,
     /// The successful writes in each whole second.
     seconds: Vec<f64>,
-    /// Cores that were busy with it.
+    /// The CPU use during the interval, in cores.
     cores: Cores,
 }
 
 /// CPU time of the processes: first as totals, then as shares of the elapsed time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cores {
-    /// The three members.
+    /// The three initial members together.
     three: f64,
-    /// The fourth.
+    /// The member that joins.
     new: f64,
-    /// This process, with the load.
+    /// This process, which generates the load.
     load: f64,
 }
 
@@ -132,7 +132,7 @@ pub(crate) fn mark(servers: &Servers) -> Mark {
 /// The completed writes of the load: end time, latency and success.
 type Ended = Vec<(Instant, Duration, bool)>;
 
-/// Callers that write until it is dropped.
+/// Callers that write until this value is dropped.
 pub(crate) struct Load {
     callers: JoinSet<()>,
     ended: Arc<Mutex<Ended>>,
@@ -335,14 +335,14 @@ async fn join(
     Ok(moved)
 }
 
-/// The new member and the groups that it holds, once nothing moves any more.
+/// Returns the new member and its groups, or `None` until all moves are complete.
 async fn arrived(client: &Node) -> Option<(MemberId, BTreeSet<GroupId>)> {
     let table = client.directory()?;
     let new = table.members.iter().find(|member| member.name == NEW)?.id;
     let is_there = |group: &&libring::Assignment| group.on_member(new).is_some();
     let groups: BTreeSet<GroupId> =
         table.groups.iter().filter(is_there).map(|group| group.group).collect();
-    // It has just been registered if it holds nothing.
+    // A member without shards has only just been registered: its moves have not begun.
     let is_settled = table.moving() == 0 && groups.iter().any(|group| *group != GroupId::DIRECTORY);
     is_settled.then_some((new, groups))
 }
@@ -399,7 +399,7 @@ async fn kills(
             .filter(|(_, shard)| led.contains(shard))
             .map(|(&number, _)| number)
             .collect();
-        // Dropping it kills it.
+        // Dropping a `Server` kills its process.
         drop(servers.servers.remove(place));
         let killed = Instant::now();
         let mut writes = JoinSet::new();
@@ -416,7 +416,8 @@ async fn kills(
         let server = restart(ring, dir, place, &servers.addresses)?;
         servers.servers.insert(place, server);
         caught_up(client, member).await?;
-        // Until it votes again, the next kill would leave its shards one voter of three.
+        // Wait until the restarted member votes again. An earlier kill would leave its shards with
+        // one voter of three.
         sleep(Timers::default().election_max).await;
     }
     Ok(outages)
@@ -542,7 +543,7 @@ fn partition(number: u64) -> String {
 
 /// Names of the members, in the order of their servers.
 const NAMES: [&str; 4] = ["a", "b", "c", NEW];
-/// The one that joins.
+/// The name of the member that joins.
 const NEW: &str = "d";
 const PARTITIONS: u64 = 64;
 const FILL_BYTES: u64 = 16 << 10;

@@ -24,9 +24,9 @@ pub(crate) struct Server {
 /// Memory of a process, in KiB.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Memory {
-    /// All its pages in memory.
+    /// The resident set size.
     pub(crate) rss: u64,
-    /// The same, pages that several processes share counted in parts.
+    /// The proportional set size, in which a shared page is divided among its processes.
     pub(crate) pss: u64,
 }
 
@@ -73,7 +73,8 @@ impl Server {
         cpu_of(&format!("/proc/{}/stat", self.child.id()))
     }
 
-    /// CPU time of its living threads. Finer than [`Self::cpu`], which counts in clock ticks.
+    /// The CPU time of the server's live threads. Finer than [`Self::cpu`], which counts in clock
+    /// ticks.
     pub(crate) fn thread_cpu(&self) -> Duration {
         let threads = fs::read_dir(format!("/proc/{}/task", self.child.id()));
         let nanos = |thread: fs::DirEntry| {
@@ -104,7 +105,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         drop(self.child.kill());
         drop(self.child.wait());
     }
@@ -128,7 +129,7 @@ pub(crate) fn own_cpu() -> Duration {
 pub(crate) struct Directory(PathBuf);
 
 impl Directory {
-    /// A new one in `place`.
+    /// Creates an empty directory in `place`, named after `name` and the process id.
     pub(crate) fn new(place: &Path, name: &str) -> Result<Self, String> {
         let path = place.join(format!("{name}-{}", process::id()));
         let problem = |e| format!("cannot make {}: {e}", path.display());
@@ -160,7 +161,7 @@ impl Directory {
 
 impl Drop for Directory {
     fn drop(&mut self) {
-        // Nothing can be done about it, and the next run does not mind.
+        // A failure is harmless: the next run removes the directory.
         drop(fs::remove_dir_all(&self.0));
     }
 }
@@ -183,8 +184,8 @@ fn cpu_of(path: &str) -> Duration {
     Duration::from_micros(ticks * 1_000_000 / per_second)
 }
 
-/// User and system time of `/proc/<pid>/stat`: its 14th and 15th field. The second is the name in
-/// parentheses, which can contain anything.
+/// The sum of user and system time, fields 14 and 15 of `/proc/<pid>/stat`. Field 2 is the name in
+/// parentheses, which can contain any character.
 fn ticks(stat: &str) -> Option<u64> {
     let (_, fields) = stat.rsplit_once(')')?;
     let mut fields = fields.split_whitespace().skip(11);

@@ -47,7 +47,7 @@ pub(crate) struct Plan {
     pub(crate) rounds: usize,
 }
 
-/// An elected group of three that commits.
+/// A Raft group of three replicas with an elected leader, in either implementation.
 trait Commits {
     fn elected() -> Self;
     fn commit(&mut self, in_flight: usize, data: &[u8], proposals: u64);
@@ -60,7 +60,7 @@ struct Rates {
     peer: Vec<f64>,
 }
 
-/// Measures, in turns.
+/// Runs the benchmark. The implementations alternate by round.
 pub(crate) fn run(plan: &Plan) -> Section {
     let header = ["in flight", "proposals/s", "least", "most", "raft-rs", "ratio"];
     let mut table = Columns::new(&header);
@@ -121,7 +121,7 @@ pub(crate) fn run(plan: &Plan) -> Section {
 fn measure<G: Commits>(in_flight: usize, bytes: usize, proposals: u64) -> f64 {
     let mut group = G::elected();
     let data = vec![7; bytes];
-    // The first ones grow buffers.
+    // Warm up: the first proposals grow the buffers.
     group.commit(in_flight, &data, proposals / 10);
     let begin = thread_time();
     group.commit(in_flight, &data, proposals);
@@ -136,7 +136,7 @@ fn thread_time() -> Duration {
 struct Group {
     now: Instant,
     replicas: Vec<Raft>,
-    /// By sender and receiver.
+    /// The codec of each link, indexed by sender and then receiver.
     wires: Vec<Vec<(Encoder, Decoder)>>,
     seq: LogSeq,
     fx: Effects,
@@ -252,7 +252,7 @@ impl Group {
         }
     }
 
-    /// Records are durable at once; messages are encoded.
+    /// Processes a replica's effects: WAL records are durable at once, and messages are encoded.
     fn carry_out(&mut self, from: usize) {
         if !self.fx.records.is_empty() {
             self.fx.records.clear();

@@ -1,11 +1,11 @@
 //! `bench recovery`: the time that a member takes to recover from a long WAL.
 //!
 //! A cluster of one whose WAL is never compacted is filled by 256 callers with values of 1 KiB, and
-//! killed. Each measurement then runs in a new process. It either reads the WAL, after which Raft's
-//! state is in memory, or opens the member, timed until it is up and until it has served
-//! linearizable reads of 256 partitions. A plain read of the same files is the baseline. *Cold*
-//! means that the files were first dropped from the page cache (`posix_fadvise`); the caches of the
-//! disk and of a hypervisor cannot be dropped.
+//! killed. Each measurement then runs in a new process. One step reads the WAL until Raft's state
+//! is in memory. Another opens the member, and is timed until the member is up and until it has
+//! served linearizable reads of 256 partitions. A plain read of the same files is the baseline.
+//! *Cold* means that the files were first dropped from the page cache (`posix_fadvise`); the caches
+//! of the disk and of a hypervisor cannot be dropped.
 //!
 //! Not measured: a normal WAL, which is compacted at 256 MiB; a member that gets its state from
 //! others.
@@ -50,7 +50,7 @@ pub(crate) enum Step {
     Open,
 }
 
-/// Measures, in turns.
+/// Runs the benchmark.
 pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
     let dir = Directory::new(&plan.data, "recovery")?;
     let member = dir.path().join("member");
@@ -71,7 +71,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
             }
         }
     }
-    // Last, because it writes: every start begins a segment.
+    // Open the member last, because that changes the WAL: every start begins a new segment.
     for (place, cold) in [(2, true), (5, false)] {
         timed[place].2.push(time(Step::Open, &member, &member, cold)?);
     }
@@ -160,7 +160,7 @@ fn section(timed: &[(&str, bool, Vec<Value>)], plan: &Plan) -> Section {
     }
 }
 
-/// One step, in this process.
+/// Runs one step in this process, and returns its figures.
 pub(crate) fn step(step: Step, place: &Path) -> Result<Value, String> {
     let begin = Instant::now();
     match step {
@@ -229,7 +229,7 @@ fn partition(k: usize) -> String {
     format!("bench-{k}")
 }
 
-/// Bytes of all files in a directory; none while it is not there.
+/// The total bytes of the files in a directory, or 0 if it does not exist.
 fn size(dir: &Path) -> u64 {
     let length = |path: &PathBuf| path.metadata().map_or(0, |metadata| metadata.len());
     files(dir).map_or(0, |files| files.iter().map(length).sum())

@@ -87,14 +87,14 @@ pub(crate) fn median(figures: impl IntoIterator<Item = f64>) -> f64 {
     figures.get(figures.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-/// The least and the greatest.
+/// The minimum and the maximum.
 pub(crate) fn range(figures: impl IntoIterator<Item = f64>) -> (f64, f64) {
     figures.into_iter().fold((f64::INFINITY, f64::NEG_INFINITY), |(least, most), figure| {
         (least.min(figure), most.max(figure))
     })
 }
 
-/// The nearest that a float can hold.
+/// Converts to the nearest `f64`.
 pub(crate) fn float(number: u64) -> f64 {
     let half = |number: u64| f64::from(u32::try_from(number).expect("32 bits"));
     half(number >> 32) * 4_294_967_296.0 + half(number & 0xffff_ffff)

@@ -10,7 +10,7 @@
 //! - *nats*: one nats-server relays between a caller and a responder process, over its text
 //!   protocol with one connection each. Responses are matched by inbox.
 //!
-//! Then a stream of 1 GiB each way.
+//! The benchmark then measures a stream of 1 GiB in each direction.
 //!
 //! Not measured: two machines, a network, TLS, handlers that do work.
 
@@ -87,7 +87,7 @@ struct Seen {
 /// The key of a measurement: bytes, requests in flight, and system.
 type Place = (usize, usize, System);
 
-/// Measures. The rounds take turns, because the machine's speed changes.
+/// Runs the benchmark. The systems alternate within a round, because the machine's speed varies.
 pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
     let runtime = Runtime::new().map_err(|e| e.to_string())?;
     let mut notes = Vec::new();
@@ -143,7 +143,7 @@ fn section(
             of(|seen| seen.micros[1]),
             of(|seen| seen.cpu_micros),
         ];
-        // Of the same round.
+        // Each ratio compares measurements of the same round.
         let bare = results.get(&(bytes, in_flight, System::Tcp));
         let ratio = |figure: fn(&Seen) -> f64| {
             let bare = bare.into_iter().flatten();
@@ -333,7 +333,7 @@ impl Echo for Ring {
     }
 }
 
-/// One connection for each that is in flight: a queue of the idle ones.
+/// Bare TCP with one connection per request in flight. Idle connections wait in a queue.
 #[derive(Clone)]
 struct Tcp {
     idle: Arc<Mutex<mpsc::UnboundedReceiver<TcpStream>>>,
@@ -383,7 +383,7 @@ where
     }
 }
 
-/// A client of the member at this port, once that has its handlers.
+/// Opens a client of the member at `port`, and waits until the member has registered its handlers.
 async fn client(port: u16) -> Result<Node, String> {
     let options = Options {
         name: String::from("bench"),
@@ -468,5 +468,5 @@ async fn serve_tcp(port: u16) -> Result<(), String> {
 }
 
 const CHUNK: usize = 128 << 10;
-/// The hidden command by which this program answers.
+/// The hidden command that runs this program as a responder.
 pub(crate) const COMMAND: &str = "answer-requests";

@@ -1,5 +1,5 @@
-//! `bench ring`: the hash ring: how long a lookup takes, how even the load is, how much a join or a
-//! leave moves, and how long a placement takes to make.
+//! `bench ring`: the hash ring's lookup time, load balance, data moved by a join or a leave, and
+//! time to compute a placement.
 //!
 //! Members have equal weights and random ids. Lookups use names of 16 bytes in sequence. The names
 //! and the placement are in the CPU cache. Times are the CPU time of this process.
@@ -22,7 +22,7 @@ pub(crate) struct Plan {
     pub(crate) members: Vec<u64>,
     /// The number of random member sets for each cluster size.
     pub(crate) draws: u64,
-    /// Times that all names are looked up in one set.
+    /// The number of times that all names are looked up, for each member set.
     pub(crate) rounds: usize,
     pub(crate) shards: u32,
     pub(crate) replicas: u32,
@@ -30,7 +30,7 @@ pub(crate) struct Plan {
 
 type Set = Vec<(MemberId, u16)>;
 
-/// One set of members, the set with one more, and the set with one less.
+/// A random member set, and the same set after one join and after one leave.
 struct Draw {
     set: Set,
     joined: Set,
@@ -205,7 +205,8 @@ fn measure_shards(plan: &Plan, draw: &Draw) -> Figures {
     };
     let replicas = |set: &Set| f64::from(plan.replicas).min(float_of(set.iter()));
     let share = f64::from(plan.shards) * replicas(&draw.joined) / float_of(draw.joined.iter());
-    // Where there are too few others nothing moves.
+    // The minimum number of replicas that must move. If fewer members remain than the replication
+    // factor, the replicas of the leaving member are not replaced.
     let least = held(&placement, draw.leaver)
         - f64::from(plan.shards) * (replicas(&draw.set) - replicas(&draw.left));
     vec![

@@ -1,8 +1,9 @@
 //! `bench topics`: commits and claims, beside puts, JetStream and the bare disk.
 //!
-//! `libring` has its keys and topics in one shard, `libring, spread` in those of 64 partitions.
-//! JetStream has one stream, with three replicas that sync every write. Readers consume records
-//! that were committed before: a call claims 100 of them and waits for the response to its ack.
+//! The system `libring` has its keys and topics in one shard, and `libring, spread` in the shards
+//! of 64 partitions. JetStream has one stream, with three replicas that sync every write. Readers
+//! are procs (durable consumers) that read records committed earlier: a call claims 100 records and
+//! waits for the response to its ack.
 //!
 //! Not measured: a network, a disk for each member, hours of compaction.
 
@@ -45,7 +46,7 @@ impl Caller for Work {
     }
 }
 
-/// Measures, round by round.
+/// Runs the benchmark.
 pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
     let mut notes = Vec::new();
     let ring = cluster::ring::build()?;
@@ -131,7 +132,8 @@ async fn take_turns(
     Ok(all)
 }
 
-/// Procs of one topic, or of four, with more records than they can read in a window.
+/// Creates the procs that read. Their topics (one, or four if spread) are filled with more records
+/// than a proc can read in a window.
 async fn readers(client: &Ring) -> Result<Vec<Work>, Error> {
     let mut readers = Vec::new();
     for number in 0..len_u64(PROCS) {
@@ -148,8 +150,8 @@ async fn readers(client: &Ring) -> Result<Vec<Work>, Error> {
     Ok(readers)
 }
 
-/// The time from a commit's response to that of a claim that waited for it, as a multiple of the
-/// commit latency.
+/// Measures how long after a commit's response a waiting claim returns, as a multiple of the commit
+/// latency.
 async fn wake(topic: &Topic) -> Result<f64, Error> {
     let proc = topic.proc("waiter", ProcOptions::default());
     let mut ratios = Vec::new();

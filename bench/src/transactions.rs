@@ -45,7 +45,7 @@ pub(crate) trait Transacts: Client {
 
 struct Writer<C> {
     call: &'static str,
-    /// The first of its `2 * SPREAD` keys.
+    /// The first of this writer's `2 * SPREAD` keys.
     first: u64,
     client: C,
     dice: Rng,
@@ -69,7 +69,7 @@ impl<C: Transacts> Caller for Writer<C> {
     }
 }
 
-/// Measures, round by round.
+/// Runs the benchmark.
 pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
     let mut notes = Vec::new();
     let ring = cluster::ring::build()?;

@@ -21,7 +21,7 @@ fn the_bounds_and_a_dimension_run() {
 
 #[test]
 fn a_member_that_ends_is_a_row_of_the_report() {
-    // `bench serve` is a usage error.
+    // Use `bench` in place of `ring`. `bench serve` is a usage error, so the member exits at once.
     let report = scale(OsStr::new(env!("CARGO_BIN_EXE_bench")), &["queue"]);
     assert!(report.contains("**no**") && report.contains("`queue` failed at"), "{report}");
     assert!(!report.contains("| responses "), "{report}");

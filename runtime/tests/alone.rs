@@ -86,7 +86,7 @@ async fn a_scan_reads_every_page_in_both_directions() {
     assert_eq!(keys(&p, Range::all().reverse()).await, backwards);
     assert_eq!(keys(&p, Range::prefix("x")).await, Vec::<String>::new());
 
-    // A scan sees one state, and a dropped future of it loses nothing.
+    // A scan reads one snapshot, and dropping a future of `next` loses no item.
     let mut scan = p.scan(Range::all());
     let mut seen = vec![scan.next().await.unwrap().unwrap().key];
     p.delete("k104").await.unwrap();
@@ -121,12 +121,12 @@ async fn what_was_written_is_there_after_a_restart() {
         if round % 2 == 0 {
             node.close().await.unwrap();
         } else {
-            drop((node, p)); // at once
+            drop((node, p)); // without a clean close
         }
     }
 }
 
-/// The WAL is compacted, the store takes over, and no data is lost.
+/// The WAL is compacted once the store has its entries, and no data is lost.
 #[tokio::test]
 async fn a_wal_that_is_compacted_many_times_loses_nothing() {
     let dir = tempfile::tempdir().unwrap();
@@ -179,7 +179,7 @@ async fn a_closed_node_answers_everyone() {
     other.close().await.unwrap();
 }
 
-/// Calls beyond the table's capacity are rejected at once, and memory stays bounded.
+/// Calls beyond `limits.calls` are rejected at once, and memory stays bounded.
 #[tokio::test]
 async fn a_flood_is_refused() {
     let mut options = Options { data: Data::Memory, ..quick() };
@@ -230,7 +230,7 @@ async fn a_member_whose_disk_fails_halts() {
     let node = Node::open(options).await.unwrap();
     let (p, mut events) = (node.partition("p"), node.events());
     p.put("k", "v").await.unwrap();
-    std::fs::remove_dir_all(dir.path().join("log")).unwrap(); // the next segment has no place
+    std::fs::remove_dir_all(dir.path().join("log")).unwrap(); // The next rollover fails.
     let error = loop {
         if let Err(error) = p.put("k", vec![0; 1024]).await {
             break error;

@@ -1,4 +1,4 @@
-//! More responses than a connection's queue holds: all arrive, and the connection stays.
+//! When responses exceed a connection's queue, all of them arrive and the connection stays open.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;
@@ -10,7 +10,7 @@ use common::{client, members, open_all};
 use libring::{Node, Options, Range};
 use tokio::task::JoinSet;
 
-/// A member, and a client with a deadline that a loaded machine meets.
+/// Opens a member, and a client whose deadline is long enough for a loaded machine.
 async fn member_and_client() -> (Node, Node) {
     let options = members(1, None);
     let member = open_all(&options).await.remove(0);

@@ -66,7 +66,8 @@ async fn until(node: &Node, is_so: impl Fn(&MemberStatus) -> bool) {
     }
 }
 
-/// Closes a member once each of its replicas has an entry, and that of "p" has all its writes.
+/// Closes a member once each of its replicas has applied an entry, and the replica of partition "p"
+/// has applied all writes.
 async fn close_caught_up(node: Node) {
     let p = node.partition("p").info().await.unwrap();
     let needed = |group| if group == p.shard { p.applied.0 } else { 1 };
@@ -314,7 +315,8 @@ impl Write for Stalling {
     }
 }
 
-/// One of two members hands its shards to a new one, or the only member stops.
+/// The replicas that a backup reads go away. If one of two members hands its shards to a new
+/// member, the backup succeeds. If the only member stops, the backup fails.
 #[tokio::test]
 async fn a_backup_outlives_a_move_or_names_the_shard_whose_replicas_are_gone() {
     for count in [2, 1] {
@@ -323,7 +325,7 @@ async fn a_backup_outlives_a_move_or_names_the_shard_whose_replicas_are_gone() {
         let (file, nodes) = (dir.path().join("file"), open_all(&options).await);
         fill(&nodes[0], &["a", "b", "c", "d"], 1).await;
         let before = all_of(&nodes[0], "p").await;
-        // Only a deadline shows that all replicas are gone.
+        // The backup detects the loss of all replicas only by its deadline, so keep that short.
         let deadline = if count == 2 { PATIENCE } else { Duration::from_secs(4) };
         let caller = Options { deadline, ..client(&options) };
         let (join, caller) = (caller.join.clone(), Node::open(caller).await.unwrap());

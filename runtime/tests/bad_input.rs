@@ -130,7 +130,7 @@ async fn directories_that_cannot_be_used() {
 async fn a_damaged_wal_is_named_and_kept() {
     let dir = tempfile::tempdir().unwrap();
     lived_in(dir.path()).await;
-    lived_in(dir.path()).await; // what the first life wrote is now sealed
+    lived_in(dir.path()).await; // The second start seals the first segment.
     let sealed = segments(dir.path()).remove(0);
     let mut bytes = fs::read(&sealed).unwrap();
     let middle = bytes.len() / 2;
@@ -166,7 +166,7 @@ async fn invalid_options_are_rejected() {
     let listening = || Options { listen: Some("127.0.0.1:0".into()), ..memory() };
     let on_a_socket = || Options { listen: Some("unix:/nowhere/socket".into()), ..memory() };
     let tag = |n: u32| (n.to_string(), "v".to_owned());
-    // The value is too long with this name, but fits with a shorter one.
+    // These tags are too long together with a name of 255 bytes, but fit with a shorter name.
     let long = vec![("k".to_owned(), "v".repeat(300))];
     let wrong = [
         ("join", Options { client: true, ..memory() }),
@@ -202,7 +202,8 @@ async fn invalid_options_are_rejected() {
     }
 }
 
-/// Lists of addresses are written by people and split by programs.
+/// Whitespace around an address is ignored, because splitting a hand-written list often leaves
+/// some.
 #[tokio::test]
 async fn blanks_around_addresses_do_no_harm() {
     let blank = |address: &str| format!(" {address}\n");

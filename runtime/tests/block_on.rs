@@ -31,7 +31,8 @@ fn block_on<F: Future>(future: F) -> F::Output {
     }
 }
 
-/// A put that begins beside another one yields to the scheduler, which cannot wake it.
+/// A put that starts while another call is in flight yields once. It must not rely on tokio's
+/// scheduler to wake it, because `block_on` blocks the scheduler.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_put_beside_other_puts() {
     let node = open_all(&members(1, None)).await.remove(0);
@@ -46,6 +47,7 @@ async fn a_put_beside_other_puts() {
 }
 
 /// A task has a budget of 128 operations on tokio's channels, which only the scheduler renews.
+/// Calls must complete without that budget.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_kind_of_call_after_the_budget_of_the_task_is_spent() {
     let task = tokio::spawn(async {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use common::{client, members, open_all};
 use libring::{Event, MemberId, Node, Options, Partition, Range, Refusal, Role};
 
-/// Retries a write until it succeeds: a member that was just lost may have been the leader.
+/// Writes a key. The node itself retries the write if the leader has just been lost.
 async fn put(partition: &Partition, key: &str, value: &str) {
     partition.put(key.to_owned(), value.to_owned()).await.unwrap();
 }
@@ -100,7 +100,7 @@ async fn all_come_back_after_all_were_lost() {
             assert_eq!(get(&p, &old.to_string()).await.as_deref(), Some("v"));
         }
         put(&p, &round.to_string(), "v").await;
-        drop((p, nodes)); // at once, all of them
+        drop((p, nodes)); // All members stop without a clean close.
     }
 }
 

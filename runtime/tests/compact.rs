@@ -1,4 +1,4 @@
-//! Deleted data leaves the data directory: on request, and by itself.
+//! The disk space of deleted data is reclaimed, on request and automatically.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;

@@ -15,12 +15,12 @@ use libring::{
 };
 use tokio::time::{sleep, timeout};
 
-/// Long enough for anything that does not hang.
+/// A timeout that only a hang reaches.
 const LIMIT: Duration = Duration::from_secs(20);
 /// The number of datagrams to replay: enough for several of each kind.
 const MANY: usize = 30;
 
-/// Two members; what the first one sends to the second can be recorded.
+/// Two members, with a tap that records the datagrams from the first to the second.
 struct Pair {
     nodes: Vec<Node>,
     tap: Tap,
@@ -52,7 +52,8 @@ impl Pair {
         self.metrics().await.datagrams.unwrap()
     }
 
-    /// The number of replays that the second member detected: by the seal, or without keys in core.
+    /// The number of replays that the second member detected. With keys (`sealed`), datagram
+    /// authentication counts them; without keys, the failure detector does.
     async fn replayed(&self, sealed: bool) -> u64 {
         let metrics = self.metrics().await;
         let (datagrams, gossip) = (metrics.datagrams.unwrap(), metrics.gossip.unwrap());
@@ -96,13 +97,15 @@ async fn nothing_happened(events: &mut Events) {
 }
 
 /// Replays datagrams while both members are up, and again after the sender has died: its old
-/// datagrams must not revive it. Each replay is detected and counted: with keys before it is
-/// opened, and without keys by core, which trusts only a peer that responds now.
+/// datagrams must not revive it. Each replay is detected and counted. With keys, it is dropped
+/// before it is decrypted. Without keys, it is dropped by the failure detector, which trusts only
+/// fresh responses.
 async fn what_is_sent_again_changes_nothing(authority: Option<Authority>) {
     let mut pair = Pair::open(authority.as_ref()).await;
     drop(pair.tap.take());
     let (first, sealed) = (pair.datagrams().await, authority.is_some());
-    // One that overtook the datagram with which its sender proved itself counts, too.
+    // The count may be above zero already: a datagram that overtakes the one with which its sender
+    // proves itself also counts as a replay.
     let late = pair.replayed(sealed).await;
     let recorded = async {
         while pair.tap.kept() < MANY {

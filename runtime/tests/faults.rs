@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// Long enough for anything that does not hang.
+/// A timeout that only a hang reaches.
 const LIMIT: Duration = Duration::from_secs(60);
 /// The limit for detecting a fault and ending the pending requests: a silent link is dropped after
 /// 3 s, and machines can be slow.
@@ -37,13 +37,13 @@ struct Cluster {
 /// The fault injected into the last member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
-    /// As if its process had been killed.
+    /// The node is dropped, as if its process had been killed.
     Dropped,
-    /// It shuts down cleanly.
+    /// The member shuts down cleanly.
     Closed,
-    /// It lives, and all connections are lost.
+    /// The member keeps running, and all connections are closed.
     Cut,
-    /// It lives, and nothing comes through any connection any more.
+    /// The member keeps running, and all connections stay open but carry no data.
     Silent,
 }
 
@@ -71,7 +71,7 @@ impl Cluster {
         cluster
     }
 
-    /// Waits until all members own keys, as each of them sees it.
+    /// Waits until each member's hash ring contains all members.
     async fn linked(&self) {
         let all = async {
             while self.nodes.iter().any(|node| node.ring().owners(0, 10).len() < 3) {
@@ -105,9 +105,9 @@ impl Cluster {
         }
     }
 
-    /// Pauses these proxies until the requests that any member can serve have made progress and
-    /// `losers` members have lost a link, and then resumes them. Datagrams still pass, so gossip
-    /// shows all members as alive and only the silent links reveal the fault.
+    /// Pauses the `silent` proxies. Resumes them once the requests that any member can serve have
+    /// made progress, and `losers` members have lost a link. Datagrams still pass, so gossip shows
+    /// all members as alive and only the silent links reveal the fault.
     async fn falls_silent(&self, silent: &[&Proxy], losers: usize, askers: &Askers) {
         let mut losing = JoinSet::new();
         for node in &self.nodes {
@@ -316,7 +316,8 @@ impl Kind {
     }
 }
 
-/// Requests of every kind from all members, one at a time. Each must get a response.
+/// Concurrent callers on all members, which together send every kind of request. Each caller sends
+/// one request at a time, and each request must get a response.
 struct Askers {
     tasks: JoinSet<()>,
     shared: Arc<Shared>,
@@ -326,7 +327,7 @@ struct Askers {
 struct Shared {
     stop: AtomicBool,
     act: AtomicU64,
-    /// By caller, the number of responses to requests begun in the current act.
+    /// By caller, the number of responses to requests begun since the last call of `go_on`.
     answered: Mutex<BTreeMap<usize, usize>>,
     worst: Mutex<BTreeMap<Kind, Duration>>,
 }
@@ -430,11 +431,11 @@ async fn no_request_stays_unanswered(authority: Option<Authority>) {
     }
     let askers = Askers::start(&cluster.nodes);
     askers.go_on(|_| true).await;
-    // The one link, or the two, of which both ends know.
+    // Silence the proxy with the most connections. At least two members must notice a lost link.
     let busiest = cluster.proxies.iter().max_by_key(|proxy| proxy.connections()).unwrap();
     cluster.falls_silent(&[busiest], 2, &askers).await;
     for round in 0..8_u64 {
-        // Young connections, and older ones.
+        // Vary the age of the connections that are cut.
         sleep(Duration::from_millis(30 * (1 + round % 4))).await;
         cluster.cut();
     }

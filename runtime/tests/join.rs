@@ -23,7 +23,7 @@ use ring_core::wire::{Encoder, Message};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-/// Long enough for anything that does not hang.
+/// A timeout that only a hang reaches.
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// Gives each member its keys, if there is a CA.
@@ -61,8 +61,8 @@ fn moved(options: &[Options], addresses: &[String]) -> Vec<Options> {
     options.iter().zip(addresses).map(elsewhere).collect()
 }
 
-/// Waits until a node's registry has these members at these addresses, and every group has voters
-/// on three of them.
+/// Waits until a node's registry lists exactly these addresses, every shard has all its voters (up
+/// to three), and no replica is moving.
 async fn knows(node: &Node, addresses: &[String]) {
     let mut events = node.events();
     let told = async {
@@ -282,7 +282,7 @@ async fn a_bad_join_list_is_no_obstacle_with_keys() {
     a_bad_list_is_no_obstacle(Some(Authority::new())).await;
 }
 
-/// Opens the first one, then the others, and waits until they are one cluster.
+/// Opens the first member, then the others, and waits until they are one cluster.
 async fn grown(options: &[Options], addresses: &[String]) -> Vec<Node> {
     let mut nodes = vec![Node::open(options[0].clone()).await.unwrap()];
     for options in &options[1..] {
@@ -306,7 +306,7 @@ async fn all_move(founders: bool, authority: Option<Authority>) {
         let options = keyed(members(3, Some(dir.path())), authority.as_ref());
         let nodes = open_all(&options).await;
         for node in &nodes {
-            // With the old addresses, and durable.
+            // Wait until the registry has committed the old addresses.
             knows(node, &addresses_of(&options)).await;
         }
         (options, nodes)
@@ -438,7 +438,7 @@ async fn a_join_through_the_minority_waits_for_the_heal() {
     timeout(LIMIT, asked).await.expect("it reaches the minority");
     let others: Vec<&Node> =
         nodes.iter().enumerate().filter(|(n, _)| *n != cut_off).map(|(_, node)| node).collect();
-    // Many times what an election takes, with one on each side.
+    // Wait for many election timeouts, so that both sides have time to attempt elections.
     let until = Instant::now() + quick().timers.election_max * 8;
     while Instant::now() < until {
         others[0].partition("p").put("k", "meanwhile").await.unwrap();
@@ -498,8 +498,8 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// A copy of a member's data directory is started beside the original. The original continues, and
-/// the copy halts and reports why. A copy that lacks the last start seen by the peers is detected
-/// at once.
+/// the copy halts and reports why. A copy made before the original's last restart is detected at
+/// once, as rolled back.
 async fn a_copy_beside_its_original_halts(copied_while_it_runs: bool) {
     let dir = tempfile::tempdir().unwrap();
     let options = members(3, Some(dir.path()));
@@ -543,8 +543,9 @@ async fn a_copy_of_a_running_member_halts() {
     a_copy_beside_its_original_halts(true).await;
 }
 
-/// The data directory of a running member is copied, and put back after the member has acknowledged
-/// more entries. The others bring it up to date and report the loss.
+/// The data directory of a running member is copied, and the copy replaces it after the member has
+/// acknowledged more entries. The other members report the lost acknowledged writes, and bring the
+/// member up to date.
 #[tokio::test]
 async fn a_copy_that_is_put_back_catches_up() {
     let dir = tempfile::tempdir().unwrap();

@@ -15,7 +15,8 @@ fn threads_and_files() -> (usize, usize) {
     (count("task"), count("fd"))
 }
 
-/// Fifty times on one port and one directory, closed or dropped, with a client beside it.
+/// Opens a member and a client fifty times, on the same port and directory. Each is alternately
+/// closed and dropped.
 #[tokio::test]
 async fn fifty_lives_leave_no_thread_and_no_file() {
     let dir = tempfile::tempdir().unwrap();

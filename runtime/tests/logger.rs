@@ -29,12 +29,12 @@ fn each_node_logs_to_its_own_logger() {
     let second = open(options("two", Some(two.dispatch())));
     let third = open(options("three", None));
 
-    // The WAL thread and the socket threads.
+    // Log output from the WAL thread and the socket threads goes to the node's logger.
     one.wait("WAL segment opened");
     TcpStream::connect(first.address().unwrap()).unwrap().write_all(&[0xff; 64]).unwrap();
     one.wait("closed: it sent an invalid message");
-    // Log output from a caller's thread that works for the node goes to the node's logger, even
-    // inside a subscriber.
+    // When a caller's thread does work for a node, the log output goes to that node's logger. This
+    // holds even if the thread has its own subscriber, or calls from inside a subscriber.
     let refused = || runtime.block_on(first.tell_to_leave(first.whoami(), false)).unwrap();
     tracing::dispatcher::with_default(&caller.dispatch(), || {
         refused();

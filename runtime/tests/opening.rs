@@ -1,4 +1,4 @@
-//! Port 0, and opens that are abandoned.
+//! Listening on port 0, and dropping or cancelling `Node::open`.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;
@@ -14,7 +14,7 @@ use libring::{Data, Event, MemberState, Node, OpenError, Options};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-/// Long enough for anything that does not hang.
+/// A timeout that only a hang reaches.
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn at_any_port(name: &str, dir: &Path) -> Options {
@@ -85,7 +85,7 @@ async fn a_member_that_joins_at_port_0_of_all_addresses_must_say_where_it_is_rea
     assert_eq!(error.field, "advertise");
 }
 
-/// A member that waits for a second one, which never comes.
+/// Options for a member that waits for a second member, which never starts.
 fn lonely(address: &str, data: Data) -> Options {
     let (listen, join) = (Some(address.to_owned()), vec![address.to_owned()]);
     Options { listen, join, expect: Some(2), data, ..quick() }

@@ -43,7 +43,7 @@ async fn metrics_are_served_over_http() {
         loop {
             let (status, text) = ask(address, "GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n").await;
             assert_eq!(status, "HTTP/1.1 200 OK");
-            // The puts needed one of the groups.
+            // The puts needed a leader in only one group, so the others may still be electing.
             if sample(&text, "ring_replicas_leaderless") == 0 {
                 return text;
             }

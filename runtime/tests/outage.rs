@@ -113,7 +113,8 @@ async fn streams_and_waits_resume_after_all_members_have_restarted() {
     timeout(MINUTE, waits).await.unwrap().unwrap();
 }
 
-/// The shard's revision moves on while the watch waits, and the restart empties the history.
+/// Writes to other keys advance the shard's revision while the watch waits, and the restart empties
+/// the shard's history of changes. The watch must not report a gap.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_that_missed_nothing_survives_a_restart_after_writes_to_other_keys() {
     let dir = tempfile::tempdir().unwrap();
@@ -130,7 +131,7 @@ async fn a_watch_that_missed_nothing_survives_a_restart_after_writes_to_other_ke
     nodes[0].partition("p").put("watched", "").await.unwrap();
     assert_eq!(watch.next().await.unwrap().key, "watched");
 
-    // A change that is in no history is still reported as a gap.
+    // A missed change to a watched key is still reported as a gap.
     p.put("watched", "missed").await.unwrap();
     close_all(nodes).await;
     let _nodes = open_all(&options).await;
@@ -164,7 +165,7 @@ async fn streams_wait_while_the_table_of_calls_is_full() {
     p.put("k", "").await.unwrap();
     t.commit("log").await.unwrap();
 
-    // No such member answers, so each of these calls takes a place until its deadline.
+    // This member does not exist, so each call occupies one of `limits.calls` until its deadline.
     let absent = Action::Status { member: libring::MemberId(77) };
     let hold = || node.submit("", absent.clone(), Some(Duration::from_secs(1)), |_, _| ());
     let full = std::iter::repeat_with(hold).find_map(Result::err).unwrap();

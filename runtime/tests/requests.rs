@@ -18,7 +18,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-/// Long enough for anything that does not hang.
+/// A timeout that only a hang reaches.
 const LIMIT: Duration = Duration::from_secs(20);
 
 async fn three() -> Vec<Node> {
@@ -27,7 +27,7 @@ async fn three() -> Vec<Node> {
     nodes
 }
 
-/// Waits until all members own keys, as each of them sees it.
+/// Waits until each member's hash ring contains all members.
 async fn linked(nodes: &[Node]) {
     let all = async {
         while nodes.iter().any(|node| node.ring().owners(0, 10).len() < nodes.len()) {
@@ -160,7 +160,7 @@ async fn local_and_remote_callers_get_the_same_errors() {
         assert!(refused.to_string().contains("8388608"), "{refused}");
         assert!(!refused.is_outcome_unknown());
     }
-    // After all that it still answers.
+    // The owner still responds after these errors.
     assert_eq!(
         failure(nodes[1].request(key, Request::new("nobody")).await),
         RequestFailure::NoRoute
@@ -195,8 +195,8 @@ async fn each_route_and_the_fallback_have_one_handler() {
     node.close().await.unwrap();
 }
 
-/// A handler that never responds is dropped at the deadline, and its caller gets a timeout. Until
-/// its handlers are registered, a member rejects requests and definitely does not handle them.
+/// A member with `hold_requests` rejects requests without handling them until `serve` is called.
+/// Callers retry in the meantime.
 #[tokio::test]
 async fn a_member_that_holds_requests_is_asked_again() {
     let mut options = members(3, None);
@@ -378,7 +378,7 @@ fn bytes(count: usize) -> Vec<u8> {
     (0..count).map(|n| u8::try_from(n % 251).unwrap()).collect()
 }
 
-/// Upper case, piece by piece.
+/// Registers a handler that echoes a stream in upper case, piece by piece.
 fn shout(node: &Node) {
     let handler = |mut incoming: Incoming| async move {
         let (mut from, mut to) = (incoming.reader("s").unwrap(), incoming.writer("s").unwrap());
@@ -562,7 +562,8 @@ async fn an_abandoned_stream_breaks_at_its_other_end() {
     close(nodes).await;
 }
 
-/// A handler's ends of its response's streams may close before the response is sent.
+/// A handler may close the streams that it adds to its response before the response is sent. The
+/// caller sees how each one ended.
 #[tokio::test]
 async fn a_responses_streams_that_end_before_it_end_with_it() {
     let node = alone().await;
@@ -594,7 +595,8 @@ async fn a_responses_streams_that_end_before_it_end_with_it() {
     node.close().await.unwrap();
 }
 
-/// A partition's handler runs beside its data, and reaches the other partitions.
+/// The handler of a request to a partition runs on the partition's leader, and can also use other
+/// partitions.
 #[tokio::test]
 async fn a_partitions_handler_has_its_data_at_hand() {
     let nodes = three().await;
@@ -672,7 +674,8 @@ async fn each_of_many_gets_its_own_answer() {
     close(nodes).await;
 }
 
-/// Requests and streams over TLS: whole, in order, longer than a window and than many records.
+/// Bodies and streams arrive complete and in order over TLS, also when they exceed a flow-control
+/// window and span many TLS records.
 #[tokio::test]
 async fn bodies_and_streams_go_over_tls() {
     let authority = Authority::new();
@@ -717,7 +720,8 @@ fn handlers_go_on_when_the_runtime_of_their_program_does_not() {
     });
 }
 
-/// The first requests are begun before the client has a connection to the member.
+/// Requests reach the handlers in the order sent, even those that begin before the client has a
+/// connection to the member.
 #[tokio::test(flavor = "multi_thread")]
 async fn handlers_in_order_are_called_in_the_order_of_the_requests() {
     const COUNT: u32 = 3000;

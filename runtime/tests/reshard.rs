@@ -31,7 +31,8 @@ struct Tenant {
 }
 
 impl Tenant {
-    /// Every second one has its semaphore and its topic in the shard of its partition.
+    /// Writes the data. A tenant with an even number has its semaphore and topic in the shard of
+    /// its partition.
     async fn new(node: &Node, number: usize) -> Self {
         let name = format!("p{number}");
         let (partition, beside) = (node.partition(&name), beside(&name));

@@ -106,7 +106,7 @@ async fn a_holder_that_names_itself_has_one_permit() {
     node.close().await.unwrap();
 }
 
-/// A holder whose process is suspended loses its lease, and the work under the lease is cancelled.
+/// A holder that cannot renew loses its lease, and the work under the lease is cancelled.
 #[tokio::test]
 async fn what_runs_under_a_lost_lease_is_cancelled() {
     let options = members(3, None);
@@ -218,7 +218,7 @@ async fn a_dropped_wait_leaves_the_queue() {
     assert!(matches!(closed, Err(Error::Failed(Failure::Closed { .. }))), "{closed:?}");
 }
 
-/// Waiters get their turns in arrival order.
+/// Each of 10,000 waiters acquires the lock, with a distinct fencing token.
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_thousand_wait_in_line() {
     let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await.unwrap();
@@ -255,7 +255,7 @@ async fn a_holder_that_acquires_twice_keeps_its_lease() {
     let first = one.acquire_as("me").await.unwrap();
     one.acquire_as("me").await.unwrap();
     one.release("me", first.token).await.unwrap();
-    // Longer than both leases.
+    // Wait for longer than both leases would have lasted. No `LeaseLost` event may arrive.
     let next = one.acquire().await.unwrap();
     let told = tokio::time::timeout(SECOND * 2, async {
         while !matches!(events.next().await, Some(Event::LeaseLost { .. })) {}
@@ -277,7 +277,7 @@ async fn a_dropped_acquire_of_a_named_holder_undoes_only_itself() {
             () = async {} => {}
         }
     }
-    // This write follows the withdrawals in the node's session.
+    // A node's writes apply in order, so the cancellations are applied when this write returns.
     jobs.create().await.unwrap();
     let info = jobs.read().await.unwrap();
     assert_eq!((info.active, info.waiting), (1, 0));

@@ -90,7 +90,7 @@ async fn members_and_clients_with_keys_talk() {
     let caller = Node::open(Options { keys: Some(keys), ..client(&cluster.options) });
     let caller = caller.await.unwrap();
     let p = caller.partition("p");
-    // Long ones too: many records, and more than a socket's buffer holds.
+    // Include values that span many TLS records and exceed a socket's buffer.
     for bytes in [1, 1 << 14, 1 << 20, 6 << 20] {
         let value = vec![7; bytes];
         p.put("k", value.clone()).await.unwrap();
@@ -160,7 +160,8 @@ async fn a_client_with_keys_does_not_talk_to_members_without() {
     }
 }
 
-/// Well-formed pieces of a handshake that does not end.
+/// A peer sends well-formed TLS records of a handshake that never ends. The member closes the
+/// connection.
 #[tokio::test]
 async fn a_stranger_may_not_send_more_than_a_handshake_needs() {
     let mut cluster = Cluster::open().await;
@@ -196,8 +197,8 @@ async fn a_client_without_certificate_is_refused() {
     cluster.prove_unharmed().await;
 }
 
-/// Runs a TLS client that verifies its server and presents no certificate. Returns the final result
-/// as text.
+/// Runs a TLS client that accepts any server and presents no certificate. Returns its error as
+/// text.
 async fn bare_handshake(address: std::net::SocketAddr, authority: &Authority) -> String {
     use rustls_pki_types::pem::PemObject;
     use tokio::io::AsyncReadExt;
@@ -298,13 +299,13 @@ async fn a_member_whose_certificate_has_expired_is_refused() {
     let mut nodes = open_all(&options).await;
     nodes[1].partition("p").put("k", "1").await.unwrap();
     let mut events: Vec<Events> = nodes.iter().map(Node::events).collect();
-    // A certificate is good to the end of its last second.
+    // A certificate is valid until the end of its last second.
     let over = until + Duration::from_secs(1);
     tokio::time::sleep(over.duration_since(SystemTime::now()).unwrap_or_default()).await;
     let refused = |nodes: &[Node]| nodes[2].connections().refused;
     assert_eq!(refused(&nodes), 0, "it was good");
 
-    // Of two members the one with the lower id dials: the first dials it, and it dials the third.
+    // The member with the lower id dials, so n1 dials n2, and n2 dials n3.
     proxies.iter().for_each(Proxy::cut);
     for (events, fault) in
         events.iter_mut().zip([Fault::Expired, Fault::RefusedExpired, Fault::Expired])
@@ -342,7 +343,7 @@ async fn a_foreign_certificate_is_refused() {
     cluster.prove_unharmed().await;
 }
 
-/// The same CA, but another cluster.
+/// The client's certificate is from the cluster's CA, but names another cluster.
 #[tokio::test]
 async fn a_certificate_for_another_cluster_is_refused() {
     let mut cluster = Cluster::open().await;
@@ -556,7 +557,7 @@ async fn keys_allow_to_listen_beyond_this_machine() {
     }
 }
 
-/// Neither `Debug` nor an error shows anything of a key, nor of what was read in its place.
+/// Neither `Debug` output nor an error shows any part of a key, or of a malformed key file.
 #[tokio::test]
 async fn no_secret_is_shown() {
     let authority = Authority::new();

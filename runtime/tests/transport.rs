@@ -82,8 +82,7 @@ async fn meet(authority: Option<&Authority>) {
     let client = client.await.unwrap();
     client.partition("p").put("k", "v").await.unwrap();
 
-    // The listener closes with the member and is recreated on restart, when its address is free
-    // again.
+    // A second node cannot listen on the address of a running member.
     let taken = Node::open(options("n1")).await.unwrap_err();
     assert!(matches!(taken, OpenError::Listen { .. }), "{taken}");
     nodes.remove(2).close().await.unwrap();

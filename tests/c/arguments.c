@@ -141,7 +141,7 @@ static void requests(ring_node_t *node, ring_cq_t *cq, ring_id_t *id) {
   stream.reserved = stream.ways = 0;
   CHECK_STATUS(ring_submit(node, cq, &bad, id), RING_INVALID);
   op = new_op(RING_OP_RESPOND, 1, "", "");
-  CHECK_STATUS(ring_submit(node, cq, &op, id), RING_INVALID); /* to nothing */
+  CHECK_STATUS(ring_submit(node, cq, &op, id), RING_INVALID); /* no target */
   op.code = 7;
   CHECK_STATUS(ring_submit(node, cq, &op, id), RING_INVALID);
   op.flags = RING_ERROR;
@@ -209,7 +209,7 @@ static void operations(void) {
   CHECK_STATUS(ring_call(node, &bad, &ev, NULL), RING_OK);
   ring_events_release(&ev, 1);
 
-  /* A limit that only the member knows ends the operation. */
+  /* A limit that only the member checks is reported in the completion event. */
   size_t len = 100 << 10;
   char *key = (char *)calloc(len, 1), text[256];
   CHECK(key);

@@ -1,4 +1,4 @@
-/* Jobs: what is refused, and how they end with a cancel, with their node and with their queue.
+/* Backup jobs: invalid input, cancellation, and jobs whose node or queue is closed or freed.
  * Usage: backup DIR */
 #include <semaphore.h>
 #include <sys/stat.h>
@@ -78,7 +78,7 @@ static void bad_input(ring_node_t *node, ring_cq_t *cq) {
   CHECK_STATUS(run(NULL, cq, RING_BACKUP_RESTORE, "cut"), RING_BAD_BACKUP);
 }
 
-/* Holds a job at its first progress, so that the test can act in its middle. */
+/* `hold` blocks a job at its first progress event, so that the test can cancel it midway. */
 static sem_t reached, go_on;
 
 static void hold(void *arg) {
@@ -104,7 +104,7 @@ static ring_status_t cancelled(ring_node_t *node, uint32_t kind, const char *fil
   return status;
 }
 
-/* A client whose only member is gone: its backups cannot end by themselves. */
+/* Opens a client and frees its only member, so that the client's backups never complete. */
 static ring_node_t *new_orphan(void) {
   ring_node_t *member = NULL, *client = NULL;
   char place[256] = "unix:";

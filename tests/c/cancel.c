@@ -1,4 +1,4 @@
-/* Cancelling races with ending: whatever wins, each operation ends exactly once. */
+/* Cancellation races with completion. Whichever wins, each operation ends exactly once. */
 #include "check.h"
 
 enum { N = 2000 };

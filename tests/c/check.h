@@ -1,4 +1,4 @@
-/* What the C tests share: a test is a program that says where it failed and exits with 1. */
+/* Helpers for the C tests. A test is a program that prints a failed check and exits with 1. */
 #ifndef CHECK_H
 #define CHECK_H
 #include <pthread.h>
@@ -24,7 +24,7 @@
     } \
   } while (0)
 
-/* Operations of a library that was built for tests. */
+/* Operations that exist only in a test build of the library. */
 #define TEST_ECHO 0xF001
 #define TEST_PANIC_HERE 0xF002
 #define TEST_PANIC_THERE 0xF003

@@ -1,5 +1,6 @@
 /*
- * Ends: twice, after, in flight, the queue first, without close. Every operation ends exactly once.
+ * Shutdown: a second close, calls after a close, operations in flight, a queue freed before its
+ * node, and a free without a close. Every operation ends exactly once.
  */
 #include "check.h"
 
@@ -14,7 +15,7 @@ static void submit_many(ring_node_t *node, ring_cq_t *cq) {
   }
 }
 
-/* Counts the ends that wait in a queue: each operation once. */
+/* Checks that the queue has one completion per operation, then RING_EV_CLOSED if `closed`. */
 static void expect_all(ring_cq_t *cq, int closed) {
   int seen[N] = {0};
   for (int i = 0; i < N; i++) {
@@ -79,7 +80,7 @@ static void queue_first(void) {
   submit_many(node, cq);
   ring_op_t scan = new_op(RING_OP_SCAN, 1, "", "");
   CHECK_STATUS(ring_submit(node, cq, &scan, NULL), RING_OK);
-  ring_cq_free(cq); /* what still comes is dropped */
+  ring_cq_free(cq); /* later events are dropped */
   ring_cq_t *other = new_queue();
   close_all(node, other);
 }
@@ -113,7 +114,7 @@ static void *blocked_wait(void *cq) {
   return s;
 }
 
-/* A thread that waits is ended by a wakeup. */
+/* ring_cq_wakeup() unblocks a thread in ring_cq_wait(). */
 static void wakeup(void) {
   ring_cq_t *cq = new_queue();
   pthread_t thread;

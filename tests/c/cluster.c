@@ -38,7 +38,7 @@ static void *open_member(void *arg) {
   return NULL;
 }
 
-/* The next event of this kind; others are passed over. */
+/* Returns the next event of this kind, and skips all others. */
 static ring_event_t next_of(ring_cq_t *cq, uint32_t kind, char *text, size_t room) {
   ring_event_t ev;
   do ev = next_event(cq, text, room);
@@ -94,7 +94,7 @@ static void says(ring_node_t *node, char *address) {
   ring_bytes_t bad = {NULL, 1};
   CHECK(ring_slot(bad) == ring_slot(none()));
 
-  /* A task of the queue completes exactly once, whether it is cancelled or has already ended. */
+  /* The operation completes exactly once, whether the cancel is in time or too late. */
   ring_cq_t *cq = new_queue();
   ring_id_t id = 0;
   op = new_op(RING_OP_METRICS, 2, "", "");

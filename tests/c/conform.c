@@ -109,7 +109,7 @@ static member_t *canceller;
 static uint64_t last_tag = 1 << 20;
 static char notes[TEXT];
 
-/* ---- The line that was read, and the one that is written. ---- */
+/* ---- The input line and the response line. ---- */
 
 static char line[TEXT], answer[TEXT * 8];
 static char *names[WORDS], *values[WORDS];
@@ -229,7 +229,7 @@ static void write_more(writer_t *writer, ring_bytes_t more, int fin) {
   write_on(writer);
 }
 
-/* A request came to a handler of this driver. */
+/* Handles an incoming request. */
 static void on_request(handler_t *handler, const ring_event_t *ev) {
   ring_bytes_t rest = ring_fields(ev), route = none();
   ring_pair_t headers[WORDS];
@@ -288,7 +288,7 @@ static ring_event_t next_one(void) {
   }
 }
 
-/* The next event of an operation, or of a kind when there is no tag; to be released. */
+/* Returns the next event with `tag`, or of `kind` if `tag` is 0. The caller releases it. */
 static ring_event_t take(uint64_t tag, uint32_t kind) {
   for (size_t k = 0; k < n_kept; k++) {
     if (kept[k].tag != tag || (!tag && kept[k].kind != kind)) continue;
@@ -449,7 +449,7 @@ static int partition(member_t *on) {
   return 1;
 }
 
-/* The members in line for a key. */
+/* Copies the key's owner and its successors on the hash ring to `ids`. Returns their number. */
 static size_t owners(member_t *on, ring_bytes_t key, uint64_t limit, uint64_t *ids, size_t room) {
   ring_event_t ev;
   ring_op_t op = ring_op(RING_OP_OWNERS);
@@ -555,7 +555,7 @@ static int handling(member_t *on) {
   return 1;
 }
 
-/* A request with a stream both ways. */
+/* Sends a request with a bidirectional stream. */
 static void stream(member_t *on, ring_op_t *op) {
   ring_stream_t both = {ring_text("text"), RING_UP | RING_DOWN, 0};
   op->streams = &both;
@@ -645,7 +645,7 @@ static void open_node(member_t *on) {
   options.n_join = raw("join") != NULL;
   options.listen = bytes("listen");
   snprintf(on->name, sizeof on->name, "%s", raw("on"));
-  /* The suite asks for the events of members alone. */
+  /* The suite reads only members' events from the shared queue. */
   on->events = client ? new_queue() : queue;
   if (ring_node_open(&options, on->events, &on->node, &err) != RING_OK) {
     fprintf(stderr, "%s\n", err.text);
@@ -660,8 +660,8 @@ static void open_node(member_t *on) {
 
 static int by_name(const void *a, const void *b) { return strcmp(*(char *const *)a, *(char *const *)b); }
 
-/* The text that follows `name` in JSON, or nothing for null; the library escapes nothing in
- * those that are asked for. */
+/* Copies the JSON string after `name` to `to`; null gives an empty string. The fields that the
+ * suite reads contain no escapes. */
 static const char *json_text(const char *from, const char *name, char *to, size_t room) {
   size_t len = 0;
   const char *at = strstr(from, name);

@@ -83,7 +83,7 @@ static int semaphore(member_t *on) {
   } else if (is("lost")) {
     held_t *at = held_as(on);
     CHECK(at);
-    CHECK(on->events != queue); /* a client, whose events nobody else takes */
+    CHECK(on->events != queue); /* a client, which has its own queue */
     for (;;) {
       CHECK_STATUS(ring_cq_wait(on->events, 60 * SECONDS), RING_OK);
       if (ring_cq_drain(on->events, &ev, 1) != 1) continue;

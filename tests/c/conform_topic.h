@@ -2,7 +2,7 @@
 
 static int64_t time_ns(const char *name) { return (int64_t)number(name) * 1000000; }
 
-/* All values of a name, each of two parts; or of one, which follows the call's topic. */
+/* Parses each `name` argument as a pair. A value without a comma is paired with `topic`. */
 static size_t read_pairs(const char *name, ring_pair_t *pairs) {
   size_t n = 0;
   for (size_t k = 1; k < n_words; k++) {
@@ -20,7 +20,7 @@ static void put_log(ring_log_t one) {
   put_encoded(one.body);
 }
 
-/* A pair for each text that follows `field` in the JSON of an event. */
+/* Adds a `name` pair to the response for each value of `field` in the event's JSON. */
 static void put_texts(const ring_event_t *ev, const char *field, const char *name) {
   char text[64], *json = strndup((const char *)ev->data.ptr, ev->data.len);
   for (const char *at = json; (at = json_text(at, field, text, sizeof text));)
@@ -28,7 +28,7 @@ static void put_texts(const ring_event_t *ev, const char *field, const char *nam
   free(json);
 }
 
-/* Makes an operation, and adds what it found to the answer. */
+/* Runs an operation, and adds its results to the response. */
 static void perform(member_t *on, ring_op_t op) {
   ring_event_t ev;
   ring_log_t one;

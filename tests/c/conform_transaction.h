@@ -3,7 +3,7 @@
 static ring_step_t steps[WORDS];
 static size_t n_steps, step_bytes;
 
-/* A copy that lasts until the next transaction begins. */
+/* Copies bytes to storage that stays valid until the next transaction begins. */
 static ring_bytes_t lasting(ring_bytes_t view) {
   static uint8_t room[TEXT];
   CHECK(step_bytes + view.len <= sizeof room);

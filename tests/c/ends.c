@@ -79,7 +79,7 @@ static void at_once(void) {
     ring_cq_t *queues[2] = {cq, served};
     for (int side = 0; side < 2; side++) {
       int reads = 0, writes = 0, done = 0;
-      while (!done) { /* what its streams did is in the queue, before it or behind it */
+      while (!done) { /* stream events may come before or after DONE */
         ring_event_t ev = next_event(queues[side], NULL, 0);
         done = ev.kind == RING_EV_DONE;
         reads += ev.kind == RING_EV_BODY && ev.b == 1;
@@ -174,12 +174,12 @@ static void abandoned(int how) {
       }
     }
     CHECK_STATUS(ring_stream_credit(node, theirs, 10), RING_OK);
-    if (i % 2) { /* answered, or not even that */
+    if (i % 2) { /* respond to every second request */
       ring_op_t op = new_op(RING_OP_RESPOND, 2, "", "");
       op.target = session;
       submit(node, served, op);
     }
-    next_event(served, NULL, 0); /* of one the events are taken, of the others not */
+    next_event(served, NULL, 0); /* drain one event, and leave the rest */
   }
   if (how == 0) close_all(node, cq);
   if (how == 1) {
@@ -200,7 +200,7 @@ static ring_node_t *called;
 static ring_cq_t *called_cq;
 static ring_status_t misused[3];
 
-/* Holds whichever thread it runs on until the node's close was begun. */
+/* Blocks the calling thread until the test has begun to close the node. */
 static void wake(void *arg) {
   (void)arg;
   pthread_mutex_lock(&lock);

@@ -30,7 +30,7 @@ int main(int argc, char **argv) {
   pid_t child = fork();
   CHECK(child >= 0);
   if (child == 0) {
-    alarm(600); /* it does not outlive a parent that fails */
+    alarm(600); /* the child exits even if the parent fails */
     for (;;) pause();
   }
   for (int round = 0; round < 2; round++) {

@@ -91,7 +91,7 @@ static void batch(ring_node_t *node) {
   give_back(call(node, new_op(RING_OP_GET, 13, "b2", ""), RING_OK));
 }
 
-/* More keys than a page has, forwards and backwards; and a limit. */
+/* Scans more than a page of keys: forwards, backwards, and with a limit. */
 static void scan(ring_node_t *node, ring_cq_t *cq) {
   enum { N = 2500 };
   char key[16], text[64], last[64];
@@ -126,7 +126,7 @@ static void scan(ring_node_t *node, ring_cq_t *cq) {
   }
 }
 
-/* Packed records, and the descriptor that says when there are some. */
+/* Packed events, and the file descriptor that is readable while the queue has events. */
 static void packed(ring_node_t *node, ring_cq_t *cq) {
   struct pollfd fd = {ring_cq_fd(cq), POLLIN, 0};
   CHECK(fd.fd >= 0 && poll(&fd, 1, 0) == 0);
@@ -176,7 +176,7 @@ int main(int argc, char **argv) {
       packed(node, cq);
       scan(node, cq);
     } else {
-      give_back(call(node, new_op(RING_OP_GET, 1, "p", ""), RING_OK)); /* it was kept */
+      give_back(call(node, new_op(RING_OP_GET, 1, "p", ""), RING_OK)); /* persisted */
       ring_node_t *second = NULL;
       CHECK_STATUS(ring_node_open(&options, NULL, &second, &err), RING_IO); /* directory in use */
       CHECK(err.code == RING_IO && strstr(err.text, "in use"));

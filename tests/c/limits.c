@@ -1,4 +1,4 @@
-/* Limits by name: the table, wrong limits, a lowered and a raised one. */
+/* Named limits: their list, invalid values, and the effect of lowering and raising one. */
 #include "check.h"
 
 static ring_error_t err = {sizeof err, 0, 0, ""};

@@ -15,7 +15,7 @@ struct seen {
   char warning[512];
 };
 
-static ring_cq_t *queue; /* of calls from inside of the callback */
+static ring_cq_t *queue; /* the target of calls made inside the callback */
 
 static int has(ring_bytes_t line, const char *text) {
   size_t len = strlen(text);
@@ -86,7 +86,7 @@ static void write_file(const char *dir, const char *name) {
   CHECK(chmod(path, 0644) == 0);
 }
 
-/* Whatever ring_node_open() fails with, log_free has been called when it returns. */
+/* When ring_node_open() fails, it calls log_free first, unless the options are unreadable. */
 static void opens_that_fail(const char *dir) {
   struct seen seen;
   ring_node_t *node = NULL;
@@ -111,7 +111,7 @@ static void opens_that_fail(const char *dir) {
   CHECK_STATUS(ring_node_open(&o, NULL, &node, NULL), RING_INVALID);
   CHECK(seen.frees == 1);
 
-  o = new_options(&seen); /* these cannot be read: nobody knows what they hold */
+  o = new_options(&seen); /* an invalid size makes the options unreadable */
   o.size = offsetof(ring_options_t, log_free);
   CHECK_STATUS(ring_node_open(&o, NULL, &node, NULL), RING_INVALID);
   CHECK(seen.frees == 0);
@@ -155,7 +155,7 @@ static void ends(void) {
   o = new_options(&quiet);
   o.log_level = RING_LOG_ERROR;
   CHECK_STATUS(ring_node_open(&o, NULL, &third, NULL), RING_OK);
-  ring_node_t *silent = new_node(); /* it has none: the others hear nothing of it */
+  ring_node_t *silent = new_node(); /* without a callback, it logs to no other node's */
   ring_node_free(silent);
   ring_cq_t *cq = new_queue();
   CHECK_STATUS(ring_node_close(first, cq, 1, -1), RING_OK);
@@ -170,7 +170,7 @@ static void ends(void) {
   CHECK(quiet.frees == 1 && quiet.lines == 0);
 }
 
-/* Freed while everything is logged. */
+/* Frees a node while it logs at trace level and has operations in flight. */
 static void free_in_flight(void) {
   for (int round = 0; round < 10; round++) {
     struct seen seen;

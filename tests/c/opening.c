@@ -7,7 +7,7 @@ static void *cancel_when_it_waits(void *cq) {
   return NULL;
 }
 
-/* `a` of an operation that ends at once. */
+/* Runs an operation, and returns the field `a` of its completion event. */
 static uint64_t ask(ring_node_t *node, uint16_t code, uint64_t target, ring_status_t expected) {
   ring_op_t op = ring_op(code);
   ring_event_t done;
@@ -39,7 +39,7 @@ int main(int argc, char **argv) {
     CHECK_STATUS(ring_node_open(&options, cq, &node, NULL), RING_CANCELLED);
     ring_cq_free(cq);
   }
-  options.open_timeout_ns = 1; /* it ends while the node still starts */
+  options.open_timeout_ns = 1; /* expires while the node is starting */
   CHECK_STATUS(ring_node_open(&options, NULL, &node, NULL), RING_TIMEOUT);
   CHECK(node == NULL);
 

@@ -1,4 +1,4 @@
-/* A defect of the library stops its node, never the host; other nodes go on. */
+/* A panic in the library stops its node, but not the host or other nodes. */
 #include "check.h"
 
 static void check_stopped(ring_node_t *node, ring_cq_t *cq) {
@@ -25,7 +25,7 @@ static void check_serving(void) {
   op = new_op(RING_OP_REQUEST, 5, "k", "body");
   op.route = ring_text("test-panic");
   CHECK_STATUS(ring_submit(node, cq, &op, NULL), RING_OK);
-  /* The request and the handler, each once, and the end of the node. */
+  /* The request and the handler each complete once, and then the node closes. */
   for (unsigned seen = 0; seen != 3;) {
     ring_event_t ev = next_event(cq, text, sizeof text);
     CHECK(ev.kind == RING_EV_DONE && (ev.tag == 4 || ev.tag == 5) && !(seen & 1u << (ev.tag - 4)));
@@ -67,7 +67,7 @@ int main(void) {
     check_stopped(node, cq);
     close_all(node, cq);
   }
-  /* Operations in flight end with the cause. */
+  /* Operations in flight either succeed or end with RING_PANICKED. */
   ring_node_t *node = new_node();
   ring_cq_t *cq = new_queue();
   for (int i = 0; i < 100; i++) {
@@ -88,7 +88,7 @@ int main(void) {
   CHECK_STATUS(ring_call(healthy, &op, &ev, NULL), RING_OK);
   ring_node_free(healthy);
 
-  /* A sans-IO member too. */
+  /* A panic stops a sans-IO member too. */
   ring_core_options_t options;
   ring_core_t *core = NULL;
   memset(&options, 0, sizeof options);

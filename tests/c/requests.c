@@ -105,7 +105,7 @@ static void answers(ring_node_t *node, ring_cq_t *cq) {
   submit(node, cq, op);
   CHECK_STATUS(ring_submit(node, cq, &op, NULL), RING_MISUSE); /* twice */
   op.target = session + 1000000;
-  CHECK_STATUS(ring_submit(node, cq, &op, NULL), RING_INVALID); /* never was */
+  CHECK_STATUS(ring_submit(node, cq, &op, NULL), RING_INVALID); /* unknown id */
   give_back(done(cq, 2, RING_OK));
   ev = done(cq, 1, RING_OK);
   CHECK(ev.id == id && is(ring_body(&ev), "world") && is(field(&ev, RING_FIELD_HEADER).value, "v1"));
@@ -117,7 +117,7 @@ static void answers(ring_node_t *node, ring_cq_t *cq) {
   op = answer(2, ev.id, "no such thing");
   op.flags = RING_ERROR;
   op.code = 0xFFFFFFFF;
-  CHECK_STATUS(ring_submit(node, cq, &op, NULL), RING_INVALID); /* not the host's code */
+  CHECK_STATUS(ring_submit(node, cq, &op, NULL), RING_INVALID); /* a reserved code */
   op.code = 404;
   submit(node, cq, op);
   give_back(ev);
@@ -150,7 +150,7 @@ static void answers(ring_node_t *node, ring_cq_t *cq) {
   op.flags = RING_ONE_WAY;
   submit(node, cq, op);
   int seen = 0;
-  for (int i = 0; i < 2; i++) { /* DONE comes when it is on its way */
+  for (int i = 0; i < 2; i++) { /* DONE comes as soon as the request is sent */
     ev = next_event(cq, NULL, 0);
     if (ev.kind == RING_EV_REQUEST) session = ev.id;
     seen |= ev.kind == RING_EV_REQUEST ? 1 : 2;
@@ -183,8 +183,7 @@ static void answers(ring_node_t *node, ring_cq_t *cq) {
   give_back(done(cq, 1, RING_OK));
 
   /*
-   * A call that waits, on another thread than the one that answers, is in `threads`. It cannot have
-   * streams.
+   * ring_call() rejects a request with streams. threads() tests ring_call() without streams.
    */
   ring_stream_t stream = {ring_text("s"), RING_UP, 0};
   op = ask(1, "echo", "");
@@ -319,7 +318,7 @@ static void undrained(ring_node_t *node, ring_cq_t *cq) {
     CHECK(end.status == RING_HANDLER_ERROR || end.status == RING_NO_HANDLER);
     give_back(end);
   }
-  CHECK(is(ring_body(&ev), "body")); /* lent until it is released, whatever became of the queue */
+  CHECK(is(ring_body(&ev), "body")); /* valid until released, even after the queue is freed */
   ring_op_t op = answer(2, ev.id, "");
   CHECK_STATUS(ring_submit(node, cq, &op, NULL), RING_MISUSE);
   give_back(ev);
@@ -355,7 +354,7 @@ static void *serve(void *arg) {
   }
 }
 
-/* A thread that answers, calls that wait, and cancels that race with the answers. */
+/* Another thread responds, while this one makes blocking calls and races cancels with responses. */
 static void threads(ring_node_t *node, ring_cq_t *cq) {
   enum { N = 500 };
   struct server s = {node, new_queue(), 0};
@@ -394,7 +393,7 @@ static void threads(ring_node_t *node, ring_cq_t *cq) {
   ring_cq_free(s.cq);
 }
 
-/* Closing with open requests on both sides; freeing without closing. */
+/* Closes the node, or frees it without a close, while requests are open on both sides. */
 static void ends(int close) {
   enum { N = 20 };
   ring_node_t *node = new_node();
@@ -425,7 +424,7 @@ static void ends(int close) {
   ring_cq_free(held);
 }
 
-/* A handler and tracked keys do not count against the limit of requests. */
+/* A handler and its responses do not count against `max_inflight`. */
 static void narrow(void) {
   ring_options_t options;
   ring_node_t *node = NULL;

@@ -19,9 +19,9 @@ struct input {
 };
 
 struct conn {
-  int ends[2]; /* who dialled, who accepted */
+  int ends[2]; /* the dialling member, and the accepting one */
   int up;
-  uint64_t last[2]; /* when the last thing arrives at each end: a connection keeps its order */
+  uint64_t last[2]; /* the latest arrival time at each end, to keep inputs in order */
 };
 
 struct world {
@@ -137,7 +137,7 @@ static void on_event(struct world *w, int me, const ring_event_t *ev) {
      * begun.
      */
     CHECK(value >= w->read_from && value <= w->writing);
-    if (value > w->acked) w->acked = value; /* what one read saw no later read may miss */
+    if (value > w->acked) w->acked = value; /* later reads must see this value too */
     w->reads_done++;
   }
   w->read_open = 0;
@@ -189,7 +189,7 @@ static void take_effects(struct world *w, int me) {
         in.at = w->now + MS / 10 + draw(w) % (3 * MS);
         in.to = me;
         in.kind = RING_IN_STORED;
-        in.token = fx.token; /* they may come in another order: the last one counts */
+        in.token = fx.token; /* completions may be reordered; the highest token counts */
         push(w, in);
         break;
       }
@@ -308,10 +308,12 @@ static uint64_t run(uint64_t seed) {
   }
   uint64_t next_work = w->now, next_break = w->now + 3000 * MS, end = w->now + 120000 * MS;
   while (w->writes_done < WRITES) {
-    CHECK(w->now < end); /* it must finish: a majority always talks in the end */
+    CHECK(w->now < end); /* faults are transient, so the writes must finish */
     w->faults = w->writes_done > 10 && w->writes_done < WRITES - 20;
     uint64_t at = w->len ? w->heap[0].at : UINT64_MAX;
-    /* The next step: -1 a delivery, else a member's timer, MEMBERS work, MEMBERS + 1 a break. */
+    /*
+     * The next step: -1 delivers, 0 to MEMBERS - 1 is a timer, MEMBERS works, MEMBERS + 1 breaks.
+     */
     int due = -1;
     for (int i = 0; i < MEMBERS; i++) {
       int64_t deadline = ring_core_deadline(w->members[i]);

@@ -30,8 +30,7 @@ int main(int argc, char **argv) {
   address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
 
   /*
-   * A member of three, whose first peer is this socket: it dials, says hello, and is cut off again
-   * and again.
+   * This socket is the only address of a client, which dials and is reset repeatedly.
    */
   int listener = socket(AF_INET, SOCK_STREAM, 0), yes = 1;
   CHECK(listener >= 0);
@@ -61,7 +60,7 @@ int main(int argc, char **argv) {
   CHECK_STATUS(ring_node_open(&options, NULL, &node, &err), RING_TIMEOUT); /* and no SIGPIPE */
   kill(peer, SIGKILL);
 
-  /* Signals of the process are for the host's threads. */
+  /* Signals sent to the process are delivered only to the host's threads. */
   node = new_node();
   for (int i = 0; i < 50; i++) {
     handled = 0;

@@ -41,7 +41,7 @@ int main(int argc, char **argv) {
   while (broken < 50) {
     ring_op_t op = new_op(RING_OP_GET, 1, "key", NULL);
     ring_event_t done;
-    /* It is answered over the connection that follows, if it found none. */
+    /* If the connection is broken, the call is sent again on a new one. */
     CHECK_STATUS(ring_call(node, &op, &done, &err), RING_NOT_FOUND);
     ring_events_release(&done, 1);
     broken += break_connections(atoi(colon + 1));

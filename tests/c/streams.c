@@ -102,7 +102,7 @@ static size_t fill(struct pair *p, ring_id_t stream) {
   }
 }
 
-/* Both ways at once, each more than any window, with little credit on one side. */
+/* Sends more than a window in both directions at once. One reader grants little credit. */
 static void both_ways(struct pair *p) {
   ring_id_t session, theirs, id = begin(p, RING_UP | RING_DOWN, &session, &theirs), ours = id + 1;
   size_t up = 0, down = 0, got[2] = {0, 0};
@@ -463,7 +463,7 @@ static void all(struct pair *p) {
   seen = 0;
   while (seen != 3) {
     ring_event_t ev = next_event(p->served, NULL, 0);
-    if (ev.kind == RING_EV_DONE) { /* the handler's: it is the same node */
+    if (ev.kind == RING_EV_DONE) { /* the handler ends too if it is on the same node */
       CHECK(ev.tag == 10 && ev.status == RING_CANCELLED && p->here == p->there);
       continue;
     }
@@ -474,7 +474,7 @@ static void all(struct pair *p) {
   else ring_cq_free(p->served);
 }
 
-/* A member, and a client of it. */
+/* Opens a member that handles requests, and a client that sends them. */
 static void open_pair(struct pair *p, const char *at) {
   ring_options_t options;
   ring_bytes_t address = ring_text(at);

@@ -1,10 +1,10 @@
-/* Topics: what only C can get wrong. tests/conformance has the calls themselves. */
+/* Topics: cases specific to the C API. tests/conformance covers the calls themselves. */
 #include "check.h"
 
 static ring_node_t *node;
 static ring_proc_t proc;
 
-/* The end of an operation, without its data. */
+/* Runs an operation, and returns its completion event with the data already released. */
 static ring_event_t call(ring_op_t op, ring_status_t expected) {
   ring_event_t ev;
   CHECK_STATUS(ring_call(node, &op, &ev, NULL), expected);
@@ -42,7 +42,7 @@ static void wrong_fields_are_refused(void) {
   op = new_op(RING_OP_PUT, 0, "k", "v");
   op.n_logs = 1;
   call(op, RING_INVALID);
-  op.size = offsetof(ring_op_t, logs); /* the header before topics */
+  op.size = offsetof(ring_op_t, logs); /* the struct of a release without topics */
   call(op, RING_OK);
 }
 
@@ -66,7 +66,7 @@ static void what_the_host_never_gets_is_undone(void) {
   CHECK(ring_event_reclaims(&ev) == 0 && ring_event_left_ns(&ev) == UINT64_MAX);
 }
 
-/* The proc's claim is open, so all of these wait. */
+/* The proc has an open claim and no new record arrives, so all these operations wait. */
 static void waits_end_by_cancel_and_by_close(void) {
   ring_cq_t *cq = new_queue();
   ring_op_t waits[] = {with_proc(RING_OP_CLAIM, &proc), with_proc(RING_OP_WAIT_FOR_PROCS, &proc),

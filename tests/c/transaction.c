@@ -1,5 +1,5 @@
-/* Transactions: all or nothing, the step that a conflict names, leases, and steps that are refused.
- * With an address it is a client of that cluster. */
+/* Transactions: atomicity, the step that a conflict reports, leases, and invalid steps.
+ * If argv[1] is an address, the program is a client of that cluster. */
 #include "check.h"
 
 static ring_node_t *node;
@@ -28,7 +28,7 @@ static ring_op_t transact(const ring_step_t *steps, size_t count) {
   return op;
 }
 
-/* 0: there is no such key. */
+/* Returns the revision of a key, or 0 if the key does not exist. */
 static uint64_t revision_of(const char *partition, const char *key) {
   ring_event_t done;
   ring_op_t op = new_op(RING_OP_GET, 0, key, NULL);
@@ -45,7 +45,7 @@ static void all_or_nothing(void) {
       step(RING_STEP_PUT, "checking", "ada", "1"), step(RING_STEP_PUT, "checking", "ada", "70"),
       step(RING_STEP_PUT, "savings", "ada", "30"), step(RING_STEP_EXPECT, "savings", "ada", NULL)};
   CHECK_STATUS(call(transact(NULL, 0)), RING_OK);
-  CHECK_STATUS(call(transact(steps, 4)), RING_OK); /* conditions come first, wherever they stand */
+  CHECK_STATUS(call(transact(steps, 4)), RING_OK); /* conditions are checked before writes */
   uint64_t revision = revision_of("checking", "ada");
   CHECK_STATUS(call(transact(steps, 4)), RING_CONFLICT);
   CHECK(failed_step == 3 && strstr(err.text, "\"ada\" in \"savings\""));
@@ -156,7 +156,7 @@ int main(int argc, char **argv) {
   } else {
     node = new_node();
   }
-  /* Two of the four shards take part. */
+  /* The two partitions are in different shards, out of four. */
   CHECK(ring_slot(ring_text("checking")) / 16384 != ring_slot(ring_text("savings")) / 16384);
   all_or_nothing();
   a_commit_ends_a_lease();

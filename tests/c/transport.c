@@ -9,7 +9,7 @@
 
 enum { MEMBERS = 3, NODES = MEMBERS + 1, BACKLOG = 128 };
 
-/* The last one is the client's. None of them could be listened at, or resolved. */
+/* Node addresses, with the client's last. Only the host's transport can connect to them. */
 static const char *const ADDRESSES[NODES] = {"localhost:3000", "0.0.0.0:0", "the third", "client"};
 
 typedef struct {
@@ -42,7 +42,7 @@ static void *open_node(void *arg) {
   return NULL;
 }
 
-/* The options of node `n`, which looks for the first `members` addresses. */
+/* Fills in the options of node `n`, which joins through the first `members` addresses. */
 static void prepare(opening_t *o, ring_transport_t *transport, int n, int members) {
   memset(o, 0, sizeof *o);
   ring_options_init(&o->options, sizeof o->options);
@@ -70,7 +70,7 @@ static void finish(opening_t *o, ring_status_t expected) {
   ring_cq_free(o->events);
 }
 
-/* Offers one end of a new pair, and returns the other. */
+/* Passes one end of a new socket pair to ring_transport_accept(), and returns the other. */
 static int offer(ring_transport_t *transport, ring_status_t expected) {
   int ends[2];
   CHECK(socketpair(AF_UNIX, SOCK_STREAM, 0, ends) == 0);
@@ -90,7 +90,7 @@ static void expect_end(int fd) {
 static ring_cq_t *wires;
 static ring_transport_t *transports[NODES];
 
-/* Connects whatever is asked for, until its queue is woken. */
+/* Serves each RING_EV_CONNECT with a socket pair, until the queue is woken. */
 static void *switchboard(void *arg) {
   ring_event_t ev;
   while (ring_cq_wait(wires, -1) == RING_OK) {
@@ -176,7 +176,7 @@ static void an_attempt_ends_once(void) {
   CHECK_STATUS(ring_transport_failed(t, id, ring_text("not\ntoday \xff")), RING_OK);
   CHECK_STATUS(ring_transport_failed(t, id, none()), RING_CLOSED);
 
-  /* An answer after the timeout leaves the socket as it was. */
+  /* ring_transport_connected() after the attempt's timeout leaves the socket unchanged. */
   id = next_attempt(cq);
   expect_cancelled(cq, id);
   CHECK(socketpair(AF_UNIX, SOCK_STREAM, 0, ends) == 0);
@@ -192,7 +192,7 @@ static void an_attempt_ends_once(void) {
   ring_node_cancel_open(client.events);
   finish(&client, RING_CANCELLED);
   expect_cancelled(cq, id);
-  begin(&client, t, MEMBERS, 1); /* it serves one open */
+  begin(&client, t, MEMBERS, 1); /* a transport serves only one open */
   finish(&client, RING_INVALID);
   ring_transport_free(t);
   ring_cq_free(cq);

@@ -80,7 +80,7 @@ static void watches(ring_node_t *node, ring_cq_t *cq) {
   id = submit(node, cq, op);
   expect(cq, RING_EV_WATCHING, id, "", 0);
   expect(cq, RING_EV_REMOVED, id, "w1", r3);
-  /* Its queue is freed, and with it the watch. */
+  /* Freeing a queue ends the watches that report to it. */
   ring_op_t idle = new_op(RING_OP_WATCH, 6, "idle", "");
   ring_id_t second = submit(node, other, idle);
   expect(other, RING_EV_WATCHING, second, "", 0);
@@ -90,7 +90,7 @@ static void watches(ring_node_t *node, ring_cq_t *cq) {
   while ((ev = next_event(cq, NULL, 0)).kind != RING_EV_DONE) CHECK(ev.kind == RING_EV_CHANGED);
 }
 
-/* 2 MiB of changes: more than a group retains. */
+/* A watch cannot resume after 2.5 MiB of changes, which is more than a shard retains. */
 static void compacted(ring_node_t *node, ring_cq_t *cq) {
   static char value[64 << 10];
   uint64_t first = put(node, "c", "x");
@@ -128,7 +128,7 @@ static ring_node_t *open_at(char *address, char *join, const char *name) {
   return node;
 }
 
-/* Keys that leave this member for one that joins. */
+/* Tracks keys while a second member joins and takes over some of them. */
 static void tracks(char **addresses) {
   enum { KEYS = 40 };
   ring_node_t *node = open_at(addresses[0], NULL, "a");
@@ -148,7 +148,7 @@ static void tracks(char **addresses) {
   ring_node_t *joined = open_at(addresses[1], addresses[0], "b");
   uint64_t other = 0;
   int left = 0, next = 0, told[KEYS] = {0};
-  while (left + next < KEYS) { /* each either leaves, or has a second in line */
+  while (left + next < KEYS) { /* each key moves, or gets a successor */
     ring_event_t ev = next_event(cq, NULL, 0);
     CHECK(ev.tag >= 100 && ev.tag < 100 + KEYS && ev.id == ids[ev.tag - 100]);
     CHECK(ev.status == RING_OK && ev.a != 0 && (other == 0 || ev.a == other));
@@ -160,7 +160,7 @@ static void tracks(char **addresses) {
   }
   CHECK(left > 0 && next > 0);
 
-  /* On the other one a key that stayed here comes when this member leaves; its tag is known. */
+  /* The joiner awaits a key of the first member, and gets it when that member closes. */
   char stays[16] = "";
   for (int i = 0; i < KEYS; i++)
     if (ids[i]) snprintf(stays, sizeof stays, "t%d", i);
@@ -177,7 +177,7 @@ static void tracks(char **addresses) {
     next_event(theirs, text, sizeof text);
     CHECK(ring_cq_wait(theirs, SECONDS / 10) == RING_TIMEOUT); /* tags come by gossip */
   }
-  close_all(node, cq); /* what is tracked there ends with it */
+  close_all(node, cq); /* its remaining keys move to the joiner */
   ring_event_t ev = expect(theirs, RING_EV_DONE, comes, NULL, 0);
   CHECK(ev.status == RING_OK && ev.a == other);
   ring_node_free(joined);

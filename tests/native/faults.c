@@ -60,7 +60,7 @@ static atomic_long count;
 /* By descriptor: how much of the file is known durable. */
 enum { FDS = 4096 };
 static atomic_long durable[FDS];
-/* By descriptor: the durable bytes from the first `pwrite` since the last sync on. */
+/* By descriptor: the durable bytes, from the offset of the first unsynced `pwrite` to the end. */
 static struct {
     char *bytes;
     size_t len;
@@ -105,7 +105,7 @@ static void path_of(int fd, char path[PATH_MAX]) {
     path[len > 0 ? len : 0] = 0;
 }
 
-/* The path that a name in a directory stands for. */
+/* Resolves `name` relative to the directory `at_fd`. */
 static void path_in(int at_fd, const char *name, char path[PATH_MAX]) {
     size_t len = 0;
     path[0] = 0;
@@ -212,7 +212,7 @@ static long size_of(int fd) {
         return real;               \
     } while (0)
 
-/* Reads or writes a descriptor's file through another one, which is free of O_DIRECT. */
+/* Reads or writes the file of `fd` through a second descriptor without O_DIRECT. */
 static void beside(long number, int fd, const char *bytes, size_t len, off_t offset) {
     char path[PATH_MAX];
     path_of(fd, path);
@@ -223,7 +223,7 @@ static void beside(long number, int fd, const char *bytes, size_t len, off_t off
     syscall(SYS_close, other);
 }
 
-/* Bytes of a file, with zeros behind its end. */
+/* Reads bytes of a file. Those past its end are zero. */
 static char *content(int fd, size_t len, off_t offset) {
     char *bytes = calloc(len + 1, 1);
     beside(SYS_pread64, fd, bytes, len, offset);
@@ -361,7 +361,7 @@ ssize_t pwrite64(int fd, const void *bytes, size_t len, off64_t offset) {
     return pwrite(fd, bytes, len, offset);
 }
 
-/* Half of several buffers: the first one alone, or half of the only one. */
+/* A torn or short `writev` writes only the first buffer, or half of it if there is no other. */
 ssize_t writev(int fd, const struct iovec *parts, int number) {
     enum kind what = meet_fd(WRITE, "writev", fd);
     if ((what == TORN || what == SHORT) && number > 0) {

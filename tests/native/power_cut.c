@@ -11,7 +11,7 @@
 
 /* FS_IOC_SHUTDOWN of the kernel, which older headers do not name; ext4, xfs and f2fs know it. */
 #define SHUTDOWN _IOR('X', 125, uint32_t)
-/* Not even the journal is written out. */
+/* The shutdown flag that also discards the unwritten journal. */
 #define NO_LOG_FLUSH 2
 
 int main(int count, char **names) {

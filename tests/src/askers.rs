@@ -167,5 +167,5 @@ fn bound(fault: &str) -> Duration {
 /// The request deadline. It exceeds every bound, so that a slow request reports its latency.
 const DEADLINE: Duration = Duration::from_secs(20);
 const ASKERS: usize = 8;
-/// Not a multiple of the number of callers.
+/// Coprime to the number of callers, so that every caller visits every key.
 const KEYS: usize = 97;

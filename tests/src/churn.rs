@@ -20,7 +20,7 @@ pub struct Churn {
 /// The results of the calls of a [`Churn`].
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// Whether each value must exist. One whose last call has failed is not listed.
+    /// Whether each value must exist. A value is not listed if its last put or delete failed.
     exists: BTreeMap<u64, bool>,
     compactions: usize,
 }
@@ -55,7 +55,7 @@ impl Churn {
 }
 
 impl Outcome {
-    /// Reads all values.
+    /// Reads all values back, and compares them with the acknowledged puts and deletes.
     ///
     /// # Panics
     /// When a value is lost or changed, a deleted one is back, or nothing was tested.
@@ -72,7 +72,7 @@ impl Outcome {
     }
 }
 
-/// A value that the store separates from its key. It begins with its number.
+/// A value large enough for the store to keep it apart from its key. It begins with `number`.
 #[must_use]
 pub fn value(number: u64) -> Vec<u8> {
     number.to_be_bytes().repeat(8200)
@@ -98,7 +98,7 @@ async fn write(client: &Node, exists: &mut BTreeMap<u64, bool>) {
 async fn compact(client: &Node, compactions: &mut usize) {
     for member in client.members().iter().cycle() {
         let compaction = tokio::time::timeout(COMPACT_WAIT, client.compact(member.id, |_| ()));
-        // It fails when the member is down.
+        // A compaction fails when the member is down.
         let ended: Option<Result<_, Error>> = compaction.await.ok();
         *compactions += usize::from(ended.is_some_and(|ended| ended.is_ok()));
         tokio::time::sleep(COMPACT_PAUSE).await;

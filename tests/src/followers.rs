@@ -46,9 +46,9 @@ impl Followers {
     }
 
     /// Waits until the watches have received the last acknowledged put, and checks them. Each
-    /// acknowledged put was either delivered once, with its value and revision and in revision
-    /// order, or fell into a gap and was found by a scan. No put that definitely failed was
-    /// delivered.
+    /// acknowledged put must be delivered once, with its value and revision, in revision order. A
+    /// put that fell into a gap must be found by a scan instead. A put that definitely failed must
+    /// not be delivered.
     ///
     /// # Panics
     /// When a check fails, or [`PATIENCE`] elapses first.

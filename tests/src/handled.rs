@@ -17,7 +17,7 @@ pub const WORK: &str = "work";
 /// The route of requests whose stream [`STREAM`] is echoed.
 pub const ECHO: &str = "echo";
 
-/// See [`ECHO`].
+/// The name of the stream of an [`ECHO`] request.
 pub const STREAM: &str = "s";
 
 /// The time that a handler takes per request.

@@ -36,7 +36,7 @@ struct Inner {
 /// The outcomes of all puts so far.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
-    /// Acknowledged, in the order of their acknowledgement.
+    /// The acknowledged puts, in the order of their acknowledgement.
     pub acknowledged: Vec<Put>,
     /// The revision of each acknowledged put in its partition.
     pub revisions: Vec<Revision>,
@@ -191,14 +191,16 @@ impl Journal {
         self.lock().tally.acknowledged.len()
     }
 
-    /// From now on, looks in these partitions for an acknowledged put that began later than now.
+    /// Starts watching these partitions for an acknowledged put that begins after this call.
+    /// Returns the current time.
     pub fn await_puts(&self, partitions: &[String]) -> Instant {
         let now = Instant::now();
         self.lock().awaited = partitions.iter().map(|name| (name.clone(), (now, None))).collect();
         now
     }
 
-    /// Waits until each of those partitions has such a put, and returns the time that this took.
+    /// Waits until each partition given to `await_puts` has acknowledged a later put. Returns the
+    /// longest time that a partition took.
     ///
     /// # Panics
     /// When [`PATIENCE`] elapses first.

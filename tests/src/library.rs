@@ -24,8 +24,8 @@ pub fn libraries() -> PathBuf {
     };
     let mut cargo = Command::new(env!("CARGO"));
     cargo
-        // Built alone, they would enable other features of their dependencies, and half of the
-        // workspace would be recompiled.
+        // Build the whole workspace. Building only the libraries would select other features of
+        // their dependencies, and recompile half of the workspace.
         .args(["build", "--quiet", "--workspace", "--exclude", "sim", "--lib"])
         .args(["--profile", profile, "--target-dir"])
         .arg(built.parent().expect("the target directory"))

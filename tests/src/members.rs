@@ -92,7 +92,8 @@ impl Members {
         self
     }
 
-    /// Sets the time after which an absent member that joined is replaced. The default is 5 s.
+    /// Sets `--replace-after`, which only clusters made by `joining` or `expecting` use. The
+    /// default is 5 s.
     #[must_use]
     pub fn replaced_after(mut self, time: &'static str) -> Self {
         self.replace_after = time;
@@ -355,7 +356,7 @@ impl Members {
         self.running[k].as_ref().expect("the member runs")
     }
 
-    /// `kill -9`.
+    /// Kills a member with SIGKILL.
     ///
     /// # Panics
     /// When the member is not running.

@@ -64,7 +64,8 @@ pub async fn check(
     check_all(dir, acknowledged, tried, &BTreeSet::new()).await
 }
 
-/// As [`check`], after the program `one`, which also writes a large value.
+/// As [`check`], for a directory written by the program `one`. Also checks that the program's large
+/// value is up to date.
 ///
 /// # Errors
 /// A description of the mismatch.

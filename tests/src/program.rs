@@ -89,7 +89,7 @@ impl Program {
         Self::spawn_with_input(command, Stdio::null())
     }
 
-    /// Starts a process with this on its stdin.
+    /// Starts a process with the given standard input.
     ///
     /// # Panics
     /// When it cannot be started.
@@ -223,7 +223,7 @@ impl Program {
         })
     }
 
-    /// Asks the process to stop.
+    /// Sends SIGTERM.
     pub fn terminate(&self) {
         self.signal(Signal::TERM);
     }
@@ -251,7 +251,7 @@ impl Program {
     }
 
     fn signal(&self, signal: Signal) {
-        // Under the lock: a process that was not reaped keeps its id.
+        // Hold the lock, so that the process cannot be reaped and its id reused before the signal.
         let seen = self.state.lock();
         if seen.exit.is_none() {
             kill_process(self.pid, signal).expect("the process is ours");

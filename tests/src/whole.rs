@@ -35,8 +35,8 @@ pub async fn wait_whole(client: &Node, shards: u32, names: &[&str]) -> Ids {
         let statuses = statuses(client).await;
         let missing = match client.directory() {
             None => String::from("the directory is not known"),
-            // Check again afterwards: a later leader has every entry that was committed before the
-            // call.
+            // First record the commit indexes that the replicas must reach. Any current leader has
+            // every entry that was committed before the call.
             Some(table) if marks.is_empty() => match self::marks(&table, &statuses) {
                 Ok(found) => {
                     marks = found;
@@ -60,9 +60,6 @@ pub async fn wait_whole(client: &Node, shards: u32, names: &[&str]) -> Ids {
 }
 
 /// The registered members' ids by name, as far as a client knows.
-///
-/// # Panics
-/// When the client knows no members.
 #[must_use]
 pub fn ids(table: &Table) -> Ids {
     table.members.iter().map(|member| (member.name.clone(), member.id)).collect()
@@ -76,7 +73,7 @@ struct Wanted<'a> {
 }
 
 impl Wanted<'_> {
-    /// Describes the conditions that are not met yet.
+    /// Describes the first condition that is not met yet, if any.
     fn missing(
         &self,
         table: &Table,

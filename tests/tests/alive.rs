@@ -7,8 +7,8 @@ use std::time::Instant;
 use tests::members::Members;
 use tests::program::run_ring;
 
-/// Runs with plain and with sealed datagrams. The network does not reveal a suspended process: its
-/// kernel accepts data and keeps its connections open.
+/// Runs with and without keys. Only the failure detector can notice a suspended process, because
+/// its kernel accepts data and keeps its connections open.
 #[test]
 fn a_stopped_process_fails_and_returns() {
     for with_keys in [false, true] {
@@ -44,7 +44,8 @@ fn a_stopped_process_fails_and_returns() {
 #[test]
 fn datagrams_are_opened_while_their_key_is_changed() {
     let mut members = Members::new(3, 4).with_keys().with_metrics();
-    // The test has few waits, and a suspect has time to respond on a slow machine.
+    // Frequent probes keep the test short. A long suspicion timeout lets a suspect respond on a
+    // slow machine.
     members =
         members.saying(&["--probe-interval", "200ms", "--suspicion-min", "100", "--log", "info"]);
     members.start_all();
@@ -68,8 +69,8 @@ fn datagrams_are_opened_while_their_key_is_changed() {
     nobody_was_dead(&members);
 }
 
-/// Waits until all members are connected. From then on they open every datagram: none is refused
-/// while each receives several of both others.
+/// Waits until all members are connected, and then checks that each receives 10 more datagrams
+/// without refusing any.
 fn all_is_opened(members: &Members) {
     let deadline = Instant::now() + tests::PATIENCE;
     let measure = || -> Vec<BTreeMap<String, u64>> { (0..3).map(|k| members.metrics(k)).collect() };

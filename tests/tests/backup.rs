@@ -1,4 +1,5 @@
-//! Backups and recoveries on real processes, under a bank and a pipeline that keep running.
+//! Backups and recoveries on real processes, under the load of two clients: `teller` (transactions
+//! between bank accounts) and `stage` (a pipeline of topics).
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -38,7 +39,7 @@ fn load(members: &Members) -> [Program; 2] {
     })
 }
 
-/// The acknowledged results in each state machine.
+/// Acknowledged results that a restore must keep: a key, a fencing token and topic records.
 struct Acknowledged {
     key: Value,
     token: u64,
@@ -80,7 +81,7 @@ fn destroy(members: &mut Members, k: usize) {
     fs::remove_dir_all(members.data(k)).expect("the temporary directory can be written");
 }
 
-/// Afterwards a majority of the members has all that any of the 8 shards had committed before.
+/// Writes to each of the 8 shards, so that the running majority has all entries committed earlier.
 fn write_to_each_shard(members: &Members) {
     for shard in 1..=8 {
         let mut names = (0..1000).map(|number| format!("mark-{number}"));
@@ -89,7 +90,8 @@ fn write_to_each_shard(members: &Members) {
     }
 }
 
-/// On a busy machine a transaction may stay open for the 2 s after which a backup has to end.
+/// Takes a backup, with retries. A backup fails if a transaction stays open for 2 s, which can
+/// happen on a busy machine.
 fn back_up(members: &Members, file: &Path) -> Value {
     let mut tries = (0..3).map(|_| members.run(&["backup", text(file), "--json"]));
     let exit = tries.find(|exit| !exit.stderr.contains("a transaction is still open"));
@@ -140,7 +142,8 @@ fn sixteen_shards_under_load_are_restored_as_64_and_as_4() {
     }
 }
 
-/// The second is destroyed under load too, and until then every write has needed the third.
+/// After the first member is destroyed, every write needs the third, which therefore has all
+/// acknowledged data. The second member is then destroyed under load.
 #[test]
 fn two_of_three_members_are_destroyed_and_the_third_is_recovered() {
     let mut old = Members::new(3, 8);

@@ -288,7 +288,7 @@ impl Log {
                 Ok(found) if Some(*segment) == self.whole.tail.last => {
                     self.judge_rest(&found, |batch| batch.segment == *segment, &what);
                 }
-                // It held nothing that is still needed.
+                // The lost file held nothing that is still needed.
                 Ok(found) => assert_eq!(found.groups, self.whole.groups, "{what}"),
                 Err(RecoveryError::Missing { segment: named, .. }) => {
                     assert_eq!(named, *segment, "{what}");
@@ -363,7 +363,7 @@ fn log_of_one() -> Log {
     let runtime = Runtime::new().expect("worker threads can be started");
     runtime.block_on(async {
         for from in [0, WRITES] {
-            // Dropped without being closed, it stops as if it had been killed.
+            // A node that is dropped without a close stops as if it had been killed.
             let _node = write(dir.path(), from).await;
         }
     });
@@ -373,7 +373,7 @@ fn log_of_one() -> Log {
     let half = usize::try_from(last.len / 2).expect("small");
     let file = log.files.get_mut(&last.segment).expect("it was read");
     let mut torn = file.to_vec();
-    // Into the zeros behind the last batch.
+    // Simulate a torn write: copy half a batch into the zeros after the last batch.
     let end = begin + 2 * half;
     torn.resize(torn.len().max(end + half), 0);
     torn.copy_within(begin..begin + half, end);

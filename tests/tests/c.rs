@@ -1,4 +1,5 @@
-//! libring from C: `tests/c/*.c`, the header, the programs of the documentation, compiled and run.
+//! Compiles and runs the C programs: those in `tests/c`, the examples, and those in the header and
+//! the documentation.
 //!
 //! Each program runs natively. Some also run under valgrind, which must report no error and no
 //! leak. With `RING_VALGRIND=all` all of them do, which takes minutes.
@@ -92,8 +93,7 @@ fn valgrind_finds_nothing() {
     }
 }
 
-/// A connection with keys that breaks while a thread of the program writes to it does not end the
-/// program.
+/// A write to a broken TLS connection from a thread of the C program raises no SIGPIPE.
 #[test]
 fn a_broken_secured_connection_is_no_signal() {
     let name = "a_broken_secured_connection_is_no_signal";
@@ -110,7 +110,7 @@ fn a_broken_secured_connection_is_no_signal() {
     assert_eq!(exit.code, Some(0), "{exit:#?}");
 }
 
-/// The layout of every struct, and the header itself, for both languages and with all warnings.
+/// The header and the assertions on struct layouts compile as C and as C++, with all warnings.
 #[test]
 fn the_header_compiles_as_c_and_as_cpp() {
     let Some(place) = Place::new("the_header_compiles_as_c_and_as_cpp", Library::Plain) else {
@@ -260,7 +260,7 @@ struct Place {
 enum Library {
     /// The library as it is shipped.
     Plain,
-    /// With the operations that only tests need.
+    /// The library with the extra operations that only tests use.
     WithTestOps,
 }
 

@@ -370,7 +370,7 @@ fn a_leave_that_would_lose_the_majority_is_refused_and_can_be_forced() {
     loop {
         let status = members.run(&["--json", "status"]).stdout;
         let said: serde_json::Value = serde_json::from_str(&status).expect("JSON was asked for");
-        // Only then does each shard have three replicas, and any one of them may be lost.
+        // Wait until each shard has three replicas, so that it survives the loss of any one member.
         let is_whole = said["members"].as_array().is_some_and(|members| members.len() == 3)
             && said["problems"].as_array().is_some_and(Vec::is_empty)
             && said["directory"]["moving"] == 0;
@@ -398,8 +398,8 @@ fn a_leave_that_would_lose_the_majority_is_refused_and_can_be_forced() {
     assert_eq!(members.run(&["kv", "get", "k"]).ok(), "w\n");
 }
 
-/// The old directory may come back; an empty one in its place may not, as the member's votes would
-/// be forgotten.
+/// A member may not start on an empty directory in place of its old one, because it would have
+/// forgotten its votes. It starts again once the old directory is back.
 #[test]
 fn a_wiped_member_is_refused() {
     let mut members = Members::new(3, 4);
@@ -430,7 +430,7 @@ fn a_rolled_back_directory_is_refused() {
     copy(&members.data(2), &backup);
     for _start in 0..2 {
         members.start(2);
-        // Only a start that a peer has seen counts.
+        // A rollback is detected only against a start that a peer has seen.
         drop(members.program(2).wait_line(" reaches a majority"));
         run_ring(&["--connect", &members.addresses(), "kv", "put", "k", "v"]).ok();
         members.stop(2);
@@ -476,7 +476,8 @@ fn wal_damage_is_reported_with_its_offset_and_a_remedy() {
     assert_eq!(one.run(&["kv", "get", "first"]).ok(), "first\n");
 }
 
-/// Whether a line names an offset at or before a damaged byte: that of the batch it is in.
+/// Whether an error line names an offset at or before the damaged byte. Errors name the start of
+/// the damaged batch.
 fn mentions_place(line: &str, damaged: usize) -> bool {
     let (_, tail) = line.split_once("at byte ").unwrap_or_default();
     let digits: String = tail.chars().take_while(char::is_ascii_digit).collect();
@@ -518,7 +519,7 @@ fn a_member_with_a_full_disk_halts_and_the_others_go_on() {
     full.wait_exit().refused(6, &["No space left on device", "start this member again"]);
 }
 
-/// A file system of its own, gone when this is dropped.
+/// A mounted file system, which is unmounted on drop.
 struct Mounted(PathBuf);
 
 impl Mounted {

@@ -160,7 +160,7 @@ async fn members(ports: &Ports) -> Vec<Node> {
     members
 }
 
-/// A driver: a line in, a line out.
+/// A driver process, which reads one call per line and prints one response per line.
 struct Driver {
     child: Child,
     input: Option<ChildStdin>,
@@ -183,7 +183,7 @@ impl Driver {
         self.output.recv_timeout(PATIENCE).unwrap_or_else(|e| panic!("{call}: no answer: {e}"))
     }
 
-    /// A driver ends by itself when its input does.
+    /// Closes the driver's input, and asserts that the driver then exits successfully.
     fn end(mut self) {
         self.input = None;
         assert!(self.output.recv_timeout(PATIENCE).is_err(), "nothing was asked");
@@ -255,7 +255,7 @@ fn c(test: &str) -> Option<(tempfile::TempDir, Command)> {
     Some((dir, Command::new(binary)))
 }
 
-/// Node.js, with the package as it stands in the sources.
+/// The command for the Node.js driver, which uses the package in this checkout.
 fn node(test: &str) -> Option<Command> {
     if Command::new("node").arg("--version").output().is_err() {
         skip(test, "no Node.js (node)");
@@ -266,7 +266,8 @@ fn node(test: &str) -> Option<Command> {
     Some(command)
 }
 
-/// A Python that has the package: the one that `RING_PYTHON` names, or the first one on the path.
+/// The command for the Python driver. The interpreter is `RING_PYTHON` or else `python3`, and must
+/// have the package installed.
 fn python(test: &str) -> Option<Command> {
     let python = env::var_os("RING_PYTHON").map_or_else(|| PathBuf::from("python3"), PathBuf::from);
     let found = Command::new(&python).args(["-c", "import libring"]).output();

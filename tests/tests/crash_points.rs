@@ -92,8 +92,8 @@ fn a_sync_that_lies_is_seen() {
         .map(|(at, _)| at)
         .collect();
     let runtime = Runtime::new().expect("worker threads can be started");
-    // Not in every run: the lost data may hold no write, or be in the store already, and a run may
-    // end before a sync that another run reached.
+    // Try several syncs, because not every ignored sync loses a write. The lost data may hold no
+    // write or be in the store already, and a run may end before it reaches that sync.
     let (early, late) = syncs.split_at(syncs.len() / 2);
     let seen = late.iter().chain(early.iter().rev()).any(|at| {
         let ended = run_one(&runtime, &faults, &life, Kind::Lie, *at);
@@ -124,7 +124,7 @@ fn no_call_on_a_data_file_is_left_out() {
             *counted.entry(call.name).or_default() += 1;
         }
         let mut seen = run.trace();
-        // These calls come from a crate that creates temporary files.
+        // A crate that creates temporary files calls `renameat` without the C library.
         let raw = seen.remove("renameat").unwrap_or_default();
         assert_eq!(counted, seen, "{}", scenario.name);
         eprintln!("{}: {counted:?}, and renameat: {raw}", scenario.name);
@@ -229,11 +229,11 @@ impl Kind {
 #[derive(Clone, Debug)]
 struct Call {
     name: String,
-    /// Relative to the data directory.
+    /// The file's path, relative to the data directory.
     path: String,
 }
 
-/// A run of the workload on a certain directory.
+/// A workload, and the data directory that it starts from.
 struct Scenario {
     name: &'static str,
     base: Option<TempDir>,
@@ -242,7 +242,7 @@ struct Scenario {
     tried: BTreeSet<u64>,
     from: u64,
     count: u64,
-    /// Whether its store merges tables.
+    /// Whether the store must merge tables during the run.
     merges: bool,
 }
 

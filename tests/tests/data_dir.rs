@@ -76,7 +76,8 @@ impl One {
         Program::spawn(command).wait_exit()
     }
 
-    /// Asserts that a check and a start both name this file and print these texts.
+    /// Asserts that `ring fsck` and `ring serve` both fail with a line that names `file` and
+    /// contains each of `says`.
     fn refuses(&self, file: &Path, says: &[&str]) -> Exit {
         let name = file.file_name().and_then(|name| name.to_str()).expect("it has a plain name");
         let says = [&[name], says].concat();
@@ -86,7 +87,7 @@ impl One {
         exit
     }
 
-    /// Asserts that check, start and data are as before.
+    /// Asserts that `ring fsck` passes, the member starts, and all keys have their latest values.
     fn goes_on(&self) {
         let checked = self.fsck(&[]);
         assert!(checked.ok().contains("the store is sound"), "{checked:?}");
@@ -212,14 +213,15 @@ fn a_damaged_end_of_the_wal_is_mentioned_by_a_check_and_a_start() {
     }
 }
 
-/// A directory that cannot be synced is found before the earlier backup is replaced.
+/// A backup detects that it cannot sync its directory before it replaces the earlier backup.
 #[test]
 fn a_backup_into_a_directory_that_cannot_be_read_changes_nothing() {
     let one = One::new();
     let (member, drop_box) = (one.start(), one.dir.path().join("drop"));
     fs::create_dir(&drop_box).expect("the directory is ours");
     let (file, binary) = (drop_box.join("file"), one.dir.path().join("ring"));
-    // Root reads any directory, so it runs the command as another user, who must reach the binary.
+    // Root can read any directory, so as root the test runs the command as another user. That user
+    // needs an accessible copy of the binary.
     fs::copy(ring().get_program(), &binary).expect("there is room");
     let is_root = chown(one.dir.path(), Some(65534), None).is_ok();
     let backup = |mode| {
@@ -264,7 +266,8 @@ fn a_lost_store_is_called_lost() {
     one.goes_on();
 }
 
-/// An older store lacks entries that the newer WAL no longer has, although each is valid by itself.
+/// An old store with a newer WAL lacks the entries that the WAL has compacted away, although each
+/// is valid by itself.
 #[test]
 fn a_check_notices_a_store_older_than_its_wal() {
     let dir = tempfile::tempdir().expect("the temporary directory can be written");

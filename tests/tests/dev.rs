@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use tests::ports::Ports;
 use tests::program::{Exit, Program, ring};
 
-/// A user: a home and a current directory.
+/// A simulated user, with a temporary home directory that is also the current directory.
 struct User {
     home: TempDir,
     ports: Ports,

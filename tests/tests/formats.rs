@@ -18,7 +18,8 @@ use ring_core::shard::PAYLOAD_VERSION;
 use ring_core::shard::backup::command::BackupStep;
 use tempfile::TempDir;
 
-/// A semaphore with a holder, a lock, keys with a TTL of years, and the data of earlier formats.
+/// The directory holds a semaphore with a holder, a lock, keys with a TTL of years, and the data of
+/// earlier formats.
 #[tokio::test]
 async fn format_2_opens_whole() {
     let dir = unpacked(2);
@@ -46,7 +47,7 @@ async fn format_2_opens_whole() {
     }
 }
 
-/// A member that was closed while transactions were at all their steps.
+/// The directory is from a member that was closed with transactions at every step of their commit.
 #[tokio::test]
 async fn format_3_opens_whole() {
     let dir = unpacked(3);
@@ -71,7 +72,8 @@ async fn count(node: &Node, writer: u8, count: u8) -> Result<(), Error> {
     transaction.commit().await
 }
 
-/// A topic without its first record, an open claim, and commits over several shards at all steps.
+/// The directory holds a topic whose first record was removed, an open claim, and multi-shard
+/// commits at every step.
 #[tokio::test]
 async fn format_4_opens_whole() {
     let dir = unpacked(4);
@@ -87,7 +89,8 @@ async fn format_4_opens_whole() {
     node.close().await.expect("it closes");
 }
 
-/// A changed number of replicas and a backup in progress, and a backup taken just before.
+/// The directory holds a changed number of replicas and a backup in progress. `5.ring` is a backup
+/// taken just before.
 #[tokio::test]
 async fn format_5_opens_whole_and_its_backup_is_restored() {
     if std::env::var_os("RING_WRITE_FORMAT").is_some() {
@@ -120,7 +123,8 @@ async fn format_5_opens_whole_and_its_backup_is_restored() {
     }
 }
 
-/// The shards of release 0.1.0 move too, though only later releases can write their backup.
+/// Data of release 0.1.0 can be restored with more shards. That release has no backups, so the
+/// current code opens its directory and takes one.
 #[tokio::test]
 async fn a_backup_of_format_4_is_restored_with_more_shards() {
     let dir = unpacked(4);

@@ -97,7 +97,7 @@ fn grows_and_changes(mut members: Members) {
     leave(&run, &mut members, 3);
     run.whole(&["member-3"]);
     run.go_on();
-    // A majority would hide data that the wiped member did not receive.
+    // Only the wiped member is left, so no other replica can hide data that it did not receive.
     drop(run.end(&["member-1", "member-2", "member-3", "member-4"]));
 }
 
@@ -124,8 +124,8 @@ fn a_member_that_leaves_is_drained_first() {
     drop(run.end(&["member-1", "member-2"]));
 }
 
-/// Three replicas become five and three again under load. In between all members are killed, and
-/// start with the old number or the new one.
+/// The replication factor goes from three to five and back under load. In between, all members are
+/// killed and restarted, some with `--replication 3` and some with `--replication 5`.
 #[test]
 fn the_number_of_replicas_changes_under_load() {
     let all = ["member-1", "member-2", "member-3", "member-4", "member-5"];
@@ -202,8 +202,9 @@ fn rolling_restart(mut members: Members) {
     assert_eq!(tally.unknown, 0, "a write is sent again to whoever leads next");
 }
 
-/// 0.1.0 took 64 shards if it was given no number. Each write here needs two members, so the first
-/// one needs a link between a member that has that number and one that has none.
+/// Release 0.1.0 defaulted to 64 shards. Its members are restarted one by one without a number of
+/// shards, and the cluster keeps 64. Each write needs both running members, so the first one shows
+/// that a member configured with 64 connects to one configured with no number.
 #[test]
 fn a_cluster_keeps_its_shards_while_its_members_are_upgraded() {
     for mut members in [Members::new(3, 64), Members::expecting(3, 3, 64).replaced_after("60m")] {
@@ -262,7 +263,7 @@ fn a_member_that_was_cut_off_is_whole_again() {
         nothing_is_written_through(&members, k);
         if k == 0 {
             run.fault("join", &members.name(3));
-            members.start(3); // through the one that is cut off, too
+            members.start(3); // Its join list includes the member that is cut off.
             members.wait_up(3);
         }
         run.go_on();
@@ -275,8 +276,8 @@ fn a_member_that_was_cut_off_is_whole_again() {
     drop(run.end(&all));
 }
 
-/// Puts to all partitions through a member that is cut off, on its own machine: none is
-/// acknowledged.
+/// Runs a put to each partition through a member that is cut off, from inside its namespace.
+/// Asserts that none is acknowledged.
 fn nothing_is_written_through(members: &Members, k: usize) {
     let put = |partition: String| {
         let words = ["--timeout", "2s", "kv", "--partition", &partition, "put", "cut off", "v"];

@@ -178,7 +178,7 @@ struct Load {
 struct Shared {
     stop: AtomicBool,
     act: AtomicU64,
-    /// The callers that got a response to a request begun in the current act.
+    /// The callers that have the outcome of a request begun since the last call of `go_on`.
     answered: Mutex<BTreeSet<usize>>,
     outcomes: Mutex<BTreeMap<String, Outcome>>,
 }
@@ -297,7 +297,7 @@ fn under_way(record: &PathBuf, member: &str) -> BTreeSet<String> {
     open.map(|(token, _)| token.clone()).collect()
 }
 
-/// How often a member has begun to handle something.
+/// The number of times that a handler has started on this member.
 fn begun_by(record: &PathBuf, member: &str) -> usize {
     let handled = handled::read(record);
     handled.values().flatten().filter(|one| one.member == member).count()

@@ -7,8 +7,9 @@ use std::process::Command;
 use tests::members::Members;
 use tests::program::Program;
 
-/// Kill -9 of one of four holders, and now and then of a member, `RING_CYCLES` times (5 without
-/// it). Holders check each other by file locks, which end with their process.
+/// Kills one of four holders with SIGKILL, and in some cycles a member too, `RING_CYCLES` times (5
+/// by default). The holders count each other with file locks, which are released when a process
+/// dies.
 #[test]
 fn a_contended_semaphore_is_never_held_too_often() {
     let cycles = env::var("RING_CYCLES").map_or(5, |text| text.parse().expect("a number"));

@@ -15,10 +15,9 @@ use tests::load::{self, Load, Shape};
 use tests::members::Members;
 use tokio::runtime::Runtime;
 
-/// Kill -9 of the leader of a loaded shard, again and again (`RING_CYCLES` times, 10 without it),
-/// then of all members at once. After each kill every acknowledged write is read back while the
-/// killed member is away, and writes to every shard that it led succeed again within two seconds of
-/// the kill.
+/// Kills the leader of a loaded shard with SIGKILL, `RING_CYCLES` times (10 by default), and then
+/// all members at once. After each kill, writes to every shard that the member led must succeed
+/// again within 2 s. Every acknowledged write is read back while the member is still down.
 #[test]
 fn no_acknowledged_write_is_lost_when_leaders_are_killed() {
     let cycles = cycles();
@@ -178,6 +177,6 @@ fn history(members: &Members) -> PathBuf {
 const SHARDS: u32 = 8;
 const PARTITIONS: usize = 8;
 const LOAD: Shape = Shape { partitions: PARTITIONS, writers: 16, bytes_max: 0 };
-/// From the kill to the first acknowledged write that began after it, in the slowest of the dead
-/// leader's shards.
+/// The longest allowed time from a kill to the first acknowledged write that began after it, in any
+/// shard of the dead leader.
 const OUTAGE_MOST: Duration = Duration::from_secs(2);

@@ -78,8 +78,8 @@ fn a_leave_of_one_of_two_is_refused_in_time() {
     silent.refused(3, &["\"member-2\" does not answer", no_majority]);
 }
 
-/// One of two members returns on an empty disk. The registry works and the shards do not: no
-/// command hides that.
+/// One of two members returns on an empty disk. The registry still works, but the shards have no
+/// majority, and every command reports that.
 #[test]
 fn no_command_reports_success_while_shards_have_no_majority() {
     let mut members = Members::joining(2, 4).replaced_after("5m");
@@ -100,7 +100,8 @@ fn no_command_reports_success_while_shards_have_no_majority() {
     assert!(left.stderr.contains(no_majority) && left.stderr.contains(RECOVER), "{left:?}");
 }
 
-/// `ring replicas` names the member that its moves wait for, and they go on when it is back.
+/// `ring replicas` names the absent member that blocks its moves. The moves continue when that
+/// member is back.
 #[test]
 fn replicas_that_cannot_move_are_reported_in_time() {
     let mut members = Members::new(3, 4);
@@ -134,7 +135,8 @@ fn a_replaced_member_can_be_named() {
     }
     members.kill(1);
     fs::remove_dir_all(members.data(1)).expect("the directory is ours");
-    // It takes over no shards: the replicas of the lost member stay registered with that member.
+    // With weight 0 the new member takes over no shards, so the lost member keeps its replicas and
+    // stays registered.
     members = members.saying(&["--weight", "0"]);
     members.start(1);
     let four = wait_listed(&members, |listed| listed.len() == 4);
@@ -150,7 +152,7 @@ fn a_replaced_member_can_be_named() {
     assert!(!said.contains('\0') && !said.contains("(lost) (lost)"), "{said}");
 }
 
-/// The directory of a member that joined is not taken for another member's.
+/// The data directory of a member that joined cannot be opened under another name.
 #[test]
 fn a_joined_directory_is_refused_under_another_name() {
     let mut members = Members::joining(2, 4);

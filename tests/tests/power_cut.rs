@@ -15,9 +15,9 @@ use tests::skip::skip;
 use tokio::runtime::Runtime;
 
 /// Cuts the power of one, two or all three members under load (`RING_POWER_CUTS` times, 3 by
-/// default). After each cut, a majority made of all affected members and as few others as possible
-/// must have every acknowledged write; then all members resume. Finally the power of all is cut
-/// once more, and all data is read.
+/// default). After each cut, the affected members restart, with only as many others running as a
+/// majority needs. This majority must have every acknowledged write. Then all members resume.
+/// Finally the power of all is cut once more, and all data is read.
 #[test]
 fn no_acknowledged_write_is_lost_to_power_cuts() {
     let Some((mut members, disks)) = on_disks("no_acknowledged_write_is_lost_to_power_cuts") else {
@@ -151,8 +151,8 @@ fn on_disks(test: &str) -> Option<(Members, Vec<Disk>)> {
     }
 }
 
-/// Cuts the power of some members, all at the same moment, and brings it back; they are not started
-/// again.
+/// Cuts the power of these members' disks at the same moment, and mounts the disks again. The
+/// members stay down.
 ///
 /// The members are suspended first, as a CPU stops without power. A process that kept running could
 /// get false results: a sync in progress can succeed although the kernel has discarded its data.
@@ -168,7 +168,7 @@ fn cut_members(members: &mut Members, disks: &[Disk], hit: &[usize], journal: &J
     }
 }
 
-/// Waits until all partitions take writes, and for some more.
+/// Waits until every partition has acknowledged a write, and then for `PUTS` more writes.
 fn wait_puts(journal: &Journal) {
     journal.await_puts(&load::partitions(LOAD.partitions));
     let _: Duration = journal.wait_puts();
@@ -188,5 +188,5 @@ const LOAD: Shape = Shape { partitions: 8, writers: 8, bytes_max: 6_000 };
 const PUTS: usize = 1_000;
 /// The members affected by each cut, in order.
 const WHO: [&[usize]; 7] = [&[0, 1, 2], &[0], &[1, 2], &[1], &[0, 1], &[2], &[0, 2]];
-/// Blocks that are never written take no room.
+/// The size of each disk. Its image is sparse, so unwritten blocks take no space.
 const DISK_BYTES: u64 = 8 << 30;

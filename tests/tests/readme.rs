@@ -36,7 +36,7 @@ fn every_command_of_the_command_line_page_works() {
     type_page("docs/reference/cli.md");
 }
 
-/// Clusters from a fixed list, by joining and by discovery. One member leaves.
+/// The page forms clusters from a fixed list, by joining and by peer discovery. One member leaves.
 #[test]
 fn the_clusters_of_the_pages_form() {
     type_page("docs/guide/clusters.md");
@@ -97,7 +97,7 @@ fn the_readme_installs_the_packages_of_the_checkout() {
     }
 }
 
-/// A member that gossips has all metrics but that of its certificate.
+/// A member with gossip reports every metric except the certificate's expiry, which the test adds.
 #[tokio::test]
 async fn every_metric_is_in_the_table() {
     let listen = Some(String::from("127.0.0.1:0"));
@@ -122,7 +122,7 @@ fn every_option_is_in_the_table() {
     let help = Program::spawn(serve).wait_exit();
     let words = help.ok().lines().filter_map(|line| line.split_whitespace().next());
     let flags = words.filter(|word| word.starts_with("--"));
-    // Those of all commands, and the file itself.
+    // The table omits `--config` and the flags that all commands share.
     let others = ["--config", "--help", "--version", "--connect", "--timeout", "--json"];
     let flags: BTreeSet<&str> = flags.filter(|flag| !others.contains(flag)).collect();
     assert!(flags.contains("--name"), "{help:?}");
@@ -166,7 +166,7 @@ struct User {
     addresses: Vec<String>,
 }
 
-/// A server, and the command line that started it.
+/// The running servers, each with the command line that started it.
 type Running = Vec<(String, Program)>;
 
 impl User {
@@ -174,7 +174,7 @@ impl User {
         let digits = |rest: &str| rest.chars().take_while(char::is_ascii_digit).collect::<String>();
         let ports = page.split(HOST).skip(1).map(digits).filter(|port| !port.is_empty());
         let addresses: BTreeSet<String> = ports.map(|port| format!("{HOST}{port}")).collect();
-        // `ring dev` has three members, whether the page says where or not.
+        // `ring dev` needs three ports even if the page names fewer.
         let count = u16::try_from(addresses.len().max(3)).expect("a page names a few addresses");
         Self {
             home: tempfile::tempdir().expect("the temporary directory can be written"),
@@ -183,7 +183,7 @@ impl User {
         }
     }
 
-    /// The number of commands that ran.
+    /// Runs the commands of one section, and returns their number.
     fn type_section(&self, section: &str) -> usize {
         let mut running = Running::new();
         let mut exported = Vec::new();
@@ -246,7 +246,7 @@ impl User {
         }
         wait_up(running);
         let (began, mut exit) = (Instant::now(), Program::spawn(command).wait_exit());
-        // `ring status` may meet a shard that is being handed to a new member.
+        // Retry if `ring status` ran while a shard's leadership was moving to a new member.
         while exit.stdout.contains("being elected: look again") && began.elapsed() < PATIENCE {
             exit = Program::spawn(typed()).wait_exit();
         }

@@ -88,7 +88,7 @@ fn a_lock_ends_as_its_command_does() {
     run(&[plain.to_str().expect("a plain name")]).refused(126, &["plain"]);
     members.run(&["lock", "l"]).refused(2, &["COMMAND"]);
     members.run(&["lock", "l", "--lease", "1ms", "--", "echo"]).refused(5, &["100 ms"]);
-    // None of them has left anything behind.
+    // None of these commands has left the lock held.
     members.run(&["sem", "read", "l"]).refused(1, &["no such semaphore"]);
 }
 
@@ -120,7 +120,7 @@ fn nothing_runs_while_another_holds_the_lock() {
     assert!(file.exists());
 }
 
-/// The command decides what a signal does, and the lock is held until it has ended.
+/// `ring lock` forwards a signal to its command, and holds the lock until the command has exited.
 #[test]
 fn signals_go_to_the_command() {
     let members = cluster();
@@ -133,8 +133,8 @@ fn signals_go_to_the_command() {
     members.run(&["lock", "l", "--wait", "0", "--", "true"]).ok();
 }
 
-/// The streams of a program end when all processes that have them are gone, children of children
-/// too.
+/// `wait_exit` returns only when the output pipes close, which shows that the command's children
+/// have exited too.
 #[test]
 fn a_lost_lock_stops_the_command_and_its_children() {
     let members = cluster();
@@ -161,7 +161,8 @@ fn a_killed_holder_takes_its_command_along_and_its_permit_is_free_after_the_leas
     members.run(&["sem", "acquire", "s", "--wait", "1m"]).ok();
 }
 
-/// The wrapper dies of the signal at once. Its child cleans up until the test removes a file.
+/// The signal kills the wrapper shell at once. Its child keeps running until the test removes a
+/// file.
 #[test]
 fn after_a_signal_the_lock_is_held_until_the_children_have_ended() {
     let members = cluster();
@@ -208,7 +209,8 @@ fn a_command_that_ends_by_itself_may_leave_a_daemon() {
         .ok();
 }
 
-/// The command survives SIGTERM, and writes to a file for as long as it lives.
+/// The first holder's command survives SIGTERM, and appends to a file for as long as it runs. None
+/// of its lines may follow that of the next holder.
 #[test]
 fn a_command_is_dead_before_the_next_holder_begins() {
     let members = cluster();

@@ -85,7 +85,8 @@ fn clients_cannot_take_the_descriptors_that_a_member_needs() {
     first.wait_exit().ok();
 }
 
-/// The usual soft limit is for programs that open few files.
+/// A member raises its soft limit of file descriptors to the hard limit, because the usual soft
+/// limit is too low.
 #[test]
 fn a_member_takes_the_descriptors_that_it_may_have() {
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
@@ -128,7 +129,7 @@ fn signals_that_follow_the_first_change_nothing() {
     }
 }
 
-/// Two members, of which one is stopped: the other loses a peer and its majority.
+/// One of two members is stopped, so the other reports the loss of a peer and of its majority.
 #[test]
 fn each_event_is_printed_once_as_text_or_as_json() {
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
@@ -211,15 +212,15 @@ fn machines_whose_own_name_leads_to_themselves_form_a_cluster() {
     }
 }
 
-/// Processes in mount namespaces of their own, each of which resolves names by a private hosts file
-/// alone. Host `k` is 127.0.0.`k`, and all use one port.
+/// Simulated hosts: processes in separate mount namespaces, each of which resolves names only
+/// through a private hosts file. Host `k` is 127.0.0.`k`, and all use the same port.
 struct Hosts {
     dir: TempDir,
     ports: Ports,
 }
 
 impl Hosts {
-    /// None if this machine allows no such namespace; the test is then reported as skipped.
+    /// Returns `None` and records a skip if this machine does not allow such namespaces.
     fn new(test: &str) -> Option<Self> {
         let dir = tempfile::tempdir().expect("the temporary directory can be written");
         fs::write(dir.path().join("nsswitch"), "hosts: files\n").expect("the directory is ours");
@@ -260,7 +261,8 @@ impl Hosts {
         Program::spawn(self.command(host, &line))
     }
 
-    /// Starts a member that expects three behind one name, which resolves to `hosts` for it.
+    /// Starts a member with `--expect 3` that joins through a name. On its host, the name resolves
+    /// to `hosts`.
     fn expect_three(&self, host: u8, hosts: &[u8]) -> Program {
         self.publish(host, "service", hosts);
         self.serve(host, &format!("--listen 127.0.0.{host}:PORT --expect 3 --join service:PORT"))
@@ -276,7 +278,8 @@ fn cluster_of(member: &Program) -> String {
 #[test]
 fn members_behind_one_name_bootstrap_one_cluster() {
     let Some(hosts) = Hosts::new("members_behind_one_name_bootstrap_one_cluster") else { return };
-    // The first three are as many as expected, but only half of those behind the name.
+    // The first three members satisfy `--expect`, but are only half of the name's six addresses, so
+    // they wait.
     let start = |host| hosts.expect_three(host, &[2, 3, 4, 5, 6, 7]);
     let mut members: Vec<Program> = (2..5).map(start).collect();
     drop(members[0].wait_line("more than half of the addresses"));
@@ -286,7 +289,8 @@ fn members_behind_one_name_bootstrap_one_cluster() {
     assert_eq!(clusters.len(), 1, "{clusters:?}");
 }
 
-/// Each member resolves only itself at first, and then its own address first.
+/// At first the join name resolves only to each member itself. Later it resolves to all three, with
+/// the member's own address first.
 #[test]
 fn a_join_name_is_resolved_again() {
     let Some(hosts) = Hosts::new("a_join_name_is_resolved_again") else { return };
@@ -312,7 +316,8 @@ fn a_second_cluster_behind_a_join_name_is_an_error() {
     drop(members[1].wait_line("another cluster of the same name"));
 }
 
-/// The first address of the name is that of a member of another cluster, or the joiner's own.
+/// The name resolves to the joiner's own address, then to a member of another cluster, and only
+/// last to the right member.
 #[test]
 fn clients_and_joiners_try_every_address_of_a_name() {
     let Some(hosts) = Hosts::new("clients_and_joiners_try_every_address_of_a_name") else { return };
@@ -369,7 +374,7 @@ fn datagrams_follow_a_corrected_name() {
     }
 }
 
-/// Waits until a member has probed the others several times; each probe was answered.
+/// Waits until a member has sent several probes, and asserts that none of them failed.
 fn wait_for_probes(address: &str) {
     let deadline = Instant::now() + PATIENCE;
     loop {

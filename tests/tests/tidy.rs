@@ -1,4 +1,4 @@
-//! What no compiler checks: the layers of each crate, the vocabulary, the width of comments,
+//! Checks that no compiler makes: the layers of each crate, the vocabulary, the width of comments,
 //! complete tables of modules, and the references of documents.
 
 use std::collections::BTreeMap;
@@ -142,7 +142,7 @@ fn the_readme_is_short_and_names_every_page() {
     }
 }
 
-/// What starts a comment line in this file, if it is a source file.
+/// The prefixes of comment lines in this file, or `None` if it is not a source file.
 fn comment_marks(file: &str) -> Option<&'static [&'static str]> {
     match file.rsplit_once('.')?.1 {
         "rs" => Some(&["//"]),

@@ -209,7 +209,7 @@ fn a_member_with_wrong_keys_is_rejected_and_does_no_harm() {
     c.terminate();
     c.wait_exit().ok();
 
-    // Of two members the one with the lower id dials: here the others dial c.
+    // The member with the lower id dials, so the others dial c.
     let c = user.serve("c", "--keys strange/members/c");
     drop(a.wait_line("its certificate is from another CA: make its keys where"));
     drop(c.wait_line("refused this node's certificate, which is from another CA"));
@@ -231,7 +231,7 @@ fn a_member_with_wrong_keys_is_rejected_and_does_no_harm() {
     assert_eq!(user.run(&own).ok(), "3\n");
 }
 
-/// Traffic cannot be read in transit, and no log output contains a key.
+/// No log output contains a key, even at trace level.
 #[test]
 fn no_log_holds_a_secret() {
     let user = User::new();
@@ -267,7 +267,7 @@ fn the_three_machines_of_the_security_page_form_a_cluster() {
     assert!(typed >= 4, "keys, and calls");
 }
 
-/// Types the first block of a section. Returns the numbers of members and of other commands.
+/// Runs the first `sh` block of a section. Returns the numbers of members and of other commands.
 fn type_section(user: &User, heading: &str) -> (usize, usize) {
     let (_, section) = SECURITY.split_once(heading).expect("the heading");
     let (_, block) = section.split_once("```sh\n").expect("a block follows the heading");

@@ -153,7 +153,7 @@ fn a_token_is_printed_with_escapes_and_read_back() {
     run(&format!("ack {token}")).ok();
 }
 
-/// Kill -9 of one of three stages and of one member, `RING_CYCLES` times (3 without it).
+/// Kills one of three stages and one member with SIGKILL, `RING_CYCLES` times (3 by default).
 #[test]
 fn each_record_passes_a_pipeline_once_while_stages_and_members_are_killed() {
     let cycles = env::var("RING_CYCLES").map_or(3, |text| text.parse().expect("a number"));
@@ -186,7 +186,7 @@ fn each_record_passes_a_pipeline_once_while_stages_and_members_are_killed() {
     }
     stages.iter().for_each(kill);
     let fed = topic(&members, "range one");
-    start().kill(); // Its first log comes through behind all those.
+    start().kill(); // Its first record passes the pipeline after all earlier ones.
 
     let sent = bodies(&fed);
     assert_eq!(BTreeSet::from_iter(&sent).len(), sent.len(), "no commit happened twice");

@@ -14,7 +14,7 @@ use super::load::{self, Client, Load, Outcome, Span};
 use super::{Measured, Servers, System, Use, use_client};
 use crate::process::own_cpu;
 
-/// A client process. It is killed when this is dropped, and ends when its pipe of orders does.
+/// A client process. Dropping this value kills it. It also exits when its input pipe closes.
 pub(super) struct Process {
     child: Child,
     orders: ChildStdin,
@@ -65,7 +65,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         drop(self.child.kill());
         drop(self.child.wait());
     }
@@ -107,7 +107,7 @@ impl Use for FollowOrders {
     type Output = ();
 
     async fn call(self, client: &impl Client, _: &Servers) -> Result<(), String> {
-        // The pipes block the main thread alone; connections live on the runtime's workers.
+        // The pipes block only the main thread. The connections run on the runtime's workers.
         let (mut orders, mut answers) = (BufReader::new(io::stdin()), io::stdout());
         send(&mut answers, &())?;
         while let Some(Order { load, place, processes, from, window }) = receive(&mut orders)? {

@@ -55,7 +55,7 @@ pub(crate) struct Span {
     pub(crate) window: Duration,
 }
 
-/// A caller with keys at random.
+/// A caller that uses random keys.
 pub(crate) struct Random<C> {
     load: Load,
     client: C,
@@ -71,7 +71,7 @@ pub(crate) struct Outcome {
     /// The number of calls that succeeded in the window.
     pub(crate) done: u64,
     pub(crate) errors: u64,
-    /// One of the errors.
+    /// The text of one of the errors.
     pub(crate) error: Option<String>,
 }
 
@@ -115,7 +115,8 @@ impl<C: Client> Caller for Random<C> {
     }
 }
 
-/// Lets all callers call until the window ends. `edge` runs when it begins and when it ends.
+/// Runs all callers until the window ends. `edge` is called at the start and at the end of the
+/// window.
 pub(crate) async fn run<C: Caller>(callers: Vec<C>, span: Span, mut edge: impl FnMut()) -> Outcome {
     let from = Instant::now() + span.warmup;
     let to = from + span.window;
@@ -154,7 +155,7 @@ async fn call_until_end(mut caller: impl Caller, from: Instant, to: Instant) -> 
 }
 
 impl Outcome {
-    /// The outcomes of several processes as one.
+    /// Merges the outcomes of several processes.
     pub(crate) fn total(parts: impl Iterator<Item = Self>) -> Self {
         let mut total = Self::default();
         parts.for_each(|part| total.add(part));

@@ -12,9 +12,9 @@
 //! memory, failures.
 //!
 //! redis is one server without replicas, and its reads are plain reads. It shows the limit of one
-//! disk and offers weaker guarantees. etcd has one Raft group. `libring` is one partition, which is
-//! also in one group. `libring, spread` is 64 partitions, whose leaders are spread over all three
-//! members.
+//! disk and offers weaker guarantees. etcd has one Raft group. The system `libring` uses one
+//! partition, and so one Raft group too. The system `libring, spread` uses 64 partitions, whose
+//! leaders are spread over all three members.
 
 pub(crate) mod clients;
 #[cfg(feature = "peers")]
@@ -62,7 +62,7 @@ pub(crate) struct Servers {
 /// The key of a measurement: the call and the number of callers.
 pub(crate) type Place = (&'static str, usize);
 
-/// All measurements, each round by round.
+/// The measurements of each load and system, in round order.
 pub(crate) type Results = BTreeMap<(Place, System), Vec<Measured>>;
 
 /// One measurement of one round.
@@ -76,7 +76,7 @@ pub(crate) struct Measured {
     servers: Vec<f64>,
     client: f64,
     errors: u64,
-    /// One of the errors.
+    /// The text of one of the errors.
     error: Option<String>,
 }
 
@@ -98,7 +98,8 @@ impl System {
         }
     }
 
-    /// Starts its servers; those of libring are the program `ring` with further `flags`.
+    /// Starts the system's servers. For libring, they run the program `ring` with the extra
+    /// `flags`.
     fn start(self, ring: &Path, flags: &[String], dir: &Path) -> Result<Servers, String> {
         match self {
             Self::Ring | Self::Spread => ring::start_with(ring, flags, dir),
@@ -163,7 +164,7 @@ pub(crate) fn with_client<U: Use>(
     use_client(system, &mut servers, task).map(|output| (servers, output))
 }
 
-/// Uses running servers through a client with a runtime of its own.
+/// Runs a task against running servers, with a new client on its own tokio runtime.
 fn use_client<U: Use>(system: System, servers: &mut Servers, task: U) -> Result<U::Output, String> {
     let runtime = tokio::runtime::Runtime::new().map_err(|e| format!("no runtime: {e}"))?;
     let addresses = servers.addresses.clone();
@@ -193,7 +194,7 @@ fn use_client<U: Use>(system: System, servers: &mut Servers, task: U) -> Result<
     })
 }
 
-/// Tries until the servers answer a write.
+/// Connects, and retries until the servers acknowledge a write.
 pub(crate) async fn connect<C: Client, F: Future<Output = Result<C, String>>>(
     servers: &mut Servers,
     open: impl Fn() -> F,
@@ -215,7 +216,7 @@ pub(crate) async fn connect<C: Client, F: Future<Output = Result<C, String>>>(
     }
 }
 
-/// Runs rounds in which libring and a peer take turns, and notes any errors.
+/// Runs rounds in which libring and a `peer` system take turns. Errors are added to `notes`.
 pub(crate) fn beside(
     peer: System,
     rounds: usize,
@@ -226,7 +227,7 @@ pub(crate) fn beside(
     let systems = available(&all, notes);
     let mut results = Results::new();
     for round in 0..rounds {
-        // Each system comes first once.
+        // Rotate the order, so that each round starts with a different system.
         for k in 0..systems.len() {
             let system = systems[(round + k) % systems.len()];
             let measured =
@@ -354,7 +355,7 @@ pub(crate) fn key_name(key: u64) -> Bytes {
 
 /// Partitions of [`System::Spread`].
 pub(crate) const SPREAD: u64 = 64;
-/// How many callers write every key before it is measured.
+/// The number of concurrent callers that write the keys before the measurements.
 pub(crate) const FILLERS: usize = 256;
 /// How long a system may take to come up.
 const PATIENCE: Duration = Duration::from_secs(60);

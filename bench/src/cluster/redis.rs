@@ -15,7 +15,7 @@ pub(crate) fn start(dir: &Path) -> Result<Servers, String> {
     let port = free_ports(1)?[0];
     let data = dir.join("data");
     std::fs::create_dir(&data).map_err(|e| format!("cannot make {}: {e}", data.display()))?;
-    // Without its snapshots: the append-only file alone makes it durable.
+    // Snapshots are disabled: the append-only file alone makes writes durable.
     let words = [
         ["redis-server", "--bind", "127.0.0.1", "--port"].map(String::from).to_vec(),
         vec![port.to_string(), String::from("--dir"), data.display().to_string()],

@@ -1,4 +1,4 @@
-//! libring: three processes `ring serve`, and a client in this process.
+//! libring: three `ring serve` processes, and a client in this process.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -29,7 +29,7 @@ pub(crate) fn build() -> Result<PathBuf, String> {
     }
     let own = env::current_exe().map_err(problem)?;
     let ring = own.with_file_name("ring");
-    // The benchmark itself may have been built another way.
+    // `ring` is not beside this program if the benchmark was built with another profile.
     if ring.exists() { Ok(ring) } else { Err(format!("{} is not there", ring.display())) }
 }
 
@@ -62,7 +62,7 @@ pub(super) fn start_with(ring: &Path, flags: &[String], dir: &Path) -> Result<Se
 #[derive(Clone, Debug)]
 pub(crate) struct Ring {
     node: Node,
-    /// One, or many that are spread over the shards.
+    /// The partitions that the keys are spread over.
     partitions: Vec<Partition>,
 }
 
@@ -90,7 +90,7 @@ impl Ring {
         self.node.lock(&format!("{{{partition}}}lock-{number}"))
     }
 
-    /// A topic in that shard.
+    /// A topic in the same shard as the key with this number.
     pub(crate) fn topic(&self, number: u64, name: &str) -> Topic {
         self.node.topic(&format!("{{{}}}{name}", self.partition(number).name()))
     }

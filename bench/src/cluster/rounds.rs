@@ -37,7 +37,7 @@ pub(crate) struct Plan {
 struct Contender {
     name: String,
     system: System,
-    /// The program of libring's members, and its further flags.
+    /// The program that libring's members run, and its extra flags.
     ring: PathBuf,
     flags: Vec<String>,
     /// The program of the client processes.
@@ -51,7 +51,7 @@ struct Running {
     _dir: Directory,
 }
 
-/// One load.
+/// The parameters of one load, which label a row of the report.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Row {
     call: Call,
@@ -62,7 +62,7 @@ struct Row {
 /// The rounds of each load, by the contender's number.
 type Results = BTreeMap<(Row, usize), Vec<Measured>>;
 
-/// Measures, round by round.
+/// Runs the benchmark.
 pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
     let (rows, mut notes) = (plan.rows(), Vec::new());
     let widest = rows.iter().max_by_key(|row| (row.clients, row.callers));
@@ -89,7 +89,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
 }
 
 impl Plan {
-    /// The loads that give each client process a caller.
+    /// All combinations of parameters in which each client process has at least one caller.
     fn rows(&self) -> Vec<Row> {
         let mut rows = Vec::new();
         for &call in &self.calls {
@@ -140,7 +140,7 @@ impl Contender {
         let start = |_| Process::start(&self.bench, self.system, &servers);
         let clients = (0..widest.clients).map(start).collect::<Result<_, _>>()?;
         let mut running = Running { clients, servers, _dir: dir };
-        // A turn that does not count: clients find the leaders and open their sessions.
+        // An unrecorded warm-up, in which the clients find the leaders and open their sessions.
         running.measure(plan, Row { call: Call::Put, ..widest }, 0)?;
         Ok(running)
     }
@@ -198,7 +198,8 @@ fn section(plan: &Plan, all: &[Contender], results: &Results, notes: Vec<String>
     }
 }
 
-/// Each libring beside each peer, and beside the later contenders of its own system.
+/// Compares each libring contender with etcd and redis, and with the later contenders of the same
+/// `System`.
 fn ratios(all: &[Contender], results: &Results) -> Columns {
     let figures =
         ["beside", "calls/s", "least", "most", "p50", "p99", "CPU/call", "servers", "client"];
@@ -218,7 +219,7 @@ fn ratios(all: &[Contender], results: &Results) -> Columns {
     table
 }
 
-/// The medians of the rounds' ratios; of the rate also the least and the greatest.
+/// The medians of the per-round ratios, and the minimum and maximum of the throughput ratio.
 fn compare(ours: &[Measured], theirs: &[Measured]) -> [f64; 8] {
     let of = |figure: fn(&Measured) -> f64| {
         ours.iter().zip(theirs).map(move |(ours, theirs)| figure(ours) / figure(theirs))

@@ -1,4 +1,5 @@
-//! Locks of etcd, as its client for Go makes them: `Session` and `Mutex` of `concurrency`.
+//! etcd locks, implemented like `Session` and `Mutex` in the `concurrency` package of its Go
+//! client.
 //!
 //! 1. Once per caller: `LeaseGrant` of 60 s, then `LeaseKeepAlive` every 20 s.
 //! 2. Lock: one `Txn`. It puts the key of this lease, bound to the lease, unless the key exists.
@@ -51,7 +52,8 @@ impl Locks for Etcd {
 
 async fn keep_alive(etcd: Etcd, lease: i64) {
     loop {
-        // A stream of one request and one answer. If it fails, the lease ends and `Txn` says so.
+        // A gRPC stream with one request and one response. Errors are ignored: the lease then
+        // expires, and `Txn` reports that.
         let keep = LeaseKeepAliveRequest { id: lease };
         let _: Result<LeaseKeepAliveResponse, String> =
             etcd.call("/etcdserverpb.Lease/LeaseKeepAlive", keep).await;
@@ -145,7 +147,7 @@ struct Compare {
     create_revision: Option<i64>,
 }
 
-/// One of the two.
+/// One operation of a transaction. Exactly one field is set.
 #[derive(Clone, PartialEq, prost::Message)]
 struct RequestOp {
     #[prost(message, optional, tag = "1")]
@@ -168,7 +170,7 @@ struct RangeRequest {
     sort_target: i32,
 }
 
-/// Without a value, as etcd's own client puts it.
+/// A put without a value, as etcd's own client sends it.
 #[derive(Clone, PartialEq, prost::Message)]
 struct PutRequest {
     #[prost(bytes = "bytes", tag = "1")]
@@ -223,7 +225,7 @@ struct DeleteRangeResponse {
     deleted: i64,
 }
 
-/// Seconds of a lease, and how often it is kept alive: the defaults of etcd's client.
+/// The lease's TTL in seconds, and the keep-alive interval: the defaults of etcd's client.
 const TTL: i64 = 60;
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
 /// `RangeRequest.SortOrder.ASCEND`

@@ -1,4 +1,4 @@
-//! The same with foca.
+//! The foca side of `bench membership`.
 
 use std::net::SocketAddrV4;
 use std::num::NonZeroU32;

@@ -1,4 +1,4 @@
-//! The same with raft-rs.
+//! The raft-rs side of `bench raft`.
 
 use protobuf::Message as _;
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -10,7 +10,7 @@ use super::{Commits, REPLICAS};
 
 pub(super) struct Group {
     nodes: Vec<RawNode<MemStorage>>,
-    /// Encoded, by sender and receiver.
+    /// The encoded messages in transit, indexed by sender and then receiver.
     wires: Vec<Vec<Vec<Vec<u8>>>>,
 }
 

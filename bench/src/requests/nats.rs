@@ -57,7 +57,7 @@ impl Outgoing {
     }
 }
 
-/// A message: its subject, where to answer, its body.
+/// A NATS message, with its optional reply subject.
 pub(crate) struct Message {
     pub(crate) subject: String,
     pub(crate) reply: Option<String>,
@@ -148,7 +148,7 @@ impl Nats {
             let number = message.subject.strip_prefix("in.").and_then(|n| n.parse().ok());
             let waiter = number.and_then(|number| answered.lock().remove(&number));
             if let Some(waiter) = waiter {
-                let _: Result<(), ()> = waiter.send(()); // it may have given up
+                let _: Result<(), ()> = waiter.send(()); // The caller may have timed out.
             }
         })
         .await?;

@@ -18,7 +18,8 @@ pub(super) struct Verdict {
     pub(super) holds: bool,
 }
 
-/// Large responses, while the same client holds a lock. `bytes` is the size of a get.
+/// Requests many large responses while the same client holds a lock. `bytes` is the size of each
+/// value that a get reads.
 pub(super) async fn responses(rig: &mut Rig, bytes: u64) -> Outcome<Verdict> {
     let partition = rig.node.partition("p");
     fill(&partition, 4, key, Some(bytes)).await?;
@@ -111,7 +112,7 @@ pub(super) async fn reclaim(rig: &mut Rig, mib: u64) -> Outcome<Verdict> {
 pub(super) async fn queue(rig: &mut Rig, deletions: u64) -> Outcome<Verdict> {
     let partition = rig.node.partition("p");
     partition.put(key(deletions), "v").await?;
-    first_key_cost(rig, &partition).await?; // a cold member would flatter the ratio
+    first_key_cost(rig, &partition).await?; // Warm up, or the baseline is too high.
     let none = first_key_cost(rig, &partition).await?;
     fill(&partition, deletions, key, Some(100)).await?;
     fill(&partition, deletions, key, None).await?;
@@ -127,7 +128,7 @@ pub(super) async fn first_key_cost(rig: &Rig, partition: &Partition) -> Outcome<
 pub(super) async fn watches(rig: &mut Rig, count: u64) -> Outcome<Verdict> {
     let (partition, few) = (rig.node.partition("p"), count / 20);
     let _first = watch_other_keys(rig, &partition, 0..few).await?;
-    batch_cost(rig, &partition).await?; // a cold member would flatter the ratio
+    batch_cost(rig, &partition).await?; // Warm up, or the baseline is too high.
     let with_few = batch_cost(rig, &partition).await?;
     let _rest = watch_other_keys(rig, &partition, few..count).await?;
     let with_all = batch_cost(rig, &partition).await?;

@@ -67,7 +67,7 @@ pub(super) async fn append(topic: &Topic, bytes: u64) -> Outcome<()> {
     each(bytes / (512 * KIB), 4, commit).await.map(drop)
 }
 
-/// The cost of a call on each of `n` new names, and what the member holds afterwards.
+/// Measures the cost of one call on each of `n` new names, and the member's memory afterwards.
 async fn names<T: Send + 'static, F>(
     rig: &Rig,
     n: u64,

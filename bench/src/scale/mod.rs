@@ -183,7 +183,8 @@ impl Run {
         Ok(rows)
     }
 
-    /// Runs a load on a new member. None: the load has failed, and a note says why.
+    /// Runs a load on a new member. If the load fails, returns `None` and adds a note with the
+    /// reason.
     fn measure<T>(&mut self, part: &Part<T>, n: u64) -> Result<Option<T>, String> {
         eprintln!("scale: {} at {n}", part.name);
         let dir = Directory::new(&self.data, "scale")?;

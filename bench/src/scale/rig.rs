@@ -24,7 +24,7 @@ pub(super) type Figures = Vec<(&'static str, f64)>;
 pub(super) struct Rig {
     /// The client.
     pub(super) node: Node,
-    /// The first is the member that the others have joined.
+    /// The member processes. The others joined through the first.
     servers: Vec<Server>,
     launcher: Launcher,
     quick: bool,
@@ -81,7 +81,7 @@ impl Rig {
         self.servers.iter_mut().try_for_each(Server::check)
     }
 
-    /// The usual amount, or that of a quick run.
+    /// Returns `quick` in a run with `--quick`, and `usual` otherwise.
     pub(super) fn pick<T>(&self, usual: T, quick: T) -> T {
         if self.quick { quick } else { usual }
     }
@@ -96,7 +96,7 @@ impl Rig {
         self.servers.iter().map(Server::thread_cpu).sum::<Duration>().as_secs_f64() * 1e6
     }
 
-    /// Microseconds of the members' CPU time for each of `count` units of a piece of work.
+    /// Runs `work`, and returns the members' CPU time in µs divided by `count`.
     pub(super) async fn cost<T, E>(
         &self,
         count: u64,
@@ -135,12 +135,12 @@ impl Rig {
         }
     }
 
-    /// MiB in memory, for each member.
+    /// The mean resident memory of a member, in MiB.
     pub(super) fn rss(&self) -> f64 {
         float(self.servers.iter().map(|server| server.memory().rss).sum()) / 1024.0 / self.members()
     }
 
-    /// The most MiB that the first member has had in memory.
+    /// The peak resident memory of the first member, in MiB.
     pub(super) fn peak_rss(&self) -> f64 {
         float(self.servers[0].peak_rss()) / 1024.0
     }
@@ -158,7 +158,7 @@ impl Rig {
 struct Launcher {
     ring: PathBuf,
     dir: PathBuf,
-    /// Of the first member.
+    /// The address of the first member.
     address: String,
 }
 
@@ -193,7 +193,7 @@ impl Launcher {
     }
 }
 
-/// A file that is removed meanwhile counts as empty.
+/// The bytes on disk below a directory. A file that is removed during the walk counts as empty.
 fn bytes_in(dir: &Path) -> u64 {
     let size = |entry: fs::DirEntry| match entry.metadata() {
         Ok(file) if file.is_dir() => bytes_in(&entry.path()),
@@ -223,8 +223,8 @@ where
     }
 }
 
-/// Writes the keys `name(0)` to `name(count - 1)` in batches, with values of `bytes`, or deletes
-/// them if that is none.
+/// Writes the keys `name(0)` to `name(count - 1)` in batches, with values of `bytes` bytes. Deletes
+/// the keys if `bytes` is `None`.
 pub(super) async fn fill(
     partition: &Partition,
     count: u64,
@@ -250,12 +250,12 @@ pub(super) async fn scan(partition: &Partition, range: Range, limit: u64) -> Out
     Ok(count)
 }
 
-/// Keys in the order of their numbers.
+/// The key with number `n`. Keys sort in the order of their numbers.
 pub(super) fn key(n: u64) -> Bytes {
     format!("k{n:016x}").into()
 }
 
-/// Distinct keys in random order.
+/// The key with number `n` in a pseudo-random sequence of distinct keys.
 pub(super) fn scattered(n: u64) -> Bytes {
     key(n.wrapping_mul(0x9e37_79b9_7f4a_7c15))
 }

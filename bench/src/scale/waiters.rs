@@ -72,7 +72,8 @@ pub(super) async fn deliveries(rig: &mut Rig, n: u64) -> Outcome<Figures> {
     Ok(vec![("to a watch, µs", watches), ("to a tail, µs", tails), ("to a proc, µs", procs)])
 }
 
-/// The cost of one write for one reader, until all readers have ended.
+/// Makes `writes` writes and waits for all readers to finish. Returns the cost per write and
+/// reader.
 async fn deliver<T>(
     rig: &Rig,
     readers: &mut JoinSet<Outcome<()>>,
@@ -163,7 +164,7 @@ pub(super) async fn large_gets(rig: &mut Rig, n: u64) -> Outcome<Figures> {
     Ok(vec![("gets that fail", float(failed)), ("peak RSS, MiB", rig.peak_rss())])
 }
 
-/// Starts all gets at once, spread over the first `keys` keys.
+/// Starts all gets at once, spread over the first `keys` keys. Returns the number that fail.
 pub(super) async fn gets_that_fail(partition: &Partition, gets: u64, keys: u64) -> Outcome<u64> {
     let get = |k| {
         let partition = partition.clone();
@@ -197,7 +198,7 @@ pub(super) async fn stalled(rig: &mut Rig, mib: u64) -> Outcome<Figures> {
     Ok(vec![("RSS, MiB", rig.rss())])
 }
 
-/// Scans of a small partition that begin 12 MB of writes to another one apart.
+/// Opens `n` scans of a small partition, and writes 12 MB to another partition before each.
 pub(super) async fn open_scans(rig: &mut Rig, n: u64) -> Outcome<Figures> {
     let (read, written) = (rig.node.partition("read"), rig.node.partition("written"));
     fill(&read, rig.pick(20_000, 10), key, Some(100)).await?;

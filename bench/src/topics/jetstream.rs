@@ -1,5 +1,5 @@
-//! JetStream: three processes `nats-server`, asked by its JSON API (docs.nats.io, "JetStream wire
-//! API Reference").
+//! JetStream: three `nats-server` processes, called through the JSON API (docs.nats.io, "JetStream
+//! wire API Reference").
 
 use std::collections::HashMap;
 use std::fs;
@@ -27,7 +27,7 @@ struct Connection {
     mailboxes: Arc<Mutex<HashMap<String, UnboundedSender<Message>>>>,
 }
 
-/// One caller: a publisher, or the consumer of its name.
+/// One caller: a publisher or, if `consumes` is set, a reader of the consumer `name`.
 struct Asker {
     name: String,
     reply: String,
@@ -126,7 +126,7 @@ impl Connection {
         Asker { name, reply, consumes, outgoing, mailbox }
     }
 
-    /// Asks the API until the cluster is ready for it.
+    /// Sends a request to the JetStream API, and retries until the cluster is ready.
     async fn set_up(&self, what: &str, body: &Value) -> Result<Value, String> {
         let mut problem = String::new();
         for _ in 0..30 {

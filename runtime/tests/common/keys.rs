@@ -66,7 +66,7 @@ impl Authority {
         Keys::from_pem(self.pem().as_bytes(), certificate, key, datagram).unwrap()
     }
 
-    /// Keys that also trust this CA, with a certificate from `other`.
+    /// Keys with a certificate from the CA `other`. They trust both CAs.
     pub(crate) fn foreign_keys(&self, other: &Self, role: Role, name: &str) -> Keys {
         let until = SystemTime::now() + Duration::from_secs(3600);
         let pair = other.issue(&subject(role, name), until);

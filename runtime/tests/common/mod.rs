@@ -29,8 +29,8 @@ pub(crate) fn free_addresses(count: usize) -> Vec<String> {
     addresses
 }
 
-/// Options of a cluster's members, `n1` to `n<count>`, each in its directory under `dir`; in memory
-/// without one.
+/// Options for the members `n1` to `n<count>` of a cluster. Each has a directory under `dir`, or
+/// runs in memory if `dir` is `None`.
 pub(crate) fn members(count: usize, dir: Option<&Path>) -> Vec<Options> {
     let addresses = free_addresses(count);
     let name = |n: usize| format!("n{}", n + 1);
@@ -58,13 +58,13 @@ pub(crate) async fn behind_proxies(members: &mut [Options]) -> Vec<Proxy> {
     proxies
 }
 
-/// A client of such a cluster.
+/// Options for a client of these members.
 pub(crate) fn client(members: &[Options]) -> Options {
     let join = members[0].members.iter().map(|(_, address)| address.clone()).collect();
     Options { client: true, join, name: "client".into(), ..quick() }
 }
 
-/// A member alone in a directory.
+/// Options for a cluster of one, with its data in `dir`.
 pub(crate) fn alone(dir: &Path) -> Options {
     Options { data: Data::Dir(dir.to_path_buf()), ..quick() }
 }
@@ -84,7 +84,8 @@ pub(crate) fn quick() -> Options {
     }
 }
 
-/// Opens all members at once: none is up before all have met.
+/// Opens all members concurrently, because a new cluster starts only when all initial members have
+/// met.
 pub(crate) async fn open_all(options: &[Options]) -> Vec<Node> {
     let opening: Vec<_> = options.iter().cloned().map(|o| tokio::spawn(Node::open(o))).collect();
     let mut nodes = Vec::new();

@@ -47,7 +47,7 @@ impl Proxy {
         }
     }
 
-    /// How many connections go through it.
+    /// The number of open connections through the proxy.
     pub(crate) fn connections(&self) -> usize {
         self.through.lock().unwrap().iter().filter(|carry| !carry.is_finished()).count()
     }
@@ -59,7 +59,7 @@ impl Proxy {
     }
 }
 
-/// One direction of a connection.
+/// Forwards one direction of a connection.
 async fn carry(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,

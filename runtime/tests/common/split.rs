@@ -21,7 +21,7 @@ struct State {
     cables: Vec<(String, String, AbortHandle)>,
 }
 
-/// A node's way into the network.
+/// The transport of one node, whose address is `own`.
 #[derive(Debug)]
 struct Plug {
     own: String,

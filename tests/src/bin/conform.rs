@@ -206,7 +206,8 @@ struct Open {
 #[derive(Default)]
 struct Driver {
     nodes: BTreeMap<String, Open>,
-    /// Used when a handler has received a request that is to be cancelled.
+    /// Cancels the request of the call `cancel`. Its handler uses this once the request has
+    /// arrived.
     waiting: Arc<Mutex<Option<Canceller>>>,
 }
 
@@ -558,8 +559,8 @@ impl Open {
                 return Ok(done);
             }
             _ => {
-                // The handler may receive the request before the call returns. It then waits here
-                // for the canceller.
+                // The handler may receive the request before `call` returns. Holding the lock makes
+                // the handler wait until the canceller is stored.
                 let asked = {
                     let mut waiting = lock(waiting);
                     let asked = self.node.call(key, request)?;
@@ -578,7 +579,7 @@ impl Open {
     }
 }
 
-/// The body of a handler.
+/// Handles a request with the behaviour that `does` names.
 async fn answer(
     does: &str,
     incoming: Incoming,

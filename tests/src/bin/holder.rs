@@ -28,7 +28,7 @@ async fn main() -> ExitCode {
         // Without a majority the acquire times out, and the client queues again.
         let Ok(lease) = permits.acquire().await else { continue };
         if lease.left() < LEASE / 2 {
-            continue; // what follows takes a moment, and must not outlive it
+            continue; // The check below must finish before the lease expires.
         }
         let Some(place) = free_place(Path::new(dir)) else {
             say(&format!("too many hold it, with token {}", lease.token()));

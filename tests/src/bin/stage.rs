@@ -1,4 +1,5 @@
-//! A client that feeds the topic `one`, and runs a pipeline from `one` over `two` to `three`.
+//! A client that commits records to the topic `one`, and runs processors that copy them to `two`
+//! and from there to `three`.
 //!
 //! `stage ADDRESSES`
 

@@ -1,5 +1,5 @@
-//! A client that moves money between accounts in different partitions, and now and then reads all
-//! of them. An account that was never written has nothing, so the total is always zero.
+//! A client that moves money between accounts in different partitions, and periodically reads all
+//! of them. Every account starts at zero, so the total is always zero.
 //!
 //! `teller ADDRESSES`
 

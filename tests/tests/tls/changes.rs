@@ -39,7 +39,7 @@ async fn until_connected(client: &Node, count: usize) {
     tokio::time::timeout(PATIENCE, reached).await.expect("its connections come and go");
 }
 
-/// No write fails while all certificates are replaced, and then a member is shut out.
+/// No write fails while all certificates are renewed, and while one member's is then revoked.
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_are_renewed_and_revoked_under_load() {
     let user = User::new();
@@ -78,7 +78,8 @@ async fn certificates_are_renewed_and_revoked_under_load() {
     user.run(&call).refused(3, &["it was revoked"]);
     app.partition("c").put("k", "v").await.expect("all have new certificates");
 
-    // a dials b, and b dials c. Neither hears its gossip.
+    // Revoke b, which a dials and which dials c. Both must also reject its gossip, and declare it
+    // dead.
     user.run("keys revoke k --member b").ok();
     drop(members[1].wait_line("certificate.pem was revoked"));
     let id = |name| app.members().iter().find(|it| it.name == name).expect("a member").id;
@@ -128,7 +129,7 @@ fn the_authority_forgets_no_certificate_and_no_revocation() {
     let user = User::new();
     let says = |line: &str, text: &str| assert!(user.run(line).ok().starts_with(text), "{line}");
     user.run("keys new k --member a --client x --client y").ok();
-    // The state that release 0.1.0 leaves.
+    // Release 0.1.0 wrote no `issued.pem`.
     fs::remove_file(user.path("k/issued.pem")).expect("it was made");
     user.run("keys renew k --client x").ok();
     fs::remove_dir_all(user.path("k/clients/x")).expect("it was made");
@@ -152,7 +153,7 @@ fn the_authority_forgets_no_certificate_and_no_revocation() {
     user.run("keys revoke k --member a").refused(7, &["revoked.pem", "a member's copy"]);
 }
 
-/// While a root is replaced, `ca.pem` holds two CAs and `revoked.pem` the lists of both.
+/// During a change of the root CA, `ca.pem` holds two CAs and `revoked.pem` the lists of both.
 #[test]
 fn a_revocation_keeps_the_lists_of_other_authorities() {
     let user = User::new();
@@ -184,12 +185,12 @@ fn a_revocation_keeps_the_lists_of_other_authorities() {
 fn the_certificate_in_its_place_is_the_newest() {
     let user = User::new();
     user.run("keys new k --member a --client x").ok();
-    // The state left by a renewal that fails after writing its record.
+    // Simulate a renewal that failed after it wrote `issued.pem`.
     user.copy("k/clients/x", "before");
     user.run("keys renew k --client x").ok();
     fs::remove_dir_all(user.path("k/clients/x")).expect("it was made");
     user.copy("before", "k/clients/x");
-    // A record from before a renewal.
+    // Simulate an `issued.pem` that was put back from before a renewal.
     let record = fs::read(user.path("k/issued.pem")).expect("it was made");
     user.run("keys renew k --member a").ok();
     fs::write(user.path("k/issued.pem"), record).expect("the directory is ours");

@@ -1,4 +1,4 @@
-//! The command with a shared secret.
+//! The command `ring` with a shared secret.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Transactions: a node has one at a time.
+//! Transactions. The driver keeps at most one open per node.
 
 use libring::{Error, Token};
 
