@@ -3,8 +3,9 @@
 //!
 //! - There is no panic, and an opened datagram is exactly one that an honest sender sealed under
 //!   its name.
-//! - A datagram is opened at most once, never when it was sealed before the introduction or in an
-//!   earlier start.
+//! - A datagram is opened at most once.
+//! - A datagram is never opened if it was sealed before its sender was introduced to the opener, or
+//!   by an earlier process of that sender.
 //! - A modified, truncated or forged datagram is dropped and counted, and affects no other
 //!   datagram.
 
@@ -33,7 +34,7 @@ fn try_run(u: &mut Unstructured<'_>) -> Result<()> {
 
 struct Play {
     opener: Opener,
-    /// Which keys the opener has.
+    /// The opener's step in the key rotation, as an index into `files`.
     keys: usize,
     now: Instant,
     hosts: Vec<Host>,
@@ -65,7 +66,7 @@ const HOSTS: usize = 3;
 /// The distance behind the newest counter within which a datagram is always opened.
 const WINDOW: u64 = 1024;
 
-/// The files of a rotation, step by step; the last knows no key of the first.
+/// The key file at each step of a rotation. The first and the last have no key in common.
 fn files() -> [String; 4] {
     let line = |word: &str, id: u32| format!("{word} {id} {}\n", format!("{id:02x}").repeat(32));
     [
@@ -227,7 +228,8 @@ impl Play {
         }
     }
 
-    /// Restarts a sender, with a higher counter or on a rolled-back directory.
+    /// Restarts a sender with a higher start counter, or with a counter of 1, as after a rollback
+    /// of its data directory.
     fn restart(&mut self, u: &mut Unstructured<'_>, place: usize) -> Result<()> {
         let host = &mut self.hosts[place];
         let back = u.ratio(1, 4)?;
@@ -238,7 +240,7 @@ impl Play {
         Ok(())
     }
 
-    /// Each reason is counted.
+    /// Checks that each dropped datagram is counted once, and that each reason has a distinct text.
     fn count(&self) {
         let sum: u64 = Dropped::ALL.iter().map(|why| self.opener.dropped(*why)).sum();
         assert_eq!(sum, self.dropped, "what is dropped is counted, once");

@@ -1,4 +1,4 @@
-//! Committed entries of any content, on the store thread.
+//! Fuzzes the store thread with committed entries of arbitrary content.
 //!
 //! - An entry is applied, or the store reports that it cannot continue (as for an entry of a later
 //!   version). Nothing panics.
@@ -24,15 +24,16 @@ use ring_core::store::MemoryStore;
 use crate::topics;
 use crate::world::limits;
 
-/// The group that all entries are of.
+/// The Raft group to which all entries belong.
 pub const GROUP: GroupId = GroupId(1);
 
-/// Ids of backups: more than fit at once, and mostly the first, so that its steps meet.
+/// The backup ids to choose from. There are more than a shard keeps at once. Id 0 is the most
+/// frequent, so that several steps concern the same backup.
 pub const BACKUPS: [u64; 8] = [0, 0, 0, 0, 1, 2, 3, 4];
 
 /// See the [module](self).
 pub fn run(data: &[u8]) {
-    // Too few bytes are an empty input.
+    // An input that is too short is ignored.
     let _ = try_run(&mut Unstructured::new(data));
 }
 
@@ -88,7 +89,7 @@ fn apply(tasks: Vec<Vec<Entry>>, queries: &[Query]) -> Applied {
         }
     }
     if !failed {
-        // Snapshots end with their process, so these answers are not compared.
+        // Backup snapshots do not survive a reopen, so these responses are not compared.
         ask(&mut worker, &BACKUPS.map(|id| Query::Backup { id, after: Bytes::new() }));
         let states = worker.states();
         let mut again = Worker::new(worker.store().clone(), &limits()).expect("a sound store");
@@ -114,7 +115,7 @@ fn ask(worker: &mut Worker<MemoryStore>, queries: &[Query]) -> Vec<Answer> {
     done.into_iter().filter_map(answer).collect()
 }
 
-/// A store that has the group.
+/// Creates a store worker that holds the group and no data.
 #[must_use]
 pub fn worker() -> Worker<MemoryStore> {
     let (mut worker, _) = Worker::new(MemoryStore::new(), &limits()).expect("an empty store");
@@ -138,7 +139,7 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<EntryBody> {
     })
 }
 
-/// Any voters and learners, also impossible ones.
+/// Generates a membership with arbitrary voters and learners, which may be invalid.
 pub fn membership(u: &mut Unstructured<'_>) -> Result<Membership> {
     let mut replicas = || -> Result<Vec<Replica>> {
         let mut replicas = Vec::new();
@@ -173,12 +174,12 @@ fn payload(u: &mut Unstructured<'_>) -> Result<Bytes> {
     Ok(payload.encode(number(u, 8)?))
 }
 
-/// Mostly small, sometimes anything.
+/// Generates a number that is usually at most `max`, and sometimes arbitrary.
 fn number(u: &mut Unstructured<'_>, max: u64) -> Result<u64> {
     if u.ratio(1, 16)? { u.arbitrary() } else { u.int_in_range(0..=max) }
 }
 
-/// An encoded command, or bytes that are none.
+/// Generates an encoded command, or occasionally raw bytes.
 pub fn command(u: &mut Unstructured<'_>) -> Result<Bytes> {
     let mut short = || -> Result<Bytes> {
         let len = usize::from(u.int_in_range::<u8>(0..=5)?).min(u.len());
@@ -209,12 +210,13 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<Bytes> {
     Ok(Bytes::from(postcard::to_allocvec(&command).expect("memory does not fail")))
 }
 
-/// Any step of a backup.
+/// Generates a backup step.
 pub fn backup_step(u: &mut Unstructured<'_>) -> Result<BackupStep> {
     u.choose(&[BackupStep::Hold, BackupStep::Pin, BackupStep::Keep, BackupStep::End]).copied()
 }
 
-/// A step of one of a few transactions, so that steps meet each other's records.
+/// Generates a transaction step. There are few transaction ids, so that several steps concern the
+/// same transaction.
 fn step(
     u: &mut Unstructured<'_>,
     partition: Bytes,

@@ -1,5 +1,5 @@
-//! Arbitrary bytes in arbitrary pieces, through a connection's decoder and through the decoder of
-//! single frames.
+//! Fuzzes a connection's decoder and the decoder of single frames with arbitrary bytes, split into
+//! arbitrary pieces.
 //!
 //! - The messages and the error do not depend on how the bytes are split.
 //! - Buffered memory stays within a constant factor of the input.
@@ -10,7 +10,7 @@ use ring_core::wire::{Assembler, Decoder, Encoder, Message, WireError, decode_fr
 
 /// See the [module](self).
 pub fn run(data: &[u8]) {
-    // Too few bytes are an empty input.
+    // An input that is too short is ignored.
     let _ = try_run(&mut Unstructured::new(data));
 }
 
@@ -88,7 +88,8 @@ fn check_round_trip(message: &Message) {
     assert_eq!(decoder.next(), Ok(None));
 }
 
-/// The frames that the bytes claim to be, one by one, and then in the opposite order.
+/// Splits the bytes into frames by their length fields, and decodes the frames in order and then in
+/// reverse.
 fn decode_frames(bytes: &[u8]) {
     let (mut assembler, mut out) = (Assembler::new(), Vec::new());
     let frames = split(bytes);
@@ -103,7 +104,7 @@ fn decode_frames(bytes: &[u8]) {
     }
 }
 
-/// Bytes of a frame's header; see the table in `ring_core::wire`.
+/// The size of a frame header in bytes; see the table in `ring_core::wire`.
 const HEADER: usize = 12;
 
 fn split(mut bytes: &[u8]) -> Vec<&[u8]> {
@@ -118,7 +119,8 @@ fn split(mut bytes: &[u8]) -> Vec<&[u8]> {
     frames
 }
 
-/// Gives each frame the version, and the checksum of what it holds.
+/// Repairs the header of each frame, including its length, version and checksum, so that the
+/// decoder reaches the body.
 fn mend(mut bytes: &mut [u8]) {
     while bytes.len() >= HEADER {
         let len = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);

@@ -1,4 +1,5 @@
-//! Arbitrary messages on unauthenticated connections that a member accepted or dialled.
+//! Fuzzes a member with arbitrary messages on unauthenticated connections that it accepted or
+//! dialled.
 //!
 //! - No message from an unknown peer makes the member panic.
 //! - Only real members are accepted as members: a connection is up only after an honest handshake.
@@ -52,7 +53,7 @@ fn try_run(u: &mut Unstructured<'_>) -> Result<()> {
     Ok(())
 }
 
-/// A message as a stranger's bytes make it, if they make one.
+/// Wraps arbitrary bytes in a valid frame and decodes it. Returns `None` if they are not a message.
 fn raw(u: &mut Unstructured<'_>) -> Result<Option<Message>> {
     let len = usize::from(u.arbitrary::<u8>()?).min(u.len());
     let mut frame = vec![0; 12];

@@ -1,4 +1,4 @@
-//! Arbitrary bytes as WAL segments, and damaged copies of realistic WALs.
+//! Fuzzes WAL recovery with arbitrary bytes as segments, and with damaged copies of realistic WALs.
 //!
 //! - Recovery never panics, and its memory stays within a constant factor of its input (the
 //!   fuzzer's own limit).
@@ -20,7 +20,7 @@ type Segments = BTreeMap<SegmentId, Bytes>;
 
 /// See the [module](self).
 pub fn run(data: &[u8]) {
-    // Too few bytes are an empty input.
+    // An input that is too short is ignored.
     let _ = try_run(&mut Unstructured::new(data));
 }
 
@@ -51,7 +51,7 @@ fn check(mut segments: Segments) {
     assert_eq!(first, recover(&mut segments), "recovery repeats");
     let _for_people = inspect(&mut segments);
     let Ok(recovered) = first else { return };
-    // No member is started with exhausted counters.
+    // Skip a WAL whose counters are about to overflow: no real member reaches that state.
     let tail = &recovered.tail;
     if tail.next_seq.0 > u64::MAX - 8 || tail.next_segment.0 > u64::MAX - 8 {
         return;
@@ -91,7 +91,7 @@ fn checkpoint(recovered: &Recovered) -> Checkpoint {
     }
 }
 
-/// One step of a member's life.
+/// One operation of a member on its WAL.
 #[derive(Arbitrary, Clone, Copy, Debug)]
 enum Step {
     Vote { group: bool, term: u8, vote: Option<bool> },
@@ -253,7 +253,7 @@ fn damage(files: &mut Files, u: &mut Unstructured<'_>) -> Result<()> {
             let place = u.choose_index(bytes.len())?;
             bytes[place] ^= u.arbitrary::<u8>()?;
         }
-        // The same with valid checksums, as a bug could have written it.
+        // Corrupt a byte and recompute the checksums, as if a bug had written it.
         2 if !bytes.is_empty() => {
             let place = u.choose_index(bytes.len())?;
             bytes[place] ^= u.arbitrary::<u8>()?;
@@ -279,10 +279,10 @@ fn damage(files: &mut Files, u: &mut Unstructured<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Bytes of a batch's header; the format is frozen by tests beside the codec.
+/// The size of a batch header in bytes. Tests beside the codec freeze the format.
 const HEADER: usize = 64;
 
-/// Makes every batch valid for its position, whatever it holds.
+/// Rewrites the header and checksum of every batch to match its position and its content.
 fn mend(segment: SegmentId, bytes: &mut [u8]) {
     let mut offset = 0;
     while bytes.len() >= offset + HEADER + 8 {

@@ -1,8 +1,9 @@
 //! Feeds a failure detector arbitrary bytes, well-formed datagrams from members and unknown peers,
 //! and view comparisons.
 //!
-//! - No panic, every invariant holds after each input (`Membership::check`).
-//! - Its incarnation never decreases, and nothing is sent before the first one is durable.
+//! - Nothing panics, and every invariant holds after each input (`Membership::check`).
+//! - The detector's incarnation never decreases, and it sends nothing before its first incarnation
+//!   is durable.
 //! - Its output is bounded: the size of each datagram, and the number of datagrams per input.
 //! - Its events match its view: the present members are those that joined and have neither failed
 //!   nor left.
@@ -58,7 +59,7 @@ struct Play {
     incarnation: Incarnation,
     persist: Option<Incarnation>,
     speaks: bool,
-    /// Numbers of datagrams that went out, the latest last.
+    /// The sequence numbers of the most recently sent datagrams, oldest first.
     asked: Vec<u64>,
     seq: u64,
     present: BTreeSet<MemberId>,
@@ -67,8 +68,8 @@ struct Play {
 const CLUSTER: ClusterId = ClusterId(7);
 const ME: MemberId = MemberId(1);
 const VERSION: u8 = 1;
-/// Datagrams and messages that one input may make: a step of a probe, each seed, each request of
-/// others; and parts of a view.
+/// The maximum number of datagrams and messages per input. It allows for a probe step, a datagram
+/// per seed address and per peer request, and the parts of a view.
 const OUTPUTS_MAX: usize = 16_384;
 
 impl Play {
@@ -116,7 +117,7 @@ impl Play {
                 self.machine.on_datagram(now, address(u.int_in_range(0..=5)?), bytes);
             }
             1 => {
-                // A well-formed start, then anything.
+                // A well-formed datagram followed by arbitrary bytes.
                 let mut bytes = self.datagram(u)?;
                 let len = usize::from(u.arbitrary::<u8>()?).min(u.len());
                 bytes.extend_from_slice(u.bytes(len)?);
@@ -154,7 +155,7 @@ impl Play {
         Ok(())
     }
 
-    /// Sends a response to the latest probe, which proves that the sender is live.
+    /// Acknowledges one of the detector's latest datagrams, which proves that the sender is live.
     fn answer(&mut self, u: &mut Unstructured<'_>) -> Result<()> {
         let back = u.int_in_range(0..=3usize)?;
         let place = self.asked.len().checked_sub(1 + back);
@@ -319,7 +320,7 @@ fn id(u: &mut Unstructured<'_>) -> Result<u64> {
     if u.ratio(1, 16)? { u.arbitrary() } else { u.int_in_range(1..=6) }
 }
 
-/// Starts and statements near each other, sometimes anything.
+/// Generates an incarnation, usually one of a few values that are close together.
 fn incarnation(u: &mut Unstructured<'_>) -> Result<Incarnation> {
     Ok(Incarnation(match u.int_in_range(0..=15)? {
         0 => u.arbitrary()?,
@@ -343,7 +344,7 @@ fn profile(member: u64, weight: u32) -> Profile {
     }
 }
 
-/// The last 32 bits of an id.
+/// The low 32 bits of a member id, by which a ping names its target.
 fn whom(member: MemberId) -> [u8; 4] {
     let [a, b, c, d, ..] = member.0.to_le_bytes();
     [a, b, c, d]

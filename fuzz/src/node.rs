@@ -1,12 +1,12 @@
-//! A member of a bootstrapped cluster whose peers send arbitrary messages, while its own disk and
-//! store are honest.
+//! Fuzzes a member of a bootstrapped cluster. Its peers send arbitrary messages, while its own disk
+//! and store work correctly.
 //!
 //! - No message makes the member panic, and every invariant holds after each turn (`Node::check`).
 //! - The disk never causes a halt, and the member can restart from its own data whatever its peers
 //!   sent.
 //! - Memory stays bounded (the fuzzer's own limit), and so do the outputs of a turn.
-//! - A request of its application ends exactly once, at the latest at its deadline, and a stream
-//!   neither loses nor repeats a byte. The rules are at `world::Talk`.
+//! - Each request of the application ends exactly once, no later than its deadline. A stream
+//!   neither loses nor repeats a byte. `world::Talk` checks these rules.
 
 use std::time::Duration;
 
@@ -98,7 +98,8 @@ fn hear(lone: &mut Lone, conn: ConnId, message: Message) {
     }
 }
 
-/// A group, the member's replica of it, and that of a peer.
+/// Chooses a group, and returns it with the replica ids of the member and of `peer`. Occasionally
+/// the group or the peer's replica id is arbitrary.
 fn replicas(
     u: &mut Unstructured<'_>,
     lone: &Lone,
@@ -116,7 +117,7 @@ fn replicas(
     Ok((group, to, from))
 }
 
-/// A number near the ones that count, sometimes anything.
+/// Generates a number within 2 of one of `marks`, or occasionally an arbitrary one.
 fn near(u: &mut Unstructured<'_>, marks: &[u64]) -> Result<u64> {
     if u.ratio(1, 32)? {
         return u.arbitrary();
@@ -206,7 +207,7 @@ fn appended(lone: &Lone, to: ReplicaId) -> (LogIndex, LogIndex) {
     asked.unwrap_or_default()
 }
 
-/// The snapshot that the member sends, or another.
+/// The id of the snapshot that the member sent last, or a generated id if it sent none.
 fn sending(u: &mut Unstructured<'_>, lone: &Lone) -> Result<SnapshotId> {
     let sent = lone.sent.iter().rev().find_map(|(_, message)| match message {
         Message::Raft(RaftMessage { body: Body::Snapshot { id, .. }, .. }) => Some(*id),
@@ -365,7 +366,7 @@ fn query(u: &mut Unstructured<'_>) -> Result<Query> {
     })
 }
 
-/// A place among a shard's keys, or beyond them.
+/// Generates a short key suffix, as a position from which to read a backup.
 fn suffix(u: &mut Unstructured<'_>) -> Result<Bytes> {
     (0..u.int_in_range(0..=3)?).map(|_| u.arbitrary::<u8>()).collect()
 }

@@ -1,8 +1,8 @@
-//! Chunks of snapshots of any content, in any order, on the store thread.
+//! Fuzzes the store thread with snapshot chunks of arbitrary content, in arbitrary order.
 //!
-//! - They are staged, installed or refused; nothing panics and the store never fails.
+//! - Each chunk is staged, installed or refused. Nothing panics, and no chunk makes the store fail.
 //! - A reopened store has the same state, whatever was installed or interrupted.
-//! - An installed snapshot can be read, applied to, and sent on.
+//! - After a snapshot is installed, the store can serve reads, apply entries, and send a snapshot.
 
 use arbitrary::{Result, Unstructured};
 use bytes::Bytes;
@@ -34,12 +34,12 @@ struct Head {
     chain: u64,
 }
 
-/// A store and what the fuzzer knows of it.
+/// The store under test, and the fuzzer's model of its state.
 struct Play {
     worker: Worker<MemoryStore>,
     index: LogIndex,
     term: Term,
-    /// An entry could not be applied: by design the store stops.
+    /// True once an entry could not be applied, which by design stops the store.
     stopped: bool,
     /// Chunks of a snapshot that some honest member sent.
     honest: Vec<Bytes>,
@@ -152,7 +152,8 @@ impl Play {
         }
     }
 
-    /// An honest chunk, one with a byte changed, or one made up behind a head that fits.
+    /// Generates a chunk: a valid one, one with a changed byte, arbitrary key-value pairs after a
+    /// valid header, or arbitrary bytes.
     fn chunk(&mut self, u: &mut Unstructured<'_>, number: usize) -> Result<Bytes> {
         let kind = u.int_in_range(0..=3)?;
         let honest = self.honest.get(number).cloned().unwrap_or_default();
@@ -188,7 +189,7 @@ impl Play {
     }
 }
 
-/// Keys near the real ones: a kind, then anything.
+/// Generates a key that resembles a real one: a kind byte followed by arbitrary bytes.
 fn suffix(u: &mut Unstructured<'_>) -> Result<Vec<u8>> {
     let mut suffix = vec![u.int_in_range(0..=4)?];
     let len = usize::from(u.int_in_range::<u8>(0..=12)?).min(u.len());
@@ -201,7 +202,7 @@ fn value(u: &mut Unstructured<'_>) -> Result<Vec<u8>> {
     Ok(u.bytes(len)?.to_vec())
 }
 
-/// The snapshot of a store with some history.
+/// Applies a few entries to a new store, and returns the chunks of its snapshot.
 fn honest_chunks(u: &mut Unstructured<'_>) -> Result<Vec<Bytes>> {
     let mut worker = worker();
     for index in 1..=u.int_in_range(1..=6)? {

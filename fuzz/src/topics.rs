@@ -16,12 +16,12 @@ use ring_core::shard::topic::id::{ClaimId, LogId, Offset, Position};
 use ring_core::shard::topic::query::{Idle, TopicQuery};
 use ring_core::shard::transaction::command::Op;
 
-/// A plain write to a topic.
+/// Generates a topic write outside a transaction.
 pub fn command(u: &mut Unstructured<'_>) -> Result<Command<Bytes>> {
     Ok(Command::Topic { topic: name(u)?, command: write(u)? })
 }
 
-/// An operation of a transaction.
+/// Generates a topic operation of a transaction.
 pub fn op(u: &mut Unstructured<'_>) -> Result<Op<Bytes>> {
     let op = match u.int_in_range(0..=9)? {
         0 | 1 => TopicOp::Append { ms: optional(u, 8)?, bodies: bodies(u)? },
@@ -33,12 +33,12 @@ pub fn op(u: &mut Unstructured<'_>) -> Result<Op<Bytes>> {
     Ok(Op::Topic { topic: name(u)?, op })
 }
 
-/// A query to a replica.
+/// Generates a topic query to a replica.
 pub fn query(u: &mut Unstructured<'_>) -> Result<Query> {
     Ok(Query::Topic { topic: name(u)?, query: Box::new(question(u)?) })
 }
 
-/// A call of an application.
+/// Generates an application's topic call.
 pub fn action(u: &mut Unstructured<'_>) -> Result<TopicAction> {
     Ok(match u.int_in_range(0..=4)? {
         0 => TopicAction::Write(write(u)?),
@@ -142,13 +142,13 @@ fn position(u: &mut Unstructured<'_>) -> Result<Position> {
     u.choose(&[Position::Seq(seq), Position::Ms(ms), Position::Id(LogId { ms, seq })]).copied()
 }
 
-/// Two of the large ones do not fit one block.
+/// Generates record bodies. Two of the largest size do not fit into one block.
 fn bodies(u: &mut Unstructured<'_>) -> Result<Vec<Bytes>> {
     let count: u8 = u.int_in_range(0..=4)?;
     (0..count).map(|n| Ok(vec![n; *u.choose(&[0, 1, 2, 3, 5, 8, 13, 17_000])?].into())).collect()
 }
 
-/// The name of a topic or a proc. Some are invalid.
+/// Generates the name of a topic or a proc (durable consumer). Some names are invalid.
 fn name(u: &mut Unstructured<'_>) -> Result<Bytes> {
     let rare: [&[u8]; 7] = [b"q", b"~s", b"{p}q", b"", b"a@b", &[b'n'; 255], &[b'n'; 256]];
     let name = if u.ratio(3, 4)? { &b"p"[..] } else { *u.choose(&rare)? };
@@ -163,11 +163,11 @@ fn optional(u: &mut Unstructured<'_>, max: u64) -> Result<Option<u64>> {
     u.arbitrary::<bool>()?.then(|| number(u, max)).transpose()
 }
 
-/// Mostly small, sometimes at the end of the range.
+/// Generates a number that is usually at most `max`, and sometimes close to `u64::MAX`.
 fn number(u: &mut Unstructured<'_>, max: u64) -> Result<u64> {
     let small = u.int_in_range(0..=max)?;
     Ok(if u.ratio(15, 16)? { small } else { u64::MAX - small })
 }
 
-/// Nanoseconds up to which times are drawn.
+/// The usual upper bound of generated times, in nanoseconds.
 const TIME: u64 = 1 << 38;

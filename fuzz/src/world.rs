@@ -1,4 +1,4 @@
-//! One member with an honest disk and an honest store, among peers that the fuzzer plays.
+//! The harness: one member with a correct disk and store, whose peers the fuzzer controls.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -28,24 +28,24 @@ pub use talk::{Talk, stream_bytes};
 /// The member under test is `b`: it is dialled by `a` and dials `c`.
 pub const ME: MemberId = MemberId(2);
 
-/// The member, what its disk and store hold, and what it is waiting for.
+/// The member under test, with its disk, its store and its pending I/O.
 pub struct Lone {
     /// The member.
     pub node: Node,
-    /// Its clocks.
+    /// The member's clocks.
     pub now: Now,
     /// The member's open connections, each with the peer that completed the handshake, if the
     /// harness knows it.
     pub conns: Vec<(ConnId, Option<MemberId>)>,
     /// The member's pending dials.
     pub dials: Vec<Dial>,
-    /// The messages that the member has sent since they were last examined.
+    /// The messages that the member has sent recently.
     pub sent: Vec<(ConnId, Message)>,
     /// The identity that the member sent when it dialled.
     pub identity: Option<Identity>,
-    /// Why it has halted.
+    /// The reason for the member's halt, if it has halted.
     pub halt: Option<Halt>,
-    /// Its requests and streams.
+    /// The model of the member's requests and streams.
     pub talk: Talk,
     worker: Worker<MemoryStore>,
     tasks: VecDeque<StoreTask>,
@@ -62,7 +62,7 @@ pub struct Lone {
 }
 
 impl Lone {
-    /// A member on an empty directory, as soon as it may speak.
+    /// Starts a member on an empty data directory, and makes its first WAL batches durable.
     #[must_use]
     pub fn new() -> Self {
         let limits = config().limits;
@@ -146,7 +146,7 @@ impl Lone {
         lone
     }
 
-    /// An input and the end of the turn.
+    /// Passes one input to the member, and ends the turn.
     pub fn input(&mut self, input: Input) {
         self.node.handle(self.now, input);
         self.flush();
@@ -179,16 +179,16 @@ impl Lone {
         }
     }
 
-    /// A call of the application.
+    /// Submits an application call.
     pub fn submit(&mut self, call: ring_core::call::Call) {
         let request = RequestId(self.next_request);
         self.next_request += 1;
-        // A refusal is an answer.
+        // A refused call is a valid result.
         let _ = self.node.submit(self.now, request, call);
         self.flush();
     }
 
-    /// A request of the application.
+    /// Sends an application request.
     pub fn request(&mut self, what: Request) {
         let request = RequestId(self.next_request);
         self.next_request += 1;
@@ -260,7 +260,7 @@ impl Lone {
         self.input(Input::Disconnected { conn });
     }
 
-    /// Both peers shake hands, honestly, on new connections.
+    /// Connects both peers again, each with a valid handshake.
     pub fn meet(&mut self) {
         self.pass(Duration::from_secs(1));
         if let Some(conn) = self.answer_dial()
@@ -330,7 +330,8 @@ impl Lone {
         self.input(Input::Message { conn, message });
     }
 
-    /// Both peers confirm the member's own bootstrap state, and report that they know all births.
+    /// Makes both peers confirm the member's bootstrap state, and report the `birth` value of each
+    /// initial member.
     fn agree(&mut self) {
         let Some(birth) = self.identity.as_ref().map(|me| me.birth) else { return };
         let said = self.sent.iter().rev().find_map(|(_, message)| match message {
@@ -403,7 +404,7 @@ impl World for Lone {
 
 /// The maximum number of outputs per input. There are few groups, peers and reads.
 const OUTPUTS_MAX: usize = 10_000;
-/// See [`limits`].
+/// The limit on concurrent request handlers; see [`limits`].
 const HANDLERS: usize = 4;
 
 /// The configuration of the member under test: small limits, so that they are reached.
@@ -416,13 +417,13 @@ pub fn config() -> Config {
         members: vec![named("a"), named("b"), named("c")],
         shards: 2,
         limits: limits(),
-        // A placement takes milliseconds, and is not what is tried here.
+        // Computing the hash ring takes milliseconds, and it is not under test here.
         watch_ring: false,
         ..Config::default()
     }
 }
 
-/// See [`config`].
+/// The limits of the member under test; see [`config`].
 #[must_use]
 pub fn limits() -> Limits {
     Limits {

@@ -5,14 +5,14 @@ use std::panic::{self, UnwindSafe};
 use std::sync::Once;
 
 thread_local! {
-    /// `Some` while a run on this thread is watched; holds the message of its first panic.
+    /// `Some` while `catch` runs on this thread; holds the message of the first panic.
     static SAID: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Runs `body`; a panic in it becomes its message and place.
+/// Runs `body` and catches a panic in it.
 ///
 /// # Errors
-/// The panic's message.
+/// The panic's message and source location.
 pub(crate) fn catch<T>(body: impl FnOnce() -> T + UnwindSafe) -> Result<T, String> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {

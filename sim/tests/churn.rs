@@ -1,5 +1,5 @@
-//! Members that join, leave, are lost, are replaced and come back, under faults. `SIM_CHURN_SEEDS`
-//! says how many seeds (40), `SIM_FIRST` the first (0).
+//! Members that join, leave, are lost, are replaced and return, under faults. `SIM_CHURN_SEEDS`
+//! sets the number of seeds (40) and `SIM_FIRST` the first (0).
 
 mod common {
     pub(crate) mod plans;
@@ -19,14 +19,16 @@ fn every_seed_passes() {
     common::seeds::every_seed_passes(("SIM_CHURN_SEEDS", 40), &churn());
 }
 
-/// The same while the number of replicas changes; `SIM_REPLICAS_SEEDS` says how many seeds (6).
+/// No acknowledged write is lost, and the final placement is correct, while the number of replicas
+/// changes too. `SIM_REPLICAS_SEEDS` sets the number of seeds (6).
 #[test]
 fn every_seed_passes_while_the_number_of_replicas_changes() {
     let options = Options { suite: Suite::Replicas, ..Options::default() };
     common::seeds::every_seed_passes(("SIM_REPLICAS_SEEDS", 6), &options);
 }
 
-/// Plans that once failed, or that alone detect a planted bug. The numbered plans cover these bugs:
+/// Replays saved plans that once failed, or that alone detect a planted bug. The numbered plans
+/// cover these bugs:
 ///
 /// - 26: a registry controller that read too early misses its predecessor's write.
 /// - 7, 14: initial members that were removed while away can never rejoin; 78: they return without
@@ -34,9 +36,9 @@ fn every_seed_passes_while_the_number_of_replicas_changes() {
 /// - 60: a joining member bootstraps a cluster of its own.
 /// - 29, 41, 65: a leaving member takes away the majority while another is lost; 88: while the loss
 ///   is still undetected.
-/// - 100: a state is dropped before the WAL records it.
-/// - 2000123, 2000634: requests are lost that arrive while the counter of a link's other end is
-///   being stored.
+/// - 100: a replica's state is dropped before the WAL records the drop.
+/// - 2000123, 2000634: requests are lost if they arrive while the peer's start counter is being
+///   stored.
 /// - 4000048: a cluster is announced before it is durable.
 #[test]
 fn seeds_that_failed_once_pass() {

@@ -5,7 +5,7 @@ use sim::check::history::Value;
 use sim::check::{Checker, Linearizable};
 use sim::cluster::{Cluster, secs};
 
-/// What one node acknowledged, every other node reads.
+/// A write that one node has acknowledged is visible through every node.
 #[madsim::test]
 async fn a_write_is_seen_everywhere() {
     let mut cluster = Cluster::start(3).await;
@@ -38,7 +38,7 @@ async fn a_majority_goes_on_across_a_split() {
     assert!(Linearizable::default().check(&cluster.history()).is_ok());
 }
 
-/// What was acknowledged survives when all members lose their power at once.
+/// Acknowledged writes survive when all members lose power at once.
 #[madsim::test]
 async fn acknowledged_writes_survive_a_blackout() {
     let mut cluster = Cluster::start(3).await;
@@ -60,7 +60,7 @@ async fn acknowledged_writes_survive_a_blackout() {
     }
 }
 
-/// A leader that stops is replaced, and does not lead on when it wakes.
+/// A paused leader is replaced, and the cluster settles after it resumes.
 #[madsim::test]
 async fn a_paused_leader_is_replaced() {
     let mut cluster = Cluster::start(3).await;
@@ -78,7 +78,8 @@ async fn a_paused_leader_is_replaced() {
     cluster.settle().await;
 }
 
-/// Two members that cannot reach each other do not pass for settled, though neither leads anything.
+/// A cluster does not count as settled while two members cannot reach each other, even if neither
+/// is a leader.
 #[madsim::test]
 #[should_panic(expected = "has no connection with")]
 async fn who_is_apart_has_not_settled() {

@@ -1,8 +1,8 @@
-//! Every state within the quick bounds, and that the search notices a broken state.
+//! Tests of the model checker: the quick configurations pass, and an invalid state is detected.
 
 use sim::explore::{Bounds, Start, Times, configurations, explore};
 
-/// Within the quick bounds no order of events breaks anything.
+/// Within the quick bounds, no order of events violates an invariant.
 #[test]
 fn quick_bounds_are_sound() {
     for configuration in configurations().into_iter().filter(|each| each.quick) {
@@ -19,8 +19,8 @@ fn searches_repeat() {
     assert_eq!((one.states, one.transitions), (other.states, other.transitions));
 }
 
-/// The search reports two replicas that start with different entries of the same index and term, a
-/// state that no run can reach.
+/// The search reports two replicas whose initial logs differ before an entry with the same index
+/// and term, a state that no run can reach.
 #[test]
 fn logs_that_cannot_be_are_noticed() {
     let log = |data: &[u64]| Start { term: 2, log: data.to_vec() };

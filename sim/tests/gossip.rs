@@ -1,5 +1,5 @@
-//! The failure detector in a small cluster: its aims hold, and the measurement notices when they do
-//! not.
+//! The failure detector meets its goals in a small cluster, and the measurement reports a detector
+//! that does not.
 
 use std::time::Duration;
 
@@ -14,8 +14,9 @@ fn without_time(mut report: Report) -> String {
     format!("{report:?}")
 }
 
-/// Traffic, first suspicion, spread of a death, no false death with 5 % loss and a stalling
-/// process, a healed split.
+/// With 5% loss and a stalling process, a cluster of 20 declares no healthy member dead. It also
+/// meets the goals for traffic, time to first suspicion, spread of a death, and recovery from a
+/// split.
 #[test]
 fn a_small_cluster_meets_the_aims() {
     let report = measure(&small(1));
@@ -24,7 +25,7 @@ fn a_small_cluster_meets_the_aims() {
     assert!(report.suspicions > 0, "the loss was felt");
 }
 
-/// The same seed gives the same life.
+/// The same seed gives the same measurements.
 #[test]
 fn runs_repeat() {
     let options = Options { crashes: 3, long: Duration::from_secs(300), ..small(2) };
@@ -65,8 +66,8 @@ fn a_long_stop_is_a_death_and_the_process_comes_back() {
     world.check();
 }
 
-/// All members restart at once, repeatedly and with loss. Each new incarnation overrides the gossip
-/// about the previous one.
+/// 25 of 30 members restart at once, repeatedly and with loss. Each new incarnation overrides the
+/// gossip about the previous one.
 #[test]
 fn mass_restarts_settle() {
     let mut world = World::new(config(), 5);

@@ -3,7 +3,7 @@
 use sim::coverage::{CoveragePoint, Table};
 use sim::swarm::{Options, Suite, run_many};
 
-/// The features work together under faults, in plans that make them meet.
+/// The features work together under faults, in plans that make them interact.
 #[test]
 fn every_seed_passes() {
     let mut table = Table::default();

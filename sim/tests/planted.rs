@@ -1,9 +1,9 @@
-//! The planted bugs: that every patch still applies. Whether they are noticed is what the program
-//! itself shows, with `cargo run --release -p sim --bin planted`.
+//! Checks that every mutation patch in `sim/planted` still applies. To check that the bugs are
+//! detected, run `cargo run --release -p sim --bin planted`.
 
 use std::process::Command;
 
-/// A patch that no longer applies plants nothing, and would be a bug that nobody looks for.
+/// Every patch applies to the current sources. A stale patch would leave its bug untested.
 #[test]
 fn every_patch_applies() {
     let planted = Command::new(env!("CARGO_BIN_EXE_planted"))

@@ -1,4 +1,4 @@
-//! A seed is a run: the same seed gives the same trace, to the last message and nanosecond.
+//! Runs are deterministic: the same seed gives the same trace, to the last message and nanosecond.
 
 use std::time::Duration;
 

@@ -36,8 +36,11 @@ fn every_seed_passes() {
     assert!(table.missed().all(|rare| !wanted.contains(&rare)), "{table}");
 }
 
-/// In 824 a commit that waited for a lock took a busy leader's room from the steps behind it.
-/// In 10 a claim found nothing in a proc that was created anew and had records.
+/// Replays saved plans that once failed:
+///
+/// - 824: a commit that waited for a lock used up a busy leader's capacity, which blocked the steps
+///   behind it.
+/// - 10: a claim found nothing in a recreated proc that had records.
 #[test]
 fn plans_that_failed_once_pass() {
     common::plans::every_plan_passes("topics");

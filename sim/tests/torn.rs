@@ -20,7 +20,7 @@ fn every_seed_passes() {
     common::seeds::every_seed_passes(("SIM_TORN_SEEDS", 20), &torn());
 }
 
-/// The plans reach their coverage points.
+/// Every plan loses synced writes within the fault budget, and some runs report the loss.
 #[test]
 fn losses_are_noticed() {
     let forgets = |plan: &Plan| plan.faults.iter().any(|f| matches!(f.fault, Fault::Forget(..)));

@@ -1,5 +1,5 @@
-//! Transactions under faults. `SIM_TRANSACTIONS_SEEDS` says how many seeds (40), `SIM_FIRST` the
-//! first (0).
+//! Transactions under faults. `SIM_TRANSACTIONS_SEEDS` sets the number of seeds (40) and
+//! `SIM_FIRST` the first (0).
 
 mod common {
     pub(crate) mod seeds;
@@ -18,7 +18,7 @@ fn every_seed_passes() {
     common::seeds::every_seed_passes(("SIM_TRANSACTIONS_SEEDS", 40), &transactions());
 }
 
-/// The plans reach their coverage points.
+/// The plans reach the coverage points for conflicts, locks and faults during transactions.
 #[test]
 fn transactions_meet_locks_and_faults() {
     let mut table = Table::default();

@@ -1,5 +1,5 @@
-//! Writes the seeds of the corpora: `cargo run --bin corpus` in the folder `fuzz`. The same on each
-//! run.
+//! Writes the seed inputs of the fuzz corpora. Run `cargo run --bin corpus` in the folder `fuzz`.
+//! The output is deterministic.
 
 use std::fs;
 use std::path::Path;
@@ -30,7 +30,7 @@ fn main() -> std::io::Result<()> {
     Ok(())
 }
 
-/// A member that has been bootstrapped, called and restarted.
+/// Returns a member that has bootstrapped and been given a few calls.
 fn life() -> Lone {
     let mut lone = Lone::founded();
     for round in 0..6 {
@@ -86,7 +86,7 @@ fn segments(lone: &Lone, folder: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Numbers for the targets that read their input as a list of steps.
+/// Writes random bytes as seeds, for the targets that read their input as a list of steps.
 fn drawn(folder: &Path, longest: u64) -> std::io::Result<()> {
     fs::create_dir_all(folder)?;
     let mut rng = Rng::new(longest);

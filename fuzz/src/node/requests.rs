@@ -12,7 +12,7 @@ use ring_core::wire::request::{Ask, Part, StreamOf};
 use super::near;
 use crate::world::{Lone, stream_bytes};
 
-/// No request waits longer.
+/// An upper bound on the timeouts of the generated requests.
 pub(super) const PATIENCE: Duration = Duration::from_millis(1 << 16);
 
 /// The application sends a request, responds, reads, writes or cancels.
@@ -108,7 +108,7 @@ fn ask(u: &mut Unstructured<'_>, lone: &Lone) -> Result<Ask> {
     })
 }
 
-/// The number of a request: a peer's, or the member's own.
+/// Generates the number of a peer's request if `of_peer`, and otherwise of the member's own.
 fn number(u: &mut Unstructured<'_>, lone: &Lone, of_peer: bool) -> Result<u64> {
     if of_peer {
         return near(u, &[lone.talk.asked_by_peers()]);
@@ -127,14 +127,14 @@ fn requests(lone: &Lone) -> Vec<RequestId> {
     requests
 }
 
-/// A stream, as a peer calls it.
+/// Generates the reference by which a peer names a stream.
 fn stream(u: &mut Unstructured<'_>, lone: &Lone) -> Result<StreamOf> {
     let by_caller = u.arbitrary()?;
     let number = number(u, lone, by_caller)?;
     Ok(StreamOf { by_caller, number, index: u.int_in_range(0..=3)? })
 }
 
-/// Generates a target, usually one that needs no ring: a placement takes milliseconds.
+/// Generates a target, usually one that needs no hash ring, which takes milliseconds to compute.
 fn target(u: &mut Unstructured<'_>) -> Result<Target> {
     Ok(match u.int_in_range(0..=63)? {
         0 => Target::Key(Bytes::from_static(b"k")),
@@ -176,13 +176,13 @@ fn some_bytes(u: &mut Unstructured<'_>) -> Result<Bytes> {
     Ok(Bytes::from(vec![7; len * len / 8]))
 }
 
-/// Seldom more than a few hundred bytes, sometimes enough to fill windows.
+/// Generates a length, usually under 256 bytes and sometimes enough to fill a flow-control window.
 fn stream_len(u: &mut Unstructured<'_>) -> Result<usize> {
     let len = usize::from(u.arbitrary::<u8>()?);
     Ok(if u.ratio(1, 8)? { len << 10 } else { len })
 }
 
-/// A number, seldom another.
+/// Returns `mark`, or occasionally a number near it.
 fn mostly(u: &mut Unstructured<'_>, mark: u64) -> Result<u64> {
     if u.ratio(1, 16)? { near(u, &[mark]) } else { Ok(mark) }
 }

@@ -1,10 +1,11 @@
 //! The harness's model of requests and streams, and the rules that the member's effects must
 //! follow:
 //!
-//! 1. A request of its application ends once.
-//! 2. A request of a peer is handed out once, and never more at a time than the limit.
-//! 3. A stream's bytes come in order, none twice and none left out; nothing comes after its end.
-//! 4. A stream's credit never falls, and a write that it allows is accepted.
+//! 1. Each request of the application ends exactly once.
+//! 2. A peer's request is passed to a handler at most once, and the number of concurrent handlers
+//!    stays within the limit.
+//! 3. A stream's bytes arrive in order, without duplicates or gaps, and none arrives after its end.
+//! 4. A stream's credit never decreases, and a write within the credit is accepted.
 
 use std::collections::BTreeMap;
 
@@ -16,9 +17,9 @@ use ring_core::wire::request::{Part, StreamOf};
 /// The requests and streams of one run of a member, and its peers' messages about them.
 #[derive(Clone, Debug, Default)]
 pub struct Talk {
-    /// Requests of its application that have not ended, with the number of their streams.
+    /// The application's pending requests, each with its number of streams.
     asked: BTreeMap<RequestId, usize>,
-    /// Requests that its application handles, with the number of their streams.
+    /// The requests that the application is handling, each with its number of streams.
     handles: BTreeMap<HandleId, usize>,
     /// The greatest handle issued.
     handled: Option<HandleId>,
@@ -26,7 +27,7 @@ pub struct Talk {
     streams: Vec<StreamId>,
     reads: BTreeMap<StreamId, Read>,
     writes: BTreeMap<StreamId, Write>,
-    /// The place of each connection's next part.
+    /// For each connection, the position of the next `Part` that the peer sends.
     places: BTreeMap<ConnId, u64>,
     /// The number of bytes that peers have sent on each stream.
     said: BTreeMap<(ConnId, bool, u64, u16), u64>,
@@ -47,7 +48,7 @@ struct Write {
     credit: u64,
 }
 
-/// The number of streams that are kept for reuse.
+/// The number of recent streams that the fuzzer can choose from.
 const STREAMS_KEPT: usize = 32;
 
 /// Returns the bytes of a stream from an offset. Each byte depends on its offset, which reveals

@@ -1,5 +1,5 @@
-//! Checks a history file: `check_file FILE`. Exit codes: 0 if every property holds, 1 on a
-//! violation, 2 if a check was inconclusive, 3 if the file cannot be read.
+//! Checks a history file: `judge FILE`. Exit codes: 0 if every property holds, 1 on a violation, 2
+//! if a check was inconclusive, 3 if the file cannot be read.
 
 use std::fs::File;
 use std::io::{self, BufReader, Write};

@@ -55,13 +55,13 @@ enum Suite {
     Churn,
     /// Seeds in which disks lose acknowledged writes.
     Torn,
-    /// Seeds about semaphores, locks, elections and keys that expire.
+    /// Seeds with semaphores, locks, elections and keys that expire.
     Leases,
-    /// Seeds about transactions.
+    /// Seeds with transactions.
     Transactions,
-    /// Seeds about topics and procs.
+    /// Seeds with topics and procs (durable consumers).
     Topics,
-    /// Seeds about backups.
+    /// Seeds with backups.
     Backups,
     /// Seeds in which all workloads share keys and names.
     Mixed,
@@ -92,7 +92,7 @@ type Error = Box<dyn std::error::Error>;
 fn main() -> Result<ExitCode, Error> {
     let args = Args::parse();
     let mut out = io::stdout().lock();
-    // The tests check the patches while bugs may be planted beside them.
+    // `--check` uses its own copy, because the tests may run it during a full mutation run.
     let bed = Bed::new(if args.check { "planted-check" } else { "planted" })?;
     let mut patches = bed.patches()?;
     for id in &args.ids {
@@ -177,7 +177,8 @@ fn row(patch: &Patch, finding: &Finding, cpu: u64) -> String {
     format!("| {id} | {name} | {check} | {when} | {assertion} | {cpu} s |")
 }
 
-/// Runs seeds until a check fails. Each process runs only a few, with a memory limit.
+/// Runs seeds until a check fails. Each simulator process runs one batch of seeds, under a memory
+/// limit.
 fn search(program: &Path, suite: Suite, args: &Args) -> Result<Finding, Error> {
     let mut finding = Finding::default();
     let mut crashes = 0;
@@ -233,7 +234,8 @@ fn seeds(suite: Suite, first: u64, count: u64) -> Vec<String> {
     words.split(' ').map(String::from).collect()
 }
 
-/// Reads `seed 7 FAILED: safety: MATCH: ...`, and `trial 7 FAILED: GHOST: ...`.
+/// Parses the seed, class and problem from a line such as `seed 7 FAILED: safety: MATCH: ...` or
+/// `trial 7 FAILED: GHOST: ...`.
 fn failure(line: &str) -> Option<(u64, &str, &str)> {
     if let Some(line) = line.strip_prefix("trial ") {
         let (seed, problem) = line.split_once(" FAILED: ")?;
@@ -249,7 +251,8 @@ fn failure(line: &str) -> Option<(u64, &str, &str)> {
     Some((seed.parse().ok()?, class, problem))
 }
 
-/// Reads `seed 7 FAILED: crash: panicked at core/src/raft/mod.rs:500:9:`.
+/// Parses the source location from a line such as `seed 7 FAILED: crash: panicked at
+/// core/src/raft/mod.rs:500:9:`.
 fn panic_place(line: &str) -> Option<&str> {
     let (_, place) = line.split_once("crash: panicked at ")?;
     Some(place.trim_end_matches(':'))
@@ -317,7 +320,7 @@ impl Bed {
             .args(["apply", "--whitespace=nowarn"])
             .arg(&patch.path)
             .current_dir(&self.copy)
-            // Inside a repository git would take the paths for the repository's, and apply nothing.
+            // Inside a repository, git would resolve the paths from its root and apply nothing.
             .env("GIT_CEILING_DIRECTORIES", self.copy.parent().unwrap_or(&self.copy))
             .output()?;
         if !output.status.success() {
@@ -365,7 +368,7 @@ impl Bed {
         put(&self.copy.join("Cargo.toml"), manifest.as_bytes())
     }
 
-    /// All sources of the copy, to see whether a patch has changed any.
+    /// The contents of all source files of the copy, used to detect whether a patch changed any.
     fn digest(&self) -> Result<Vec<Vec<u8>>, Error> {
         let mut files = BTreeSet::new();
         list(&self.copy.join("core"), &mut files)?;
@@ -479,7 +482,7 @@ const TEST_SECONDS: &str = "900";
 const TIMED_OUT: i32 = 124;
 /// The test harness's notice about a slow test.
 const STILL_RUNNING: &str = " has been running for over 60 seconds";
-/// A simulator process uses more memory with each run.
+/// The number of seeds per simulator process, whose memory use grows with each run.
 const SEEDS_AT_ONCE: u64 = 50;
 /// The number of failed assertions after which the search for a failing check ends.
 const CRASHES_MAX: u64 = 30;

@@ -176,8 +176,8 @@ struct Total {
     ops: [u64; 3],
     faults: u64,
     entries: u64,
-    /// Counts of requests sent and answered, stream directions opened and ended cleanly, watches
-    /// and their events, and holdings.
+    /// Counters, in this order: requests sent and answered; stream directions opened and ended
+    /// cleanly; watches, their changes and their compactions; leases held, waited for and lost.
     asked: [u64; 10],
     doubt_max: Duration,
     unchecked: Unchecked,

@@ -93,8 +93,8 @@ impl Chaos {
         true
     }
 
-    /// Makes a member leave while others are lost: first only if the cluster can do without it, and
-    /// at `then` by force.
+    /// Makes a member ask to leave while others are lost. If it is still present at `then`, it
+    /// leaves by force.
     fn abandon(&mut self, cluster: &mut Cluster, then: Nanos, who: Who) -> bool {
         let decides = || cluster.sim.oracle(|oracle| oracle.may_lose(None, |_| false));
         let may = |m: &usize| others(cluster, *m) > 0 && decides();
@@ -149,9 +149,11 @@ impl Chaos {
         true
     }
 
-    /// Restarts a departed member from an earlier copy of its data. A member whose table still
-    /// names the old replicas would trust them, so all others must have durably stored a table that
-    /// does not. The member is refused or gets new replicas; its old state must not count.
+    /// Restarts a departed member from an earlier copy of its data. The cluster must refuse the
+    /// member or give it new replicas, and must not count its old state.
+    ///
+    /// A peer whose registry table still names the old replicas would trust them. The restart is
+    /// therefore skipped until all peers have durably stored a table that does not.
     fn restore(&mut self, cluster: &mut Cluster, m: usize) -> bool {
         let state = cluster.sim.machines[m].state();
         let may = state.idle && state.founded && !state.gone;
@@ -190,7 +192,7 @@ impl Chaos {
         true
     }
 
-    /// The machine, if its disk may be lost.
+    /// Returns `machine` if it is a member whose disk can be lost within the fault budget.
     fn may_lose(&self, cluster: &Cluster, machine: Option<usize>) -> Option<usize> {
         // The plan may change any shard to three replicas, which tolerate only one undetected loss.
         if cluster.plan().replicates() && cluster.sim.oracle(|oracle| oracle.is_lost_linked()) {

@@ -32,7 +32,7 @@ pub(crate) struct Chaos {
     names: u64,
     /// Earlier copies of data directories, by machine.
     copies: BTreeMap<usize, Backup>,
-    /// One of the copies was restored.
+    /// True once one of the copies has been restored.
     restored: bool,
 }
 
@@ -46,7 +46,7 @@ enum What {
     /// Begins a fault, waiting for a target until the given time.
     Begin(Fault, Nanos),
     Start(usize),
-    /// The power fails, whatever the machine does.
+    /// Cuts the power of a machine, whatever its state.
     Strike(usize),
     /// The process dies, and is started again soon.
     Die(usize),
@@ -54,18 +54,18 @@ enum What {
     Force(usize, MemberId),
     /// Connects an isolated leader to a former voter.
     Join(Box<targeted::Stranded>),
-    /// A replica that was behind is about to get a snapshot.
+    /// Cuts off a leader once a lagging replica has received its snapshot.
     Overtake(Box<targeted::Overtaken>),
     /// Rolls the disk back to an earlier copy.
     RollBack(usize, Box<Backup>),
-    /// Cuts the power and rolls the disk back to just before the cut. The machine restarts after
-    /// the given time.
+    /// Cuts the power and rolls the disk back to a copy made shortly before. The machine restarts
+    /// after the given time.
     Forget(usize, Box<Backup>, Nanos),
     Resume(usize),
     Clear(u64),
     Quick(usize),
     Informed(usize),
-    /// A group gets all its replicas as voters again.
+    /// Makes all replicas of a group voters again.
     Regrow(GroupId),
     NotFull(usize),
     Readable(usize),
@@ -78,9 +78,9 @@ struct Backup {
     store: SimStore,
 }
 
-/// The polling interval for a machine that sends or receives a snapshot, or stands for election.
+/// The polling interval while a fault waits for its target, such as the sender of a snapshot.
 const LOOK_EVERY: Nanos = 1_000_000;
-/// The longest wait for such a machine.
+/// The longest time for which a fault waits for its target.
 const LOOK_MAX: Nanos = 20_000_000_000;
 /// The interval at which halted members are restarted.
 const PATROL_EVERY: Nanos = 1_500_000_000;
@@ -208,7 +208,7 @@ impl Chaos {
             }
             let failed = state.halted.is_some() || state.unrecoverable.is_some();
             if failed && !state.lost {
-                // After a failed sync only a restart of the system shows what is durable.
+                // After a failed sync, only a reboot shows which data is durable.
                 cluster.kill(m, true);
                 cluster.boot(m);
             }
@@ -278,7 +278,7 @@ impl Chaos {
         true
     }
 
-    /// Begins a fault of one machine that runs.
+    /// Begins a fault that affects one running machine.
     fn begin_at(&mut self, cluster: &mut Cluster, now: Nanos, fault: &Fault, m: usize) {
         let machine = &cluster.sim.machines[m];
         match fault {
@@ -351,8 +351,8 @@ impl Chaos {
         self.at(until, What::Clear(number));
     }
 
-    /// Damages a member's disk, once the cluster has bootstrapped. The member may be started on the
-    /// remains, and must then detect the loss.
+    /// Damages a member's disk, once the cluster has bootstrapped. If the member is restarted on
+    /// the damaged disk, it must detect the loss.
     fn lose(&mut self, cluster: &mut Cluster, now: Nanos, m: usize, loss: Loss) -> bool {
         let machines = &cluster.sim.machines[..cluster.sim.members];
         if !machines.iter().all(|machine| machine.state().founded) {
@@ -472,7 +472,8 @@ fn waits(cluster: &Cluster, fault: &Fault) -> bool {
     waits && find(cluster, *who).is_none()
 }
 
-/// The machine that a fault hits; none if it does not run.
+/// Resolves the target of a fault to a machine. Returns `None` if there is no such machine or it is
+/// down.
 fn find(cluster: &Cluster, who: Who) -> Option<usize> {
     let m = match who {
         Who::Machine(m) => m,

@@ -8,7 +8,8 @@ use crate::lock;
 use crate::plan::Scenario;
 use crate::world::clock::Nanos;
 
-/// A leader that is cut off, until a former voter has dropped its replica.
+/// The state of `Scenario::Strand`: a leader is cut off until a former voter has dropped its
+/// replica.
 pub(super) struct Stranded {
     group: GroupId,
     leader: usize,
@@ -25,7 +26,7 @@ type Leaving = Vec<(usize, ReplicaId)>;
 const ALONE_MAX: Nanos = 10_000_000_000;
 /// How long a replica is cut off: enough for its leader to compact the entries that it needs.
 const BEHIND_FOR: Nanos = 6_000_000_000;
-/// The time that the replica then has to receive the snapshot.
+/// The time that the replica has to receive the snapshot after it is reconnected.
 const SNAPSHOT_MAX: Nanos = 5_000_000_000;
 
 /// Three replicas of a group: a leader that sends a snapshot, its receiver, and the next leader.
@@ -43,7 +44,7 @@ pub(super) fn is_there(cluster: &Cluster, scenario: Scenario) -> bool {
     match scenario {
         Scenario::Unseat => cluster.sim.tracker(|tracker| tracker.writing_controller()).is_some(),
         Scenario::Strand => leader_to_strand(cluster).is_some(),
-        // Where a group has three replicas it has them all the time.
+        // Do not wait: if a group with three replicas exists, it exists throughout the run.
         Scenario::Overtake => true,
     }
 }
@@ -96,14 +97,14 @@ impl Chaos {
         true
     }
 
-    /// Stalls a machine's store: one round takes until `until`.
+    /// Slows a machine's store so that one round of its tasks lasts until `until`.
     fn stall(&mut self, cluster: &Cluster, m: usize, until: Nanos) {
         let times = (until - cluster.sim.now()) / cluster.sim.pace.store.max(1);
         lock(&cluster.sim.machines[m].state).slow_store = times;
         self.at(until, What::Quick(m));
     }
 
-    /// Cuts the leader off as soon as the one that was behind has a whole snapshot to install.
+    /// Cuts the leader off as soon as the lagging replica has a whole snapshot to install.
     pub(super) fn overtake(&mut self, cluster: &mut Cluster, overtaken: Box<Overtaken>) {
         let now = cluster.sim.now();
         let Overtaken { group, leader, behind, next, long, until } = *overtaken;
@@ -148,7 +149,7 @@ impl Chaos {
     }
 }
 
-/// A group that is to lose voters, its leader, and these voters.
+/// Finds a group that is about to lose voters. Returns it with its leader and those voters.
 fn leader_to_strand(cluster: &Cluster) -> Option<(GroupId, usize, Leaving)> {
     cluster.sim.oracle(|oracle| {
         let runs = |member: MemberId| {
@@ -172,7 +173,7 @@ fn leader_to_strand(cluster: &Cluster) -> Option<(GroupId, usize, Leaving)> {
     })
 }
 
-/// A group of three voters that run, its leader first.
+/// Finds a group with three running voters. Returns it with their machines, the leader's first.
 fn three_replicas(cluster: &Cluster) -> Option<(GroupId, [usize; 3])> {
     cluster.sim.oracle(|oracle| {
         let groups = (1..=cluster.plan().shards).map(GroupId);

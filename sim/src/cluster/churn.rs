@@ -34,8 +34,8 @@ impl Cluster {
         }
     }
 
-    /// Supplies the addresses of current members to a member that cannot join because all its
-    /// configured addresses are vacant.
+    /// Gives the addresses of current members to a joining member if no running member has any of
+    /// its configured addresses.
     pub(crate) fn redirect_stranded(&self) {
         let table = self.sim.oracle(|oracle| oracle.newest_table().cloned());
         let registered = table.iter().flat_map(|table| &table.members);
@@ -67,7 +67,8 @@ impl Cluster {
         }
     }
 
-    /// Records, after a process has ended, that a member that left stays away.
+    /// Called when a process ends. If its member has left, marks the machine as idle so that it is
+    /// not restarted.
     pub(super) fn note_departure(&self, m: usize) {
         let state = &mut *lock(&self.sim.machines[m].state);
         state.leaving = false;

@@ -33,8 +33,8 @@ use crate::world::{Sim, member_id, process};
 
 mod churn;
 
-/// A cluster and everything that can be done to it. Machines are counted from 1 here, as members
-/// are.
+/// A simulated cluster that a test controls. The public methods number machines from 1, like member
+/// ids.
 pub struct Cluster {
     pub(crate) sim: Arc<Sim>,
     pub(crate) recorder: Recorder,
@@ -56,7 +56,7 @@ enum Weather {
     Bad(Vec<(usize, usize)>, Link),
 }
 
-/// One machine's node, for a client to ask.
+/// A handle for making client calls through one machine's node.
 pub struct On<'a> {
     cluster: &'a mut Cluster,
     machine: usize,
@@ -108,7 +108,7 @@ impl Cluster {
         cluster
     }
 
-    /// The machines of a plan, none of them started.
+    /// Creates the machines of a plan without starting them.
     #[must_use]
     pub fn new(plan: Plan, recorder: Recorder, aloud: bool) -> Self {
         let rng = Rng::new(plan.seed).fork(7);
@@ -146,7 +146,7 @@ impl Cluster {
         }
     }
 
-    /// Starts every machine that does not run.
+    /// Starts every machine that is down.
     pub fn boot_all(&mut self) {
         for m in 0..self.sim.machines.len() {
             self.boot(m);
@@ -163,12 +163,12 @@ impl Cluster {
         self.kill(member - 1, false);
     }
 
-    /// Takes a machine's power away.
+    /// Cuts a machine's power.
     pub fn power_cut(&mut self, member: usize) {
         self.kill(member - 1, true);
     }
 
-    /// Stops a process between two turns.
+    /// Pauses a process between two turns of its node.
     pub fn pause(&mut self, member: usize) {
         self.sim.machines[member - 1].inbox.pause();
     }
@@ -198,10 +198,10 @@ impl Cluster {
         }
     }
 
-    /// Lets time pass.
+    /// Runs the simulation for `long`.
     ///
     /// # Panics
-    /// A rule was broken.
+    /// An invariant was violated.
     pub async fn run(&mut self, long: Duration) {
         let until = self.sim.now() + nanos(long);
         if let Err(violation) = self.pass(until).await {
@@ -209,10 +209,10 @@ impl Cluster {
         }
     }
 
-    /// Waits until every group has a leader and all its replicas have applied the same.
+    /// Waits until every group has a leader and all its replicas have applied the same entries.
     ///
     /// # Panics
-    /// That takes too long, or a rule was broken.
+    /// The cluster does not settle within 60 s, or an invariant was violated.
     pub async fn settle(&mut self) {
         if let Err(stuck) = self.settled(SETTLE_MAX).await {
             panic!("{}\n{}", stuck.0, self.last_events());
@@ -220,10 +220,10 @@ impl Cluster {
         self.run(Duration::ZERO).await;
     }
 
-    /// Waits until a condition holds, asked now and then.
+    /// Waits until a condition holds, polling it every 100 ms.
     ///
     /// # Panics
-    /// The condition does not hold within `long`, or a rule was broken.
+    /// The condition does not hold within `long`, or an invariant was violated.
     pub async fn until(&mut self, long: Duration, mut holds: impl FnMut(&Sim) -> bool) {
         let end = self.sim.now() + nanos(long);
         while !holds(&self.sim) {
@@ -260,7 +260,7 @@ impl Cluster {
         &self.sim
     }
 
-    /// The leader of the highest term that is known of a group, counted from 1.
+    /// The machine (counted from 1) of a group's leader in the highest known term.
     #[must_use]
     pub fn leader(&self, group: GroupId) -> Option<usize> {
         self.sim.oracle(|oracle| oracle.machine_of(oracle.leader(group)?)).map(|m| m + 1)
@@ -290,8 +290,8 @@ impl Cluster {
     }
 
     /// Ends the process on machine `m`, counted from 0. With `power`, the page cache is lost too.
-    /// After a failed sync the cache is always lost, because a member must not restart on a system
-    /// that shows data which is not on its disk.
+    /// After a failed sync the cache is always lost, because a member must not restart with a cache
+    /// that holds data missing from its disk.
     pub(crate) fn kill(&mut self, m: usize, power: bool) {
         self.note_departure(m);
         let sim = &self.sim;
@@ -361,14 +361,14 @@ impl Cluster {
         self.apply_weather();
     }
 
-    /// From now on the group is to have these voters and learners, counted from 0.
+    /// Sets a group's target voters and learners, given as machines counted from 0.
     pub(crate) fn shape(&mut self, group: GroupId, voters: &[usize], learners: &[usize]) {
         let ids = |machines: &[usize]| machines.iter().map(|m| member_id(*m)).collect();
         self.shapes.insert(group, (ids(voters), ids(learners)));
         self.ask_for_shapes();
     }
 
-    /// If the group was changed, it is to have all its voters again.
+    /// Resets a group's target membership to its original voters, if `shape` changed it.
     pub(crate) fn regrow(&mut self, group: GroupId) {
         // Use the plan: the members may not have bootstrapped yet.
         let voters = genesis(&self.plan).membership(group).voters;
@@ -414,7 +414,7 @@ impl Cluster {
         });
     }
 
-    /// Lets time pass until `until`, or until a rule is broken.
+    /// Runs the simulation until `until`, or until an invariant is violated.
     pub(crate) async fn pass(&self, until: Nanos) -> Result<(), Violation> {
         let wait = Duration::from_nanos(until.saturating_sub(self.sim.now()));
         let mut timer = pin!(self.sim.time.sleep(wait));
@@ -457,8 +457,8 @@ impl Cluster {
         self.pass(self.sim.now() + nanos(POLL)).await.map_err(broken)
     }
 
-    /// Waits until every group has a leader, all its replicas on living members have applied the
-    /// same, and all living members are connected with each other.
+    /// Waits until every group has a leader, its replicas on running members have applied the same
+    /// entries, and all running members are connected to each other.
     pub(crate) async fn settled(&mut self, long: Duration) -> Result<(), Stuck> {
         let end = self.sim.now() + nanos(long);
         loop {
@@ -504,7 +504,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The members that run, with their weights.
+    /// The running members, with their weights.
     pub(crate) fn living(&self) -> Set {
         // A member that has left may run on until it is closed.
         let runs = |m: &usize| {
@@ -533,8 +533,8 @@ impl Cluster {
             };
             let ended = machine.inbox.call(ask).await;
             let Ended::Answered(Ok(Reply::Status(status))) = ended else {
-                // A member whose disk was lost has detected it and is down. Corruption of unused
-                // data is harmless.
+                // A member whose disk was lost may have detected the loss and halted. It keeps
+                // running if only unused data was corrupted.
                 if machine.state().lost {
                     continue;
                 }
@@ -565,7 +565,7 @@ impl Cluster {
     }
 }
 
-/// Two members that are up and have no connection.
+/// Describes a pair of running members that are not connected, if there is one.
 fn apart(statuses: &[MemberStatus]) -> Option<String> {
     statuses.iter().find_map(|one| {
         let missed = |other: &&MemberStatus| {
@@ -577,14 +577,14 @@ fn apart(statuses: &[MemberStatus]) -> Option<String> {
 }
 
 impl On<'_> {
-    /// Sets a key; none: not done, or unknown.
+    /// Sets a key. Returns `None` if the call failed or its outcome is unknown.
     pub async fn put(&mut self, partition: &str, key: &str, value: u64) -> Option<Done> {
         let key = Key::new(partition, key);
         let value = Value::from(value);
         self.perform(Op::Put { key, value }).await
     }
 
-    /// Reads a key; none: no answer.
+    /// Reads a key. Returns `None` if the call failed, and `Some(None)` if the key is absent.
     pub async fn get(&mut self, partition: &str, key: &str) -> Option<Option<Value>> {
         let key = Key::new(partition, key);
         let done = self.perform(Op::Get { key, local: false }).await?;
@@ -594,13 +594,13 @@ impl On<'_> {
         Some(found.map(|(value, _)| value))
     }
 
-    /// Removes a key; none: not done, or unknown.
+    /// Removes a key. Returns `None` if the call failed or its outcome is unknown.
     pub async fn delete(&mut self, partition: &str, key: &str) -> Option<Done> {
         let key = Key::new(partition, key);
         self.perform(Op::Delete { key }).await
     }
 
-    /// Any operation; none: not done, or unknown.
+    /// Performs an operation. Returns `None` if the call failed or its outcome is unknown.
     pub async fn perform(&mut self, op: Op) -> Option<Done> {
         let cluster = &mut *self.cluster;
         let rng = cluster.rng.fork(1);
@@ -610,7 +610,7 @@ impl On<'_> {
     }
 }
 
-/// How often a condition is looked at.
+/// The interval at which awaited conditions are polled.
 const POLL: Duration = Duration::from_millis(100);
 
 fn broken(violation: Violation) -> Stuck {
@@ -632,7 +632,7 @@ fn machine(plan: &Plan, m: usize) -> Machine {
         replication: plan.replication,
         timers: plan.timers.clone(),
         limits: plan.limits.clone(),
-        // One plan in eight has members that go by their links alone.
+        // In one plan of eight, gossip is off and members detect failures by their connections.
         gossip: (!client && !plan.seed.is_multiple_of(8)).then(|| net::address(m)),
         // One plan in three emits every change of the ring; the others build the ring on demand.
         watch_ring: plan.seed % 3 == 1,

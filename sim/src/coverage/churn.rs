@@ -13,22 +13,23 @@ use crate::world::member_id;
 pub(super) struct Churn {
     ids: BTreeMap<usize, MemberId>,
     newest: Option<Table>,
-    /// Groups of which a machine had a replica.
+    /// The pairs of machine and group for which a replica was ever created.
     had: BTreeSet<(usize, GroupId)>,
 }
 
 impl Churn {
-    /// The member that lives on a machine.
+    /// The id of the member on a machine.
     pub(super) fn id_of(&self, machine: usize) -> MemberId {
         self.ids.get(&machine).copied().unwrap_or(member_id(machine))
     }
 
-    /// Where a member lives.
+    /// The machine on which a member runs.
     pub(super) fn machine_of(&self, member: MemberId) -> Option<usize> {
         self.ids.iter().find(|(_, id)| **id == member).map(|(machine, _)| *machine)
     }
 
-    /// Whether a new leader of `group` leads the registry while replicas are moving.
+    /// Whether `group` is the registry and replicas are moving. Called when `group` gets a new
+    /// leader.
     pub(super) fn on_lead(&self, group: GroupId) -> bool {
         let moves = self.newest.as_ref().is_some_and(|table| table.moving() > 0);
         group == GroupId::DIRECTORY && moves
@@ -36,19 +37,19 @@ impl Churn {
 }
 
 impl CoverageTracker {
-    /// A process begins.
+    /// Observes the start of a process.
     pub(crate) fn on_started(&mut self, machine: usize, id: MemberId) {
         self.churn.ids.insert(machine, id);
     }
 
-    /// A replica is made.
+    /// Observes the creation of a replica.
     pub(super) fn on_made(&mut self, machine: usize, group: GroupId) {
         let again = !self.churn.had.insert((machine, group));
         self.reached.add_if(CoveragePoint::ReplicaRemade, again);
         self.reached.add_if(CoveragePoint::ReplicaMade, !again && self.churn.newest.is_some());
     }
 
-    /// A node has a table.
+    /// Observes a node's registry table.
     pub(crate) fn on_table(&mut self, table: &Table) {
         let Some(before) = &self.churn.newest else {
             self.churn.newest = Some(table.clone());

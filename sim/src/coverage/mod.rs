@@ -1,5 +1,5 @@
-//! Coverage points: states that a run rarely reaches. A swarm that never reaches one does not test
-//! it, so the table of how many seeds reached each shows whether the plans are aggressive enough.
+//! Coverage points: states that a run rarely reaches. A state that no seed reaches is untested, so
+//! the table of how many seeds reached each point shows whether the plans are aggressive enough.
 //!
 //! All points are inferred from the inputs and outputs of the nodes; core has no hooks for them.
 
@@ -29,10 +29,10 @@ macro_rules! coverage_points {
         }
 
         impl CoveragePoint {
-            /// All of them.
+            /// All coverage points.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
-            /// Its description.
+            /// The description of this point.
             #[must_use]
             pub fn words(self) -> &'static str {
                 match self {
@@ -214,7 +214,7 @@ pub struct Table {
 }
 
 impl Reached {
-    /// How often it was reached.
+    /// How often `point` was reached.
     #[must_use]
     pub fn count(&self, point: CoveragePoint) -> u64 {
         self.0.get(&point).copied().unwrap_or(0)
@@ -277,10 +277,10 @@ pub(crate) struct CoverageTracker {
     pub(crate) reached: Reached,
     members: Vec<Seen>,
     churn: churn::Churn,
-    /// The candidates of each election.
+    /// The first candidate of each election.
     candidates: BTreeMap<(GroupId, Term), usize>,
     applied: BTreeSet<(GroupId, SessionId, Seq)>,
-    /// The last membership that was committed, of groups that had another than the first.
+    /// The last committed membership of each group whose membership has changed.
     shapes: BTreeMap<GroupId, Membership>,
 }
 
@@ -289,7 +289,8 @@ pub(crate) struct CoverageTracker {
 struct Seen {
     /// The observations of its current process.
     alive: Life,
-    /// The sessions that it opened, by the numbers of the attempts. It needs two in each group.
+    /// The nonces of its attempts to open a session, by group. A member normally needs two sessions
+    /// per group.
     openings: BTreeMap<GroupId, BTreeSet<u64>>,
 }
 
@@ -302,8 +303,7 @@ struct Life {
     receiving: BTreeMap<GroupId, SnapshotId>,
     sending: BTreeMap<SnapshotId, u64>,
     restores: BTreeMap<GroupId, Term>,
-    /// Groups whose last membership in this member's log is joint, and those in which it has no
-    /// vote.
+    /// The groups whose latest membership in this member's log is joint, with that entry's index.
     joint: BTreeMap<GroupId, LogIndex>,
     outside: BTreeSet<GroupId>,
     targeted: targeted::Life,
@@ -318,22 +318,22 @@ impl CoverageTracker {
         self.reached.add(point);
     }
 
-    /// A member that sends a snapshot.
+    /// Finds a member that is sending a snapshot.
     pub(crate) fn sender(&self) -> Option<usize> {
         self.members.iter().position(|seen| !seen.alive.sending.is_empty())
     }
 
-    /// A member that receives a snapshot.
+    /// Finds a member that is receiving a snapshot.
     pub(crate) fn receiver(&self) -> Option<usize> {
         self.members.iter().position(|seen| !seen.alive.receiving.is_empty())
     }
 
-    /// A member that votes for itself with the last batch of its log.
+    /// Finds a member whose latest WAL batch holds a vote for itself.
     pub(crate) fn candidate(&self) -> Option<usize> {
         self.members.iter().position(|seen| seen.alive.stands)
     }
 
-    /// How many others have spoken with a member's present process, and will know it again.
+    /// The number of other members that have connected to this member's current process.
     pub(crate) fn known_to(&self, member: usize) -> usize {
         self.members[member].alive.known_to.len()
     }
@@ -348,7 +348,7 @@ impl CoverageTracker {
         self.reached.add_if(CoveragePoint::StoreBehindLog, behind);
     }
 
-    /// A process ends, whichever way.
+    /// Observes the end of a process, whatever the cause.
     pub(crate) fn on_death(&mut self, me: usize, starting: bool, founded: bool) {
         let Some(seen) = self.members.get_mut(me) else { return };
         let life = std::mem::take(&mut seen.alive);
@@ -358,7 +358,7 @@ impl CoverageTracker {
         self.reached.add_if(CoveragePoint::SenderInterrupted, !life.sending.is_empty());
     }
 
-    /// A message goes out.
+    /// Observes an outgoing message.
     pub(crate) fn on_send(&mut self, me: usize, message: &Message) {
         let reached = &mut self.reached;
         match message {
@@ -512,7 +512,7 @@ impl CoverageTracker {
         let life = &mut self.members[me].alive;
         let changes = entries.iter().filter(|entry| matches!(entry.body, EntryBody::Membership(_)));
         self.reached.add_if(CoveragePoint::VotersChangedTwice, changes.count() > 1);
-        // A joint configuration that is overwritten is over.
+        // Overwriting the entry of a joint configuration cancels that change.
         if life.joint.get(&group).is_some_and(|at| entries[0].index <= *at) {
             life.joint.remove(&group);
             self.reached.add(CoveragePoint::ChangeTruncated);
@@ -626,7 +626,7 @@ impl CoverageTracker {
         }
     }
 
-    /// A call has failed.
+    /// Observes a failed call.
     pub(crate) fn on_failure(&mut self, failure: &Failure) {
         match failure {
             Failure::OutcomeUnknown => self.reached.add(CoveragePoint::OutcomeUnknown),
@@ -724,7 +724,7 @@ impl CoverageTracker {
         }
     }
 
-    /// A member stops for good.
+    /// Observes a member's halt.
     pub(crate) fn on_halt(&mut self, halt: &Halt) {
         let point = match halt {
             Halt::Log { problem } if problem.contains("no space") => CoveragePoint::DiskFull,

@@ -1,4 +1,4 @@
-//! Coverage points of the targeted scenarios ([`Scenario`](crate::plan::Sought)): bug-prone
+//! Coverage points of the targeted scenarios ([`Scenario`](crate::plan::Scenario)): bug-prone
 //! situations that rarely arise by chance.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,15 +11,15 @@ use super::{CoveragePoint, CoverageTracker};
 /// The observations of one process.
 #[derive(Debug, Default)]
 pub(super) struct Life {
-    /// The last registry change that it appended as leader, while that is not known to be
-    /// committed.
+    /// The index of the last registry change that the process appended as leader, until that index
+    /// is applied.
     writes: Option<LogIndex>,
-    /// It has lost the leadership since.
+    /// True if the process has lost the leadership since it appended that change.
     is_unseated: bool,
     /// The last reported leader term, by group.
     terms: BTreeMap<GroupId, Term>,
-    /// Snapshots that its store has as a whole and has not installed, with the term in which they
-    /// came.
+    /// The groups with a snapshot that is fully received but not yet installed, each with the term
+    /// in which the snapshot arrived.
     installing: BTreeMap<GroupId, Term>,
     alive: BTreeSet<MemberId>,
 }
@@ -38,12 +38,12 @@ impl CoverageTracker {
         self.members[machine].alive.targeted.installing.contains_key(&group)
     }
 
-    /// Whether the process on a machine takes itself for a group's leader.
+    /// Whether the process on a machine considers itself the leader of a group.
     pub(crate) fn leads(&self, machine: usize, group: GroupId) -> bool {
         self.members[machine].alive.leads.contains_key(&group)
     }
 
-    /// Entries go to a member's log.
+    /// Observes entries that are appended to a member's Raft log.
     pub(super) fn seek_in_entries(&mut self, me: usize, group: GroupId, entries: &[Entry]) {
         let life = &mut self.members[me].alive;
         let changes = |entry: &&Entry| matches!(entry.body, EntryBody::Data(_));
@@ -62,7 +62,7 @@ impl CoverageTracker {
         self.reached.add_if(CoveragePoint::SnapshotOvertaken, is_overtaken);
     }
 
-    /// A member's store is given a group's entries up to this one.
+    /// Observes that a member's store is given a group's entries up to `last`.
     pub(super) fn seek_in_applied(&mut self, me: usize, group: GroupId, last: LogIndex) {
         let targeted = &mut self.members[me].alive.targeted;
         if group == GroupId::DIRECTORY && targeted.writes.is_some_and(|index| index <= last) {
@@ -70,19 +70,20 @@ impl CoverageTracker {
         }
     }
 
-    /// A member's store is given the last part of a snapshot.
+    /// Observes that a member's store is given the last chunk of a snapshot.
     pub(super) fn on_whole_snapshot(&mut self, me: usize, group: GroupId) {
         let targeted = &mut self.members[me].alive.targeted;
         let term = targeted.terms.get(&group).copied().unwrap_or_default();
         targeted.installing.insert(group, term);
     }
 
-    /// It has installed it.
+    /// Observes that a member's store has installed a snapshot.
     pub(super) fn on_installed(&mut self, me: usize, group: GroupId) {
         self.members[me].alive.targeted.installing.remove(&group);
     }
 
-    /// A member learns of a leader. `leads` is true if it is that leader.
+    /// Observes a leader change that a member reports. `leads` is true if that member is the
+    /// leader.
     pub(super) fn seek_in_leaders(&mut self, me: usize, group: GroupId, term: Term, leads: bool) {
         let targeted = &mut self.members[me].alive.targeted;
         targeted.terms.insert(group, term);
@@ -94,7 +95,7 @@ impl CoverageTracker {
         self.reached.add_if(CoveragePoint::DirectorReturned, returns);
     }
 
-    /// A member thinks that these are alive.
+    /// Observes the set of members that a member considers alive.
     pub(crate) fn on_alive(&mut self, me: usize, alive: &BTreeSet<MemberId>) {
         let before = &mut self.members[me].alive.targeted.alive;
         let swapped = !before.is_subset(alive) && !alive.is_subset(before);

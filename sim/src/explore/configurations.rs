@@ -1,5 +1,5 @@
-//! The bounds that are searched: by `cargo run --release -p sim --bin explore`, and the quick ones
-//! by a test.
+//! The bounds to search. `cargo run --release -p sim --bin explore` searches all of them, and a
+//! test searches the quick ones.
 
 use super::{Bounds, Start, Times};
 
@@ -10,13 +10,13 @@ pub struct Configuration {
     pub name: &'static str,
     /// A short description.
     pub about: &'static str,
-    /// Whether it takes seconds only.
+    /// Whether the search finishes in seconds.
     pub quick: bool,
     /// The bounds.
     pub bounds: Bounds,
 }
 
-/// All of them.
+/// All configurations.
 #[must_use]
 pub fn configurations() -> Vec<Configuration> {
     let times = Times { timeouts: 2, ..Times::CALM };
@@ -28,8 +28,8 @@ pub fn configurations() -> Vec<Configuration> {
         append_entries: 1024,
         times,
     };
-    // Figure 3.7 of the dissertation at (b), without the two servers that only follow: the first
-    // has an entry of term 2, the third one of term 3, and both were leaders.
+    // Figure 3.7(b) of Ongaro's dissertation, without the two servers that only follow. The first
+    // replica has an entry of term 2, the third has one of term 3, and both were leaders.
     let crossed = |log: &[u64]| Start { term: 3, log: log.to_vec() };
     let crossed = Bounds {
         start: vec![crossed(&[2]), crossed(&[]), crossed(&[3])],

@@ -13,7 +13,7 @@ pub(super) struct Past {
     /// Every entry that some replica has considered committed, from index 1, with the term of the
     /// first such replica.
     committed: Vec<(Entry, Term)>,
-    /// The reads asked for, and how much was committed then.
+    /// The requested reads, each with the last committed index at the time of the request.
     reads: Vec<(u64, LogIndex)>,
 }
 
@@ -24,9 +24,9 @@ pub(super) struct Seen<'a> {
     pub(super) term: Term,
     pub(super) leads: bool,
     pub(super) commit: LogIndex,
-    /// Its log in memory...
+    /// The replica's log in memory.
     pub(super) log: &'a Held,
-    /// ... and on its disk.
+    /// The replica's log on disk.
     pub(super) disk: &'a Held,
 }
 
@@ -47,7 +47,7 @@ impl Past {
         self.check_durable(all)
     }
 
-    /// A read is asked for.
+    /// Records that a read was requested.
     pub(super) fn on_read(&mut self, read: u64) {
         self.reads.push((read, self.last_committed()));
     }
@@ -63,7 +63,7 @@ impl Past {
         }
     }
 
-    /// ELECT: one leader a term, for all time.
+    /// ELECT: each term has at most one leader.
     fn on_leader(&mut self, seen: &Seen<'_>) -> Result<(), String> {
         match self.leaders.binary_search_by_key(&seen.term, |leader| leader.0) {
             Ok(place) if self.leaders[place].1 != seen.id => {
@@ -98,8 +98,8 @@ impl Past {
         Ok(())
     }
 
-    /// LEDGER: a leader has everything that was committed in the terms before its own (section
-    /// 3.6.3).
+    /// LEDGER: a leader has every entry that was committed in its own or an earlier term
+    /// (dissertation, section 3.6.3).
     fn check_leader(&self, leader: &Seen<'_>) -> Result<(), String> {
         for (entry, term) in &self.committed {
             let has =
@@ -135,8 +135,8 @@ impl Past {
     }
 }
 
-/// MATCH: where two logs have an entry of the same index and term, they are equal up to there
-/// (section 3.5).
+/// MATCH: if two logs have an entry with the same index and term, they are equal up to that entry
+/// (dissertation, section 3.5).
 pub(super) fn check_match(one: &Held, other: &Held) -> Result<(), String> {
     let cut = one.cut_index.max(other.cut_index);
     let common: Vec<(&Entry, &Entry)> = one

@@ -1,9 +1,8 @@
-//! One replica with its disk and its store: everything that a step of it depends on, and nothing
-//! else.
+//! One replica with its disk and its store: exactly the state on which its steps depend.
 //!
-//! A step mirrors one turn of `ring_core::node` for a replica: it handles the input, flushes, puts
-//! the WAL records into one batch, holds acknowledgements until the batch with the replica's latest
-//! record is stored, and passes committed entries to the store.
+//! A step mirrors one turn of `ring_core::node`. It handles the input, flushes, puts the WAL
+//! records into one batch, and passes committed entries to the store. Acknowledgements are held
+//! until the batch with the replica's latest WAL record is durable.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -24,8 +23,7 @@ pub(super) struct Member {
     raft: Raft,
     append_entries: usize,
     disk: Disk,
-    /// Batches that the disk has been given and not stored, oldest first; the first has the
-    /// number 1.
+    /// The WAL batches that are written but not yet durable, oldest first and numbered from 1.
     unstored: VecDeque<Vec<Record>>,
     /// Held acknowledgements, each with the number of the batch that it waits for.
     held: Vec<(u64, Message)>,
@@ -34,7 +32,7 @@ pub(super) struct Member {
     applied: Vec<StoreState>,
 }
 
-/// The state that the WAL records on a disk add up to: a simple model of recovery.
+/// The state that results from replaying the WAL records on a disk: a simple model of recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Disk {
     pub(super) term: Term,
@@ -58,7 +56,7 @@ pub(super) enum Input {
     Deliver(Message),
     /// The deadline passes: an election timeout, or a leader's failed quorum check.
     Timeout,
-    /// A leader's tick.
+    /// A leader's heartbeat timer fires.
     Beat,
     /// The disk reports its oldest pending batch as stored.
     Stored,
@@ -67,9 +65,9 @@ pub(super) enum Input {
     Crash { stored: usize, applied: usize },
     /// An entry with this number is proposed.
     Propose(u8),
-    /// The index for a linearizable read with this number is asked for.
+    /// A read index is requested for the linearizable read with this number.
     Read(u8),
-    /// Leadership is to go to this replica.
+    /// A leadership transfer to this replica is requested.
     Transfer(ReplicaId),
 }
 
@@ -77,14 +75,14 @@ pub(super) enum Input {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sent {
     pub(super) messages: Vec<Message>,
-    /// Reads that may be answered at this index.
+    /// The reads that may be served, each with its read index.
     pub(super) reads: Vec<(u64, LogIndex)>,
 }
 
-/// Where a replica begins.
+/// The initial state of a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Start {
-    /// Its term; it has not voted in it.
+    /// The replica's term, in which it has not voted.
     pub term: u64,
     /// The terms of the entries in its log, none of them known to be committed.
     pub log: Vec<u64>,
@@ -192,7 +190,7 @@ impl Member {
         Ok(Some(sent))
     }
 
-    /// As `Node::absorb`.
+    /// Carries out the replica's effects, as `Node::absorb` does.
     fn absorb(&mut self, fx: Effects, sent: &mut Sent) -> Result<(), String> {
         if !fx.records.is_empty() {
             self.unstored.push_back(fx.records);
@@ -261,9 +259,9 @@ impl Member {
         self.raft = restart((self.id(), self.append_entries), &self.disk, self.store(), fx);
     }
 
-    /// `PROMISE`: an outgoing message must remain true if this member loses power now. Every
-    /// message is checked, because an acknowledgement among the messages that do not wait for the
-    /// disk is a bug.
+    /// `PROMISE`: an outgoing message must remain true if this member loses power now. Messages
+    /// that do not wait for the disk are checked too, because an acknowledgement among them is a
+    /// bug.
     fn check_acknowledgement(&self, message: &Message) -> Result<(), String> {
         let Disk { term, vote, log } = &self.disk;
         if *term > message.term {
@@ -344,7 +342,7 @@ impl Member {
         self.unstored.len()
     }
 
-    /// Entries that a power cut can take from the store.
+    /// The number of applied entries that the store can lose in a power cut.
     pub(super) fn unsynced(&self) -> usize {
         self.applied.len() - 1
     }
@@ -384,7 +382,7 @@ impl Held {
         self.entries.iter().find(|entry| entry.index == index)
     }
 
-    /// Entries replace whatever stood at the first one's index and after it.
+    /// Appends entries, replacing those at and after the index of the first one.
     fn on_entries(&mut self, entries: Vec<Entry>) {
         let first = entries.first().expect("a record has entries").index;
         self.entries.retain(|entry| entry.index < first);

@@ -9,24 +9,31 @@
 //! | `table.rs` | interning of values as numeric ids |
 //! | `configurations.rs` | the bounds that are searched |
 //!
-//! In each state any event may come next: a message in flight is delivered, and may stay in flight
-//! as a duplicate; a disk stores its oldest batch and reports it; a timeout fires; the power fails,
-//! keeping any part of the unstored data; a leader ticks, or gets a proposal, a read or a
-//! leadership transfer. The search is breadth-first, so the path to a violation is a shortest one.
+//! In each state, any of these events may come next:
+//!
+//! - A message in flight is delivered, and may stay in flight as a duplicate.
+//! - A disk makes its oldest batch durable and reports it.
+//! - A timeout fires.
+//! - The power fails, and any prefix of the unsynced data survives.
+//! - A replica gets a read.
+//! - A leader sends heartbeats, or gets a proposal or a leadership transfer.
+//!
+//! The search is breadth-first, so the path to a violation is a shortest one.
 //!
 //! These reductions keep the search small enough to be exhaustive:
 //!
 //! - *The real code runs once for each distinct pair of replica state and input.* Global states are
 //!   tuples of interned ids.
 //! - *Timeouts have zero length*: every deadline is always due, and the search chooses when it
-//!   fires. A replica therefore never assumes a live leader, and considers votes and pre-votes that
-//!   it would otherwise refuse. Message loss covers the refusal.
+//!   fires. A replica therefore never assumes a live leader, and considers vote and pre-vote
+//!   requests that it would otherwise refuse. The search still covers such a refusal, as the loss
+//!   of the request.
 //! - *A lost message is one that stays in flight forever.* At most [`Bounds::in_flight`] messages
 //!   are in flight. When a step exceeds that, each way to drop the surplus is a separate state.
 //!   Equal messages count as one.
-//! - A message that would have no effect is not delivered, and one that can never have an effect (a
-//!   response of a term older than the receiver's durable term) is dropped. The state without it
-//!   can do nothing that the state with it cannot.
+//! - A message that would have no effect is not delivered. A message that can never have an effect
+//!   (a response from a term older than the receiver's durable term) is dropped. Neither rule hides
+//!   a reachable replica state.
 //! - When all replicas start in the same state, the first replica acts first. The other cases are
 //!   symmetric.
 
@@ -43,18 +50,18 @@ pub use configurations::{Configuration, configurations};
 pub use member::Start;
 use search::Search;
 
-/// How far the search goes.
+/// The bounds of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// The replicas, all of them voters, and where they begin.
+    /// The initial state of each replica. All replicas are voters.
     pub start: Vec<Start>,
-    /// No replica gets into a term beyond this one.
+    /// The highest term that a replica may reach.
     pub term: u64,
     /// Maximum messages in flight.
     pub in_flight: usize,
     /// Maximum WAL batches that a disk has received but not yet made durable.
     pub unstored: usize,
-    /// Entries in one append.
+    /// Maximum entries in one append.
     pub append_entries: usize,
     /// How often each event may happen on one path.
     pub times: Times,
@@ -69,12 +76,12 @@ pub struct Times {
     pub crashes: u8,
     /// Messages that are delivered and stay in flight.
     pub repeats: u8,
-    /// Leader ticks. If this and `reads` are both 0, all heartbeats are dropped, including a new
-    /// leader's first ones.
+    /// Expiries of a leader's heartbeat timer. If this and `reads` are both 0, all heartbeats are
+    /// dropped, including a new leader's first ones.
     pub beats: u8,
     /// Entries proposed.
     pub proposals: u8,
-    /// Reads asked for.
+    /// Reads requested.
     pub reads: u8,
     /// Leadership transfers.
     pub transfers: u8,

@@ -1,4 +1,4 @@
-//! The search itself: states as tuples of numbers, breadth first.
+//! The breadth-first search, over states that are tuples of interned ids.
 
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
@@ -31,7 +31,7 @@ pub(super) struct Frontier {
 /// An event at one replica.
 #[derive(Clone, Copy, Debug)]
 struct Action {
-    /// The place of the replica.
+    /// The replica's index in `State::members`.
     at: usize,
     input: u32,
     /// The message that arrives, if one does.
@@ -90,7 +90,7 @@ struct Flying {
     beyond: bool,
 }
 
-/// A run of the code that led to something, was impossible, or went wrong.
+/// The result of a replica's step: its outcome, `None` if the input was impossible, or a violation.
 type Run = Result<Option<Rc<Outcome>>, String>;
 
 /// A search under way.
@@ -105,7 +105,8 @@ pub(super) struct Search<'a> {
     flying: Vec<Flying>,
     pasts: Table<Past>,
     runs: HashMap<(u32, u32), Run, QuickBuilder>,
-    /// The past that follows: by the replicas' faces, which of them changed, the past before.
+    /// A cache of `check_step`. It maps the `Face` ids of all replicas, the previous `Past` and the
+    /// changed replica to the next `Past`.
     checked: HashMap<Vec<u32>, u32, QuickBuilder>,
     matched: HashSet<(u32, u32), QuickBuilder>,
     visited: HashSet<u128, QuickBuilder>,
@@ -115,7 +116,7 @@ pub(super) struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    /// At the first state.
+    /// Creates a search that has visited only the initial state.
     pub(super) fn new(bounds: &'a Bounds) -> Self {
         let mut search = Self {
             bounds,
@@ -314,7 +315,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// A step of a replica, looked up or run.
+    /// Runs a step of a replica, or returns its cached result.
     fn run(&mut self, member: u32, input: u32) -> Run {
         if let Some(run) = self.runs.get(&(member, input)) {
             return run.clone();
@@ -396,7 +397,7 @@ impl<'a> Search<'a> {
         flying.beyond || flying.dead_after.is_some_and(|term| disk_term > term)
     }
 
-    /// The past of a state in which one replica is another than before.
+    /// Checks the invariants after one replica's step, and returns the id of the resulting `Past`.
     fn check_step(
         &mut self,
         state: &State,
@@ -457,7 +458,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The way to a state and one step on.
+    /// Reports a violation, with the path to state `number` followed by the action `last`.
     fn broken(&self, mut number: u32, last: &Action, what: String) -> Broken {
         let mut steps = vec![self.describe(last.at, last.input, last.repeated)];
         while number != 0 {
@@ -496,7 +497,7 @@ impl State {
         frontier.count += 1;
     }
 
-    /// The next state and its number.
+    /// Reads the next state of a frontier into `self`, and returns its number.
     fn read(&mut self, words: &mut impl Iterator<Item = u32>, replicas: usize) -> Option<u32> {
         let number = words.next()?;
         let mut word = || words.next().expect("states are whole");
@@ -516,7 +517,7 @@ impl Frontier {
     }
 }
 
-/// How often it may happen after it happened once more; none when it may not.
+/// An event's remaining budget after one more occurrence, or `None` if the budget is spent.
 fn less(times: u8) -> Option<u8> {
     match times {
         Times::ANY => Some(times),
@@ -524,8 +525,9 @@ fn less(times: u8) -> Option<u8> {
     }
 }
 
-/// The term after which a receiver ignores a message, if any: see `Raft::answer_lower_term`. A
-/// pre-vote response carries the requested term or, if it denies, the voter's own.
+/// The highest term in which the receiver may act on a message, if there is a bound: see
+/// `Raft::answer_lower_term`. A pre-vote response carries the requested term or, if it denies, the
+/// voter's own.
 fn dead_after(message: &Message) -> Option<u64> {
     match message.body {
         Body::PreVoteAnswer { .. } => Some(message.term.0.saturating_sub(1)),

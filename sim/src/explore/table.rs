@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 use std::rc::Rc;
 
-/// Things by number, and numbers by thing.
+/// A two-way map between values and their ids.
 #[derive(Debug)]
 pub(super) struct Table<T> {
     numbers: HashMap<Rc<T>, u32>,
@@ -16,7 +16,7 @@ impl<T: Eq + Hash> Table<T> {
         Self { numbers: HashMap::new(), things: Vec::new() }
     }
 
-    /// The number of a thing.
+    /// Returns the id of a value, and assigns one if the value is new.
     pub(super) fn number(&mut self, thing: T) -> u32 {
         if let Some(&number) = self.numbers.get(&thing) {
             return number;
@@ -28,7 +28,7 @@ impl<T: Eq + Hash> Table<T> {
         number
     }
 
-    /// The thing that has a number.
+    /// Returns the value with this id.
     pub(super) fn thing(&self, number: u32) -> &Rc<T> {
         &self.things[place(number)]
     }
@@ -38,7 +38,7 @@ impl<T: Eq + Hash> Table<T> {
     }
 }
 
-/// A number as a place in a list.
+/// Converts an id to an index.
 pub(super) fn place(number: u32) -> usize {
     usize::try_from(number).expect("usize has at least 32 bits")
 }
@@ -54,13 +54,13 @@ pub(super) fn fingerprint(words: &[u32]) -> u128 {
     u128::from(mix(low, 0xa076_1d64_78bd_642f)) << 64 | u128::from(mix(high, 0xe703_7ed1_a0b4_28db))
 }
 
-/// A bijection for an odd factor: nothing is lost from word to word.
+/// Mixes bits. With an odd factor this is a bijection, so it loses no information.
 fn mix(bits: u64, factor: u64) -> u64 {
     let bits = (bits ^ bits >> 32).wrapping_mul(factor);
     bits ^ bits >> 29
 }
 
-/// For keys that are made of a few numbers.
+/// A fast hasher for keys that consist of a few integers.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Quick(u64);
 
@@ -84,7 +84,7 @@ impl Hasher for Quick {
     }
 
     fn write_u128(&mut self, word: u128) {
-        // Mixed already.
+        // A `u128` key is a fingerprint, which is already mixed.
         self.0 ^= u64::try_from(word & u128::from(u64::MAX)).expect("the lower half");
     }
 }

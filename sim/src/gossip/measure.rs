@@ -14,15 +14,15 @@ use super::world::{Sent, World, config, id_of};
 /// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// How many members.
+    /// The number of members.
     pub members: usize,
-    /// The seed of everything.
+    /// The seed of all random choices.
     pub seed: u64,
-    /// Datagrams lost, in 1,000, in all phases but birth and quiet.
+    /// Datagrams lost per 1,000, after the startup and quiet phases.
     pub loss: u64,
     /// Crashes to measure.
     pub crashes: usize,
-    /// Virtual time of the long phase, in which a process stalls again and again.
+    /// The virtual duration of the long phase, in which one process stalls repeatedly.
     pub long: Duration,
     /// The longest stall of that process. A stall longer than the suspicion timeout may get it
     /// declared dead.
@@ -30,9 +30,9 @@ pub struct Options {
     /// Quiet periods before traffic is measured. After as many periods as there are members, each
     /// has met every other.
     pub warm: usize,
-    /// Whether half of the members are cut off for a while at the end.
+    /// Whether the run ends with a temporary split of the cluster into two halves.
     pub split: bool,
-    /// The machines' configuration.
+    /// The configuration of each failure detector.
     pub config: Config,
 }
 
@@ -57,19 +57,19 @@ impl Options {
 /// The measurements of a run. Times are in protocol periods.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// How many members.
+    /// The number of members.
     pub members: usize,
-    /// From the start of all until all saw all.
+    /// The time from startup until all members saw each other; `None` if they never did.
     pub birth: Option<f64>,
-    /// In a quiet cluster.
+    /// The traffic in a cluster without faults.
     pub quiet: Traffic,
-    /// With loss, and a process that stalls.
+    /// The traffic in the long phase, with datagram loss and a stalling process.
     pub busy: Traffic,
-    /// Each crash.
+    /// The detection times of each crash.
     pub crashes: Vec<Crash>,
     /// Member-hours of the long phase.
     pub member_hours: f64,
-    /// Suspicions of members that ran, in the long phase.
+    /// Suspicions of live members in the long phase.
     pub suspicions: usize,
     /// Healthy members that were declared dead in the long phase.
     pub false_deaths: usize,
@@ -89,27 +89,27 @@ pub struct Traffic {
     pub datagrams: f64,
     /// Bytes of datagrams without authentication, with UDP and IPv4 headers.
     pub plain: f64,
-    /// The same as it is sent with keys: sealed.
+    /// The same bytes plus the overhead of sealing, as sent when keys are configured.
     pub sealed: f64,
-    /// Bytes of comparisons.
+    /// Bytes of the messages with which members compare their views.
     pub sync: f64,
 }
 
-/// One crash.
+/// The detection times of one crash.
 #[derive(Clone, Copy, Debug)]
 pub struct Crash {
     /// From the crash to the first suspicion.
     pub suspected: f64,
-    /// From the crash until the first member declares it dead.
+    /// From the crash until the first member declares the crashed one dead.
     pub buried: f64,
     /// From the first such declaration to the last.
     pub known: f64,
 }
 
-/// UDP over IPv4.
+/// The size of the UDP and IPv4 headers, in bytes.
 const HEADERS: u64 = 28;
 
-/// Runs a cluster through its life.
+/// Runs a cluster through all phases and returns the measurements.
 ///
 /// # Panics
 /// An invariant is violated.
@@ -160,7 +160,8 @@ impl Runner<'_> {
         time.as_secs_f64() / self.period.as_secs_f64()
     }
 
-    /// All start within a period and know three of them.
+    /// Starts all members within one period, with the first three as seeds. Returns the periods
+    /// until all see each other.
     fn birth(&mut self) -> Option<f64> {
         let share = self.period / u32::try_from(self.options.members).unwrap_or(u32::MAX);
         for place in 0..self.options.members {
@@ -236,7 +237,7 @@ impl Runner<'_> {
         })
     }
 
-    /// A long time with loss, in which one process stops again and again.
+    /// Runs the long phase, in which datagrams are lost and one process stalls repeatedly.
     fn long(&mut self) -> Long {
         self.world.sent = Sent::default();
         let begun = self.world.now;
@@ -335,7 +336,7 @@ impl Report {
         misses
     }
 
-    /// 3 * log2(n) periods.
+    /// The goal for the time in which all members learn of a death: 3 * log2(n) periods.
     fn known_aim(&self) -> f64 {
         3.0 * float(len_u64(self.members)).log2()
     }

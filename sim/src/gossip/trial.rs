@@ -10,9 +10,9 @@
 //! | MEMBER | no incarnation decreases; no member that has long been reachable is declared dead |
 //! | GHOST | a member that all know to be dead is not added again |
 //! | MERGE | no node of another cluster becomes a member |
-//! | LIVE | healed, all that run see exactly each other within a bounded time |
-//! | TOMB | of a dead member all know the latest incarnation in the end |
-//! | crash | the invariants of the machine, which it asserts itself |
+//! | LIVE | after healing, the running members see exactly each other within a bounded time |
+//! | TOMB | all members eventually agree on the last incarnation of a dead member |
+//! | crash | the failure detector's own assertions hold |
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -47,20 +47,21 @@ fn live(seed: u64) -> Result<(), String> {
 struct Trial {
     world: World,
     members: usize,
-    /// Since when a member runs, and can be heard by all, without a break.
+    /// For each member, the time since which it has been continuously running and reachable.
     sound: Vec<Instant>,
     /// For each former member, the time since which no member considers it present.
     gone: BTreeMap<MemberId, Instant>,
-    /// From when until when a process was stopped last.
+    /// For each member, the start and end of its latest stall.
     stopped: Vec<(Instant, Instant)>,
 }
 
 const PERIOD: Duration = Duration::from_secs(1);
-/// A suspicion of a member that was not sound is over by then, and so is the news of it.
+/// How long a member must have been running and reachable before a report of its death is a
+/// violation. By then, earlier suspicions and the gossip about them have ended.
 const SOUND: Duration = Duration::from_secs(60);
 /// The time after which no earlier datagram is still in flight.
 const COLD: Duration = Duration::from_secs(10);
-/// Healed clusters agree within.
+/// The time within which the members of a healed cluster must agree.
 const SETTLED: Duration = Duration::from_secs(300);
 const OTHER: ClusterId = ClusterId(2);
 
@@ -78,7 +79,7 @@ impl Trial {
         }
     }
 
-    /// In one of three runs the seeds come last.
+    /// Starts all members. In one run of three, the seed members start last.
     fn begin(&mut self) -> Result<(), String> {
         let seeds = [0, 1];
         for place in 0..self.members {
@@ -132,7 +133,7 @@ impl Trial {
         }
     }
 
-    /// Marks all members as disturbed, because a fault of some affects all.
+    /// Resets `sound` for all members, because a fault of some affects all.
     fn disturbed(&mut self) {
         self.sound.fill(self.world.now);
     }
@@ -195,7 +196,7 @@ impl Trial {
         }
     }
 
-    /// The members of this cluster that run, but for one.
+    /// The live members of this cluster, except `but`.
     fn others(&self, but: usize) -> impl Iterator<Item = usize> {
         (0..self.members).filter(move |&place| {
             let ours = self.world.cluster(place) == config().cluster;
@@ -238,7 +239,7 @@ impl Trial {
             self.disturbed();
         }
         for place in 0..self.members {
-            // A process that was stopped is not sound before it has read what waits for it.
+            // A stalled process counts as reachable only after it has read its queued datagrams.
             if self.stopped[place].1 >= self.world.now
                 || self.world.is_alive(place) != self.world.is_up(place)
             {

@@ -1,4 +1,4 @@
-//! The network and the processes.
+//! The simulated network and processes of the failure detectors.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -12,16 +12,17 @@ use ring_core::membership::{
 use ring_core::rng::Rng;
 use ring_core::time::Instant;
 
-/// A network of failure detectors. Members are numbered from 0; their ids from 1.
+/// A network of failure detectors. A member is identified by its `place`, an index from 0 that also
+/// determines its address.
 #[derive(Debug)]
 pub struct World {
     /// Virtual time, the same for all members.
     pub now: Instant,
-    /// Datagrams lost, in 1,000.
+    /// Datagrams lost per 1,000.
     pub loss: u64,
-    /// Datagrams that come twice, in 1,000.
+    /// Datagrams duplicated per 1,000.
     pub repeats: u64,
-    /// How long a datagram takes: from, to.
+    /// The minimum and maximum latency of a datagram.
     pub delay: (Duration, Duration),
     /// Members from this position on are cut off from those before it.
     pub split: Option<usize>,
@@ -29,7 +30,7 @@ pub struct World {
     pub events: Vec<(Instant, usize, Event)>,
     /// The violations found.
     pub violations: Vec<String>,
-    /// Datagrams, their bytes, and the bytes of comparisons since it was last set to zero.
+    /// The traffic since the counters were last reset.
     pub sent: Sent,
     config: Config,
     hosts: Vec<Host>,
@@ -44,9 +45,9 @@ pub struct World {
 pub struct Sent {
     /// Datagrams.
     pub datagrams: u64,
-    /// Bytes in datagrams, as the machine made them.
+    /// Bytes in datagrams, without UDP and IP headers or authentication.
     pub bytes: u64,
-    /// Bytes of comparisons, on streams.
+    /// Bytes of the messages with which members compare their views, sent over connections.
     pub sync_bytes: u64,
 }
 
@@ -77,7 +78,7 @@ enum Happening {
         from: usize,
         bytes: Vec<u8>,
     },
-    /// Over a connection between two members that know each other's ids and cluster.
+    /// A view comparison message, on a connection whose ends know each other's id and cluster.
     Sync {
         to: MemberId,
         from: MemberId,
@@ -119,7 +120,7 @@ impl World {
         self.hosts.len()
     }
 
-    /// True before the first was started.
+    /// True if no member was ever started.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.hosts.is_empty()
@@ -131,7 +132,7 @@ impl World {
         &self.hosts[place].machine
     }
 
-    /// True if its process runs.
+    /// True if the process at `place` is running and not stopped.
     #[must_use]
     pub fn is_up(&self, place: usize) -> bool {
         self.hosts[place].run == Run::Up
@@ -148,13 +149,13 @@ impl World {
         self.hosts[place].id
     }
 
-    /// Its cluster.
+    /// The cluster of the member at `place`.
     #[must_use]
     pub fn cluster(&self, place: usize) -> ClusterId {
         self.hosts[place].cluster
     }
 
-    /// True if its process runs, or is stopped and will go on.
+    /// True if the process at `place` is running or temporarily stopped.
     #[must_use]
     pub fn is_alive(&self, place: usize) -> bool {
         self.hosts[place].run != Run::Dead
@@ -267,7 +268,7 @@ impl World {
         })
     }
 
-    /// Checks every invariant of every machine.
+    /// Checks the invariants of every failure detector.
     pub fn check(&self) {
         self.hosts.iter().for_each(|host| host.machine.check());
     }
@@ -295,7 +296,7 @@ impl World {
             Happening::Sync { to, from, bytes } => self.compare(to, from, bytes),
             Happening::Wake(place) => self.wake(place),
             Happening::Resume(place) => {
-                // It may have been woken, and stopped again.
+                // The process may have been resumed early and stopped again.
                 if self.hosts[place].run == (Run::Stopped { until: now }) {
                     self.resume(place);
                 }
@@ -303,7 +304,7 @@ impl World {
         }
     }
 
-    /// A message of a comparison comes, if its receiver is still the one that shook hands.
+    /// Delivers a view comparison message, unless another member has replaced its receiver.
     fn compare(&mut self, to: MemberId, from: MemberId, bytes: Vec<u8>) {
         let (now, place) = (self.now, place_of(to));
         let Some(host) = self.hosts.get_mut(place).filter(|host| host.id == to) else { return };
@@ -335,7 +336,7 @@ impl World {
         }
     }
 
-    /// The timer may be seen before or after what waits in the socket.
+    /// Resumes a process. Its timer fires either before or after it reads its queued datagrams.
     fn resume(&mut self, place: usize) {
         self.hosts[place].run = Run::Up;
         let timer_first = self.rng.chance(1, 2);
@@ -426,7 +427,7 @@ pub fn id_of(place: usize) -> MemberId {
 /// Ids are as long as random ones, because their encoded size affects the measurements.
 const FIRST_ID: u64 = 0xA000_0000_0000_0001;
 
-/// How far the ids of members that follow each other at one place are apart.
+/// The difference between the ids of successive members at one place.
 const NEXT_OWNER: u64 = 1_000_000;
 
 fn place_of(id: MemberId) -> usize {

@@ -10,7 +10,8 @@ use crate::plan::{Origin, partition_of};
 use crate::world::net::nanos;
 
 impl Plan {
-    /// A plan about transactions or topics that also has operators, holders and expiring keys.
+    /// A plan with transactions or topics, plus clients that take backups. Some plans also have
+    /// lease holders and expiring keys.
     #[must_use]
     pub fn backups(seed: u64) -> Self {
         let rng = &mut Rng::new(seed).fork(90);
@@ -50,8 +51,8 @@ impl Plan {
     }
 
     /// The plan of a cluster that one machine restores from this cluster's data. Others join it,
-    /// processes die, and the initial member may leave. The bank and the pipeline can continue only
-    /// if all transactions are whole.
+    /// processes die, and the initial member may leave. The transaction and topic workloads
+    /// continue only if the restored data has no incomplete transaction.
     pub(crate) fn restored(&self, origin: Origin) -> Self {
         let is_whole = origin != Origin::TooFewDisks;
         let rng = &mut Rng::new(self.seed).fork(93);

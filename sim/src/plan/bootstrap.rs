@@ -27,8 +27,8 @@ impl Birth {
         Self { told: vec![vec![0]; machines] }
     }
 
-    /// Generates the expected number of machines, or some more, with varied join lists that all
-    /// lead to one machine.
+    /// Generates the join lists of the expected number of machines, or of some more. The lists
+    /// vary, but all lead to one machine.
     pub(super) fn draw(plan: &Plan, rng: &mut Rng) -> Self {
         let more = match rng.below(3) {
             0 => 0,
@@ -46,9 +46,9 @@ impl Birth {
         let mut told = |machine: usize| {
             let place = core.iter().position(|one| *one == machine);
             match (kind, place) {
-                // Everyone has the same list.
+                // All machines have the same list.
                 (0, _) => core.clone(),
-                // Each leads to the one before it.
+                // The lists form a chain: each machine joins the one before it.
                 (1, Some(place)) => vec![core[place.saturating_sub(1)]],
                 (2, _) => vec![core[0]],
                 // The machine to which all lists lead needs no list.
@@ -65,7 +65,8 @@ impl Birth {
     }
 }
 
-/// The faults during peer discovery: short, frequent ones, mainly of the members that decide.
+/// Generates the faults during peer discovery. They are short and frequent, and often hit a member
+/// that has proposed a cluster or holds a proposal.
 pub(super) fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let Some(birth) = &plan.birth else { return Vec::new() };
     let machines = birth.told.len();
@@ -103,7 +104,7 @@ pub(super) fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// A fault of one of them.
+/// Generates a fault of one of the first `machines` machines.
 fn one(machines: usize, rng: &mut Rng) -> Fault {
     let who = match rng.below(4) {
         0 => Who::Proposer,

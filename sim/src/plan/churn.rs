@@ -20,7 +20,7 @@ use crate::world::clock::Nanos;
 /// A membership change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// A machine that is no member gets an empty disk, starts, and joins through these machines.
+    /// A machine that is not a member starts on an empty disk, and joins through these machines.
     Join(usize, Name, Vec<usize>),
     /// A member asks to leave, if at least this number of others stay.
     Leave(Who, usize),
@@ -30,15 +30,14 @@ pub enum Change {
     Bury(Who),
     /// A member's disk is wiped. After this time it joins again through these machines.
     Renew(Who, Nanos, Name, Vec<usize>),
-    /// A machine whose member has left starts again on the directory that it left.
+    /// A machine whose member has left starts again on its old data directory.
     Revive(usize),
-    /// No registry update reaches a machine, while other messages do.
+    /// For this time, a machine receives all messages except registry updates.
     Uninform(usize, Nanos),
-    /// A member asks to leave while some are lost, if every group has a majority. After this time
-    /// it leaves by force, and the absent members are declared lost.
+    /// A member asks to leave while others are lost, provided that every group has a majority.
+    /// After this time it leaves by force, and the absent members are declared lost.
     Abandon(Who, Nanos),
-    /// A member's directory is copied, unless one of its groups is so small that the copy alone
-    /// could decide.
+    /// A member's data directory is copied, unless one of its groups has fewer than three voters.
     Copy(usize),
     /// A machine whose member has left starts on the earlier copy; at most once per run.
     Restore(usize),
@@ -63,7 +62,7 @@ enum Theme {
     Any,
     /// The cluster grows.
     Growth,
-    /// Few stay.
+    /// Most members leave.
     Exodus,
     /// Disks are lost and members replaced.
     Losses,
@@ -91,7 +90,7 @@ pub(super) fn plan(seed: u64) -> Plan {
     plan.timers.replace_after = Duration::from_secs(3 + rng.below(8));
     let is_about_old_tables = Rng::new(seed).fork(22).chance(1, 6);
     if is_about_old_tables {
-        // Few groups, and orders for them one after the other.
+        // With few groups, each one gets several reconfiguration orders in a row.
         plan.shards = plan.shards.min(2);
         plan.limits.moves = 8;
     }
@@ -127,7 +126,7 @@ pub(super) fn plan(seed: u64) -> Plan {
 
 /// Makes the plan bootstrap by peer discovery, with faults.
 fn gather(plan: &mut Plan, rng: &mut Rng) {
-    // Any number of them; where few are expected two sets are there.
+    // Vary the expected number. If it is small, there are enough machines for two clusters.
     let machines = plan.members + plan.spares;
     plan.members = match rng.below(3) {
         0 => 1 + len_usize(rng.below(2)).min(machines - 2),
@@ -150,7 +149,7 @@ fn returns(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     returns.collect()
 }
 
-/// Directories are copied, and one of them is put back when its member has left and is forgotten.
+/// Copies data directories, and restores one copy after its member has left the cluster.
 fn restores(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let machines = len_u64(plan.members + plan.spares);
     let end = crate::world::net::nanos(plan.chaos);
@@ -166,7 +165,7 @@ fn restores(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
             at(end / 6 + rng.below(end / 6), Fault::Churn(Change::Copy(machine)));
         }
         if rng.chance(1, 2) {
-            // Its peers see a start that the copy does not know.
+            // A restart makes the peers see a start counter that is newer than the copy's.
             at(end / 3 + rng.below(end / 8), Fault::Crash(who, 50 * MS));
         }
         at(end / 2, Fault::Churn(Change::Leave(who, 2)));
@@ -205,7 +204,7 @@ fn abandon(plan: &mut Plan, rng: &mut Rng) {
 }
 
 /// Withholds registry updates from one member after another while leaders change constantly. A new
-/// leader may then know only an order that its group has already passed.
+/// leader may then know only an outdated reconfiguration order for its group.
 fn old_tables(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let machines = len_u64(plan.members + plan.spares);
     let end = crate::world::net::nanos(plan.chaos);
@@ -258,7 +257,8 @@ fn faults(plan: &Plan, theme: Theme, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// Joins, and another change every few seconds: for a short plan that has faults of its own.
+/// Generates joins, and another membership change every few seconds, for a short plan that has its
+/// own faults.
 pub(super) fn changes(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let mut faults = joins(plan, rng);
     let mut at = 4 * SECOND + rng.below(3 * SECOND);
@@ -283,8 +283,8 @@ fn joins(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     joins.collect()
 }
 
-/// The addresses through which a machine joins: those of all possible members in random order,
-/// including its own, and a vacant one.
+/// The addresses through which a machine joins, in random order: those of all possible members,
+/// including its own, and sometimes a vacant one.
 fn through(plan: &Plan, rng: &mut Rng) -> Vec<usize> {
     let machines = plan.members + plan.spares;
     let mut all: Vec<usize> = (0..machines).collect();
@@ -307,7 +307,7 @@ fn anyone(plan: &Plan, rng: &mut Rng) -> Who {
 
 fn change(plan: &Plan, theme: Theme, rng: &mut Rng) -> Change {
     let name = if rng.chance(1, 3) { Name::Other } else { Name::Own };
-    // Joining, leaving, leaving and dying, buried, renewed.
+    // The weights of `Join`, `Leave`, `LeaveAndDie`, `Bury` and `Renew`.
     let weights = match theme {
         Theme::Any | Theme::Headless => [3, 3, 1, 1, 3],
         Theme::Uninformed => [4, 4, 0, 0, 2],
@@ -337,8 +337,8 @@ fn change(plan: &Plan, theme: Theme, rng: &mut Rng) -> Change {
     }
 }
 
-/// A concurrent fault: a random one, one of the registry's leader, or an absence long enough for a
-/// member to be declared lost.
+/// Generates a fault to accompany the membership changes: a random one, one of the registry's
+/// leader, or an absence long enough for a member to be declared lost.
 fn disturbance(plan: &Plan, theme: Theme, kinds: &[Kind], rng: &mut Rng) -> Fault {
     let directory = Who::Leader(GroupId::DIRECTORY);
     if matches!(theme, Theme::Headless) || kinds.is_empty() || rng.chance(1, 5) {
@@ -383,7 +383,7 @@ impl Change {
         }
     }
 
-    /// The machines through which one joins, if one does.
+    /// The machines through which a member joins, if this change is a join.
     pub(crate) fn through(&mut self) -> Option<&mut Vec<usize>> {
         match self {
             Self::Join(_, _, through) | Self::Renew(_, _, _, through) => Some(through),
@@ -407,7 +407,7 @@ impl Change {
         }
     }
 
-    /// How long it lasts.
+    /// The duration of the change, if it has one.
     pub(crate) fn long(&mut self) -> Option<&mut Nanos> {
         match self {
             Self::LeaveAndDie(_, long)

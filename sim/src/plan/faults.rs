@@ -45,9 +45,9 @@ pub(super) enum Kind {
     Unreadable,
     Jump,
     Reshape,
-    /// A process dies and is back at once: only where a run is about that.
+    /// A process dies and restarts within about 20 ms. Not in `KINDS`; only specific plans use it.
     Blink,
-    /// Disk and store take much longer than with `Slow`: only where a run is about that.
+    /// Like `Slow`, with a much larger factor. Not in `KINDS`; only specific plans use it.
     Crawl,
 }
 
@@ -85,17 +85,17 @@ pub(super) enum Theme {
     Snapshots,
     /// Leaders that are deposed and do not know it.
     Deposed,
-    /// Changes of membership whose leader goes away.
+    /// Changes of a group's voters, during which its leader crashes or is cut off.
     Changes,
-    /// Members that are back before the slow stores of others have answered them.
+    /// Members that restart before their peers' slow stores have responded to their queries.
     Restarts,
     /// Connections break before a slow disk has synced the entries that they carried, while leaders
     /// compact their logs. A snapshot then ends inside the receiver's log.
     Resets,
     /// Disks that lose synced writes.
     Torn,
-    /// Holders and leaders that die, stop or are cut off, with enough time between faults for their
-    /// leases to expire.
+    /// Lease holders and leaders that die, pause or are cut off, with enough time between faults
+    /// for their leases to expire.
     Leases,
 }
 
@@ -153,8 +153,8 @@ pub(super) fn faults(
     let kinds = theme.kinds(rng);
     let mut outages = Outages::new(plan);
     let mut faults = Vec::new();
-    // A reshaped group's data may be on a minority of its replicas. In lease plans, an undetected
-    // loss of a member would prevent all acquires.
+    // Two kinds of plan lose no disks. After `Reshape`, a group's data may be on a minority of its
+    // replicas. In a lease plan, an undetected loss of a member would prevent all acquires.
     if !kinds.contains(&Kind::Reshape) && !matches!(theme, Theme::Leases) {
         lose_disks(plan, rng, &mut faults);
     }
@@ -253,7 +253,7 @@ pub(super) fn draw(plan: &Plan, kind: Kind, rng: &mut Rng) -> Fault {
     let any = len_usize(rng.below(machines));
     let other = len_usize((len_u64(any) + 1 + rng.below(machines - 1)) % machines);
     let long = match rng.below(3) {
-        // Longer than groups remember an idle session.
+        // Outlast the time after which groups expire an idle session.
         2 if crate::world::net::nanos(plan.chaos) > 120 * SECOND && rng.chance(1, 4) => {
             65 * SECOND + rng.below(20 * SECOND)
         }
@@ -314,7 +314,8 @@ pub(super) fn draw(plan: &Plan, kind: Kind, rng: &mut Rng) -> Fault {
     }
 }
 
-/// Some of a group's replicas stay voters, at least one; of the others some become learners.
+/// Generates a `Reshape` fault. At least one replica of the group stays a voter, and some of the
+/// others become learners.
 fn reshape(plan: &Plan, long: Nanos, rng: &mut Rng) -> Fault {
     let group = a_group(plan, rng);
     let members = genesis(plan).membership(group).voters;
@@ -348,8 +349,7 @@ fn bad_link(plan: &Plan, rng: &mut Rng) -> Link {
     }
 }
 
-/// Loses as many disks as the budget allows, in some of the runs: never half of any group's
-/// replicas.
+/// In about half of the runs, schedules disk losses. Every group keeps a majority of its replicas.
 fn lose_disks(plan: &Plan, rng: &mut Rng, faults: &mut Vec<Scheduled>) {
     if rng.chance(1, 2) {
         return;
@@ -369,8 +369,8 @@ fn lose_disks(plan: &Plan, rng: &mut Rng, faults: &mut Vec<Scheduled>) {
         let at = 10 * SECOND + rng.below(crate::world::net::nanos(plan.chaos) - 15 * SECOND);
         let loss = *pick(rng, &LOSSES);
         if loss == Loss::Rotten && rng.fork(len_u64(member)).chance(1, 2) {
-            // A restart closes the previous file. While cut off, the member writes nothing new that
-            // would contradict its loss.
+            // The restart closes the current WAL segment. While cut off, the member writes nothing
+            // new that would contradict its loss.
             let who = Who::Machine(member);
             let alone = Fault::Isolate(who, 2 * SECOND);
             faults.push(Scheduled { at: at - 1_600 * MS, fault: alone });

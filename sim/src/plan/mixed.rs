@@ -18,7 +18,8 @@ use super::{
 use crate::world::net::nanos;
 
 impl Plan {
-    /// A plan in which batches, leases, TTLs, topics and backups meet prepared transactions.
+    /// A plan in which batches, leases, TTLs, topics and backups contend with prepared
+    /// transactions.
     #[must_use]
     pub fn mixed(seed: u64) -> Self {
         let rng = &mut Rng::new(seed).fork(150);
@@ -27,7 +28,8 @@ impl Plan {
         (plan.replication, plan.shards, plan.clients) = (3, *pick(rng, &[2, 2, 3]), 1);
         plan.limits = limits(rng);
         steady::budget_responses(&mut plan.limits, &mut Rng::new(seed).fork(155));
-        // The other plans change voters by hand, which must not meet a replacement.
+        // Keep the default without churn: those plans change voters directly, which must not
+        // overlap with the replacement of a member.
         if plan.churns() {
             plan.timers.replace_after = Duration::from_secs(3 + rng.below(6));
         }
@@ -73,7 +75,8 @@ fn limits(rng: &mut Rng) -> Limits {
     limits
 }
 
-/// Restarts, faults between the steps of transactions, and absences that end in a snapshot.
+/// Generates restarts, faults between the steps of transactions, and isolations after which a
+/// member needs a snapshot.
 fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let mut kinds: Vec<Kind> = KINDS.into_iter().filter(|_| rng.chance(1, 3)).collect();
     kinds.push(Kind::Jump);
@@ -97,8 +100,8 @@ fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// Two changes of membership at one moment. A member is paused meanwhile, and then handles both
-/// in one turn.
+/// Generates pairs of simultaneous membership changes. A member is paused meanwhile, and then
+/// handles both changes in one turn.
 fn paired_changes(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     if !plan.churns() {
         return Vec::new();

@@ -55,27 +55,28 @@ pub struct Plan {
     pub birth: Option<Birth>,
     /// Further machines, each with a client node.
     pub clients: usize,
-    /// Shards.
+    /// The number of shards.
     pub shards: u32,
-    /// Shards of the cluster that is restored from a backup of this one. None: the same number.
+    /// The number of shards of the cluster that is restored from a backup of this one. `None` means
+    /// the same number.
     #[serde(default)]
     pub restored_shards: Option<u32>,
-    /// Shards of the cluster that this one was restored from, if it had another number.
+    /// The number of shards of the cluster from which this one was restored, if it differs.
     #[serde(default)]
     pub former_shards: Option<u32>,
-    /// Replicas of each.
+    /// The number of replicas of each shard.
     pub replication: u32,
     /// Timers of every node.
     pub timers: Timers,
     /// Limits of every node.
     pub limits: Limits,
-    /// How quick machines are.
+    /// The speeds and buffer sizes of the machines.
     pub pace: Pace,
     /// The range of message latencies.
     pub latency: (Duration, Duration),
-    /// Links lose, repeat and reorder frames inside connections.
+    /// Whether links lose, duplicate and reorder frames inside connections.
     pub wild: bool,
-    /// Drift of each machine's clock, in millionths, and how far its wall clock is off, in
+    /// For each machine, its clock drift in parts per million and its wall clock's offset in
     /// milliseconds.
     pub clocks: Vec<(i64, i64)>,
     /// The client workload.
@@ -89,17 +90,17 @@ pub struct Plan {
 /// The client workload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Workload {
-    /// Logical clients.
+    /// The number of key-value clients.
     pub clients: usize,
     /// The approximate total rate, in operations per second.
     pub rate: u64,
-    /// Partitions.
+    /// The number of partitions.
     pub partitions: u64,
-    /// Keys of each at a time.
+    /// The number of keys in use at a time in each partition.
     pub keys: u64,
     /// Longest padding of a value, in bytes.
     pub padding: u64,
-    /// How long a call may take.
+    /// The timeout of a call.
     pub timeout: Duration,
     /// Weights of get, put, delete, cas, cas by revision, batch, scan.
     pub mix: [u64; 7],
@@ -109,42 +110,43 @@ pub struct Workload {
     /// block them.
     #[serde(default)]
     pub readers: usize,
-    /// Logical clients that watch.
+    /// The number of clients that watch key ranges.
     #[serde(default)]
     pub watchers: usize,
-    /// Logical clients that make only local reads, in rapid bursts.
+    /// The number of clients that make only local reads, in rapid bursts.
     #[serde(default)]
     pub peekers: usize,
-    /// Logical clients that hold semaphores, locks and leaderships.
+    /// The number of clients that hold semaphores, locks and leaderships.
     #[serde(default)]
     pub holders: usize,
-    /// Named holders that repeat their calls, use old tokens and take long leases.
+    /// The number of named holders, which repeat their calls, use old tokens and take long leases.
     #[serde(default)]
     pub repeaters: usize,
-    /// Logical clients that put expiring keys.
+    /// The number of clients that put expiring keys.
     #[serde(default)]
     pub keepers: usize,
-    /// Logical clients that run transactions.
+    /// The number of clients that run transactions.
     #[serde(default)]
     pub transactors: usize,
-    /// Logical clients that use topics and procs.
+    /// The number of clients that use topics and procs (durable consumers).
     #[serde(default)]
     pub topic_users: usize,
-    /// Logical clients that take backups.
+    /// The number of clients that take backups.
     #[serde(default)]
     pub operators: usize,
     /// All kinds of clients use the same keys and names.
     #[serde(default)]
     pub is_mixed: bool,
-    /// Where the numbers in values begin. A restored cluster holds lower ones.
+    /// The base of the numbers written as values. In a restored cluster it is above all inherited
+    /// values.
     #[serde(default)]
     pub first_value: u64,
 }
 
-/// A fault and its moment.
+/// A fault and its start time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scheduled {
-    /// True time.
+    /// The start, in simulation time rather than by any machine's clock.
     pub at: Nanos,
     /// The fault.
     pub fault: Fault,
@@ -174,19 +176,19 @@ pub enum Who {
 /// A fault and its duration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fault {
-    /// A process dies; the system lives.
+    /// A process dies. The operating system and its page cache survive.
     Crash(Who, Nanos),
     /// A machine loses its power.
     PowerCut(Who, Nanos),
-    /// A machine loses power for the first duration, and again the second duration after power
-    /// returns. If that is short, the second cut interrupts recovery.
+    /// A machine loses power twice, each time for the first duration. The second duration is the
+    /// gap between the two outages; a short gap interrupts recovery.
     Relapse(Who, Nanos, Nanos),
-    /// A machine loses power, and its disk loses all writes of the preceding first duration, synced
-    /// or not. It restarts after the second duration.
+    /// A machine loses power, and its disk loses its most recent writes, synced or not. The first
+    /// duration is how far back writes are lost, and the second is the downtime.
     Forget(Who, Nanos, Nanos),
     /// All members lose their power.
     Blackout(Nanos),
-    /// A process stops and goes on later.
+    /// A process pauses and later resumes.
     Pause(Who, Nanos),
     /// These machines are cut off from the others.
     Split(Vec<usize>, Nanos),
@@ -208,7 +210,7 @@ pub enum Fault {
     SyncFails(Who),
     /// The next write of the WAL fails.
     WriteFails(Who),
-    /// There is no room on the disk.
+    /// The disk is full.
     Full(Who, Nanos),
     /// The store's next write fails.
     StoreWriteFails(Who),
@@ -218,10 +220,11 @@ pub enum Fault {
     Unreadable(Who, Nanos),
     /// A wall clock jumps by this number of milliseconds.
     Jump(usize, i64),
-    /// A group gets these members as voters and learners, if it has replicas on them, and later all
-    /// again.
+    /// A group is reconfigured to these voters and learners. After the duration, all its original
+    /// replicas become voters again.
     Reshape(GroupId, Vec<usize>, Vec<usize>, Nanos),
-    /// A member's disk is lost. The member may be started on the remains, and must detect the loss.
+    /// A member's disk is lost. If the member is restarted on the damaged disk, it must detect the
+    /// loss.
     Lose(usize, Loss),
     /// A membership change.
     Churn(Change),
@@ -232,15 +235,15 @@ pub enum Fault {
 /// How a disk is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Loss {
-    /// It is empty.
+    /// The disk is empty.
     Wiped,
     /// A bit has flipped in data that was synced before the last batch.
     Rotten,
     /// A batch was written over another one.
     Misdirected,
-    /// It is gone for good.
+    /// The disk and its machine are permanently gone.
     Gone,
-    /// It is as it was some seconds before.
+    /// The disk reverts to its state of some seconds earlier.
     RolledBack,
 }
 
@@ -248,7 +251,7 @@ const SECOND: Nanos = 1_000_000_000;
 const MS: Nanos = 1_000_000;
 
 impl Plan {
-    /// The plan of a seed: in one of three members come and go.
+    /// The default plan of a seed. One plan in three has membership changes.
     #[must_use]
     pub fn of(seed: u64) -> Self {
         match Rng::new(seed).fork(31).chance(1, 3) {
@@ -257,7 +260,7 @@ impl Plan {
         }
     }
 
-    /// A plan in which members come and go.
+    /// A plan in which members join and leave.
     #[must_use]
     pub fn churning(seed: u64) -> Self {
         churn::plan(seed)
@@ -275,7 +278,7 @@ impl Plan {
         steady::plan_about(faults::Theme::Torn, seed)
     }
 
-    /// A plan about semaphores, locks, elections and expiring keys.
+    /// A plan that tests semaphores, locks, elections and expiring keys.
     #[must_use]
     pub fn leases(seed: u64) -> Self {
         let mut plan = steady::plan_about(faults::Theme::Leases, seed);
@@ -288,19 +291,19 @@ impl Plan {
         plan
     }
 
-    /// A plan about transactions.
+    /// A plan that tests transactions.
     #[must_use]
     pub fn transactions(seed: u64) -> Self {
         transaction::plan(seed)
     }
 
-    /// A plan about topics and procs.
+    /// A plan that tests topics and procs (durable consumers).
     #[must_use]
     pub fn topics(seed: u64) -> Self {
         topic::plan(seed)
     }
 
-    /// The same without any fault.
+    /// Returns this plan without its faults.
     #[must_use]
     pub fn calm(mut self) -> Self {
         self.faults.clear();
@@ -311,7 +314,7 @@ impl Plan {
     /// valid when fields are added.
     ///
     /// # Errors
-    /// The text is not that of a plan.
+    /// The text is not a valid plan.
     pub fn parse(text: &str) -> Result<Self, serde_json::Error> {
         let mut plan: Json = serde_json::from_str(text)?;
         complete(&mut plan, "limits", &Limits::default())?;
@@ -319,7 +322,7 @@ impl Plan {
         serde_json::from_value(plan)
     }
 
-    /// Its text, for a file.
+    /// Serializes the plan as JSON.
     #[must_use]
     pub fn to_text(&self) -> String {
         serde_json::to_string_pretty(self).expect("a plan has only plain data")
@@ -366,7 +369,7 @@ impl Plan {
         self.spares > 0 || self.faults.iter().any(|f| matches!(f.fault, Fault::Churn(_)))
     }
 
-    /// How many machines begin as members, or to become some.
+    /// The number of machines that start as initial members or take part in peer discovery.
     #[must_use]
     pub fn begin(&self) -> usize {
         self.birth.as_ref().map_or(self.members, |birth| birth.told.len())
@@ -444,7 +447,7 @@ pub(crate) fn genesis(plan: &Plan) -> Genesis {
     }
 }
 
-/// Where an estate comes from.
+/// The source of the data from which a cluster is restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     Backup,
@@ -454,7 +457,7 @@ pub(crate) enum Origin {
     TooFewDisks,
 }
 
-/// The name of a partition. They go round the shards.
+/// The name of partition `number`, chosen so that consecutive partitions are in consecutive shards.
 pub(crate) fn partition_of(number: u64, shards: u32) -> String {
     let mut names = (0..u64::MAX).map(|n| format!("x{number}.{n}"));
     let home = 1 + number % u64::from(shards);
@@ -462,13 +465,13 @@ pub(crate) fn partition_of(number: u64, shards: u32) -> String {
     found.expect("each shard has names")
 }
 
-/// A watcher pauses in one of this number of rounds.
+/// A watcher pauses once in this many rounds, on average.
 pub(crate) const IS_BUSY: u64 = 30;
 
-/// ... for at most this long.
+/// The longest pause of a watcher.
 pub(crate) const BUSY: Duration = Duration::from_secs(3);
 
-/// The mean pause per round, in nanoseconds.
+/// A watcher's mean pause per round, in nanoseconds.
 const PAUSES: u64 = BUSY.as_secs() * 1_000_000_000 / 2 / IS_BUSY;
 
 #[cfg(test)]
@@ -518,7 +521,8 @@ mod tests {
         assert!(most >= 2, "five replicas bear two lost disks");
     }
 
-    /// In every plan, groups have a majority for most of the time, and some plans reach that bound.
+    /// No plan leaves groups without a majority for more than `STALLED_MAX` percent of the time,
+    /// and some plans come close to that bound.
     #[test]
     fn plans_leave_groups_a_majority_for_most_of_the_time() {
         let mut near = 0;

@@ -12,7 +12,8 @@ use super::{Fault, Plan, Scenario, Scheduled, Who, genesis};
 use crate::world::clock::Nanos;
 use crate::world::machine_of;
 
-/// The maximum percentage of the fault phase, over all groups, without a connected majority.
+/// The maximum percentage of the fault phase that a group spends without a connected majority,
+/// averaged over all groups.
 pub(super) const STALLED_MAX: u64 = 35;
 
 /// The time allowed for an election after a fault ends.
@@ -38,13 +39,13 @@ struct Outage {
 }
 
 enum Takes {
-    /// A member; none: it is not known which.
+    /// One member is unavailable. `None` means that the member is chosen at run time.
     One(Option<usize>),
     All,
     /// These members are cut off from the others.
     Split(Vec<usize>),
     OneWay(usize, usize),
-    /// A group may have no other voters than these.
+    /// The group's voters may be reduced to these members.
     Shape(GroupId, Vec<usize>),
 }
 
@@ -86,7 +87,7 @@ impl Outages {
         true
     }
 
-    /// Part of the faults' time without a connected majority, over all groups, in hundredths.
+    /// The percentage of the fault phase without a connected majority, averaged over all groups.
     #[cfg(test)]
     pub(super) fn share(&self) -> u64 {
         self.stalled * 100 / (self.end * len_u64(self.groups.len()))
@@ -181,7 +182,7 @@ impl Outages {
 }
 
 impl Takes {
-    /// A member for certain.
+    /// Whether this outage certainly makes `member` unavailable.
     fn has(&self, member: usize) -> bool {
         match self {
             Self::One(one) => *one == Some(member),
@@ -221,7 +222,8 @@ mod tests {
 
     const SECOND: Nanos = 1_000_000_000;
 
-    /// Three members, one group, a hundred seconds.
+    /// Adds faults to a 100 s plan with three members and one shard. Returns the outages and the
+    /// number of faults admitted.
     fn outages(faults: &[(u64, Fault)]) -> (Outages, usize) {
         let mut plan = Plan::steady(0);
         (plan.members, plan.shards, plan.replication) = (3, 1, 3);

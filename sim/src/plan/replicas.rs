@@ -1,4 +1,4 @@
-//! Plans in which the number of replicas changes while members come and go.
+//! Plans in which the number of replicas changes while members join and leave.
 
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
@@ -6,7 +6,8 @@ use ring_core::rng::Rng;
 use super::{Change, Fault, MS, Plan, SECOND, Scheduled, pick};
 
 impl Plan {
-    /// The plan of [`Plan::churning`], in which members and clients also set the number.
+    /// The plan of [`Plan::churning`], in which members and clients also set the number of
+    /// replicas.
     #[must_use]
     pub fn replicas(seed: u64) -> Self {
         let mut plan = Self::churning(seed);
@@ -17,7 +18,8 @@ impl Plan {
             let machine = len_usize(rng.below(machines));
             let change = Change::Replicate(machine, *pick(&mut rng, &[3, 3, 4, 5, 5]));
             plan.faults.push(Scheduled { at, fault: Fault::Churn(change) });
-            // A call may meet another call, moves in progress, or an idle cluster.
+            // Vary the gap, so that a call overlaps another call, arrives while replicas move, or
+            // finds the cluster idle.
             let gap = *pick(&mut rng, &[10 * MS, SECOND, 15 * SECOND]);
             at += rng.below(gap);
         }

@@ -1,4 +1,4 @@
-//! Plans and faults in words, for reports.
+//! Formats plans and faults for reports.
 
 use std::fmt;
 use std::time::Duration;

@@ -23,7 +23,7 @@ use crate::world::net::nanos;
 pub struct Shrunk {
     /// The smallest plan found.
     pub plan: Plan,
-    /// Plans that were tried.
+    /// The number of plans tried.
     pub tries: usize,
 }
 
@@ -35,7 +35,7 @@ struct Search<F> {
     tries_max: usize,
 }
 
-/// A gap between two faults is not made shorter than half of this.
+/// Only gaps between faults that are longer than this are halved.
 const GAP_MIN: Nanos = 1_000_000_000;
 
 /// Shrinks `plan`, for which `fails` returns true, to the smallest such plan found in at most
@@ -57,7 +57,7 @@ pub fn shrink(plan: &Plan, tries_max: usize, fails: impl FnMut(&Plan) -> bool) -
 }
 
 impl<F: FnMut(&Plan) -> bool> Search<F> {
-    /// Keeps a change if the plan fails with it as before.
+    /// Applies a change, and keeps it if the plan still fails in the same way.
     fn attempt(&mut self, change: impl FnOnce(&mut Plan)) -> bool {
         let mut plan = self.plan.clone();
         change(&mut plan);
@@ -72,7 +72,7 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
         kept
     }
 
-    /// Halves a number down to `least`, as long as that is kept.
+    /// Reduces a number towards `least` by halving, as long as the plan still fails.
     fn halve(&mut self, least: u64, number: impl Fn(&mut Plan) -> &mut u64) {
         if self.attempt(|plan| *number(plan) = least.min(*number(plan))) {
             return;
@@ -106,13 +106,13 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
             let end = nanos(plan.chaos);
             plan.faults.retain(|fault| fault.at < end);
         }) {}
-        // The quiet time before the first fault, as far as it is not needed.
+        // Shorten the time before the first fault.
         while self.attempt(|plan| {
             let quiet = plan.faults.iter().map(|fault| fault.at).min().unwrap_or(0) / 2;
             plan.faults.iter_mut().for_each(|fault| fault.at -= quiet);
             plan.chaos -= Duration::from_nanos(quiet).min(plan.chaos / 2);
         }) {}
-        // ... and that between two of them.
+        // Shorten the gaps between faults.
         for n in 1..self.plan.faults.len() {
             while self.attempt(|plan| {
                 let gap = plan.faults[n].at.saturating_sub(plan.faults[n - 1].at);
@@ -229,7 +229,7 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
     }
 }
 
-/// Changes how many machines there are: faults of others hit those that are left.
+/// Reduces the number of machines. Faults of removed machines are retargeted or dropped.
 fn set_machines(plan: &mut Plan, change: impl FnOnce(&mut Plan)) {
     change(plan);
     let members = plan.members + plan.spares;
@@ -246,7 +246,7 @@ fn set_machines(plan: &mut Plan, change: impl FnOnce(&mut Plan)) {
         .collect();
 }
 
-/// Changes how many shards there are: faults of others hit those that are left.
+/// Reduces the number of shards. Faults of removed shards are retargeted or dropped.
 fn set_shards(plan: &mut Plan, shards: u32) {
     plan.shards = shards;
     let is_gone = |fault: &Fault| matches!(fault, Fault::Reshape(group, ..) if group.0 > shards);
@@ -259,7 +259,7 @@ fn set_shards(plan: &mut Plan, shards: u32) {
 }
 
 impl Fault {
-    /// Half as long.
+    /// Halves the duration of the fault, down to 20 ms.
     fn halve(&mut self) {
         const LEAST: Nanos = 20_000_000;
         if let Some(long) = self.long()
@@ -269,7 +269,7 @@ impl Fault {
         }
     }
 
-    /// How long it lasts.
+    /// The duration of the fault, if it has one.
     fn long(&mut self) -> Option<&mut Nanos> {
         match self {
             Self::Crash(_, long)
@@ -300,7 +300,7 @@ impl Fault {
         }
     }
 
-    /// The machines through which one joins, if one does.
+    /// The machines through which a member joins, if this fault is a join.
     fn through(&mut self) -> Option<&mut Vec<usize>> {
         if let Self::Churn(change) = self { change.through() } else { None }
     }
@@ -336,7 +336,7 @@ impl Fault {
         }
     }
 
-    /// The same with fewer machines; none: it makes no sense with those.
+    /// Adapts the fault to a plan with fewer machines. Returns `None` if it no longer applies.
     fn among(mut self, members: usize, machines: usize) -> Option<Self> {
         if let Some(Who::Machine(machine)) = self.who() {
             *machine %= members;
@@ -413,7 +413,7 @@ mod tests {
             && has(|fault| matches!(fault, Fault::Split(..)))
     }
 
-    /// A defect that needs a power cut and a split is shown by those two faults and nothing else.
+    /// If a failure needs a power cut and a split, shrinking leaves exactly those two faults.
     #[test]
     fn what_does_not_matter_goes() {
         let plan =
@@ -426,7 +426,7 @@ mod tests {
         assert_eq!(small.faults.len(), 2, "{small}");
         assert_eq!((small.clients, small.shards, small.workload.rate), (0, 1, 1), "{small}");
         assert_eq!((&small.limits, &small.timers), (&Limits::default(), &Timers::default()));
-        // It cannot be shorter than until its last fault.
+        // The run must last at least until its last fault.
         let last = small.faults.last().map_or(0, |scheduled| scheduled.at);
         let chaos = Duration::from_nanos(2 * last).max(Duration::from_secs(3));
         assert!(small.chaos <= chaos && shrunk.tries < 500, "{} tries: {small}", shrunk.tries);
@@ -457,8 +457,8 @@ mod tests {
         assert_eq!(renewed, Some((Name::Own, vec![0])), "{small}");
     }
 
-    /// A knob and a fault that only fail together both stay, and a number stops where it still
-    /// fails.
+    /// If a failure needs both a setting and a fault, shrinking keeps both. A number is reduced
+    /// only as far as the plan still fails.
     #[test]
     fn what_matters_stays() {
         let fails = |plan: &Plan| {

@@ -22,7 +22,7 @@ pub(super) fn plan(seed: u64) -> Plan {
     plan_about(Theme::draw(&mut Rng::new(seed).fork(9)), seed)
 }
 
-/// The plan of a seed, about one thing.
+/// The plan of a seed, with the given theme.
 pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
     let root = Rng::new(seed);
     let mut rng = root.fork(1);
@@ -32,7 +32,7 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
     let shards = u32::try_from(1 + rng.below(8)).expect("at most 8");
     let timers = timers(&mut rng);
     if matches!(theme, Theme::Restarts) {
-        // Members that have to ask others.
+        // With more members than replicas, some members must forward their queries.
         (members, replication) = (5, 3);
     }
     let mut limits = limits(theme, &mut root.fork(2));
@@ -89,7 +89,8 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         plan.workload.holders = 8 + len_usize(root.fork(58).below(9));
         plan.workload.keepers = 4;
     }
-    // With less room their calls could fill a node, which would rightly refuse the last client.
+    // Under tighter limits, the calls of lease holders and TTL clients could fill a node, which
+    // would then correctly refuse the final checks.
     let room = 4096 + plan.workload.keepers * len_usize(plan.workload.padding);
     if plan.limits.calls_bytes < room
         || calls.min(reads) < HELD_CALLS
@@ -133,11 +134,12 @@ fn tells(plan: &Plan) -> u64 {
     len_u64(page).saturating_mul(1_000_000_000) / (round_trip + super::PAUSES)
 }
 
-/// The minimum limit on concurrent calls, of callers and members, for a plan to have watchers.
+/// The minimum of `limits.calls` and `limits.reads` for a plan to have watchers.
 const WATCHED_CALLS: usize = 16;
-/// The same minimum for holders, whose leases and waits need calls of their own.
+/// The same minimum for a plan to have lease holders, whose renewals and waits add calls.
 const HELD_CALLS: usize = 64;
-/// Leases are renewed all the time.
+/// The minimum sustainable rate, in operations per second, for a plan to have lease holders, which
+/// renew constantly.
 const HELD_RATE: u64 = 100;
 /// The size of an entry with a small command.
 const ENTRY_BYTES: usize = 64;
@@ -229,7 +231,8 @@ fn remember(limits: &mut Limits, rng: &mut Rng) {
     }
 }
 
-/// Budgets that a few responses, or a few changes, use up.
+/// Sometimes lowers the response and watch budgets so far that a few responses or changes exhaust
+/// them.
 pub(super) fn budget_responses(limits: &mut Limits, rng: &mut Rng) {
     if rng.chance(1, 3) {
         limits.response_bytes = *pick(rng, &[1, 256, 2 << 10]);
@@ -239,7 +242,7 @@ pub(super) fn budget_responses(limits: &mut Limits, rng: &mut Rng) {
     }
 }
 
-/// Snapshots that take a while.
+/// Sometimes limits the transfer rate, so that snapshots take a while to send.
 fn pace_transfers(limits: &mut Limits, rng: &mut Rng) {
     if rng.chance(1, 3) {
         limits.transfer_bytes = *pick(rng, &[16 << 10, 64 << 10, 1 << 20]);

@@ -21,8 +21,9 @@ pub enum Scenario {
     /// not notice. It resumes, connected to a former voter, as soon as that voter has dropped its
     /// replica.
     Strand,
-    /// One replica of a group is cut off until it needs a snapshot, and is slow to install it;
-    /// another one is slow to store and still has the whole log when it becomes the next leader.
+    /// One replica of a group is cut off until it needs a snapshot, which it is slow to install.
+    /// Meanwhile the leader is replaced by a replica that still has the whole log, because its slow
+    /// store has delayed compaction.
     Overtake,
 }
 
@@ -50,8 +51,8 @@ pub(super) fn among_changes(plan: &mut Plan, rng: &mut Rng) {
     plan.faults.extend(faults);
 }
 
-/// Strands leaders with a former voter, while one member repeatedly joins and leaves so that
-/// replicas move to it.
+/// Schedules `Scenario::Strand`, while one member repeatedly joins and leaves so that replicas move
+/// to it.
 fn stranded(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let mut faults = seek(plan, Scenario::Strand, (SECOND, 4 * SECOND), 3 * SECOND, rng);
     let guest = plan.members;
@@ -88,13 +89,13 @@ fn seek(
     faults
 }
 
-/// Leaders that change while slow stores install their snapshots.
+/// Schedules leader changes while slow stores install snapshots.
 pub(super) fn overtaken_snapshots(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     seek(plan, Scenario::Overtake, (2 * SECOND, 3 * SECOND), 10 * SECOND, rng)
 }
 
-/// One member that all consider dead returns and another dies, while other members are stopped and
-/// learn of both at once.
+/// Restarts a member that was declared dead and crashes another while a third is paused, so that
+/// the third learns of both changes at once.
 pub(super) fn swaps(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let end = nanos(plan.chaos);
     let mut faults = Vec::new();
@@ -125,7 +126,7 @@ pub(super) fn outlast(plan: &mut Plan, rng: &mut Rng) -> Vec<Scheduled> {
         let mut at = 5 * SECOND + rng.below(10 * SECOND);
         while at + SECOND < end {
             let long = 65 * SECOND + rng.below(15 * SECOND);
-            // For a moment only the answers are lost.
+            // For the first half second, only the responses are lost.
             let answers = (0..first).map(|member| Fault::OneWay(member, client, long));
             faults.extend(answers.map(|fault| Scheduled { at, fault }));
             let fault = Fault::Isolate(Who::Machine(client), long - SECOND / 2);
@@ -136,8 +137,8 @@ pub(super) fn outlast(plan: &mut Plan, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// The last client node can send but receives nothing, for longer than a call and the first
-/// attempts to undo it last. Short plans have no room for that.
+/// Drops all messages to the last client node, which can still send. Each outage outlasts a call
+/// and the first attempts to undo it. A short plan gets no such outage.
 pub(super) fn lost_answers(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let members = plan.members + plan.spares;
     let client = members + plan.clients - 1;

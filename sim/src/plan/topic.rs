@@ -1,4 +1,5 @@
-//! Plans about topics: those about transactions, with more deaths and with wild wall clocks.
+//! Plans that test topics. They are transaction plans with more crashes and with large errors and
+//! jumps of wall clocks.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ pub(super) fn plan(seed: u64) -> Plan {
     if rng.chance(1, 4) {
         (plan.limits.scan_keys, plan.limits.scan_bytes) = *pick(rng, &[(6, 1 << 20), (100, 128)]);
     }
-    // A client node hears no answers until the shards have forgotten its sessions.
+    // A client node receives no responses until its sessions have expired on the shards.
     if seed % 50 == 7 && !plan.churns() {
         (plan.clients, plan.chaos) = (1, Duration::from_secs(85));
         plan.clocks.resize(plan.members + 1, (0, 0));
@@ -25,7 +26,8 @@ pub(super) fn plan(seed: u64) -> Plan {
         plan.faults.extend(faults);
     }
     let (members, end) = (len_u64(plan.members), nanos(plan.chaos));
-    // Otherwise they are so far apart that `ms` mostly stands still.
+    // Bring the wall clocks close together. With large offsets, the `ms` part of record ids rarely
+    // advances.
     if rng.chance(1, 2) {
         plan.clocks.iter_mut().for_each(|(_, wall)| *wall %= 50);
     }

@@ -2,8 +2,8 @@
 //! a restored copy of a running member's data directory.
 //!
 //! The design tolerates one such disk at a time, while the other members are up or have been down
-//! since before the lost writes. An episode therefore begins long after the previous one, and no
-//! other fault separates members meanwhile.
+//! since before the lost writes. Each loss, with its accompanying faults, is therefore an episode
+//! that begins long after the previous one. No other fault separates members meanwhile.
 
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
@@ -18,7 +18,7 @@ const EPISODE: Nanos = 16 * SECOND;
 pub(super) fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let end = crate::world::net::nanos(plan.chaos);
     let mut faults = Vec::new();
-    // The shortest run has room for one.
+    // Even the shortest run has room for one episode.
     let mut at = end.saturating_sub(EPISODE).min(5 * SECOND);
     while at + EPISODE <= end {
         episode(plan, at, rng, &mut faults);
@@ -35,7 +35,7 @@ fn episode(plan: &Plan, at: Nanos, rng: &mut Rng, faults: &mut Vec<Scheduled>) {
     let forgets = 1 + rng.below(most);
     let down = *pick(rng, &[5 * MS, 100 * MS, 300 * MS, 2 * SECOND]) + rng.below(100 * MS);
     match rng.below(4) {
-        // Another one is away from before the copy on until long after.
+        // Another member is down from before the lost writes until long after them.
         0 => {
             let third = (victim + 1 + len_usize(rng.below(members - 1))) % plan.members;
             add(at, Fault::Crash(Who::Machine(third), 9 * SECOND));
@@ -50,7 +50,7 @@ fn episode(plan: &Plan, at: Nanos, rng: &mut Rng, faults: &mut Vec<Scheduled>) {
                 Fault::Forget(Who::Machine(victim), forgets, down),
             );
         }
-        // It is a leader.
+        // A leader loses its writes.
         2 => add(at, Fault::Forget(Who::Leader(a_group(plan, rng)), forgets, down)),
         _ => add(at, Fault::Forget(Who::Machine(victim), forgets, down)),
     }

@@ -1,4 +1,5 @@
-//! Plans about transactions: short, with few members, and with faults that wait for a step.
+//! Plans that test transactions. They are short, have few members, and time their faults to the
+//! phases of two-phase commit.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use crate::world::net::nanos;
 /// A node involved in a transaction over several shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Party {
-    /// The node that coordinates it.
+    /// The node that coordinates the transaction.
     Caller,
     /// The leader of the deciding shard.
     Decider,
@@ -24,16 +25,16 @@ pub enum Party {
     Participant,
 }
 
-/// How far such a transaction has come.
+/// The phase of a transaction over several shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
     /// Some or all participants are prepared.
     Prepared,
     /// The transaction has committed, and some or all participants are in doubt.
     Decided,
-    /// A participant has inquired, and is still in doubt.
+    /// A participant has asked the deciding shard for the decision, and is still in doubt.
     Inquired,
-    /// All participants are written, and the decision is still kept.
+    /// All participants have applied the decision, which the deciding shard still stores.
     Resolved,
 }
 
@@ -71,7 +72,7 @@ pub(super) fn plan(seed: u64) -> Plan {
     plan
 }
 
-/// Most plans have churn, or one long fault that chance would hardly bring about.
+/// Gives most plans either membership changes or one long fault that would rarely arise by chance.
 fn set_theme(plan: &mut Plan, rng: &mut Rng) {
     let at = |seconds, fault| Scheduled { at: seconds * SECOND, fault };
     plan.faults = match rng.below(60) {
@@ -93,14 +94,14 @@ fn set_theme(plan: &mut Plan, rng: &mut Rng) {
                 at(3, Fault::Isolate(decider, 8 * SECOND)),
             ]
         }
-        // Two members, which may both lead, are cut off from each other. Decisions then travel by
-        // inquiry.
+        // Two members, which may both lead shards, are cut off from each other. Participants must
+        // then ask for decisions.
         23..33 => {
             let one = len_usize(rng.below(3));
             let cut = |from, to| at(3, Fault::OneWay(from, to, 8 * SECOND));
             vec![cut(one, (one + 1) % 3), cut((one + 1) % 3, one)]
         }
-        // A caller sleeps until the shards have forgotten its sessions.
+        // A coordinator is paused until its sessions have expired on the shards.
         33 => {
             plan.chaos = Duration::from_secs(75);
             plan.workload.timeout = Duration::from_secs(70);
@@ -111,7 +112,8 @@ fn set_theme(plan: &mut Plan, rng: &mut Rng) {
     };
 }
 
-/// Half of the plans have short logs, so that participants reach stores and snapshots.
+/// Half of the plans have short Raft logs, so that prepared participants are loaded from stores and
+/// snapshots.
 fn limits(rng: &mut Rng) -> Limits {
     let mut limits = Limits::default();
     if rng.chance(1, 2) {
@@ -148,8 +150,8 @@ fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// A fault of one party that lasts a moment, about as long as a participant waits before it
-/// inquires, or until the participant is stuck.
+/// Generates a fault of one party to a transaction. The fault is brief, or lasts about as long as a
+/// participant waits before it asks for the decision, or lasts until the participant is stuck.
 pub(super) fn between_steps(rng: &mut Rng) -> Fault {
     use Phase::{Decided, Inquired, Prepared, Resolved};
     let party = *pick(rng, &[Party::Caller, Party::Decider, Party::Participant]);
@@ -164,7 +166,7 @@ pub(super) fn between_steps(rng: &mut Rng) -> Fault {
     }
 }
 
-/// Faults that come at any moment.
+/// The kinds of fault that are not timed to a phase of a transaction.
 pub(super) const KINDS: [Kind; 13] = [
     Kind::Blink,
     Kind::PowerCut,

@@ -1,4 +1,5 @@
-//! The part of a run that belongs to backups. A plan without operators spends no time here.
+//! The backup part of a run. It does nothing in a plan without operators (the clients that take
+//! backups).
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -27,7 +28,8 @@ pub(super) struct Operators {
 }
 
 impl Operators {
-    /// Starts the operators. They take backups until `end`, and one more runs recoveries.
+    /// Starts the operators, which take backups until `end`. One additional operator recovers from
+    /// copies of disks.
     pub(super) fn start(cluster: &Cluster, crowd: &NodeHandle, end: Nanos) -> Self {
         let mut all =
             Self { crowd: crowd.clone(), restore_sources: Arc::default(), tasks: Vec::new() };
@@ -41,7 +43,7 @@ impl Operators {
         all
     }
 
-    /// Waits until they have stopped, and no shard is held.
+    /// Waits until the operators have stopped, and no backup holds a shard.
     pub(super) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
         if self.tasks.is_empty() {
             return Ok(());
@@ -98,9 +100,9 @@ impl Operators {
 /// The sources from which consecutive seeds restore their new clusters.
 const ORIGINS: [Origin; 5] =
     [Origin::Backup, Origin::Disks, Origin::Backup, Origin::Disks, Origin::TooFewDisks];
-/// How long a backup may last in a cluster that has settled. Some steps have 70 s.
+/// How long a backup may last in a cluster that has settled. Some steps may take 70 s.
 const ENDED_MAX: Duration = Duration::from_secs(120);
-/// One seed in this number waits until the snapshots of dead callers end by themselves.
+/// One seed in this many waits for the snapshots of dead callers to expire.
 const EXPIRY_EVERY: u64 = 24;
-/// The five minutes of such a snapshot, plus the time that leader changes may add.
+/// The five minutes after which such a snapshot expires, plus the time that leader changes may add.
 const EXPIRY_MAX: Duration = Duration::from_secs(360);

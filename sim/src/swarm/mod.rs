@@ -64,9 +64,9 @@ pub struct Options {
     pub aloud: bool,
     /// No faults.
     pub calm: bool,
-    /// Which plans the seeds stand for.
+    /// The kind of plan to generate from each seed.
     pub suite: Suite,
-    /// How long the faults last, instead of what the plan says.
+    /// Overrides the duration of the plan's fault phase.
     pub chaos: Option<Duration>,
 }
 
@@ -77,11 +77,11 @@ pub struct Report {
     pub plan: Plan,
     /// The failure, if any.
     pub failure: Option<Failure>,
-    /// Hash over everything that happened; equal whenever the seed is run again.
+    /// A hash of all events of the run. The same seed always gives the same hash.
     pub trace_hash: u64,
     /// How long the run was, in simulated time.
     pub simulated: Duration,
-    /// Operations and their ends.
+    /// The numbers of operations, by outcome.
     pub counts: Counts,
     /// The numbers of faults injected, and of faults skipped for lack of a target.
     pub faults: (u64, u64),
@@ -93,11 +93,11 @@ pub struct Report {
     pub messages: u64,
     /// Requests between the nodes.
     pub requests: RequestCounts,
-    /// Directions of streams, and those read to their end.
+    /// The numbers of stream directions opened, and of those read to their end.
     pub streams: (u64, u64),
     /// The numbers of watches, reported changes and reported compactions.
     pub watches: (u64, u64, u64),
-    /// Counts of holdings.
+    /// The numbers of leases held, waited for and lost.
     pub leases: LeaseCounts,
     /// The longest time for which a transaction participant was in doubt in a healthy cluster.
     pub doubt_max: Duration,
@@ -105,14 +105,14 @@ pub struct Report {
     pub unchecked: Vec<String>,
     /// The client history.
     pub history: History,
-    /// The last events of each machine; empty when all went well.
+    /// The last events of each machine; empty if the run passed.
     pub last_events: String,
 }
 
 /// The failure of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// Its class.
+    /// The class of the failure.
     pub class: Class,
     /// The name of the check, and its message.
     pub problem: String,
@@ -135,7 +135,7 @@ pub enum Class {
 #[derive(Default)]
 struct Remains {
     sim: Option<Arc<Sim>>,
-    /// Where the clients run.
+    /// The madsim node on which the clients run.
     crowd: Option<NodeId>,
     recorder: Recorder,
     notes: Arc<Mutex<Notes>>,
@@ -147,17 +147,18 @@ struct Remains {
 
 /// The time after the faults by which every call must have ended, in addition to its own timeout.
 const CALLS_MAX: Duration = Duration::from_secs(30);
-/// The time by which the cluster must then have settled.
+/// The time within which the cluster must settle after the faults.
 const SETTLE_MAX: Duration = Duration::from_secs(60);
-/// The time that the members' views may then take to agree. A member that was unhealthy for long
-/// has reached its longest timeouts: nine periods per probe, and 30 s for an unconfirmed suspicion.
+/// The time that the members' views may take to agree after the cluster has settled. A member that
+/// was unhealthy for long has reached its longest timeouts: nine periods per probe, and 30 s for an
+/// unconfirmed suspicion.
 const AGREE_MAX: Duration = Duration::from_secs(150);
 /// The time by which every watcher must have caught up. It may have to try members that are gone,
 /// and pauses occasionally.
 const WATCHED_MAX: Duration = Duration::from_secs(30);
-/// How long leases are used again in the healthy cluster.
+/// How long the lease holders work in the healthy cluster.
 const HELD: Duration = Duration::from_secs(15);
-/// The minimum time for which no live member may then be declared dead.
+/// The minimum duration of the last part of a run, in which no live member may be declared dead.
 const QUIET: Duration = Duration::from_secs(5);
 
 /// Runs a seed from its plan to its verdict. Must not be called inside a simulation.
@@ -167,13 +168,13 @@ pub fn run_seed(seed: u64, options: &Options) -> Report {
 }
 
 impl Options {
-    /// The plan of a seed as it is to be run.
+    /// Generates the plan of a seed, and applies these options to it.
     #[must_use]
     pub fn plan_of(&self, seed: u64) -> Plan {
         self.applied_to(self.suite.plan_of(seed))
     }
 
-    /// The plan as it is to be run.
+    /// Applies these options to a plan.
     #[must_use]
     pub fn applied_to(&self, mut plan: Plan) -> Plan {
         if self.calm {
@@ -188,7 +189,8 @@ impl Options {
 }
 
 /// Shrinks a failing plan, as [`shrink()`] does. `each` is called with every plan tried and its
-/// failure. Returns `None` if the plan does not fail. A run that never ends counts as passing.
+/// failure. Returns `None` if the plan does not fail. A run that never ends counts as a liveness
+/// failure.
 pub fn shrink_plan(
     plan: &Plan,
     tries_max: usize,
@@ -203,7 +205,7 @@ pub fn shrink_plan(
     Some((found, shrunk))
 }
 
-/// Runs a plan on a thread of its own, which is left behind if it never ends.
+/// Runs a plan on its own thread, which is leaked if the run never ends.
 fn run_bounded(plan: &Plan) -> Report {
     let (sender, receiver) = mpsc::channel();
     let mine = plan.clone();
@@ -315,7 +317,7 @@ fn bury(runtime: &Runtime, remains: &Mutex<Remains>) {
         for node in nodes {
             handle.kill(node);
         }
-        // The killed tasks are dropped when their turn comes, before any time passes.
+        // Killed tasks are dropped when they are next scheduled, before any time passes.
         madsim::time::sleep(Duration::from_millis(1)).await;
     });
 }
@@ -529,7 +531,7 @@ async fn write_everywhere(cluster: &mut Cluster, plan: &Plan) -> Result<(), Fail
     for partition in 0..plan.workload.partitions {
         let op = Op::Put {
             key: last_key(&partition_name(partition)),
-            // A text gets no padding, for which some limits leave no room.
+            // Use a text value, which is not padded: some limits leave no room for padding.
             value: Value::from(&*format!("last of {}", plan.workload.first_value + partition)),
         };
         ask_last(&mut last_client(cluster, plan, true), &op).await?;
@@ -666,7 +668,7 @@ enum News {
     Ended(Box<Report>),
 }
 
-/// A run takes about a second; one that takes this long never ends.
+/// The real time after which a run counts as hung. A normal run takes about a second.
 const HUNG_AFTER: Duration = Duration::from_secs(120);
 
 impl Report {
@@ -693,7 +695,7 @@ impl Report {
         }
     }
 
-    /// True when nothing went wrong.
+    /// True if the run had no failure.
     #[must_use]
     pub fn passed(&self) -> bool {
         self.failure.is_none()
@@ -774,7 +776,8 @@ mod tests {
     use super::*;
     use crate::plan::{Fault, Loss, Scheduled};
 
-    /// However a run ends, nothing of it is left: thousands of them fit one process.
+    /// A run frees its state whether it passes, panics or times out, so one process can do
+    /// thousands of runs.
     #[test]
     fn a_run_leaves_nothing_behind() {
         let passing = Plan { chaos: Duration::from_secs(5), ..Plan::steady(1).calm() };

@@ -1,8 +1,8 @@
 //! The second run of a seed: a cluster is restored from the data of the first, and other members
 //! join it.
 //!
-//! It is a run like any other, in a world of its own. All that was inherited is read before the
-//! clients begin, and again at the end.
+//! The second run has its own simulation and the usual checks. In addition, all inherited data is
+//! read before the clients start, and again at the end.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -60,7 +60,7 @@ pub(super) fn run(report: &mut Report, restore_source: RestoreSource, options: &
     }
 }
 
-/// Starts all machines. With an `restore_source`, the first one restores the cluster from it.
+/// Starts all machines. Given a `restore_source`, the first machine restores the cluster from it.
 pub(super) async fn boot(
     cluster: &mut Cluster,
     restore_source: Option<RestoreSource>,
@@ -78,8 +78,8 @@ pub(super) async fn boot(
     Ok(())
 }
 
-/// Reads all that the old cluster had, and tries all its tokens and claims. Without an old cluster
-/// it makes no call.
+/// Reads all data inherited from the old cluster, and checks that the old tokens and claims are
+/// rejected. Makes no call if the cluster was not restored.
 pub(super) async fn audit(cluster: &Cluster) -> Result<(), Failure> {
     let sim = &cluster.sim;
     if let Some(problem) = sim.oracle(|oracle| oracle.repeated_claim()) {
@@ -106,7 +106,8 @@ fn restore(cluster: &mut Cluster, restore_source: RestoreSource) -> Result<(), S
         shards: machine.config.shards,
         replication: machine.config.replication,
         birth: cluster.rng.next(),
-        // A machine without a clock has only the gap to go by.
+        // Sometimes pass 0, as a machine without a clock would. Only the fixed gap then separates
+        // new tokens from old ones.
         wall_ms: cluster.rng.below(2) * lock(&machine.clock).now(0).wall_ms,
     };
     let batches = match cluster.plan().former_shards.filter(|old| *old != new.shards) {
@@ -144,7 +145,7 @@ fn batch_of(pieces: &[Piece]) -> WriteBatch {
     WriteBatch { writes: writes.collect(), whole: true }
 }
 
-/// The checkers' history begins with the writes that made the inherited keys.
+/// Records the inherited keys as writes at the start of the history, for the checkers.
 fn record_keys(cluster: &Cluster) {
     let (recorder, process) = (&cluster.recorder, cluster.recorder.process());
     let mut batches: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -188,6 +189,6 @@ fn wrong(problem: String) -> Failure {
     broken(Violation { check: "RESTORE", problem })
 }
 
-/// Calls of an audit that are under way together.
+/// The number of concurrent calls in an audit.
 const AT_ONCE: usize = 32;
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,4 +1,4 @@
-//! The part of a run that belongs to semaphores, locks, elections and keys that expire.
+//! The part of a run that tests semaphores, locks, elections and keys that expire.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::workload::semaphore::Holder;
 use crate::workload::ttl::TtlClient;
 use crate::world::clock::Nanos;
 
-/// Starts the clients that hold something, and those whose keys expire. They work until `end`.
+/// Starts the clients that hold leases and those that put expiring keys. They work until `end`.
 pub(super) fn hold(
     cluster: &Cluster,
     plan: &Plan,
@@ -37,7 +37,7 @@ pub(super) fn hold(
     }
     let rng = Rng::new(plan.seed).fork(151).fork(end);
     for n in 0..plan.workload.repeaters {
-        // Every second one uses the last machine, whose answers the plans drop.
+        // Every second holder uses the last machine, to which `lost_answers` drops the responses.
         let home = if n % 2 == 0 { sim.machines.len() - 1 } else { n % sim.machines.len() };
         let (rng, mark) = (rng.fork(len_u64(n)), format!("r{end}.{n}"));
         let repeater = NamedHolder::new(Arc::clone(sim), rng, names(plan, &REPEATED), home, mark);
@@ -46,8 +46,8 @@ pub(super) fn hold(
     all
 }
 
-/// The names that a kind of client uses. In a mixed plan all use the same, among them two locks
-/// that transactions release.
+/// The names that a kind of client uses. In a mixed plan all kinds share one list, which includes
+/// two locks that transactions release.
 fn names(plan: &Plan, own: &[&str]) -> Vec<String> {
     if !plan.workload.is_mixed {
         return own.iter().map(|name| String::from(*name)).collect();
@@ -56,8 +56,10 @@ fn names(plan: &Plan, own: &[&str]) -> Vec<String> {
     vec![beside(0, "l"), beside(1, "l"), beside(0, "s3.0"), beside(1, "s2.0"), String::from("e0")]
 }
 
-/// The first letter of a name is its kind, and a semaphore's digit is its number of permits. Some
-/// names are in the shard of a partition.
+/// The names that ordinary holders use. The first letter is the kind (semaphore, lock or election),
+/// and a semaphore's first digit is its number of permits. A prefix such as `{p0}` puts the name in
+/// that partition's shard.
 const HELD: [&str; 8] = ["s1.0", "s2.0", "s3.0", "l0", "e0", "{p0}l1", "s2.1", "{p1}s1.1"];
-/// Separate names, because a long lease of a dead node blocks its name until the run ends.
+/// The names that named holders use. They are separate because a long lease of a dead node blocks
+/// its name until the run ends.
 const REPEATED: [&str; 4] = ["s1.2", "s3.2", "l2", "e2"];

@@ -1,8 +1,8 @@
-//! The kinds of plans that seeds may stand for.
+//! The kinds of plan that a seed can generate.
 
 use crate::plan::Plan;
 
-/// Which plan a seed stands for.
+/// Selects the function that generates a plan from a seed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Suite {
     /// [`Plan::of`].
@@ -12,7 +12,7 @@ pub enum Suite {
     Steady,
     /// [`Plan::churning`].
     Churn,
-    /// Members come and go, and the number of replicas changes.
+    /// Members join and leave, and the number of replicas changes.
     Replicas,
     /// [`Plan::torn`].
     Torn,

@@ -1,4 +1,4 @@
-//! The part of a run that belongs to topics. A plan without their users spends no time here.
+//! The topic part of a run. It does nothing in a plan without topic users.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,8 +34,8 @@ impl TopicUsers {
         all
     }
 
-    /// Waits until all nodes are linked, the users have stopped, and no participant or decision is
-    /// left.
+    /// Waits until all nodes are connected, the users have stopped, and no transaction participant
+    /// or decision is left.
     pub(super) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
         if !self.tasks.is_empty() {
             clients_linked(cluster).await?;
@@ -63,7 +63,7 @@ impl TopicUsers {
         Ok(())
     }
 
-    /// Every second user works for the pipeline.
+    /// Starts the users. Every second one is a worker of the pipeline (see `workload/topic.rs`).
     fn work(&mut self, cluster: &Cluster, end: Nanos) {
         for number in 0..cluster.plan().workload.topic_users {
             let user = self.user(cluster, number);
@@ -79,7 +79,8 @@ impl TopicUsers {
     }
 }
 
-/// The members may have settled while a client node still waits for a handshake that was lost.
+/// Waits until every client node is connected to every member. The members may have settled while a
+/// client node still waits for a lost handshake.
 pub(super) async fn clients_linked(cluster: &Cluster) -> Result<(), Failure> {
     let sim = &cluster.sim;
     let end = sim.now() + nanos(ENDED_MAX);
@@ -96,15 +97,17 @@ pub(super) async fn clients_linked(cluster: &Cluster) -> Result<(), Failure> {
     Ok(())
 }
 
-/// How long their work may last in a cluster that has settled.
+/// How long the users may take to finish in a cluster that has settled.
 const ENDED_MAX: Duration = Duration::from_secs(60);
 /// How long the users work in the healthy cluster.
 const QUIET_WORK: Duration = Duration::from_secs(2);
-/// Where calls may outlast this, one more user commits all the time...
+/// The time after which a session expires. If the call timeout is longer, an additional user
+/// commits continuously.
 const SESSION_MEMORY: Duration = Duration::from_secs(60);
-/// ... until the long fault has begun.
+/// The time at which that user stops. The plan's long outage has begun by then.
 const PRODUCED: Duration = Duration::from_secs(16);
-/// One seed in this number waits for the leases of subscriptions.
+/// One seed in this many waits for the leases of subscriptions to expire.
 const LEASES_EVERY: u64 = 25;
-/// Two leases and a margin, because a new leader may restart one.
+/// The limit on that wait: two lease periods and a margin, because a new leader may restart a
+/// lease.
 const LEASES_MAX: Duration = Duration::from_secs(130);

@@ -1,4 +1,5 @@
-//! The part of a run that belongs to transactions. A plan without transactors spends no time here.
+//! The transaction part of a run. It does nothing in a plan without transactors (the clients that
+//! run transactions).
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -26,8 +27,8 @@ pub(super) struct Transactors {
 }
 
 impl Transactors {
-    /// Starts the transactors, which work until `end`. If the plan has watchers, one follows a
-    /// partition of theirs.
+    /// Starts the transactors, which work until `end`. If the plan has watchers, also starts one on
+    /// a partition that the transactors use.
     pub(super) fn start(
         cluster: &Cluster,
         crowd: &NodeHandle,
@@ -48,8 +49,8 @@ impl Transactors {
         all
     }
 
-    /// Starts plain clients on the keys of the transactions. Their history has writes of others
-    /// missing, so only the reference model checks their answers.
+    /// Starts key-value clients on the keys that transactions use. Their history lacks the
+    /// transactions' writes, so only the reference model checks their responses.
     fn contend(&mut self, cluster: &Cluster, end: Nanos) {
         let plan = cluster.plan();
         let workload = Workload { clients: CONTENDERS, rate: 30, ..plan.workload.clone() };
@@ -105,7 +106,7 @@ pub(super) async fn all_ended(
     none_left(cluster, what, within, left).await
 }
 
-/// Waits until `left` names nothing.
+/// Waits until `left` returns `None`. Fails if that takes longer than `within`.
 pub(super) async fn none_left(
     cluster: &Cluster,
     what: &str,
@@ -124,7 +125,7 @@ pub(super) async fn none_left(
 
 /// How long calls, participants and decisions may last in a cluster that has settled.
 const ENDED_MAX: Duration = Duration::from_secs(30);
-/// Plain clients on the keys of the transactions, in a mixed plan.
+/// The number of key-value clients that share the transactions' keys in a mixed plan.
 const CONTENDERS: usize = 4;
 /// How long the transactors work in the healthy cluster.
 const QUIET_WORK: Duration = Duration::from_millis(1_300);

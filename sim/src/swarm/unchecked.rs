@@ -11,9 +11,9 @@ use crate::swarm::Report;
 pub struct Unchecked {
     histories: u64,
     unchecked: u64,
-    /// Their number, by checker.
+    /// The number of inconclusive checks, by checker.
     checkers: BTreeMap<String, u64>,
-    /// The first of them.
+    /// The seed and reason of the first inconclusive check.
     example: Option<String>,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! | file | what it is |
 //! |---|---|
-//! | `take` | a backup through any node: slow, cancelled, or left by a caller that dies |
+//! | `take` | a backup through any node; it may be slow or cancelled, or its caller may die |
 //! | `recover` | a recovery from some members' disks, as a crash would leave them |
 
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ use crate::world::clock::Nanos;
 mod recover;
 mod take;
 
-/// A caller that takes one backup after the other.
+/// A client that takes backups, or recovers from copies of disks, one job at a time.
 pub(crate) struct Operator {
     sim: Arc<Sim>,
     rng: Rng,
@@ -39,7 +39,7 @@ pub(crate) struct Operator {
 pub(crate) struct RestoreSource {
     pub(crate) origin: Origin,
     pub(crate) pieces: Vec<Piece>,
-    /// The entries that follow the pieces.
+    /// For each shard, the Raft log entries to apply after `pieces`.
     pub(crate) tails: BTreeMap<GroupId, Vec<Entry>>,
     pub(crate) legacy: Legacy,
 }

@@ -1,4 +1,4 @@
-//! Logical clients: each makes one call at a time and records the result.
+//! Key-value clients. Each makes one call at a time and records the result.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub struct Client {
     recorder: Recorder,
     process: ProcessId,
     rng: Rng,
-    /// The machine whose node it asks while that is up.
+    /// The machine whose node the client calls while that node is up.
     home: usize,
     timeout: Duration,
     padding: u64,
@@ -35,7 +35,7 @@ pub struct Client {
 #[derive(Debug)]
 pub struct Keys {
     partitions: Vec<String>,
-    /// Other kinds of clients write these keys too. They are never retired.
+    /// True if other kinds of clients write these keys too. Shared keys are never retired.
     is_shared: bool,
     slots: Vec<Slot>,
     next_value: u64,
@@ -208,7 +208,7 @@ pub(crate) fn partition_name(partition: u64) -> String {
 }
 
 impl Client {
-    /// A client that asks the node of machine `home`.
+    /// Creates a client that calls the node on machine `home`.
     #[must_use]
     pub fn new(
         sim: Arc<Sim>,
@@ -326,7 +326,7 @@ impl Client {
         }
     }
 
-    /// From now on it asks another node.
+    /// Directs later calls to the node on machine `home`.
     pub(crate) fn move_to(&mut self, home: usize) {
         self.home = home;
     }
@@ -336,7 +336,7 @@ impl Client {
         self.sim.machines[machine].inbox.call(ask).await
     }
 
-    /// The machine to ask: home, or now and then, when that is down, another.
+    /// Chooses the machine to call: `home` if it is up, and otherwise usually a random one.
     fn host(&mut self) -> usize {
         let machines = len_u64(self.sim.machines.len());
         if self.sim.machines[self.home].inbox.is_up() || self.rng.chance(1, 4) {
@@ -496,7 +496,7 @@ fn word(ended: &Ended) -> String {
     }
 }
 
-/// A value as it stands in the store: its number, then padding.
+/// Encodes a value for the store. A number is followed by padding.
 fn encode(value: &Value, padding: u64) -> Bytes {
     let text = match value {
         Value::Number(number) => {
@@ -508,7 +508,7 @@ fn encode(value: &Value, padding: u64) -> Bytes {
     Bytes::from(text)
 }
 
-/// The call that an operation is.
+/// Converts an operation to the partition and action of a call.
 fn action_of(op: &Op, padding: u64) -> (String, Action) {
     let value = |value: &Value| encode(value, padding);
     let consistency = |local: bool| match local {

@@ -1,12 +1,13 @@
-//! Named holders that use everything the manual allows them. `oracle/semaphore.rs` checks the
-//! results.
+//! Holders that choose their own names and exercise everything that the API allows them.
+//! `oracle/semaphore.rs` checks the results.
 //!
-//! - A holder repeats its acquire while it holds, through any node and with any deadline.
-//! - It cancels acquires, before or after their answer.
-//! - It uses its name again after a release or a failure, and presents tokens that are long over.
+//! - A holder repeats its acquire while it holds the lease, through any node and with any deadline.
+//! - It cancels acquires, before or after their reply.
+//! - It reuses its holder name after a release or a failure, and presents the tokens of leases that
+//!   ended long ago.
 //! - It uses one name as a lock, as an election and as semaphores of two sizes.
-//! - It takes leases that outlast the run, and does not clean up after a call that "did not
-//!   happen". Whatever such a call leaves behind stays visible to the oracle.
+//! - It takes leases that outlast the run, and does not clean up after a call that reports no
+//!   effect. If such a call did leave a lease behind, the oracle sees it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +24,7 @@ use crate::world::Sim;
 use crate::world::call::{Ask, Ended, Pending};
 use crate::world::clock::Nanos;
 
-/// A holder that names itself and renews by itself. It makes one call at a time.
+/// A holder that chooses its own name and renews its own leases. It makes one call at a time.
 pub(crate) struct NamedHolder {
     sim: Arc<Sim>,
     rng: Rng,
@@ -48,9 +49,9 @@ struct Seeker {
 /// The result of an acquire.
 enum Acquired {
     Held(Token),
-    /// It did not happen.
+    /// The acquire certainly had no effect.
     Failed,
-    /// The node died, or does not know.
+    /// The node died, or reported an unknown outcome.
     Unknown,
 }
 
@@ -144,7 +145,8 @@ impl NamedHolder {
         }
     }
 
-    /// Cancels a call after a while. None: it had ended at once, or its node has died.
+    /// Cancels a call after a while. Returns `None` if the call ended at once or its node has
+    /// restarted.
     async fn cancel(&mut self, machine: usize, pending: &Pending) -> Option<Acquired> {
         let starts = self.sim.machines[machine].inbox.starts();
         self.sim.time.sleep(Duration::from_micros(50)).await;
@@ -160,7 +162,7 @@ impl NamedHolder {
         Some(if is_taken { Acquired::Failed } else { Acquired::Unknown })
     }
 
-    /// Creates or destroys the disputed name as a semaphore, whatever it is now.
+    /// Creates or destroys `DISPUTED` as a semaphore, whatever its current kind.
     async fn redefine(&mut self) {
         let action = match self.rng.below(4) {
             0 => SemaphoreAction::Create { permits: 1 },
@@ -175,8 +177,8 @@ impl NamedHolder {
         self.ask(&seeker.name, SemaphoreAction::Renew { holder, token, lease }).await;
     }
 
-    /// Renews or releases with a token that is over: one of its own, or any earlier token under
-    /// its present name. Neither may succeed.
+    /// Renews or releases with a stale token: that of a lease which the holder has released, or any
+    /// token lower than its current one. Neither call may succeed.
     async fn use_old_token(&mut self, seeker: &Seeker, token: Token) {
         let (seeker, token) = match self.released.len().min(OLDEST) {
             count if count > 0 && self.rng.chance(1, 2) => {
@@ -201,7 +203,8 @@ impl NamedHolder {
         }
     }
 
-    /// Releases through one node after another. Returns true if the first one has answered.
+    /// Tries to release through one node after another. Returns true if the first attempt got a
+    /// reply.
     async fn release(&mut self, seeker: &Seeker, token: Option<Token>) -> bool {
         for tries in 0..RELEASES_MAX {
             let action = SemaphoreAction::Release { holder: seeker.holder.clone(), token };
@@ -255,7 +258,7 @@ impl NamedHolder {
         self.one_of(&[(100, 1_000), (2_000, 10_000), (300_000, 900_000), (86_400_000, 86_400_000)])
     }
 
-    /// A time within one of these ranges of milliseconds.
+    /// A random duration within one of these ranges, which are in milliseconds.
     fn one_of(&mut self, ranges: &[(u64, u64)]) -> Duration {
         let (least, most) = ranges[len_usize(self.rng.below(len_u64(ranges.len())))];
         Duration::from_micros(1_000 * least + self.rng.below(1_000 * (most - least) + 1))
@@ -277,5 +280,5 @@ const DISPUTED: &str = "s2.disputed";
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum attempts to release a lease. An unreleased lease blocks its name until the run ends.
 const RELEASES_MAX: u32 = 12;
-/// Old tokens are taken from this number of the first leases.
+/// The number of a holder's earliest leases whose tokens it reuses.
 const OLDEST: usize = 4;

@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(1500);
 /// The interval between checks of the leases.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// A client of one machine's node while that is up.
+/// A client that acquires leases, through the node on `home` while that node is up.
 pub(crate) struct Holder {
     sim: Arc<Sim>,
     rng: Rng,
@@ -282,7 +282,8 @@ pub(crate) async fn watch(sim: Arc<Sim>, election: Nanos) {
     }
 }
 
-/// Whether every member that should run does, as usual, and reaches all others.
+/// Whether the cluster is healthy: every member that should be up runs at normal speed and can
+/// reach all others.
 fn is_well(sim: &Sim) -> bool {
     let is_fit = |machine: &crate::world::machine::Machine| {
         let state = machine.state();

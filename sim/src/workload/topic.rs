@@ -3,11 +3,12 @@
 //!
 //! | topics | work |
 //! |---|---|
-//! | `t0`, `t1`, `t2` | a pipeline of two stages, whose workers compete; also plain commits |
-//! | `t2`, `t3`, `t4` | procs and subscriptions of all kinds come and go |
+//! | `t0`, `t1`, `t2` | a two-stage pipeline with competing workers; also plain commits |
+//! | `t2`, `t3`, `t4` | procs and subscriptions of all kinds are created and destroyed |
 //! | `t5` | dead letters |
 //!
-//! All but the workers act in bursts on one topic, so that few calls meet many locks.
+//! All clients except the pipeline's workers act in bursts on one topic, which produces many lock
+//! conflicts with few calls.
 
 use std::ops::Bound;
 use std::sync::{Arc, Mutex};
@@ -35,14 +36,14 @@ use crate::world::net::nanos;
 
 mod procs;
 
-/// A client that asks any node that runs.
+/// A topic client, which calls any running node.
 pub(crate) struct TopicUser {
     sim: Arc<Sim>,
     scene: Arc<Scene>,
     rng: Rng,
     home: usize,
     timeout: Duration,
-    /// The last claim that it got.
+    /// The token of the client's most recent claim.
     token: Option<ClaimToken>,
 }
 
@@ -51,7 +52,7 @@ pub(crate) struct Scene {
     /// The proc of each stage, and the topic of its outputs.
     pub(crate) stages: [(Source, Bytes); 2],
     pub(crate) dead_letters: Bytes,
-    /// The other topics.
+    /// All topics except that of the dead letters.
     topics: Vec<Bytes>,
     partitions: Vec<String>,
     /// The RNG that chooses the topic and the work of each burst.
@@ -60,12 +61,13 @@ pub(crate) struct Scene {
     round_trip: Duration,
     /// Whether some commits fill several blocks.
     has_large_records: bool,
-    /// Other kinds of clients write its keys too, and old claims are used again.
+    /// True in a mixed plan, where other kinds of clients write the same keys and old claims are
+    /// reused.
     is_mixed: bool,
     /// The first claims of the run.
     old_claims: Mutex<Vec<Claimed>>,
     last_number: Mutex<u64>,
-    /// Subscriptions that were left to their nodes, with the machine and the count of its starts.
+    /// The subscriptions that were left open, each with its machine and that machine's start count.
     subscriptions: Mutex<Vec<(Source, usize, u64)>>,
 }
 
@@ -118,7 +120,7 @@ impl TopicUser {
         Self { sim: Arc::clone(sim), scene: Arc::clone(scene), rng, home: 0, timeout, token: None }
     }
 
-    /// Takes part in each burst that finds it idle, until `until`.
+    /// Takes part in each burst that begins while this client is idle, until `until`.
     pub(crate) async fn work(mut self, until: Nanos) {
         let every = self.scene.burst_every;
         loop {
@@ -146,7 +148,8 @@ impl TopicUser {
         }
     }
 
-    /// Commits through the last machine until `until`, so that any fault of it meets a commit.
+    /// Commits through the last machine until `until`, so that any fault of that machine interrupts
+    /// a commit.
     pub(crate) async fn produce(mut self, until: Nanos) {
         self.home = self.sim.machines.len() - 1;
         while self.sim.now() < until {
@@ -182,7 +185,8 @@ impl TopicUser {
             topics.push(pick(&mut self.rng, &self.scene.topics));
         }
         let mut ops: Vec<_> = topics.iter().map(|topic| append(topic, self.bodies())).collect();
-        // A key that rivals lock aborts an attempt whose records are still being placed.
+        // Add a contended key, so that a lock conflict aborts some attempts while their records are
+        // being placed.
         if self.rng.chance(1, 2) {
             ops.push(self.put(&self.scene.partitions[2], "last", &self.number().to_string()));
         }
@@ -227,7 +231,7 @@ impl TopicUser {
         self.ask(topic, query).await;
     }
 
-    /// Reads all that a topic keeps, page by page.
+    /// Reads all retained records of a topic, page by page.
     async fn read_all(&self, topic: &Bytes) {
         let range =
             |from| TopicQuery::Range { from, to: Bound::Unbounded, reverse: false, limit: 1_000 };
@@ -251,7 +255,7 @@ impl TopicUser {
         self.call(topic, TopicAction::Write(command)).await;
     }
 
-    /// Sets a key of its own, or in a mixed plan one that all clients write.
+    /// Builds a put of `key` or, in a mixed plan, of a key that all clients write.
     fn put(&self, partition: &str, key: &str, value: &str) -> Op<Bytes> {
         let (key, value) = match self.scene.is_mixed {
             true => ("k0", format!("{key}:{value}")),
@@ -314,13 +318,13 @@ impl TopicUser {
         self.sim.oracle(|oracle| oracle.fail(check, problem));
     }
 
-    /// Sleeps for up to some round trips.
+    /// Sleeps for a random time of at most `round_trips` round trips.
     async fn pause(&mut self, round_trips: u32) {
         let time = self.rng.duration(Duration::ZERO, round_trips * self.scene.round_trip);
         self.sim.time.sleep(time).await;
     }
 
-    /// Goes to any node that runs.
+    /// Switches to a random running node.
     fn roam(&mut self) {
         let homes = self.sim.serving();
         if !homes.is_empty() {
@@ -374,7 +378,7 @@ fn pick<T: Clone>(rng: &mut Rng, from: &[T]) -> T {
     from[len_usize(rng.below(len_u64(from.len())))].clone()
 }
 
-/// Bursts while the faults last.
+/// The number of bursts in the fault phase.
 const BURSTS: u64 = 16;
 /// The timeout of a call in a healthy cluster.
 const QUIET_TIMEOUT: Duration = Duration::from_secs(15);

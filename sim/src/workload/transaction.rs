@@ -1,7 +1,7 @@
 //! Logical clients that run transactions, and plain calls on the same keys.
 //!
-//! They work in bursts: all begin within a few round trips, on one kind of keys. This produces many
-//! lock conflicts with few calls.
+//! The clients work in bursts: all begin within a few round trips, on one kind of key. This
+//! produces many lock conflicts with few calls.
 //!
 //! | keys | work | checked by |
 //! |---|---|---|
@@ -35,7 +35,7 @@ use crate::world::net::nanos;
 
 mod expiry;
 
-/// A client that asks any node that runs.
+/// A transaction client, which calls any running node.
 pub(crate) struct Transactor {
     sim: Arc<Sim>,
     notes: Arc<Mutex<Notes>>,
@@ -48,11 +48,11 @@ pub(crate) struct Transactor {
     home: usize,
     timeout: Duration,
     partitions: Vec<String>,
-    /// Numbers and the names of lists begin here.
+    /// The base of the numbers in values and in the names of lists.
     first_value: u64,
-    /// The cluster is healthy, so no call may fail.
+    /// True if the cluster is healthy, so that no call may fail.
     is_quiet: bool,
-    /// Other kinds of clients use its keys and locks too.
+    /// True if other kinds of clients use the same keys and locks.
     is_mixed: bool,
     /// The first lease that one of its transactions has released.
     released: Option<TxnOp<Bytes>>,
@@ -111,7 +111,7 @@ impl Transactor {
         }
     }
 
-    /// Takes part in each burst that finds it idle, until `until`.
+    /// Takes part in each burst that begins while this client is idle, until `until`.
     pub(crate) async fn work(mut self, until: Nanos) {
         loop {
             let burst = self.sim.now() / self.burst_every + 1;
@@ -183,7 +183,8 @@ impl Transactor {
         self.commit(draft).await
     }
 
-    /// A list and its revision. Unless it is local, the get counts as a transaction of its own.
+    /// Reads a list and its revision. Unless it is local, the read counts as a transaction of its
+    /// own.
     async fn read_list(&mut self, list: u64, local: bool) -> Option<(Vec<u64>, u64)> {
         let number = lock(&self.notes).lists.begin();
         let (text, revision) = self.get(&self.key_of_list(list), local).await?;
@@ -242,7 +243,8 @@ impl Transactor {
         Some(())
     }
 
-    /// Books a room that is free, or frees it. Rivals read the same keys and write different ones.
+    /// Books the room if it is free, and otherwise frees it. Concurrent clients read the same keys
+    /// and write different ones, which tests for write skew.
     async fn book(&mut self, by_scans: bool) -> Option<()> {
         let (mut draft, mut bookings) = (Draft::default(), Vec::new());
         for partition in 0..DESKS {
@@ -263,7 +265,7 @@ impl Transactor {
         Some(())
     }
 
-    /// Reads some keys and changes others unread.
+    /// Reads some keys, and writes others without reading them.
     async fn change(&mut self, mut draft: Draft) -> Option<()> {
         for _ in 0..2 + self.rng.below(3) {
             let (partition, key) = self.a_key();
@@ -277,8 +279,8 @@ impl Transactor {
         self.commit(draft).await
     }
 
-    /// Releases locks together with some changes. The shard of one decides, so only a second
-    /// release is ever prepared.
+    /// Releases one or two locks in a transaction with some writes. The shard of one lock is the
+    /// deciding shard, so only a second release is ever prepared.
     async fn release(&mut self) -> Option<()> {
         let mut held = vec![self.acquire().await?];
         if self.is_mixed || self.rng.chance(1, 2) {
@@ -290,7 +292,7 @@ impl Transactor {
             draft.conditions.push(TxnOp::Release { name: name.into(), holder, token });
         }
         let first = draft.conditions[0].clone();
-        // With a token that is long over the transaction must meet a conflict.
+        // A transaction that includes an already released token must end in a conflict.
         let old = self.released.clone().filter(|_| self.rng.chance(1, 6));
         draft.conditions.extend(old.clone());
         if self.change(draft).await.is_none() {
@@ -379,7 +381,8 @@ impl Transactor {
         self.perform(op).await.map(drop)
     }
 
-    /// Some if it has committed. Another node is then often asked for one of the changes.
+    /// Commits the draft, and returns `Some` on success. It then often reads one of the changed
+    /// keys through a random node.
     async fn commit(&mut self, draft: Draft) -> Option<()> {
         let Draft { conditions: mut ops, changes, accesses } = draft;
         for (whole, value) in &changes {
@@ -394,7 +397,8 @@ impl Transactor {
         }
         let (home, timeout) = (self.home, nanos(self.timeout));
         let call = self.sim.oracle(|oracle| oracle.on_transaction(home, timeout, &mut ops));
-        // Its reads are checked by the commit, so all of it must seem to happen within that call.
+        // The commit validates the reads, so the whole transaction must appear to take effect
+        // within this call.
         let number = (!accesses.is_empty()).then(|| lock(&self.notes).lists.begin());
         let ended = self.ask("", Action::Transaction(TransactionAction::Commit { ops })).await;
         self.sim.say(home, format!("#{call}: {ended:?}"));
@@ -417,7 +421,7 @@ impl Transactor {
         Some(())
     }
 
-    /// Gets a key, and makes a condition of it.
+    /// Reads a key, and adds the result to the draft's conditions.
     async fn read(&mut self, draft: &mut Draft, key: &Key) -> Option<Option<String>> {
         let (text, revision) = self.get(key, false).await?;
         let expect = match self.rng.chance(1, 4) {
@@ -434,7 +438,7 @@ impl Transactor {
         Some((Some(text_of(&value)), revision?))
     }
 
-    /// Scans the keys with a prefix, and makes a condition of them.
+    /// Scans the keys with a prefix, and adds the result to the draft's conditions.
     async fn scan(
         &mut self,
         draft: &mut Draft,
@@ -477,7 +481,7 @@ impl Transactor {
         }
     }
 
-    /// Goes to any node that runs.
+    /// Switches to a random running node.
     fn roam(&mut self) {
         let homes = self.sim.serving();
         if !homes.is_empty() {
@@ -539,12 +543,12 @@ fn balance_of(text: Option<String>) -> i64 {
     text.map_or(Some(0), parse).expect("a balance was written")
 }
 
-/// The partitions that transactions use.
+/// The number of partitions that transactions use.
 pub(crate) const PARTITIONS: u64 = 4;
 const LISTS: u64 = 8;
-/// Partitions in which a room can be booked.
+/// The number of partitions in which the room can be booked.
 const DESKS: u64 = 3;
-/// Bursts while the faults last.
+/// The number of bursts in the fault phase.
 const BURSTS: u64 = 18;
 /// The timeout of a call in a healthy cluster.
 const QUIET_TIMEOUT: Duration = Duration::from_secs(10);

@@ -16,14 +16,14 @@ use crate::world::Sim;
 use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 
-/// Partitions with such keys: no others are in them.
+/// The number of partitions for expiring keys. They hold no other keys.
 pub(crate) const PARTITIONS: u64 = 2;
 /// The longest pause between two reads of a key.
 const PAUSE: Duration = Duration::from_millis(900);
 /// The longest time for which a key is polled.
 const STAY: Duration = Duration::from_secs(12);
 
-/// A client with a key of its own.
+/// A client that puts and polls its own expiring key.
 pub(crate) struct TtlClient {
     sim: Arc<Sim>,
     rng: Rng,
@@ -35,7 +35,7 @@ pub(crate) struct TtlClient {
     values: u64,
 }
 
-/// The name of such a partition.
+/// The name of a partition for expiring keys.
 pub(crate) fn partition_of(number: u64) -> String {
     format!("t{}", number % PARTITIONS)
 }

@@ -16,7 +16,7 @@ use crate::workload::kv::partition_name;
 use crate::world::Sim;
 use crate::world::call::{Ask, Ended};
 
-/// A watcher, a client of one machine's node while that is up.
+/// A client that watches a key range through one node at a time.
 pub(crate) struct Watcher {
     sim: Arc<Sim>,
     rng: Rng,

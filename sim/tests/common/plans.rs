@@ -1,4 +1,4 @@
-//! Plans that failed once.
+//! Replays saved plans as regression tests.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -3,7 +3,8 @@
 use sim::swarm::unchecked::Unchecked;
 use sim::swarm::{Options, run_many};
 
-/// Runs as many seeds as the variable says, from `SIM_FIRST` on; three failures are enough.
+/// Runs seeds from `SIM_FIRST` on, and stops after three failures. `seeds` holds the environment
+/// variable that sets their number, and its default.
 pub(crate) fn every_seed_passes(seeds: (&str, u64), options: &Options) {
     let first = number("SIM_FIRST", 0);
     let seeds = number(seeds.0, seeds.1);
@@ -28,7 +29,7 @@ pub(crate) fn every_seed_passes(seeds: (&str, u64), options: &Options) {
     assert!(failed.is_empty(), "{} of {runs} seeds:\n{}", failed.len(), reports.join("\n\n"));
     assert_eq!(runs, seeds);
     assert!(unchecked.is_empty(), "{unchecked}");
-    // Safety alone would hold in a world in which nothing is ever answered.
+    // The safety checks alone would pass if no request were ever answered.
     assert!(answered * 100 >= asked * ANSWERED_MIN, "{answered} of {asked} requests answered");
     assert!(ended > 0 && told > 0, "{ended} streams ended well, {told} changes told");
 }

@@ -14,7 +14,7 @@ use crate::world::store::SimStore;
 use crate::world::wal::recover_disk;
 
 impl Operator {
-    /// Recovers again and again until `until`. The cluster notices nothing of it.
+    /// Recovers repeatedly until `until`. The running cluster is not affected.
     pub(crate) async fn recover(mut self, until: Nanos) {
         while self.await_turn(until).await {
             let remains: Vec<_> = (0..self.sim.members).filter_map(|m| self.remains(m)).collect();
@@ -24,8 +24,8 @@ impl Operator {
         }
     }
 
-    /// The data that a member leaves behind, even if it left long ago. One disk in three is
-    /// destroyed.
+    /// Copies a member's disk and store as a crash would leave them, even if the member left long
+    /// ago. One time in three, the disk counts as destroyed and the result is `None`.
     fn remains(&mut self, machine: usize) -> Option<Remains<SimStore>> {
         if self.rng.chance(1, 3) {
             return None;

@@ -32,7 +32,7 @@ struct Job {
     starts: u64,
     /// The longest pause before one of its calls.
     hitch: Duration,
-    /// After this many replies it is cancelled, or its caller dies.
+    /// After this many replies, the backup is cancelled or its caller dies.
     replies_max: u64,
 }
 
@@ -78,7 +78,7 @@ impl Operator {
         }
     }
 
-    /// A backup through any node that knows the cluster.
+    /// Creates a backup job on a random node that knows that the cluster exists.
     fn new_job(&mut self) -> Option<Job> {
         let mut homes = self.sim.serving();
         homes.retain(|home| self.sim.machines[*home].state().founded);
@@ -105,7 +105,7 @@ impl Operator {
             (Some(Ok(told)), Ok((pieces, summary))) if *told == summary => {
                 self.check_file(job, pieces)
             }
-            // Its caller may have died after the last byte.
+            // The file may be complete if the caller died after writing the last byte.
             (None | Some(Err(_)), Err(FileError::CutOff { .. })) | (None, Ok(_)) => {}
             (_, read) => {
                 let read = read.map(|(_, summary)| summary);
@@ -157,7 +157,7 @@ impl Operator {
         }
     }
 
-    /// None: the taker's deadline has come first.
+    /// Waits for the next reply. Returns `None` if the taker's deadline comes first.
     async fn next_reply(&self, job: &mut Job) -> Option<(Asked, Ended)> {
         let wait = job.taker.deadline().map(|at| at.since(self.now(job.home).instant));
         let first = poll_fn(|cx| {

@@ -18,7 +18,7 @@ use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 
 impl TopicUser {
-    /// Works for the pipeline until `until`. Some records always fail in the first stage.
+    /// Processes the pipeline's records until `until`. Some records always fail in the first stage.
     pub(crate) async fn process(mut self, until: Nanos) {
         while self.sim.now() < until {
             self.roam();
@@ -59,7 +59,8 @@ impl TopicUser {
         }
     }
 
-    /// Waits for longer than a lease. A subscription lasts as long as its node, and no longer.
+    /// Waits for longer than a lease, and checks that a subscription lasts exactly as long as its
+    /// node.
     pub(crate) async fn outlast_leases(mut self) {
         self.roam();
         let own = self.new_subscription(&self.scene.topics[4].clone()).await;
@@ -101,7 +102,7 @@ impl TopicUser {
             5 => ProcOp::Disable,
             6 | 7 => ProcOp::Resume,
             _ => {
-                // Its proc may have been made anew meanwhile.
+                // The claim's proc may have been recreated meanwhile.
                 let Some(token) = self.token.clone() else { return };
                 self.end_claim(&token, ProcOp::Ack(token.id)).await;
                 return;
@@ -145,7 +146,7 @@ impl TopicUser {
         claim_in(self.end(call).await)
     }
 
-    /// Handles a claim. In a mixed plan it may then end one of the first claims once more.
+    /// Handles a claim. In a mixed plan, may then try to end one of the run's first claims again.
     async fn handle(&mut self, claimed: &Claimed) {
         self.end_somehow(claimed).await;
         if !self.scene.is_mixed {
@@ -241,7 +242,8 @@ impl TopicUser {
         source
     }
 
-    /// One of the two procs of a topic. Now and then its name is wanted for another topic.
+    /// Returns one of the two procs of a topic. Occasionally the same name is paired with another
+    /// topic.
     fn a_proc(&mut self, place: usize, name: u64) -> Source {
         let topic = match self.rng.chance(1, 8) {
             true => pick(&mut self.rng, &self.scene.topics[2..]),

@@ -25,7 +25,7 @@ impl Transactor {
         self.commit(draft).await
     }
 
-    /// The key expires within a few round trips: by its TTL, or with the lease of its node.
+    /// Puts a key that expires within a few round trips, by its TTL or with the lease of its node.
     async fn set_expiring(&mut self, key: &Key) -> Option<()> {
         let time = self.rng.duration(self.round_trip, 6 * self.round_trip);
         // The release makes the node's other calls fail, which is not allowed in a healthy cluster.
