@@ -106,8 +106,8 @@ fn restore(cluster: &mut Cluster, restore_source: RestoreSource) -> Result<(), S
         shards: machine.config.shards,
         replication: machine.config.replication,
         birth: cluster.rng.next(),
-        // Sometimes pass 0, as a machine without a clock would. Only the fixed gap then separates
-        // new tokens from old ones.
+        // Sometimes pass 0, as a machine without a clock would. The restore then raises revisions
+        // and tokens by a fixed amount, and not to the current time.
         wall_ms: cluster.rng.below(2) * lock(&machine.clock).now(0).wall_ms,
     };
     let batches = match cluster.plan().former_shards.filter(|old| *old != new.shards) {
