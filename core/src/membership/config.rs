@@ -64,14 +64,14 @@ pub struct Config {
     /// Maximum time spent gossiping this member's departure. Default 5 s.
     pub leave_timeout: Duration,
     /// Maximum datagram size in bytes, including authentication. 773 to 65,507. Default 1,232,
-    /// which every IPv6 network carries unfragmented (RFC 8200, section 5); others may send longer
-    /// ones.
+    /// which every IPv6 network carries unfragmented (RFC 8200, section 5). Some networks allow
+    /// more.
     pub datagram_bytes: usize,
 }
 
 /// Maximum number of bytes that authentication adds to a datagram. Every datagram reserves this
-/// space. The seal already carries the fields of a [`Stamp`](super::Stamp), which reduces the
-/// overhead by their size.
+/// space. The number is small because the authentication header replaces the datagram's
+/// [`Stamp`](super::Stamp), whose fields it also carries.
 pub const AUTHENTICATION_BYTES: usize = 7;
 /// Maximum number of seeds.
 pub const SEEDS_MAX: usize = 64;

@@ -20,9 +20,9 @@ pub struct Effects {
     /// Members that did not respond to a datagram in time. The world also pings them over a stream,
     /// if there is one, and calls [`vouch`](super::Membership::vouch) for those that respond.
     pub asks: Vec<MemberId>,
-    /// Incarnations to persist; the highest suffices. Call
-    /// [`on_persisted`](super::Membership::on_persisted) afterwards. Nothing that depends on them
-    /// is sent before that.
+    /// Incarnations to persist; writing the highest suffices. Call
+    /// [`on_persisted`](super::Membership::on_persisted) afterwards. An incarnation is not used
+    /// until then.
     pub persist: Vec<Incarnation>,
     /// Events for the application.
     pub events: Vec<Event>,
@@ -42,14 +42,14 @@ pub enum Event {
     Failed(Member),
     /// A member left voluntarily.
     Left(Member),
-    /// A present member has changed its profile or restarted.
+    /// An alive or suspect member has changed its profile or restarted.
     Updated {
         /// The member with its current profile.
         member: Member,
         /// Whether the member restarted without being detected as failed.
         restarted: bool,
     },
-    /// This member was accused and has refuted the accusation.
+    /// This member was reported as suspect, dead or departed, and has refuted the report.
     Refuted {
         /// This member's new incarnation.
         incarnation: Incarnation,
@@ -101,21 +101,22 @@ pub struct Counters {
     pub sent_bytes: u64,
     /// Datagrams received, dropped ones included.
     pub received: u64,
-    /// Dropped: too long, undecodable, or with a profile out of bounds.
+    /// Datagrams dropped because they were too long, undecodable or held an invalid profile.
+    /// Invalid sync messages are also counted.
     pub malformed: u64,
-    /// Dropped: of another cluster.
+    /// Datagrams dropped because they came from another cluster.
     pub other_cluster: u64,
-    /// Dropped: of another version.
+    /// Datagrams dropped because they used another protocol version.
     pub other_version: u64,
-    /// Dropped: a duplicate, or older than the replay window.
+    /// Datagrams dropped as duplicates, or as older than the replay window.
     pub replayed: u64,
-    /// Dropped: of an earlier life of its sender.
+    /// Datagrams dropped because they were sent before their sender's latest restart.
     pub stale: u64,
-    /// Ignored: the sender has not proven that its datagrams are fresh. A proof was requested.
+    /// Datagrams ignored because their sender had not yet proven that its datagrams are fresh.
     pub unproven: u64,
-    /// Dropped: meant for a previous owner of this address.
+    /// Pings dropped because they were meant for a previous owner of this address.
     pub misdirected: u64,
-    /// Dropped: from another process with this member's id.
+    /// Datagrams dropped because they came from another process with this member's id.
     pub twin: u64,
     /// Updates dropped because the member table was full.
     pub full: u64,

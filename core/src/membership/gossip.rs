@@ -33,7 +33,7 @@ impl News {
         self.add_sent(member, 0);
     }
 
-    /// Queues an update about a member with an initial transmission count of `told`.
+    /// Queues an update about a member with an initial transmission count of `sent`.
     pub(crate) fn add_sent(&mut self, member: MemberId, sent: u32) {
         self.added += 1;
         self.put(Place { sent, age: u64::MAX - self.added, member });
@@ -70,8 +70,8 @@ impl News {
         self.places.len()
     }
 
-    /// Offers the members to `take` in order until it returns `Taken::Full`. Counts a transmission
-    /// for each one taken, and drops it after `limit` transmissions.
+    /// Offers the queued updates to `take` in order, until it returns `Taken::Full`. Counts a
+    /// transmission for each update that is sent, and drops an update after `limit` transmissions.
     pub(crate) fn transmit(&mut self, limit: u32, mut take: impl FnMut(MemberId) -> Taken) {
         let mut sent = alloc::vec::Vec::new();
         for place in &self.order {

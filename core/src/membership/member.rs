@@ -12,13 +12,14 @@ use serde::{Deserialize, Serialize};
 use crate::bounded;
 use crate::ids::{MemberId, len_u64};
 
-/// The version of a member's statement about itself. The higher one wins (SWIM section 4.2).
+/// The version number of a member's profile and state. The update with the higher incarnation wins
+/// (SWIM section 4.2).
 ///
-/// The upper 40 bits are the *life*: the start counter (24 bits) and a random number (16 bits).
-/// Each start begins a higher life than all earlier ones, so a restarted member overrides every
-/// update about its earlier lives. The random number distinguishes two lives that have the same
-/// counter because a disk was rolled back. The lower 24 bits increase with each statement within a
-/// life.
+/// The upper 40 bits are the *life*, which identifies one run of the member: the start counter (24
+/// bits) and a random number (16 bits). Each start begins a higher life than all earlier ones, so a
+/// restarted member overrides every update about its earlier lives. The random number distinguishes
+/// two lives that have the same counter because a disk was rolled back. The lower 24 bits increase
+/// with each refutation or profile change within a life.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -46,9 +47,9 @@ impl Incarnation {
         Self((start << START_SHIFT) | ((drawn & DRAWN_MASK) << LIFE_SHIFT))
     }
 
-    /// The incarnation to restore for a member that keeps its own durable start counter, beginning
-    /// at 1. It is below all incarnations of this start and above those of earlier starts, for the
-    /// first 2^24 starts.
+    /// The `restored` incarnation for a member that keeps its own durable start counter. `start` is
+    /// the number of the current start, beginning at 1. The first incarnation derived from the
+    /// result is above those of all earlier starts, for the first 2^24 starts.
     #[must_use]
     pub fn before_start(start: u64) -> Self {
         Self(start.saturating_sub(1).min(u64::MAX >> START_SHIFT) << START_SHIFT)
@@ -64,14 +65,15 @@ impl Incarnation {
 /// A member's description of itself. Equal incarnations imply equal profiles.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Profile {
-    /// Its name, 1 to [`NAME_BYTES_MAX`] bytes.
+    /// The member's name, 1 to [`NAME_BYTES_MAX`] bytes.
     pub name: String,
-    /// The address on which it receives datagrams. Other members send to it, so it must not be a
-    /// wildcard or have port 0.
+    /// The address on which the member receives datagrams. Other members send to this address, so
+    /// it must not be a wildcard or have port 0.
     pub datagram: SocketAddr,
-    /// The address on which it accepts connections. It must not be a wildcard or have port 0.
+    /// The address on which the member accepts connections. It must not be a wildcard or have
+    /// port 0.
     pub stream: SocketAddr,
-    /// Its share of the ring, relative to the other members. Ignored for clients.
+    /// The member's share of the ring, relative to the other members. Ignored for clients.
     pub weight: u32,
     /// The application's own data, sorted by key, each key once, at most [`TAGS_MAX`].
     #[serde(deserialize_with = "bounded::list::<TAGS_MAX, _, _>")]
@@ -97,7 +99,7 @@ pub enum ProfileError {
     },
     /// A name that is empty or longer than [`NAME_BYTES_MAX`].
     Name {
-        /// Its length in bytes.
+        /// The name's length in bytes.
         len: usize,
     },
     /// More tags than [`TAGS_MAX`].
@@ -110,7 +112,7 @@ pub enum ProfileError {
         /// The first key out of order.
         key: String,
     },
-    /// Longer than [`PROFILE_BYTES_MAX`] when encoded.
+    /// A profile that is longer than [`PROFILE_BYTES_MAX`] when encoded.
     TooLarge {
         /// The encoded size in bytes.
         len: usize,
@@ -300,7 +302,7 @@ fn address_len(address: SocketAddr) -> usize {
     1 + ip + number_len(u64::from(address.port()))
 }
 
-/// False for addresses that name no single host, or no port.
+/// Whether an address can be a destination: it names a single host and a nonzero port.
 pub(crate) fn is_reachable(address: SocketAddr) -> bool {
     let ip = address.ip();
     let broadcast = matches!(ip, IpAddr::V4(ip) if ip.is_broadcast());
@@ -321,7 +323,7 @@ pub enum State {
 }
 
 impl State {
-    /// True for members of the present view: alive and suspect ones.
+    /// Whether a member in this state is *present*, that is, alive or suspect.
     #[must_use]
     pub fn is_present(self) -> bool {
         match self {
@@ -331,15 +333,15 @@ impl State {
     }
 }
 
-/// A member as this one sees it.
+/// A member as it appears in the local view.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Member {
-    /// Its id.
+    /// The member's id.
     pub id: MemberId,
-    /// The latest incarnation that this member has heard of.
+    /// The member's latest known incarnation.
     pub incarnation: Incarnation,
-    /// Its state.
+    /// The member's state.
     pub state: State,
-    /// Its latest profile.
+    /// The member's latest known profile.
     pub profile: Profile,
 }

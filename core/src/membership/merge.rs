@@ -5,7 +5,8 @@
 //! therefore arrive late, twice and in any order, and an old one changes nothing. Two exceptions
 //! protect live members:
 //!
-//! 1. A member that receives an accusation of its current incarnation refutes it with a higher one.
+//! 1. A member that receives an *accusation* (an update that marks it as suspect, dead or departed)
+//!    for its current incarnation refutes it with a higher incarnation.
 //! 2. A death received in a sync is treated as a suspicion if the member is present in the local
 //!    view. After a split each side considers the other dead, and the accused must get a chance to
 //!    refute.
@@ -286,9 +287,9 @@ impl Membership {
         }
     }
 
-    /// Takes an incarnation above `theirs`. Within the current life it can be used immediately,
-    /// because a restart always begins a higher life. An incarnation above a later life must be
-    /// persisted first, or the next start could begin below it.
+    /// Moves this member to an incarnation above `theirs`. If the new incarnation is within the
+    /// current life, it is used immediately, because a restart always begins a higher life.
+    /// Otherwise it is persisted first, so that the next start cannot begin below it.
     fn outrank(&mut self, theirs: Incarnation) {
         if theirs.life() <= self.incarnation().life() && theirs.next().life() == theirs.life() {
             self.speak_as(theirs.next());
@@ -327,7 +328,8 @@ impl Membership {
 
     /// Queues an alive member for gossip. A sync delivers many members at once (all of them, to a
     /// new member), and the rest of the cluster already knows most of them. So updates from a sync
-    /// are transmitted only a few times. A receiver to which one is new gossips it in full.
+    /// are transmitted only a few times. If such an update is new to its receiver, the receiver
+    /// transmits it the full number of times.
     fn pass_on(&mut self, member: MemberId, via: Via) {
         let sent = match via {
             Via::Stream(_) => self.tellings().saturating_sub(self.config.transmissions),

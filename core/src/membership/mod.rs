@@ -17,10 +17,10 @@
 //! - *Convergence*: a member's (incarnation, state) only increases (`merge`), so members that
 //!   receive the same updates in any order have the same view. Syncs deliver the updates that
 //!   datagrams lost.
-//! - *Refutation*: a running, reachable member overrides every accusation. Its incarnation never
-//!   decreases. Within a run it is kept in memory. Each run starts above all earlier incarnations,
-//!   because the upper bits count the starts and are durable before the first datagram is sent
-//!   ([`Incarnation`]).
+//! - *Refutation*: a running, reachable member overrides every report that it is suspect or dead.
+//!   Its incarnation never decreases. Increments within a run are kept only in memory. Each run
+//!   starts above all earlier incarnations, because the upper bits count the starts and are durable
+//!   before the first datagram is sent ([`Incarnation`]).
 //! - *No agreement*: two members can disagree about a third for several periods. No guarantee that
 //!   needs a majority depends on this state machine.
 //!
@@ -30,7 +30,8 @@
 //!   with the next sync.
 //! - Duplicate or old datagram: no effect. Each datagram is accepted once, and only if its sender
 //!   proves that it was sent during the receiver's current run (`replay`).
-//! - Crash: the next run has a higher life, so updates about the previous run no longer apply.
+//! - Crash: the next run starts with a higher incarnation, so updates about the previous run no
+//!   longer apply.
 //! - This process is paused: a late timer reveals the pause. The paused time does not count against
 //!   other members, the current probe is cancelled, and no suspicion expires before the datagrams
 //!   received in the meantime have been read.
@@ -44,9 +45,9 @@
 //!
 //! # Limits
 //!
-//! A dead member can reappear after the cluster has forgotten it (`dead_retention`), if one member
-//! was paused for longer than that and still considers it alive. It then stays a member until that
-//! member's next probe of it fails.
+//! A dead member can reappear after the cluster has forgotten it (`dead_retention`), if another
+//! member was paused for longer than that and still considers it alive. The dead member then stays
+//! in the view until the next probe of it fails.
 
 mod config;
 mod effects;
@@ -91,9 +92,9 @@ use table::{Entry, Standing, Table};
 
 /// The failure detector of one member.
 ///
-/// The world passes in datagrams, sync messages and the time, and carries out the effects returned
-/// by [`flush`](Membership::flush). Inputs never fail: invalid input from peers is dropped and
-/// counted.
+/// The caller (the *world*: the runtime or the simulator) passes in datagrams, sync messages and
+/// the time, and carries out the effects returned by [`flush`](Membership::flush). Inputs never
+/// fail: invalid input from peers is dropped and counted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Membership {
     config: Config,
@@ -129,15 +130,15 @@ pub struct Membership {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Phase {
-    /// Silent until the first incarnation is durable.
+    /// The member sends nothing until its first incarnation is durable.
     Waiting,
     Running,
-    /// Spreading its own departure.
+    /// The member is gossiping its departure.
     Leaving {
         until: Instant,
         next: Instant,
     },
-    /// Has left, and sends nothing.
+    /// The member has left and sends nothing.
     Gone,
 }
 
@@ -256,7 +257,7 @@ impl Membership {
         let t = self.clock(now);
         let life = self.incarnation().life();
         if self.phase == Phase::Gone && self.pending.is_some_and(|at| at.life() == life) {
-            // It left before it had sent anything.
+            // This member left before its first incarnation was durable, so it must wait again.
             self.phase = Phase::Waiting;
         } else if self.phase == Phase::Gone {
             self.phase = Phase::Running;

@@ -15,7 +15,7 @@ use crate::time::Instant;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Probe {
     target: MemberId,
-    /// The incarnation to accuse if no ack arrives.
+    /// The target's incarnation, which is suspected if no ack arrives.
     incarnation: Incarnation,
     /// When to start indirect probes; `None` once they have been started.
     indirect: Option<Instant>,
@@ -23,7 +23,7 @@ pub(super) struct Probe {
     verdict: Instant,
     /// The number of members asked to probe indirectly.
     helpers: u32,
-    /// The number of those that responded with a nack.
+    /// The number of indirect probers that responded with a nack.
     nacks: u32,
 }
 

@@ -1,8 +1,14 @@
 //! Sends datagrams, and validates and dispatches received ones.
 //!
-//! A datagram is accepted if it belongs to this cluster and to its sender's latest life, is not a
-//! duplicate, and its sender has proven freshness by responding to a datagram of this run. A
-//! replayed datagram therefore changes nothing, however old it is. At most it makes this member
+//! A datagram is accepted only if all of these hold:
+//!
+//! - It belongs to this cluster.
+//! - It comes from its sender's latest life (run).
+//! - It is not a duplicate.
+//! - Its sender has proven *freshness*, by responding to a datagram that this member sent in its
+//!   current run.
+//!
+//! A replayed datagram therefore changes nothing, however old it is. At most it makes this member
 //! request a proof or send an ack.
 
 use core::net::SocketAddr;

@@ -30,7 +30,7 @@ impl Suspicion {
         self.accusers.len() > before
     }
 
-    /// True if one of these accusers is new, and there is room for it.
+    /// Whether `accusers` includes a new accuser and the list has room for another one.
     pub(crate) fn is_shortened_by(&self, accusers: &[MemberId]) -> bool {
         self.accusers.len() < ACCUSERS_MAX
             && accusers.iter().any(|accuser| self.accusers.binary_search(accuser).is_err())
@@ -43,7 +43,7 @@ impl Suspicion {
 }
 
 /// The suspicion timeout. It is `suspicion_max` times the minimum with one accuser, and falls
-/// logarithmically to the minimum at `suspicion_confirmations` confirmations. In a cluster too
+/// logarithmically to the minimum at `suspicion_confirmations` confirmations. If the cluster is too
 /// small for that number, confirmations from all other members suffice.
 pub(crate) fn timeout(config: &Config, present: usize, accusers: usize) -> Duration {
     let present = len_u64(present).max(1);
@@ -53,7 +53,7 @@ pub(crate) fn timeout(config: &Config, present: usize, accusers: usize) -> Durat
     let period = nanos(config.period);
     let min = period * u128::from(config.suspicion_min) * u128::from(scale) / u128::from(FIXED_ONE);
     let max = min * u128::from(config.suspicion_max);
-    // The suspect and the first accuser confirm nothing.
+    // Neither the suspect nor the first accuser counts as a confirmation.
     let wanted = u64::from(config.suspicion_confirmations).min(present.saturating_sub(2));
     let confirmed = len_u64(accusers).saturating_sub(1).min(wanted);
     let nanos = if wanted == 0 {
@@ -76,7 +76,7 @@ const FIXED_ONE: u64 = 1 << FIXED_BITS;
 /// position of the highest bit; each fractional bit comes from squaring the remainder.
 fn log2_fixed(number: u64) -> u64 {
     let whole = number.max(1).ilog2();
-    // The fraction's argument, 1 to 2 in units of 2^-32.
+    // `number / 2^whole`, which is between 1 and 2, in units of 2^-32.
     let mut rest = if whole > 32 { number >> (whole - 32) } else { number.max(1) << (32 - whole) };
     let mut log = u64::from(whole) << FIXED_BITS;
     for bit in (0..FIXED_BITS).rev() {

@@ -49,9 +49,9 @@ impl Membership {
         }
     }
 
-    /// Notifies a suspect of the suspicion over a stream, if there is one, and requests its own
-    /// entry in return. This is the buddy system for the case that datagrams fail. An ordinary sync
-    /// would not work: a suspect counts as present, so the hashes are equal.
+    /// Notifies a suspect of the suspicion over a stream, if there is one, and requests the
+    /// suspect's own entry in return. This is Lifeguard's buddy system for the case that datagrams
+    /// fail. An ordinary sync would not work: a suspect counts as present, so the hashes are equal.
     pub(super) fn notify_suspect(&mut self, member: MemberId) {
         let entry = self.table.get(member);
         let Some(entry) = entry.filter(|entry| entry.state() == State::Suspect) else { return };
@@ -60,8 +60,8 @@ impl Membership {
         self.out.syncs.push((member, SyncMessage::Records { updates, wanted }));
     }
 
-    /// Pings a dead member, which may just have been on the other side of a split. The ping informs
-    /// it that it is considered dead.
+    /// Pings a dead member, which may only have been on the other side of a split. The ping carries
+    /// the update that declares the member dead, so that the member can refute it.
     fn probe_the_dead(&mut self, t: Instant) {
         let Some(member) = self.table.next_grave(&mut self.rng) else { return };
         let Some((address, _)) = self.reach(member) else { return };

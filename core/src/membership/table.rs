@@ -29,7 +29,8 @@ pub(crate) struct Entry {
     /// The replay window, once the member has proven freshness.
     pub(crate) window: Option<Window>,
     pub(crate) rtt: Option<RoundTrip>,
-    /// Whether the member is in the probe order. `buried` is the same for the list of dead members.
+    /// Whether the member is in the probe order. `buried` says whether it is in the list of dead
+    /// members to probe.
     listed: bool,
     buried: bool,
     /// When the suspicion or the tombstone expires.
@@ -171,10 +172,9 @@ pub(crate) fn bucket_of(id: MemberId) -> usize {
 ///
 /// Invariants, checked by [`Table::check`]:
 /// 1. `present`, `gone`, `ring_hash` and `buckets` match the entries.
-/// 2. Each entry's timer is in `ends` if the member is not gone, in `tombs` if it is; nothing else
-///    is there.
-/// 3. Each present member but this one is in `order` once; each dead one with a profile is in
-///    `graves` once.
+/// 2. `ends` holds exactly the timers of suspects, and `tombs` those of dead and departed members.
+/// 3. Each present member other than this one is in `order` once. Each dead member with a profile
+///    is in `graves` once.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Table {
     me: MemberId,
@@ -340,7 +340,7 @@ impl Table {
         }
     }
 
-    /// The suspicion that ends next.
+    /// The suspicion that expires next.
     pub(crate) fn next_end(&self) -> Option<(Instant, MemberId)> {
         self.ends.first().copied()
     }

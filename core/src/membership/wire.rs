@@ -19,15 +19,15 @@ use crate::ids::{ClusterId, MemberId};
 
 /// The protocol version.
 pub(crate) const VERSION: u8 = 1;
-/// Bytes before the version.
+/// The number of bytes before the version.
 pub(crate) const HEADER_BYTES: usize = 32;
-/// Bytes before the body.
+/// The number of bytes before the body.
 pub(crate) const PREFIX_BYTES: usize = HEADER_BYTES + 1;
 /// Maximum size of a body in bytes.
 pub(crate) const BODY_BYTES_MAX: usize = 1 + 10 + 10;
 /// Maximum size of an update in bytes, excluding its profile.
 pub(crate) const UPDATE_BYTES_MAX: usize = 1 + 10 + 8 + 1 + ACCUSERS_MAX * 10;
-/// Buckets by which two views are compared.
+/// The number of hash buckets in which a sync compares two views.
 pub(crate) const BUCKETS: usize = 64;
 /// Maximum number of updates in one sync message; far more than its size limit allows.
 const RECORDS_MAX: usize = 1 << 15;
@@ -46,7 +46,7 @@ pub struct Stamp {
 }
 
 impl Stamp {
-    /// Bytes of a stamp.
+    /// The size of an encoded stamp in bytes.
     pub const BYTES: usize = 24;
 
     /// Splits a datagram into its stamp and the remainder. Returns `None` if it is too short.
@@ -70,7 +70,7 @@ impl Stamp {
     }
 }
 
-/// Little-endian numbers.
+/// Decodes `N` little-endian 64-bit numbers.
 fn words<const N: usize>(bytes: &[u8]) -> [u64; N] {
     core::array::from_fn(|place| {
         let mut word = [0; 8];
@@ -95,7 +95,7 @@ pub(crate) struct Header {
 /// responded to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Body {
-    /// Probes `to`. Another member that now has its address does not respond.
+    /// Probes `to`. If a different member now has that address, it does not respond.
     Ping { to: Recipient },
     /// Acknowledges a ping.
     Ack { echo: u64 },
@@ -111,15 +111,15 @@ pub(crate) enum Body {
     Join,
     /// Response to a `Join` from another cluster or protocol version.
     Foreign,
-    /// Updates only.
+    /// Carries only updates.
     Gossip,
     /// Requests the receiver's entry for a member.
     Pull { member: MemberId },
 }
 
-/// The low 32 bits of a member's id, little-endian. They only distinguish members that use the same
-/// address in sequence. A response carries its sender's full id, so a response from the wrong
-/// member is ignored.
+/// The low 32 bits of a member's id, little-endian. They serve only to distinguish members that use
+/// the same address one after another. A response carries its sender's full id, so a response from
+/// the wrong member is ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Recipient([u8; 4]);
 
@@ -149,7 +149,7 @@ pub enum Update {
     Suspect {
         /// The member.
         member: MemberId,
-        /// The incarnation that is accused.
+        /// The suspected incarnation.
         incarnation: Incarnation,
         /// The members whose probes failed.
         #[serde(deserialize_with = "bounded::list::<ACCUSERS_MAX, _, _>")]

@@ -10,22 +10,22 @@
 //!    connection closes, the peer may have crashed and may restart with fewer entries. The leader
 //!    probes the peer's log again ([`Raft::on_peer_lost`]) and counts none of its entries until it
 //!    responds. Earlier acknowledgements are used only to detect a loss.
-//! 2. **A replica stops responding to a leader that believes it has entries that it lacks.**
+//! 2. **A replica stops responding to a leader that assumes it has entries that it has lost.**
 //!    Leaders of earlier releases do not implement rule 1. Without responses they step down, and
-//!    the next leader probes again. The silence ends after a timeout. Because of such leaders, a
-//!    heartbeat also commits only an entry of its own term, which cannot be confused with an older
-//!    entry.
+//!    the next leader probes again. The replica resumes responding after a timeout. Because of such
+//!    leaders, a follower also takes the commit index from a heartbeat only if its own entry at
+//!    that index is of the current term, so that it cannot commit a stale entry.
 //! 3. **A log that ends before a known commit index gets no vote**, and a replica with such a log
 //!    does not campaign. If no acknowledged write was lost, such a candidate could not win anyway.
 //! 4. **After an unclean shutdown a replica leaves the election to the others.** For one election
 //!    timeout it neither votes nor campaigns. For three more it votes only for the most up-to-date
-//!    candidate log seen since startup. It campaigns in a term that it cannot have used before the
-//!    restart. A replica without other voters is exempt.
+//!    candidate log seen since startup. When it campaigns, it skips the terms that it may have used
+//!    before the restart. A replica without other voters is exempt.
 //! 5. **Terms are also compared below the replica's own commit index.** If they differ, the group
 //!    has lost entries that were committed here. This replica may hold the only copy, so it is
 //!    quarantined and takes no further part.
 //!
-//!    The quarantine survives a restart: the node restores it ([`Raft::rest`]).
+//!    The quarantine survives a restart: the node reapplies it at startup ([`Raft::rest`]).
 //!
 //! Limits: a write held only by the leader and the damaged replica is lost undetectably if the
 //! leader never returns. Rule 5 detects nothing if the differing entries have been compacted.
@@ -62,9 +62,9 @@ pub enum Loss {
     Forgotten {
         /// This replica.
         replica: ReplicaId,
-        /// The first index that differs, as far as this replica could see.
+        /// The first index at which this replica found a conflict.
         first: LogIndex,
-        /// The last index that is committed here.
+        /// This replica's commit index.
         last: LogIndex,
     },
 }
@@ -75,13 +75,14 @@ pub(super) struct DataLossState {
     /// Rule 3: a committed index above this replica's commit index, and the leader that reported
     /// it.
     ahead: Option<(LogIndex, Replica)>,
-    /// Rule 2: the highest index that heartbeats of the current term assume to be durable here.
+    /// Rule 2: the highest commit index in a heartbeat of the current term. The leader assumes that
+    /// this replica has stored its log up to this index.
     claimed: LogIndex,
     /// Rule 2: the replica does not respond to the leader before this time.
     silent_until: Instant,
     /// Rule 4: the replica neither votes nor campaigns before this time.
     quiet_until: Instant,
-    /// Rule 4: before this time, a log that is behind `shown` gets no vote.
+    /// Rule 4: before this time, a candidate whose log is behind `shown` gets no vote.
     choosy_until: Instant,
     /// Rule 4: the last entry of the most up-to-date candidate log seen since startup.
     shown: (Term, LogIndex),
@@ -91,7 +92,8 @@ pub(super) struct DataLossState {
     is_cast_off: bool,
 }
 
-/// Maximum number of terms in which a replica is assumed to have campaigned in a lost WAL tail.
+/// The number of terms that rule 4 skips. A lost WAL tail is assumed to hold this replica's votes
+/// for fewer terms than this.
 const TERMS_LOST_MAX: u64 = 16;
 
 impl DataLossState {
@@ -285,9 +287,9 @@ impl Raft {
         fx.losses.push(why);
     }
 
-    /// Whether rule 4 has ended: a leader counts on this replica in its term, so an acknowledgement
-    /// lost in an earlier run no longer matters. Until then, the next startup must apply rule 4
-    /// again.
+    /// Whether rule 4 no longer applies: either it was never in force, or its timeouts have passed
+    /// and a leader is known. An acknowledgement lost in an earlier run then no longer matters. If
+    /// the member stops before that, the next startup must apply rule 4 again.
     #[must_use]
     pub fn is_sure(&self, now: Instant) -> bool {
         let is_led = self.leader.is_some() || self.is_leader();
@@ -296,8 +298,8 @@ impl Raft {
 }
 
 impl Loss {
-    /// Describes the loss in these shards and its remedy for an operator. `name` is the name of
-    /// [`Loss::member`].
+    /// Describes the loss in the shards `groups`, and its remedy, for an operator. `name` is the
+    /// name of [`Loss::member`].
     #[must_use]
     pub fn explain(&self, name: &str, groups: &[GroupId]) -> String {
         let shards = shards(groups);

@@ -20,11 +20,11 @@ pub struct Effects {
     /// Local reads, each with the index that must be applied before it is served. `None` means that
     /// the read must be retried elsewhere.
     pub reads: Vec<(u64, Option<LogIndex>)>,
-    /// Chunks to be read from the store.
+    /// Snapshot chunks to read from the store, by snapshot and chunk number.
     pub loads: Vec<(SnapshotId, u64)>,
-    /// Snapshots that are no longer read.
+    /// Snapshots that are no longer being sent, which the store can release.
     pub unloads: Vec<SnapshotId>,
-    /// Chunks to be written to the store.
+    /// Snapshot chunks to write to the store.
     pub installs: Vec<Install>,
     /// Whether the known leader has changed, including to or from no leader.
     pub leader_changed: bool,

@@ -25,11 +25,13 @@ impl Raft {
         }
     }
 
-    /// Returns this replica if it may campaign: it is a voter of the current membership, or of an
-    /// earlier one whose successor is not known to be committed. It may be the only replica that
-    /// has the successor. No other replica can be elected then, because they need its vote and its
-    /// log is ahead of theirs (dissertation 4.2.2, figure 4.6). The current membership determines
-    /// which replicas are asked and which votes count.
+    /// Returns this replica if it may campaign. It may if it is a voter in the current membership,
+    /// or in an earlier one whose replacement is not known to be committed.
+    ///
+    /// In the second case it may be the only replica that has the new membership entry. No other
+    /// replica can then be elected, because the others need its vote and its log is ahead of theirs
+    /// (dissertation 4.2.2, figure 4.6). The current membership still determines which replicas are
+    /// asked and which votes count.
     fn as_candidate(&self) -> Option<Replica> {
         let mut memberships = self.log.memberships_since(self.commit);
         memberships.find_map(|membership| {
@@ -204,8 +206,8 @@ impl Raft {
         self.heard = None;
         fx.leader_changed = true;
         self.rebuild_progress(now, fx);
-        // No entry of an earlier term is committed, no read is served and no membership is changed
-        // before this entry commits (3.6.2, 6.4).
+        // Until this no-op commits, the leader commits no entry of an earlier term, serves no read
+        // and makes no membership change (3.6.2, 6.4).
         self.append_own(EntryBody::Noop, fx);
         self.schedule_quorum_check(now);
         self.beat(fx);
@@ -290,8 +292,8 @@ impl Raft {
 
     pub(super) fn on_timeout_now(&mut self, now: Instant, sender: Replica, fx: &mut Effects) {
         let from_leader = self.leader.is_some_and(|leader| leader.id == sender.id);
-        // A leader of the first release may assume that this replica has entries that its disk has
-        // lost.
+        // A leader of release 0.1.0 may assume that this replica has entries that its disk has
+        // lost, so the data-loss rules are checked here too.
         let is_able = from_leader && !self.is_leader() && self.is_voter();
         if is_able && self.may_stand(now, fx) {
             self.become_candidate(now, true, fx);

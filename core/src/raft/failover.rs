@@ -14,8 +14,9 @@
 //! Voters campaign through pre-vote (section 9.6), so a leader that a majority still hears from
 //! stays in place. The vote itself waits for disk writes and keeps the full timeout.
 //!
-//! No guarantee depends on the time between two leaders: a read consults a majority, and shard time
-//! continues from the last entry. The data-loss rules apply as in any election.
+//! No guarantee depends on a minimum gap between two leaders: a read consults a majority, and a
+//! shard's clock continues from the timestamp of its last entry. The data-loss rules apply as in
+//! any election.
 
 use alloc::vec::Vec;
 use core::time::Duration;

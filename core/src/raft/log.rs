@@ -125,7 +125,8 @@ impl Log {
         spans.filter(move |(_, next)| *next > commit).map(|((_, membership), _)| membership)
     }
 
-    /// Copies (cheaply) the entries `from..=to`, as many as fit but at least one.
+    /// Returns cheap clones of the entries `from..=to`, limited to `count` entries and `bytes`
+    /// bytes. The first entry is included even if it exceeds `bytes`.
     #[must_use]
     pub fn slice(&self, from: LogIndex, to: LogIndex, count: usize, bytes: usize) -> Vec<Entry> {
         let most = usize::try_from((to.0 + 1).saturating_sub(from.0)).unwrap_or(usize::MAX);
@@ -146,9 +147,9 @@ impl Log {
         slice
     }
 
-    /// The highest index up to `index` whose term is at most `term`, which is where two logs may
-    /// still agree (the dissertation's faster backtracking, section 3.5). Never before the
-    /// compaction point.
+    /// Returns the last entry at or before `index` whose term is at most `term`, as an index and a
+    /// term. This is the last point at which two logs may still agree (the dissertation's faster
+    /// backtracking, section 3.5). The result is never before the compaction point.
     #[must_use]
     pub fn agree_at_most(&self, index: LogIndex, term: Term) -> (LogIndex, Term) {
         let mut index = index.min(self.last_index());

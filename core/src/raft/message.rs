@@ -24,15 +24,15 @@ pub struct Replica {
 /// The Raft role of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Role {
-    /// It follows a leader, or waits for one.
+    /// The replica follows a leader, or waits for one.
     Follower,
-    /// It is in the pre-vote phase.
+    /// The replica is in the pre-vote phase.
     PreCandidate,
-    /// It stands for election.
+    /// The replica is requesting votes.
     Candidate,
-    /// It leads.
+    /// The replica is the leader.
     Leader,
-    /// It receives the Raft log and does not vote.
+    /// The replica receives the Raft log but is not a voter.
     Learner,
 }
 
@@ -50,8 +50,8 @@ pub struct Membership {
     /// Replicas that receive the log but do not vote. Sorted by id and disjoint from `voters`.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub learners: Vec<Replica>,
-    /// The number of the registry's order that this membership implements; 0 for the genesis. See
-    /// [`crate::registry`].
+    /// The number of the registry's reconfiguration order that this membership carries out; 0 for
+    /// the group's initial membership. See [`crate::registry`].
     pub order: u64,
 }
 
@@ -78,7 +78,7 @@ pub enum EntryBody {
 }
 
 impl EntryBody {
-    /// Bytes that count against the limits.
+    /// The size in bytes that counts against the append and log size limits.
     #[must_use]
     pub fn size(&self) -> usize {
         match self {
@@ -186,7 +186,7 @@ pub enum Body {
     SnapshotNext {
         /// Identifies the snapshot transfer.
         id: SnapshotId,
-        /// The chunk wanted.
+        /// The number of the requested chunk.
         chunk: u64,
     },
     /// Makes the receiver start an election immediately, for a leadership transfer (section 3.10).

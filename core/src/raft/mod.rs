@@ -113,7 +113,7 @@ pub struct Raft {
     vote: Option<ReplicaId>,
     log: Log,
     commit: LogIndex,
-    /// The last entry given to the store thread.
+    /// The index of the last entry passed to the store to be applied.
     handed: LogIndex,
     state: State,
     leader: Option<Replica>,
@@ -190,9 +190,11 @@ struct Progress {
     heard: Instant,
     /// The last heartbeat round that the replica responded to.
     round: u64,
-    /// The round that was current when an append or a chunk was last sent to it.
+    /// The heartbeat round that was current when an append or a snapshot chunk was last sent to the
+    /// replica.
     sent_round: u64,
-    /// The round of the last tick.
+    /// The heartbeat round sent by the last periodic tick. Reads start further rounds between
+    /// ticks.
     tick_round: u64,
 }
 
@@ -403,9 +405,9 @@ impl Raft {
         }
     }
 
-    /// Subtracts `by` from the number of each WAL batch that this replica waits for. The model
-    /// checker numbers only batches that are not yet stored, and calls this so that equivalent
-    /// states compare equal.
+    /// Subtracts `by` from the sequence number of each WAL batch that this replica waits for. The
+    /// model checker uses this to renumber pending batches, so that equivalent states compare
+    /// equal.
     ///
     /// # Panics
     /// If this replica waits for one of the first `by` batches.
@@ -470,7 +472,7 @@ impl Raft {
         self.term
     }
 
-    /// The vote of the current term.
+    /// The replica that this one voted for in the current term, if any.
     #[must_use]
     pub fn vote(&self) -> Option<ReplicaId> {
         self.vote
@@ -482,7 +484,7 @@ impl Raft {
         self.commit
     }
 
-    /// The last entry given to the store thread.
+    /// The index of the last entry passed to the store to be applied.
     #[must_use]
     pub fn handed(&self) -> LogIndex {
         self.handed
@@ -599,9 +601,8 @@ impl Raft {
     }
 
     /// Rejects a message with a lower term, and responds so that the sender learns the current
-    /// term. Without the response a stale leader could continue while a replica with a higher term
-    /// ignores it, and pre-vote would keep that replica from being elected (a pitfall of
-    /// check-quorum known from etcd).
+    /// term. Without the response, a replica with a higher term could be stuck: it would ignore the
+    /// leader, and pre-vote would keep it from deposing that leader (a pitfall known from etcd).
     fn answer_lower_term(&mut self, sender: Replica, message: &Message, fx: &mut Effects) {
         match message.body {
             Body::Append { .. } | Body::Snapshot { .. } | Body::Beat(_) => {

@@ -22,7 +22,8 @@ impl Membership {
         let majority = |voters: &[Replica]| {
             let mut indexes: Vec<LogIndex> = voters.iter().map(|voter| reached(voter.id)).collect();
             indexes.sort_unstable();
-            // Of n sorted ascending, everything from (n - 1) / 2 on is a majority.
+            // With n indexes in ascending order, the voters from position (n - 1) / 2 on form a
+            // majority.
             indexes.get((indexes.len().saturating_sub(1)) / 2).copied().unwrap_or_default()
         };
         let index = majority(&self.voters);
@@ -57,7 +58,8 @@ impl Membership {
         !self.outgoing.is_empty()
     }
 
-    /// Whether the ids are sorted and unique, and there is a voter.
+    /// Whether the membership is valid: it has a voter, each list is sorted by id without
+    /// duplicates, and no learner is in `voters`.
     #[must_use]
     pub fn is_sound(&self) -> bool {
         let sorted = |replicas: &[Replica]| replicas.is_sorted_by(|a, b| a.id < b.id);

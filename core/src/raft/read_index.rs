@@ -37,7 +37,7 @@ impl Raft {
         }
     }
 
-    /// Starts a round for the waiting reads, if reads are already allowed in this term.
+    /// Starts a heartbeat round for the waiting reads, once an entry of this term is committed.
     pub(super) fn start_read_round(&mut self, fx: &mut Effects) {
         let commit = self.commit;
         let State::Leader(leader) = &mut self.state else {

@@ -15,7 +15,8 @@ use crate::ids::{LogIndex, ReplicaId, Term};
 use crate::time::Instant;
 
 impl Raft {
-    /// Appends an entry of the application. Sent by the next [`Raft::flush`].
+    /// Appends an application entry to the leader's log. The next [`Raft::flush`] sends it to the
+    /// followers.
     ///
     /// # Errors
     /// This replica is not the leader, or is transferring leadership. No state has changed.
@@ -77,8 +78,8 @@ impl Raft {
         Ok(index)
     }
 
-    /// Ends a turn: starts a round for the waiting reads, and sends followers the entries that they
-    /// lack.
+    /// Called after a batch of inputs: starts a round for the waiting reads, and sends followers
+    /// the entries that they lack.
     pub fn flush(&mut self, fx: &mut Effects) {
         self.start_read_round(fx);
         self.send_appends(fx);
@@ -88,10 +89,12 @@ impl Raft {
     pub fn on_beat_due(&mut self, now: Instant, fx: &mut Effects) {
         let patience = self.settings.election_max;
         let State::Leader(leader) = &mut self.state else { return };
-        // Anything sent before this round and still unacknowledged after it triggers a probe.
+        // If an append sent before this round is still unacknowledged when the follower responds to
+        // the round, the leader sends a probe.
         for progress in leader.progress.values_mut() {
             progress.tick_round = leader.round + 1;
-            // Abort a snapshot transfer to an unresponsive follower: others may be waiting for one.
+            // Abort a snapshot transfer to an unresponsive follower, because other transfers may be
+            // waiting to start.
             if let Mode::Snapshot(sending) = &progress.mode
                 && now.since(progress.heard) > patience
             {

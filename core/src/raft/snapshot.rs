@@ -17,11 +17,11 @@ use crate::time::Instant;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Sending {
     pub(super) id: SnapshotId,
-    /// The last index it contains; known when its first chunk was read.
+    /// The last index in the snapshot; `None` until the first chunk has been read.
     pub(super) index: Option<LogIndex>,
     term: Term,
     chunk: u64,
-    /// The current chunk; `None` while it is being read from the store.
+    /// The current chunk and whether it is the last; `None` while it is being read from the store.
     data: Option<(Bytes, bool)>,
 }
 
@@ -32,13 +32,13 @@ pub(super) struct Receiving {
     from: Replica,
 }
 
-/// The chunks, of any snapshot, that the store has not finished processing.
+/// Counts the snapshot chunks that the store has not finished processing.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct Installing {
     tasks: u64,
-    /// Whether a final chunk is among them. If so, no entry may be applied until the store has
-    /// processed all of them, because its state may be about to be replaced. (The result for a
-    /// duplicate chunk must not clear this early.)
+    /// Whether one of the pending chunks is the last of its snapshot. If so, no entry may be
+    /// applied until the store has processed all pending chunks, because its state may be about to
+    /// be replaced. The result for a duplicate chunk must not clear this flag early.
     closing: bool,
 }
 
@@ -116,9 +116,9 @@ impl Raft {
         }
     }
 
-    /// The lowest index after which the log is still needed: by snapshots being sent, and by
-    /// responsive learners, which would need another snapshot if the entries they lack were
-    /// compacted. With `of_voters`, voters are treated like learners.
+    /// The highest index up to which the log can be compacted without forcing another snapshot, or
+    /// `None` if there is no such limit. It accounts for snapshots being sent and for responsive
+    /// learners. If `of_voters` is true, it also accounts for responsive voters.
     #[must_use]
     pub fn needed_index(&self, now: Instant, of_voters: bool) -> Option<LogIndex> {
         let State::Leader(leader) = &self.state else { return None };

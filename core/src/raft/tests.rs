@@ -60,7 +60,7 @@ fn empty_store(membership: Membership) -> StoreState {
     }
 }
 
-/// Replica 1 with a log of these terms, nothing committed.
+/// Creates replica 1 with one entry for each of `terms`, none of them committed.
 fn with_log(membership: Membership, term: u64, terms: &[u64]) -> Raft {
     let entries = (1..).zip(terms).map(|(index, &term)| entry(index, term)).collect();
     let durable = Durable {
@@ -157,8 +157,8 @@ fn flush(raft: &mut Raft) -> Effects {
     fx
 }
 
-/// Entries proposed in one turn share one WAL record and one wait, separate from those of earlier
-/// turns.
+/// Entries proposed in one turn share one WAL record, and become durable independently of those
+/// proposed in later turns.
 #[test]
 fn proposals_of_one_turn_share_one_wal_record() {
     let mut raft = leader(membership(&[1, 2, 3], &[]), &[1]);
@@ -178,7 +178,7 @@ fn proposals_of_one_turn_share_one_wal_record() {
     assert_eq!(raft.log().stored(), LogIndex(5));
 }
 
-/// Section 3.6.1; planted bug R2: the vote is a WAL record, and the grant waits for it.
+/// Section 3.6.1; mutation R2: a vote is written to the WAL, and is sent only once it is durable.
 #[test]
 fn a_vote_is_granted_after_its_wal_record() {
     let mut raft = three(1, &[1]);
@@ -191,14 +191,14 @@ fn a_vote_is_granted_after_its_wal_record() {
     };
     assert_eq!(fx, expected);
 
-    // One vote per term; the same candidate may ask again (R3).
+    // A replica votes once per term, but the same candidate may ask again (mutation R3).
     let fx = step(&mut raft, at(0), from(3, 2, vote.clone()));
     assert_eq!(fx.sends, [to(3, 2, Body::VoteAnswer { granted: false })]);
     let fx = step(&mut raft, at(0), from(2, 2, vote));
     assert_eq!((fx.records, fx.promises.len()), (vec![], 1));
 }
 
-/// Planted bug R3: a leader that becomes known does not free the vote.
+/// Mutation R3: learning of a leader does not allow a second vote in the same term.
 #[test]
 fn a_known_leader_does_not_free_the_vote() {
     let mut raft = three(1, &[1]);
@@ -209,7 +209,7 @@ fn a_known_leader_does_not_free_the_vote() {
     assert_eq!(fx.sends, [to(3, 2, Body::VoteAnswer { granted: false })]);
 }
 
-/// Planted bug R17: terms are compared before lengths.
+/// Mutation R17: logs are compared by last term first, then by length.
 #[test]
 fn a_longer_log_of_an_older_term_gets_no_vote() {
     let mut raft = three(3, &[1, 3]);
@@ -221,7 +221,7 @@ fn a_longer_log_of_an_older_term_gets_no_vote() {
     assert_eq!(fx.promises, [to(3, 4, Body::VoteAnswer { granted: true })]);
 }
 
-/// Section 9.6: asking whether one would be elected changes nothing.
+/// Section 9.6: a pre-vote request changes no state at the receiver.
 #[test]
 fn a_pre_vote_changes_no_term() {
     let mut raft = three(1, &[1]);
@@ -251,7 +251,7 @@ fn a_replica_that_hears_a_leader_grants_no_vote() {
     assert_eq!(fx.promises, [to(3, 2, Body::VoteAnswer { granted: true })]);
 }
 
-/// Planted bugs R2, R7: a candidate's own vote counts only once it is durable.
+/// Mutations R2 and R7: a candidate's own vote counts only once it is durable.
 #[test]
 fn a_candidate_counts_its_own_vote_when_stored() {
     let mut raft = three(1, &[1]);
@@ -314,14 +314,14 @@ fn an_append_behind_a_gap_is_rejected_with_a_hint() {
     let rejected =
         Body::Rejected { prev_index: LogIndex(7), hint_index: LogIndex(3), hint_term: Term(2) };
     assert_eq!(fx.sends, [to(2, 3, rejected)]);
-    // A conflict in term 2: the logs may agree at the end of term 1.
+    // Entry 3 conflicts, so the hint is the last entry of term 1, where the logs may agree.
     let fx = step(&mut raft, at(0), from(2, 3, append((3, 1), 0, vec![])));
     let rejected =
         Body::Rejected { prev_index: LogIndex(3), hint_index: LogIndex(2), hint_term: Term(1) };
     assert_eq!(fx.sends, [to(2, 3, rejected)]);
 }
 
-/// Planted bug R6: a late, shorter append does not shorten a log that matches.
+/// Mutation R6: a delayed, shorter append does not remove matching entries.
 #[test]
 fn a_late_append_truncates_nothing() {
     let mut raft = three(1, &[1, 1, 1]);
@@ -373,8 +373,8 @@ fn a_deposed_leader_is_sent_the_current_term() {
     assert_eq!(fx, Effects { sends: vec![to(2, 5, answer)], ..Effects::default() });
 }
 
-/// Section 3.6.2, figure 3.7; planted bug R1: an entry of an earlier term commits only together
-/// with one of the current term.
+/// Section 3.6.2, figure 3.7; mutation R1: an entry of an earlier term commits only together with
+/// one of the current term.
 #[test]
 fn a_majority_of_an_old_entry_commits_nothing() {
     let mut raft = leader(membership(&[1, 2, 3], &[]), &[1, 1]);
@@ -384,7 +384,8 @@ fn a_majority_of_an_old_entry_commits_nothing() {
     assert_eq!(raft.commit(), LogIndex(3));
 }
 
-/// Planted bug R7: a leader's copy counts when its own disk has it; alone it is its own majority.
+/// Mutation R7: the leader's own copy of an entry counts only once it is durable, even if the
+/// leader is the only voter.
 #[test]
 fn the_own_copy_counts_when_stored() {
     let mut raft = leader(membership(&[1], &[]), &[]);
@@ -404,7 +405,8 @@ fn the_own_copy_counts_when_stored() {
     assert_eq!(raft.commit(), LogIndex(2), "two others have it");
 }
 
-/// Section 10.2.2: appends are pipelined up to the bound, and a lost one is found by the next.
+/// Section 10.2.2: appends are pipelined up to `appends_in_flight`. The remaining entries are sent
+/// in one append after an acknowledgement.
 #[test]
 fn appends_are_pipelined_and_bounded() {
     let mut raft = leader(membership(&[1, 2, 3], &[]), &[]);
@@ -459,7 +461,8 @@ fn an_append_unacknowledged_for_a_tick_triggers_a_probe() {
     assert_eq!(step(&mut raft, at(1), from(2, 2, answer)).sends, []);
 }
 
-/// Section 6.4; planted bug R8: a read needs a committed entry of the current term, and a quorum.
+/// Section 6.4; mutation R8: a read needs a committed entry of the current term, and heartbeat
+/// responses from a quorum.
 #[test]
 fn a_read_waits_for_the_terms_first_commit_and_a_quorum() {
     let mut raft = leader(membership(&[1, 2, 3], &[]), &[1]);
@@ -601,8 +604,8 @@ fn a_removed_leader_hands_over() {
     assert_eq!(fx, Effects::default());
 }
 
-/// Section 4.2.2, figure 4.6: only the removed leader has the last entry of its removal, so no
-/// other replica can be elected.
+/// Section 4.2.2, figure 4.6: a removed leader must still campaign if only it has the entry that
+/// completes its removal, because no other replica can be elected.
 #[test]
 fn a_removed_voter_campaigns_until_its_removal_is_committed() {
     let mut raft = leader(membership(&[1, 2], &[]), &[]);
@@ -615,7 +618,7 @@ fn a_removed_voter_campaigns_until_its_removal_is_committed() {
     raft.on_quorum_check_timeout(at(5000), &mut Effects::default());
     assert!(!raft.is_leader(), "nobody was heard");
 
-    // The other has the joint membership only, and needs a vote that it does not get.
+    // Replica 2 has only the joint membership, so it needs replica 1's vote, which is denied.
     let vote = Body::PreVote { last_index: LogIndex(2), last_term: Term(2) };
     let fx = step(&mut raft, at(9000), from(2, 3, vote));
     assert_eq!(fx.sends, [to(2, 2, Body::PreVoteAnswer { granted: false })]);
@@ -653,7 +656,7 @@ fn a_truncated_membership_is_undone() {
     assert_eq!(raft.membership().voters.len(), 3);
 }
 
-/// A follower that is only slow is not sent the same entries with every tick.
+/// The leader does not resend the same entries to a slow follower on every tick.
 #[test]
 fn an_unanswered_probe_is_repeated_without_its_entries() {
     let mut raft = leader(membership(&[1, 2, 3], &[]), &[]);
@@ -695,8 +698,8 @@ fn a_learner_cannot_take_over() {
 }
 
 /// Under steady load a learner never has the latest committed entry. It counts as caught up once it
-/// has the entries committed one span ago (dissertation 4.2.1), and only after the leader has led
-/// for that long.
+/// has the entries that were committed `span` ago (dissertation 4.2.1). No learner counts as caught
+/// up until the leader has led for `span`.
 #[test]
 fn a_learner_that_is_a_round_trip_behind_has_caught_up() {
     let span = Duration::from_millis(100);
@@ -722,6 +725,6 @@ fn a_learner_that_is_a_round_trip_behind_has_caught_up() {
         group.note_commit(now, span);
         caught.push(group.has_caught_up(ReplicaId(3)));
     }
-    // Noted at rounds 1, 3 and 5.
+    // The commit index is sampled in rounds 1, 3 and 5.
     assert_eq!(caught, [false, false, true, true, true, true]);
 }

@@ -24,7 +24,7 @@ pub struct Director {
     /// the table.
     term: Option<Term>,
     stage: Stage,
-    /// The replication factor stored with the stage's table, if it was ever set.
+    /// The replication factor stored with the table in `stage`, if it was ever set.
     replication: Option<Replication>,
     /// The requested replication factor to evaluate next.
     requested: Option<Replication>,
@@ -33,7 +33,8 @@ pub struct Director {
     /// Rejections to send to the requesters.
     refused: Vec<(MemberId, ChangeRefused)>,
     /// For each member, the time since which it has been unreachable, or `None` if it is reachable.
-    /// A member without an entry has an unknown status and is marked neither lost nor returned.
+    /// A member without an entry has an unknown status, so it is neither declared lost nor
+    /// reactivated.
     presence: BTreeMap<MemberId, Option<Instant>>,
     /// The unsettled orders of table version `tracked`, each with the time at which this controller
     /// first saw it.
@@ -51,8 +52,8 @@ pub struct Settings {
     /// Time after which an unreachable member is declared lost, and an unsettled order is no longer
     /// waited for.
     pub replace_after: Duration,
-    /// Time after which an unreachable member may lose its name to another member. It is longer
-    /// than a broken link needs to reconnect.
+    /// Time after which a new member may take the name of an unreachable one. It is longer than a
+    /// broken link needs to reconnect.
     pub name_after: Duration,
     /// Maximum number of orders in progress at once.
     pub moving_max: u64,
@@ -66,11 +67,12 @@ enum Stage {
     Idle,
     /// The table must be read. `asked` is whether the read has been issued.
     Reading { asked: bool },
-    /// The registry's table at this revision.
+    /// The table has been read and has this revision.
     Ready {
         table: Table,
         revision: Revision,
-        /// Whether the table matches the placement, so that only a change requires a new one.
+        /// Whether planning has nothing to do until a change is queued or a member's status
+        /// changes.
         is_idle: bool,
     },
     /// `next` is to replace the table of revision `on`. `asked` is whether the write has been
@@ -161,7 +163,7 @@ impl Director {
         }
     }
 
-    /// The setting of the table that was read last, or is being written.
+    /// The replication factor stored with the table that was read last or is being written.
     pub(crate) fn replication(&self) -> Option<Replication> {
         self.replication
     }
@@ -171,7 +173,7 @@ impl Director {
         if !self.leads() {
             return;
         }
-        // A shard may have waited for this member to shed replicas.
+        // A shard's replica count may have been waiting to shrink until this member was reachable.
         if is_here
             && self.presence.get(&member) != Some(&None)
             && let Stage::Ready { is_idle, .. } = &mut self.stage
@@ -183,8 +185,9 @@ impl Director {
     }
 
     /// Notes that this node has seen a table of this version. If it is newer than the table that
-    /// was read, the previous controller's write landed after the read, and the table is read
-    /// again. Otherwise a controller with nothing to write would never notice.
+    /// was read, a write by the previous controller took effect after that read, so the table is
+    /// read again. Without this check, a controller with nothing to write would keep its stale
+    /// table.
     pub fn on_version(&mut self, version: u64) {
         if let Stage::Ready { table, .. } = &self.stage
             && table.version < version
@@ -261,7 +264,8 @@ impl Director {
                     let is_away = |member| matches!(presence.get(&member), Some(Some(_)));
                     let away = presence.keys().copied().filter(|&member| is_away(member));
                     let leaves = next.without(away).with(&change, members_max, is_gone);
-                    // Forcing cannot create a majority: this member holds the only available copy.
+                    // Even a forced leave is rejected if one of the member's groups has no
+                    // reachable majority, because the member's replica cannot be moved.
                     let is_bound = next.is_bound(*member, |member| !is_away(member));
                     match leaves {
                         Ok(Some(_)) if is_bound => Err(ChangeRefused::LastMember),

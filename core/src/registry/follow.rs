@@ -1,5 +1,5 @@
-//! Pure functions of a table: the next step of a group's leader for an order, and the replicas that
-//! a member creates or drops.
+//! Derives actions from a table: the next step that a group's leader takes for an order, and the
+//! replicas that a member creates or drops.
 
 use alloc::vec::Vec;
 
@@ -93,8 +93,8 @@ pub enum Duty {
 impl Table {
     /// Whether a replica is permanently removed: its id was assigned before this table was written,
     /// and the table does not list it. A member started on an old copy of its data directory may
-    /// still act as that replica, without the writes that it has acknowledged since (planted bug
-    /// R22).
+    /// still act as that replica, although it lacks the writes that it acknowledged later (mutation
+    /// test R22).
     #[must_use]
     pub fn is_void(&self, group: GroupId, replica: Replica) -> bool {
         let names = |assignment: &Assignment| assignment.replicas().any(|named| named == replica);

@@ -18,7 +18,7 @@ use crate::ring::ShardPlacement;
 pub struct Genesis {
     /// The cluster id, derived from the random numbers of all initial members.
     pub cluster: ClusterId,
-    /// Its name.
+    /// The cluster's name.
     pub name: String,
     /// The initial members, sorted by id.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
@@ -33,20 +33,19 @@ pub struct Genesis {
 #[doc(alias = "InitialMember")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Founder {
-    /// Its id. With a fixed list this is its position in name order, from 1. With peer discovery it
-    /// is the id of a joining member.
+    /// The member's id. With a fixed member list, ids are assigned from 1 in name order. With peer
+    /// discovery, the member has the same kind of id as one that joins later.
     pub id: MemberId,
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// Its listening address.
+    /// The address on which the member listens.
     pub address: String,
-    /// The random number that it generated when its data directory was created. A new directory has
-    /// a new birth.
+    /// The random id of the member's data directory, generated when the directory was created.
     pub birth: u64,
 }
 
 impl Genesis {
-    /// The shard groups: 1 to S.
+    /// The shard groups, numbered 1 to `shards`.
     pub fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
         (1..=self.shards).map(GroupId)
     }
@@ -76,8 +75,8 @@ impl Genesis {
         self.layout().preferred_leader(group)
     }
 
-    /// The member that decided the bootstrap, if it used peer discovery. See `expect` of
-    /// [`Config`](crate::Config).
+    /// The member that proposed the genesis, if the cluster was bootstrapped by peer discovery. See
+    /// `expect` of [`Config`](crate::Config).
     #[must_use]
     pub fn proposer(&self) -> MemberId {
         self.members.first().map_or_else(MemberId::default, |founder| founder.id)
@@ -186,7 +185,8 @@ pub(crate) fn discovery_agreement(
     twox_hash::XxHash64::oneshot(1, &text).max(1)
 }
 
-/// The cluster id: a hash of the initial members' births, which each generated independently.
+/// The cluster id: a hash of the cluster's name and of the initial members' ids and births (the
+/// random ids of their data directories).
 pub(crate) fn cluster_id(name: &str, births: impl Iterator<Item = (MemberId, u64)>) -> ClusterId {
     let mut text = Vec::from(name.as_bytes());
     for (member, birth) in births {

@@ -5,8 +5,8 @@
 //! The registry's state is one value ([`Table`]) in group 0. It is replaced by compare-and-set on
 //! its revision, so a leader that has been deposed without knowing it cannot change anything. The
 //! leader runs the registry controller ([`Director`]), which collects the members' requests,
-//! computes the next table, writes it and sends it to all members. Everything else follows from the
-//! latest table that a node has seen, and a node never goes back to an older table:
+//! computes the next table, writes it and sends it to all members. Each node acts on the latest
+//! table that it has seen, and never goes back to an older one:
 //!
 //! * a group's leader changes the membership step by step ([`Assignment::next_step`]) and reports
 //!   completion;
@@ -16,9 +16,10 @@
 //! Invariants:
 //!
 //! 1. **A replica that the table does not list is in no membership that is or can come into
-//!    effect.** A new order keeps the replicas of earlier orders as `retiring` until the group's
-//!    leader reports that the new membership is *committed*. An earlier membership cannot return
-//!    after that, because every later leader has that entry and follows only newer orders (2).
+//!    effect.** A new order keeps the replicas of earlier orders as `retiring` until it is
+//!    *settled*, that is, until the group's leader reports that the new membership is committed. An
+//!    earlier membership cannot return after that, because every later leader has that entry and
+//!    follows only newer orders (invariant 2).
 //! 2. **A group follows an order only if it is newer than the one it followed last**, which is part
 //!    of its replicated membership. A leader with an old table does nothing.
 //! 3. **Replica ids are never reused.** The next id is part of the table. A member that has lost
@@ -27,8 +28,8 @@
 //!    a replacement stays, unless other members leave too and the remaining ones would then lack a
 //!    majority.
 //! 5. **Messages from a replica that the table no longer lists are ignored** ([`Table::is_void`]).
-//!    By 1 no group needs it, and a removed member may return on an old copy of its data directory,
-//!    without writes that it acknowledged later.
+//!    By invariant 1, no group needs such a replica. It could do harm: a removed member may return
+//!    on an old copy of its data directory, without writes that it acknowledged later.
 //!
 //! Any request may be lost, delayed or duplicated. The requester retries until the table reflects
 //! it.

@@ -13,7 +13,7 @@ use crate::ids::{GroupId, MemberId, len_u64};
 use crate::raft::message::Replica;
 
 /// The number of voters in the registry group for a cluster of `members`. It is at most five, and
-/// odd because one of two voters is no majority.
+/// it is odd because an even number tolerates no more failures than one voter fewer.
 pub(crate) fn registry_voters(members: usize) -> usize {
     match members {
         0..=2 => members.min(1),
@@ -25,15 +25,15 @@ pub(crate) fn registry_voters(members: usize) -> usize {
 /// A member's registration request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Registration {
-    /// Its id.
+    /// The member's id.
     pub id: MemberId,
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// The address on which it listens.
+    /// The address on which the member listens.
     pub address: String,
-    /// The random id of its data directory.
+    /// The random id of the member's data directory.
     pub birth: u64,
-    /// Its weight.
+    /// The member's share of the shards, relative to the other members.
     pub weight: u16,
 }
 
@@ -59,7 +59,7 @@ pub enum Change {
     Settle {
         /// The group.
         group: GroupId,
-        /// The order.
+        /// The number of the order.
         order: u64,
     },
 }
@@ -85,11 +85,12 @@ pub enum ChangeRefused {
     IdTaken,
     /// There is no room for more members.
     Full,
-    /// The member is the only one that could hold the data, or the only reachable holder of some of
-    /// it.
+    /// No other member could take over the member's data. Either no other active member has a
+    /// nonzero weight, or the leave is forced and one of the member's groups has no reachable
+    /// majority.
     LastMember,
-    /// Too many members are unreachable: without this member its groups would lack a majority, or
-    /// they already lack the majority needed to remove it.
+    /// Too many members are unreachable. One of the member's groups would have no reachable
+    /// majority without it, or already lacks the majority needed to remove it.
     NoMajority,
 }
 
@@ -158,7 +159,8 @@ impl Table {
             }
             Change::Lose(member) => next.declare_lost(*member),
             Change::Return(member) => {
-                // Another member has taken its name. It leaves, and helps to move its replicas.
+                // If another member has taken its name, the returning member leaves, and helps to
+                // move its replicas.
                 let is_former = self.member(*member).is_some_and(Registered::is_former);
                 next.set_standing(*member, |standing| match standing {
                     Standing::Lost if is_former => Standing::Leaving,
@@ -208,8 +210,9 @@ impl Table {
             if !is_gone(&self.members[place], registration) {
                 return Err(ChangeRefused::NameTaken);
             }
-            // The member has restarted on a new data directory, and the old one is gone. The old id
-            // stays under a name marked as lost until its replicas have moved.
+            // The member has restarted on a new data directory, and the old directory is gone. The
+            // old id stays registered, with `(lost)` appended to its name, until its replicas have
+            // moved.
             self.members[place].name = self.former_name(&registration.name);
             self.members[place].standing = Standing::Lost;
         }
@@ -223,7 +226,7 @@ impl Table {
         Ok(())
     }
 
-    /// A unique new name for a member whose name another member takes.
+    /// A unique replacement name for a member whose name is being taken by a new member.
     fn former_name(&self, name: &str) -> String {
         let numbered = (2..).map(|number: u64| alloc::format!("{name}{FORMER} {number})"));
         let mut names = core::iter::once(alloc::format!("{name}{FORMER})")).chain(numbered);
@@ -283,8 +286,10 @@ impl Table {
 
     /// Returns the table one step closer to the placement, with at most `moving_max` orders in
     /// progress. Returns `None` if the table matches the placement or the orders in progress must
-    /// settle first. Groups that cannot make progress do not count towards the limit: those in
-    /// `stalled`, those whose order waits for an inactive member, and those without a majority,
+    /// settle first.
+    ///
+    /// Groups that cannot make progress do not count towards the limit. These are the groups in
+    /// `stalled`, groups whose order waits for an inactive member, and groups without a majority,
     /// which get no order.
     #[must_use]
     pub fn advanced(
@@ -314,7 +319,8 @@ impl Table {
             }
             let may_begin = match assignment.settled {
                 true => moving < moving_max && self.can_decide(assignment),
-                // Replace an order that cannot settle while a member is unreachable.
+                // Replace an order that cannot settle because its target includes an inactive
+                // member.
                 false => waits_for_lost(assignment),
             };
             if may_begin {
@@ -347,8 +353,8 @@ impl Table {
         self.member(id).is_some_and(|member| member.standing == Standing::Lost)
     }
 
-    /// Whether a settled group's voters, which are its actual ones, have a majority without the
-    /// lost members.
+    /// Whether a majority of the group's voters are not lost. The order must be settled, so that
+    /// the listed voters are the actual ones.
     fn can_decide(&self, assignment: &Assignment) -> bool {
         let away = assignment.voters.iter().filter(|voter| self.is_lost(voter.member)).count();
         away * 2 < assignment.voters.len()
@@ -369,11 +375,13 @@ impl Table {
         Wanted { voters, learners: Vec::new() }
     }
 
-    /// Keeps lost voters until they are replaced, because an unreachable replica is better than
-    /// none. There are two exceptions. If the reachable members have a majority now, they must keep
-    /// it: a membership without one would never take effect and could never be left. And no lost
-    /// member is kept while an order is in progress, because it may still have to become a voter,
-    /// and the order would never settle.
+    /// Adds the group's lost voters to `voters` where they have no replacement, because an
+    /// unreachable replica is better than none. There are two exceptions:
+    ///
+    /// - If the reachable members have a majority now, they must keep it. A membership without one
+    ///   could neither take effect nor be undone.
+    /// - No lost member is kept while an order is in progress. It may not be a voter yet, and the
+    ///   order would then never settle.
     fn keep_lost(&self, assignment: &Assignment, voters: &mut Vec<MemberId>) {
         // If no member can hold the group, leave it unchanged.
         if voters.is_empty() || !assignment.settled {
@@ -387,7 +395,8 @@ impl Table {
         let any_leaves = !assignment.voters.iter().all(|replica| stays(&replica));
         let voting = assignment.voters.iter().map(|voter| voter.member);
         let lost: Vec<MemberId> = voting.filter(|&member| self.is_lost(member)).collect();
-        // A leaving member's vote goes with it.
+        // If a voter is leaving, the remaining members must also have a majority without the lost
+        // ones.
         let must_decide = self.can_decide(assignment) || any_leaves;
         let most = if must_decide { voters.len() - 1 } else { lost.len() };
         voters.extend(lost.into_iter().take(room.min(most)));
@@ -403,7 +412,7 @@ impl Table {
         there.sort_by_key(|member| place(member).unwrap_or(usize::MAX));
         let lost = assignment.voters.iter().map(|r| r.member);
         let lost = lost.filter(|&member| assignment.settled && self.is_lost(member));
-        // Fewer than the active members, which must have a majority on their own.
+        // Keep few enough lost voters that the active members have a majority on their own.
         let most = there.len().saturating_sub(1).max(usize::from(there.len() == 1));
         there.extend(lost.take(most).collect::<Vec<_>>());
         let count = registry_voters(there.len());

@@ -14,15 +14,16 @@ use crate::ids::{GroupId, MemberId, len_usize};
 /// It is stored in the same value as the table, so each table is planned with the factor in effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Replication {
-    /// Numbers the cluster's settings, from 1. The registry controller accepts only the next
+    /// The sequence number of this setting, from 1. The registry controller accepts only the next
     /// serial, so a late or duplicate request changes nothing.
     pub serial: u64,
-    /// Replicas of each shard.
+    /// The number of replicas of each shard.
     pub replicas: u32,
 }
 
 impl Replication {
-    /// The setting that follows `last`, or the genesis.
+    /// The setting that follows `last`. `last` is `None` if the factor from the genesis still
+    /// applies.
     #[must_use]
     pub fn after(last: Option<Self>, replicas: u32) -> Self {
         Self { serial: last.map_or(1, |last| last.serial.saturating_add(1)), replicas }
@@ -50,11 +51,12 @@ impl<P: Placement> Placement for Limited<P> {
     }
 }
 
-/// A placement under which a shard sheds replicas only while all members that keep it are
+/// A placement that reduces a shard's replica count only while all members that keep the shard are
 /// reachable.
 ///
-/// Without this, five voters of which two have just died could shrink to those two and a third. The
-/// shard's leader counts a dead voter as present for one election timeout.
+/// Without this, a shard with five voters, two of which have just failed, could shrink to those two
+/// and a third, and lose its majority. The shard's leader cannot prevent that, because it counts a
+/// failed voter as reachable for one election timeout.
 pub(super) struct Cautious<'a, P, H> {
     pub(super) placement: P,
     pub(super) table: &'a Table,
@@ -66,7 +68,7 @@ impl<P: Placement, H: Fn(&MemberId) -> bool> Placement for Cautious<'_, P, H> {
         let members = self.placement.members_of(group);
         let sheds = |shard: &Assignment| shard.voters.len() > self.replicas_max();
         match self.table.group(group).is_some_and(sheds) && !members.iter().all(&self.is_here) {
-            // A group that is placed nowhere stays as it is.
+            // An empty placement leaves the group unchanged.
             true => Vec::new(),
             false => members,
         }

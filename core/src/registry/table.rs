@@ -36,18 +36,19 @@ pub struct Table {
 /// A registered member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Registered {
-    /// Its id.
+    /// The member's id.
     pub id: MemberId,
-    /// Its unique name. If another member takes the name `b`, this one is renamed to `b (lost)`.
+    /// The member's unique name. If a new member takes the name `b`, the old one is renamed to
+    /// `b (lost)`.
     #[serde(deserialize_with = "readable_name")]
     pub name: String,
-    /// The address on which it listens.
+    /// The address on which the member listens.
     pub address: String,
-    /// The random id of its data directory.
+    /// The random id of the member's data directory.
     pub birth: u64,
-    /// Its share of the shards, relative to the other members.
+    /// The member's share of the shards, relative to the other members.
     pub weight: u16,
-    /// Whether it should hold replicas.
+    /// Whether the member is active, leaving or lost.
     pub standing: Standing,
 }
 
@@ -87,8 +88,8 @@ pub struct Assignment {
     pub settled: bool,
 }
 
-/// Decodes a name. In tables of the first release, a member whose name was taken is listed as NUL
-/// followed by its id. Its former name is unknown, so the id is shown instead.
+/// Decodes a member's name. In tables written by release 0.1.0, a member whose name was taken is
+/// listed as NUL followed by its id. Its former name is unknown, so the id is shown instead.
 fn readable_name<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
     let name = String::deserialize(from)?;
     Ok(match name.strip_prefix('\u{0}') {
@@ -124,7 +125,8 @@ impl Assignment {
 /// The suffix for a member whose name was taken. A number follows if there are several such
 /// members.
 pub(super) const FORMER: &str = " (lost";
-/// The prefix for such a member if only its id is known. The id follows.
+/// The name prefix for a member whose name was taken and is no longer known. The member's id
+/// follows.
 const NAMELESS: &str = "(lost, m";
 
 /// Whether `name` is the name of the member listed as `listed`, or was until another member took
@@ -141,7 +143,7 @@ fn former_name(listed: &str) -> Option<&str> {
 }
 
 impl Registered {
-    /// True for a member whose name another one has taken.
+    /// Whether another member has taken this member's name.
     pub(super) fn is_former(&self) -> bool {
         former_name(&self.name).is_some() || self.name.starts_with(NAMELESS)
     }
@@ -197,19 +199,19 @@ impl Table {
         active.map(|member| (member.id, member.weight))
     }
 
-    /// True when a replica on this member may take part in a group, now or later.
+    /// Whether the table lists any replica on this member, including retiring ones.
     #[must_use]
     pub fn holds_any(&self, member: MemberId) -> bool {
         self.groups.iter().any(|group| group.replicas().any(|replica| replica.member == member))
     }
 
-    /// The stored form.
+    /// Encodes the table for storage.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         self.encode_with(None)
     }
 
-    /// The stored form, with the replication factor if it was ever set.
+    /// Encodes the table for storage, with the replication factor if it was ever set.
     #[must_use]
     pub fn encode_with(&self, replication: Option<Replication>) -> Vec<u8> {
         let bytes = match replication {
@@ -219,7 +221,7 @@ impl Table {
         bytes.expect("memory is the only limit")
     }
 
-    /// Reads the stored form.
+    /// Decodes a stored table.
     ///
     /// # Errors
     /// A description of why the bytes are not a valid table.
@@ -227,7 +229,7 @@ impl Table {
         Self::decode_with(bytes).map(|(table, _)| table)
     }
 
-    /// Reads the stored form, with the replication factor if it was ever set.
+    /// Decodes a stored table, with the replication factor if it was ever set.
     ///
     /// # Errors
     /// A description of why the bytes are not a valid table.
@@ -284,7 +286,7 @@ impl Table {
             && self.next_replica >= genesis.next_replica()
     }
 
-    /// Groups whose order is not settled.
+    /// The number of groups whose order is not settled.
     #[must_use]
     pub fn moving(&self) -> u64 {
         len_u64(self.groups.iter().filter(|group| !group.settled).count())

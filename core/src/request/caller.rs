@@ -22,7 +22,8 @@ use crate::wire::request::{Ask, Part, SKIPPED_MAX, StreamOf, headers_bytes, stre
 /// All outgoing requests of this node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Callers {
-    /// Boxed, because inserting and removing moves neighbouring entries.
+    /// The requests are boxed, because inserting into and removing from the map moves neighbouring
+    /// entries.
     requests: BTreeMap<RequestId, Box<OutgoingRequest>>,
     deadlines: BTreeSet<(Instant, RequestId)>,
     due: BTreeSet<(Instant, RequestId)>,
@@ -32,13 +33,13 @@ pub(super) struct Callers {
     rng: Rng,
 }
 
-/// One request.
+/// The state of one outgoing request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct OutgoingRequest {
     request: Request,
     bytes: usize,
     at: At,
-    /// The number of times it has been sent.
+    /// The number of times that the request has been sent.
     attempts: u32,
     /// The number of completed rounds through all candidates.
     rounds: u32,
@@ -50,9 +51,9 @@ struct OutgoingRequest {
     hint: Option<MemberId>,
     /// Whether an attempt was sent and lost, so that the request may have been handled.
     maybe: bool,
-    /// The reason why it is not in flight.
+    /// The reason why the request is not in flight.
     waited: Waited,
-    /// The time until which it waits for members that have never been connected.
+    /// The time until which the request waits for members that have never been connected.
     patience: Instant,
 }
 
@@ -60,7 +61,7 @@ struct OutgoingRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Choice {
     Ask(MemberId, Via),
-    /// The next candidate may be connected soon.
+    /// The next candidate is not connected yet, but may be soon.
     Wait,
     /// All candidates have been tried in this round.
     Exhausted,
@@ -70,10 +71,10 @@ enum Choice {
 enum At {
     /// The next attempt is due at this time.
     Due(Instant),
-    /// Waits for the connection's window.
+    /// The request waits for room in the connection's window.
     Queued(Via, MemberId),
     Sent(Via, MemberId),
-    /// It has been responded to, and its streams are open.
+    /// The response has arrived, and the request's streams are still open.
     Answered(Via),
 }
 
@@ -261,8 +262,8 @@ impl OutgoingRequest {
         now < self.patience && !reach.was_reached(member)
     }
 
-    /// Skips an unreachable member. Members that considered it the owner may now be the owner
-    /// themselves, so they are tried again.
+    /// Skips an unreachable member. The members that responded `NotOwner` are tried again, because
+    /// one of them may be next in the preference order.
     fn skip(&mut self, member: MemberId) {
         if !self.skipped.contains(&member) {
             self.skipped.push(member);
@@ -270,7 +271,7 @@ impl OutgoingRequest {
         self.refused.clear();
     }
 
-    /// All candidates have been tried in this round.
+    /// Starts a new round, in which all candidates are tried again.
     fn begin_round(&mut self) {
         self.rounds = self.rounds.saturating_add(1);
         self.skipped.clear();
@@ -421,8 +422,8 @@ impl Requests {
         Some(part)
     }
 
-    /// Follows a request with `Stop` for each stream that the caller cancelled before the request
-    /// was sent.
+    /// Sends `Stop` after a request, for each incoming stream that the caller cancelled before the
+    /// request was sent.
     fn stop_unread(&mut self, via: Via, request: RequestId) {
         let Some(asked) = self.callers.requests.get(&request) else { return };
         let side = Side::Caller(request);
@@ -586,7 +587,7 @@ impl Requests {
         self.callers.waiting -= 1;
         self.effects.push(Effect::Answered { request, result: Ok(response) });
         if self.streams.is_open(Side::Caller(request)) {
-            // Only its streams are left.
+            // Only the streams remain open, so release the request's data.
             let asked = self.callers.requests.get_mut(&request).expect("looked at just now");
             asked.request.body = Bytes::new();
             asked.request.headers = Vec::new();

@@ -1,10 +1,11 @@
 //! Per-connection ordering and flow control.
 //!
-//! Every part has an offset: the total weight of the parts sent before it on its connection. The
-//! receiver accepts a part only if its offset is not below the end of the last accepted part. So no
-//! part is accepted twice or out of order, however the connection behaves. The receiver
-//! acknowledges the offset that it has reached, which opens the window. Both sides compute the same
-//! weights, so parts need no separate sequence number.
+//! Each *part* (a message of the request protocol) has a *weight*, its approximate size in bytes,
+//! and an offset: the total weight of the parts sent before it on its connection. The receiver
+//! accepts a part only if its offset is not below the end of the last accepted part. So no part is
+//! accepted twice or out of order, however the connection behaves. The receiver acknowledges the
+//! offset that it has reached, which opens the window. Both sides compute the same weights, so
+//! parts need no separate sequence number.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -30,7 +31,7 @@ pub(super) struct Lanes {
     untold: BTreeSet<ConnId>,
 }
 
-/// One connection.
+/// The send queue and window of one connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 struct Lane {
     /// Total weight sent.
@@ -62,12 +63,12 @@ pub(super) enum Waiting {
     Ask(RequestId),
     /// A response to the peer, and the number of bytes that it holds.
     Reply(Part, usize),
-    /// Anything else.
+    /// Any other part.
     Part(Part),
 }
 
 impl Waiting {
-    /// The size in bytes of a handler's response.
+    /// The bytes that this item holds if it is a response, and 0 otherwise.
     fn bytes(&self) -> usize {
         match self {
             Self::Reply(_, bytes) => *bytes,
@@ -76,10 +77,10 @@ impl Waiting {
     }
 }
 
-/// Unacknowledged weight at which an acknowledgement is sent.
+/// The receiver sends an acknowledgement once it has received this much unacknowledged weight.
 const REPORT_AFTER_BYTES: u64 = WINDOW / 8;
-/// Interval between requests for an acknowledgement while the window is full. The connection may
-/// have lost one.
+/// Interval between requests for an acknowledgement while the window is full. The requests are
+/// repeated because the connection may lose an acknowledgement.
 const ASK_AFTER: Duration = Duration::from_millis(500);
 /// A connection is dropped if its peer acknowledges nothing for this long despite repeated
 /// requests. Otherwise requests would pile up for it.

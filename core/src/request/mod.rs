@@ -17,15 +17,16 @@
 //!    unknown: the request ends with [`Failure::OutcomeUnknown`] unless a later attempt gets a
 //!    response. A request that never left this node was not handled.
 //! 4. *Only a [`Kind::Retried`] request without streams is retried after an unknown outcome.* It
-//!    goes to the next candidate with the same number and a higher attempt count, which its handler
-//!    sees. It may be handled twice: by two members, or by the same one after a broken connection.
-//!    After a definite rejection, a request of any kind is tried elsewhere.
+//!    goes to the next candidate with the same request number and a higher attempt count, which its
+//!    handler sees. It may be handled twice: by two members, or by the same one after a broken
+//!    connection. After a definite rejection, a request of any kind is tried elsewhere.
 //! 5. *Only the response to the current attempt counts.* An earlier attempt has lost its connection
 //!    or was rejected, so the caller accepts nothing further from it.
-//! 6. *The receiver checks that it is the owner*, using its own ring: it must be the first
-//!    candidate that the caller has not skipped. The caller skips members whose connection it has
-//!    lost, and members to which it cannot connect within 500 ms. While two members' rings differ,
-//!    both may handle requests for a key. Unlike a partition, the ring is not a lock.
+//! 6. *The receiver checks that it is the owner*, using its own ring. The *candidates* for a key
+//!    are the members in the key's preference order, and the receiver must be the first one that
+//!    the caller has not skipped. The caller skips members whose connection it has lost, and
+//!    members to which it cannot connect within 500 ms. While two members' rings differ, both may
+//!    handle requests for a key: unlike a partition, the ring provides no mutual exclusion.
 //! 7. *A stream neither loses nor repeats bytes.* Data carries its offset, and a gap ends the
 //!    stream with an error. The streams of a rejected request never start, because their first
 //!    bytes wait for the credit that is granted when the request is accepted.
@@ -48,8 +49,8 @@
 //! - A caller that has lost its connection to a member skips it, even if the member is alive.
 //! - Streams have no deadline. An idle stream stays open as long as its connection and both of its
 //!   ends exist.
-//! - If a connection loses messages, which core's transport contract rules out, a lost credit
-//!   stalls its stream until either end cancels it.
+//! - The transport must not lose messages on an open connection. If it does, a lost credit stalls
+//!   its stream until either end cancels it.
 
 mod caller;
 mod lanes;
@@ -90,8 +91,8 @@ pub const WINDOW: u64 = 4 << 20;
 /// Maximum number of parts in a window.
 const WINDOW_PARTS: u64 = WINDOW / WEIGHT_MIN;
 /// Maximum number of responses queued for a connection's window, in addition to one per handler. A
-/// correct peer never causes more: it can send further requests only after an acknowledgement, and
-/// it reads the earlier responses before that acknowledgement.
+/// correct peer never exceeds this. Once its own window is full it must wait for an
+/// acknowledgement, and it receives the earlier responses before that acknowledgement.
 const REPLIES_MAX: u64 = 4 * WINDOW_PARTS;
 /// Maximum number of bytes by which a stream's writer may be ahead of its reader.
 pub const STREAM_WINDOW: u64 = 512 << 10;
@@ -114,16 +115,16 @@ pub(crate) trait Reach {
     fn leaders(&self, partition: &[u8]) -> Vec<MemberId>;
     /// The leader of a partition's shard, according to this node's replica.
     fn leader_here(&self, partition: &[u8]) -> Option<MemberId>;
-    /// The boot of the peer on a connection.
+    /// The boot (the identifier of the current run) of the peer on a connection.
     fn boot(&self, conn: ConnId) -> Boot;
 }
 
 /// A path to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Via {
-    /// To this node itself.
+    /// The node is this one, so no connection is needed.
     Local,
-    /// A connection.
+    /// The node is reached over this connection.
     Conn(ConnId),
 }
 
@@ -169,7 +170,7 @@ pub struct Handle {
     pub headers: Vec<(String, Bytes)>,
     /// The body.
     pub body: Bytes,
-    /// Its streams, in the order of their index.
+    /// The request's streams, in index order.
     pub streams: Vec<(String, Way)>,
     /// The caller's deadline.
     pub deadline: Instant,
@@ -180,7 +181,8 @@ pub struct Handle {
 pub struct RequestName {
     /// The calling node.
     pub caller: MemberId,
-    /// The caller's boot; 0 for a client, which has a new id at each start.
+    /// The caller's boot, which identifies its run; 0 for a client, which has a new id at each
+    /// start.
     pub boot: Boot,
     /// The caller's number for the request.
     pub number: u64,
@@ -192,16 +194,16 @@ impl fmt::Display for RequestName {
     }
 }
 
-/// A request that this node handles, numbered by core.
+/// Identifies a request that this node handles. The core assigns the number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HandleId(pub u64);
 
 /// Which end of a request's streams this node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Side {
-    /// The caller's.
+    /// The caller's end.
     Caller(RequestId),
-    /// The handler's.
+    /// The handler's end.
     Handler(HandleId),
 }
 
@@ -210,7 +212,8 @@ pub enum Side {
 pub struct StreamId {
     /// The request and the side that this end belongs to.
     pub side: Side,
-    /// The request's streams from 0, then those of its response.
+    /// The stream's index. The request's streams are numbered from 0, followed by those of the
+    /// response.
     pub index: u16,
 }
 
@@ -226,13 +229,13 @@ pub enum Half {
 /// The reason why a direction of a stream ended prematurely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Broken {
-    /// The other end cancelled it.
+    /// The other end cancelled this direction.
     GivenUp,
-    /// Its request failed, was cancelled, or got no response in time.
+    /// The stream's request failed, was cancelled, or got no response in time.
     Request,
     /// The connection to the other end is lost.
     Lost,
-    /// This node has ended.
+    /// This node has halted or was closed.
     Closed,
 }
 
@@ -249,21 +252,21 @@ impl fmt::Display for Broken {
 
 impl core::error::Error for Broken {}
 
-/// An output of the request state machine to its world.
+/// An output of the request state machine, for the runtime to carry out.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Effect {
     /// A request to handle. Respond with `Node::respond`, unless the caller expects no response.
     Handle(alloc::boxed::Box<Handle>),
     /// The caller no longer awaits this response. After [`Gone::Late`] the request is forgotten.
-    /// After [`Gone::Caller`] it counts against the limits until it is responded to or its deadline
-    /// passes.
+    /// After [`Gone::Caller`] it counts against the limits until the handler responds or the
+    /// deadline passes.
     Gone {
         /// The request.
         handle: HandleId,
         /// The cause.
         why: Gone,
     },
-    /// A request has ended. Its streams may be open.
+    /// An outgoing request has ended. Its streams may still be open.
     Answered {
         /// The request.
         request: RequestId,
@@ -301,7 +304,7 @@ pub enum Effect {
 /// The reason why a handler's response is no longer awaited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Gone {
-    /// The caller has cancelled it, or the connection to the caller is lost.
+    /// The caller has cancelled the request, or the connection to the caller is lost.
     Caller,
     /// The caller's deadline has passed.
     Late,
@@ -321,7 +324,7 @@ pub enum Failure {
     NoRoute,
     /// The request exceeds a limit of the receiver, and was not handled.
     TooLarge {
-        /// The part that is too large.
+        /// The component of the request that is too large.
         what: Large,
         /// The receiver's limit.
         limit: u64,
@@ -349,7 +352,7 @@ pub enum Failure {
 /// The reason why an unhandled request was waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Waited {
-    /// No member is responsible for its target, as far as this node knows.
+    /// No member is responsible for the request's target, as far as this node knows.
     Owner,
     /// No responsible member was connected.
     Connection,
@@ -481,7 +484,8 @@ impl Requests {
         }
     }
 
-    /// Starts passing requests to the world. Until then they are rejected with [`Fault::NoRoute`].
+    /// Starts passing incoming requests to the application. Until then they are rejected with
+    /// [`Fault::NoRoute`].
     pub(crate) fn serve(&mut self) {
         self.server.is_serving = true;
     }

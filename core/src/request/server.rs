@@ -20,7 +20,7 @@ use crate::wire::request::{Ask, Part, headers_bytes, streams_bytes};
 pub(super) struct Server {
     pub(super) is_serving: bool,
     handled: BTreeMap<HandleId, Handling>,
-    /// Indexed by the path to the caller and the caller's number for the request.
+    /// The handles, indexed by the path to the caller and the caller's number for the request.
     by_number: BTreeMap<(Via, u64), HandleId>,
     deadlines: BTreeSet<(Instant, HandleId)>,
     next: u64,
@@ -185,7 +185,7 @@ impl Requests {
         let handle = HandleId(server.next);
         server.next += 1;
         let one_way = ask.kind == Kind::OneWay;
-        // A one-way request's caller has not waited since it was sent.
+        // The caller of a one-way request never cancels it, so its handling time is capped.
         let longest = if one_way { ONE_WAY_MAX } else { Duration::MAX };
         let deadline = now + Duration::from_nanos(ask.left).min(longest);
         let boot = match via {
@@ -225,8 +225,8 @@ impl Requests {
     }
 
     /// Responds to a request that this node is handling. The response is discarded if the caller no
-    /// longer waits, and becomes an error if it exceeds this node's limits. Returns true if the
-    /// response, with the streams that it adds, is being sent.
+    /// longer waits, and is replaced by an error if it exceeds this node's limits. Returns true if
+    /// a successful response is being sent, in which case the streams that it adds are open.
     pub(crate) fn respond(&mut self, handle: HandleId, result: Result<Response, Fault>) -> bool {
         let Some(handling) = self.server.handled.get(&handle) else { return false };
         if handling.deadline.is_none() {

@@ -35,7 +35,7 @@ struct Writing {
     sent: u64,
     /// The total number of bytes that the reader allows; 0 until there is a reader.
     credit: u64,
-    /// A pending end, sent as soon as there is a reader.
+    /// A close or cancellation that is deferred until the reader has granted credit.
     end: Option<End>,
 }
 
@@ -69,7 +69,7 @@ impl Streams {
         self.open.insert(StreamId { side, index }, stream);
     }
 
-    /// Open streams of both sides.
+    /// The number of open stream ends, of callers and handlers together.
     pub(super) fn len(&self) -> usize {
         self.open.len()
     }
@@ -108,7 +108,7 @@ impl Streams {
         }
     }
 
-    /// Forgets a direction; true when it was open.
+    /// Closes one direction of a stream. Returns true if it was open.
     fn close(&mut self, stream: StreamId, half: Half) -> bool {
         let Some(open) = self.open.get_mut(&stream) else { return false };
         let was_open = match half {
@@ -195,7 +195,7 @@ impl Requests {
         if !self.streams.close(stream, half) {
             return;
         }
-        // If the request has not been sent yet, the cancellation follows it when it is.
+        // If the request has not been sent yet, `stop_unread` sends the cancellation after it.
         if let Some((via, of)) = address {
             let part = match half {
                 Half::Read => Part::Stop { of },
@@ -271,7 +271,7 @@ impl Requests {
         }
     }
 
-    /// Emits the credit of a side's streams from index `first` on.
+    /// Emits `Effect::Credit` for each writable stream of a side, from index `first` on.
     pub(super) fn emit_credit(&mut self, side: Side, first: u16) {
         for (stream, open) in self.streams.of(side, first) {
             if let Some(upto) = open.write.map(|writing| writing.credit).filter(|&upto| upto > 0) {

@@ -15,7 +15,8 @@
 //! pairs are matched first, as long as the member has room. Slots and members rank each other by
 //! the same distance, so this is the unique stable matching (Gale and Shapley 1962). The bound,
 //! 1.10 times the fair share, follows consistent hashing with bounded loads (Mirrokni, Thorup and
-//! Zadimoghaddam 2016). A join displaces only the furthest slots of members that are full.
+//! Zadimoghaddam 2016). Apart from the slots that the new member takes, a join displaces only the
+//! furthest slots of members that are full.
 //!
 //! The matching is computed from the members' side: each member proposes to slots in the order of
 //! its own ranking. This takes about 15 proposals per slot for any number of members, whereas
@@ -79,8 +80,8 @@ pub fn shard_of(partition: &[u8], shards: u32) -> GroupId {
     GroupId(u32::try_from(place).expect("a slot is less than SLOTS")).next()
 }
 
-/// The shard of a semaphore, topic or proc name. `{partition}rest` maps to the shard of that
-/// partition; any other name is hashed as a whole.
+/// The shard that holds the semaphore, topic or proc (durable consumer) with this name.
+/// `{partition}rest` maps to the shard of that partition; any other name is hashed as a whole.
 pub(crate) fn home_shard(name: &[u8], shards: u32) -> GroupId {
     match (name.first(), name.iter().position(|&byte| byte == b'}')) {
         (Some(b'{'), Some(end @ 2..)) => shard_of(&name[1..end], shards),
@@ -95,6 +96,7 @@ pub fn parameters() -> u64 {
     XxHash64::oneshot(0, PARAMETERS)
 }
 
-/// Changes whenever a golden test of the placements does.
+/// Describes the placement algorithms. It must be changed whenever the golden placements in the
+/// tests change.
 const PARAMETERS: &[u8] =
     b"1: xxh64, seed 0, upper 16 bits; 3 rounds; slots 1.10; shards 0.90 to 1.10, 32 near";

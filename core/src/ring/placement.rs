@@ -17,8 +17,9 @@ use crate::ids::MemberId;
 ///
 /// 1. Each slot has one owner, if there is a member.
 /// 2. No member owns more than [`bound`](Self::bound) slots.
-/// 3. The matching is stable: no slot and member would both prefer each other. A member *closes* at
-///    the distance of the last slot that fills it, and refuses all slots that are further.
+/// 3. The matching is stable: no slot and member would both prefer each other to their current
+///    matches. A member that has reached its bound *refuses* all slots that are further than its
+///    furthest one.
 /// 4. After the owner, a slot's order lists the members that do not refuse it and then the others,
 ///    each group by distance.
 #[derive(Clone)]
@@ -39,7 +40,7 @@ pub(super) struct Member {
     pub(super) ranking: Ranking,
     pub(super) bound: u32,
     load: u32,
-    /// Refuses slots that are further than this.
+    /// The member refuses slots beyond this distance; `Distance::NONE` if it is below its bound.
     closed_at: Distance,
 }
 
@@ -72,13 +73,13 @@ impl Placement {
         self.members.iter().map(|member| (member.id, member.weight))
     }
 
-    /// The owner of a name; none when there is no member.
+    /// The owner of a name, or `None` if there are no members.
     #[must_use]
     pub fn owner_of(&self, name: &[u8]) -> Option<MemberId> {
         self.owner(slot_of(name))
     }
 
-    /// The owner of a slot; none when there is no member.
+    /// The owner of a slot, or `None` if there are no members.
     #[must_use]
     pub fn owner(&self, slot: u16) -> Option<MemberId> {
         self.at(&self.owners, slot)
@@ -132,7 +133,7 @@ impl Placement {
         slots
     }
 
-    /// The slots that a member owns in just one of two placements, ascending.
+    /// The slots that a member owns in exactly one of `self` and `old`, in ascending order.
     pub(super) fn won_or_lost(&self, old: &Self, member: MemberId) -> Vec<u16> {
         let (now, before) = (self.place(member).map(small), old.place(member).map(small));
         if now.or(before).is_none() {
@@ -203,8 +204,8 @@ struct Matching {
     nearest: Vec<[Distance; 2]>,
     /// The number of slots with fewer than two proposals.
     open_slots: u32,
-    /// The current maximum distance of a proposal. Without it, most proposals of members with room
-    /// would be wasted.
+    /// The current maximum distance of a proposal, raised step by step. Without it, members with
+    /// room would propose to many distant slots and be rejected.
     limit: u64,
     /// The members that must start proposing, or resume after losing a slot.
     proposers: Vec<usize>,
@@ -315,7 +316,7 @@ impl Matching {
     }
 }
 
-/// The members that can be placed, by id, each bounded to its share of `slots`.
+/// The members of `set` that can own slots, sorted by id, each with its bound out of `slots`.
 pub(super) fn members(set: impl IntoIterator<Item = (MemberId, u16)>, slots: u32) -> Vec<Member> {
     let set = able(set);
     let total = set.iter().map(|&(_, weight)| u64::from(weight)).sum();
@@ -337,7 +338,7 @@ fn able(set: impl IntoIterator<Item = (MemberId, u16)>) -> Vec<(MemberId, u16)> 
     set
 }
 
-/// The maximum number of `slots` that a member may own: 1.10 times its share, minus up to one slot
+/// The maximum number of `slots` that a member may own: 1.10 times its share, minus up to two slots
 /// depending on `rounding`. It is at least the share rounded up, so that there is always room for
 /// all slots.
 ///

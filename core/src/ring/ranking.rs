@@ -24,13 +24,15 @@ pub(super) struct Ranking {
     rounds: [Round; ROUNDS],
     /// Separates the distances of members that give a slot the same rank.
     phase: u16,
-    /// Moves the rounding of the member's bound, so that the bounds of all do not step at once.
+    /// An offset for rounding the member's bound, so that the bounds of all members do not change
+    /// at the same cluster size.
     pub(super) rounding: u16,
     /// 2^32 divided by the weight.
     slowness: u64,
 }
 
-/// One round: multiply and add modulo 2^16, then fold the upper byte into the lower one.
+/// One round of the permutation: multiply and add modulo 2^16, then XOR the upper byte into the
+/// lower one.
 #[derive(Clone, Copy, Debug)]
 struct Round {
     factor: u16,
@@ -44,7 +46,7 @@ struct Round {
 pub(super) struct Distance(pub(super) u64);
 
 impl Distance {
-    /// Further than every slot.
+    /// A distance greater than that of any slot.
     pub(super) const NONE: Self = Self(u64::MAX);
 
     /// The index, in id order, of the member that this distance belongs to.
@@ -77,7 +79,7 @@ impl Ranking {
         }
     }
 
-    /// The slot of a rank.
+    /// The slot that has this rank.
     #[inline]
     pub(super) fn slot(&self, rank: u16) -> u16 {
         self.rounds.iter().fold(rank, |x, round| {

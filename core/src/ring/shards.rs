@@ -22,8 +22,8 @@ use crate::ids::{GroupId, MemberId, len_u64};
 ///    shard, and a heavy member's excess is divided among the others.
 /// 3. Each member leads its share of the shards, rounded down or up, as far as the replicas that it
 ///    holds allow.
-/// 4. The second choices for one leader's shards, which take over when it fails, are spread as
-///    evenly as the replicas allow.
+/// 4. The second member in a shard's list takes over when the leader fails. For the shards of one
+///    leader, these second members are spread as evenly as the replicas allow.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ShardPlacement {
     replicas: Vec<Vec<MemberId>>,
@@ -53,7 +53,7 @@ impl ShardPlacement {
         index.and_then(|index| self.replicas.get(index)).map_or(&[], Vec::as_slice)
     }
 
-    /// The member that should lead a shard; none when there is no member.
+    /// The member that should lead a shard, or `None` if there are no members.
     #[must_use]
     pub fn leader(&self, shard: GroupId) -> Option<MemberId> {
         self.replicas(shard).first().copied()
@@ -147,8 +147,8 @@ fn lead(order: &Order<'_>, held: &[Vec<u16>]) -> Vec<u16> {
     seats.fill(&pairs, holders);
     seats.widen();
     seats.fill(&pairs, holders);
-    // No exchange can place the remaining shards. Give each to the holder that exceeds its share
-    // the least.
+    // No exchange can find a leader for the remaining shards. Each goes to the replica holder that
+    // exceeds its share the least.
     let mut beyond = vec![0_u32; order.members.len()];
     for (shard, holders) in held.iter().enumerate() {
         let least = |&place: &u16| (beyond[usize::from(place)], order.distance(shard, place));
@@ -233,8 +233,8 @@ impl Seats {
     /// Karp 1973). Returns false, with nothing changed, if there is no such chain. `allowed` lists
     /// the members that a shard may have, in the order in which they are tried.
     fn make_room(&mut self, shard: usize, allowed: impl Fn(usize) -> Vec<u16>) -> bool {
-        // For each shard reached: the shard that it was reached from, and the member that the
-        // latter wants.
+        // For each shard reached: the shard from which it was reached, and the member that it would
+        // hand over to that shard.
         let mut reached: BTreeMap<usize, (usize, u16)> = BTreeMap::new();
         let mut asked = vec![false; self.room.len()];
         let mut queue = VecDeque::from([shard]);

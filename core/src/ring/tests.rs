@@ -55,12 +55,13 @@ fn place(set: &Set) -> Placement {
     Placement::new(set.iter().copied())
 }
 
-/// The values of the hash's specification, and what follows from them. They never change.
+/// Hashes match the XXH64 reference values, and the slots and shards derived from them never
+/// change.
 #[test]
 fn names_have_the_same_place_everywhere() {
     assert_eq!(XxHash64::oneshot(0, b""), 0xef46_db37_51d8_e999);
     assert_eq!(XxHash64::oneshot(0, b"a"), 0xd24e_c4f1_a98c_6e5b);
-    // The sanity buffer of the reference implementation, in lengths of all code paths.
+    // The test buffer of the reference implementation, at lengths that cover all code paths.
     let mut byte_gen = 2_654_435_761_u64;
     let sanity: Vec<u8> = (0..222)
         .map(|_| {

@@ -27,11 +27,12 @@ pub struct RingView {
     placer: Placer,
 }
 
-/// A function that returns [`Placement::new`] of a set. A world with many nodes may cache the
-/// placements.
+/// A function that returns [`Placement::new`] of a set. A process that runs many nodes, such as the
+/// simulator, can supply one that caches the placements.
 pub type Place = fn(Vec<(MemberId, u16)>) -> Arc<Placement>;
 
-/// All placers return the same placements, so they compare equal.
+/// Wraps a `Place` function. All such functions return the same placements, so all wrappers compare
+/// equal.
 #[derive(Clone, Copy, Debug)]
 struct Placer(Place);
 
@@ -47,7 +48,8 @@ impl Hash for Placer {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
-/// Identifies a tracked name. A view never reuses an id.
+/// Identifies a *track*: a subscription to ownership changes of one name. A view never reuses an
+/// id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TrackId(pub u64);
 
@@ -59,11 +61,11 @@ struct Track {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Awaits {
-    /// Until the slot leaves this member.
+    /// The track ends when the slot leaves this member.
     Leaving,
     /// Like `Leaving`, and also reports each change of the successor. Holds the current successor.
     LeavingOrNext(Option<MemberId>),
-    /// Until the slot comes to this member.
+    /// The track ends when this member becomes the slot's owner.
     Coming,
 }
 
@@ -88,10 +90,11 @@ pub enum RingEvent {
     Left {
         /// The track.
         track: TrackId,
-        /// The new owner; none when there is none, or on close.
+        /// The new owner; `None` if there are no members left or the view was closed.
         to: Option<MemberId>,
     },
-    /// The successor has changed for a name that is tracked with its replica.
+    /// The successor (the second member in the preference order) has changed for a name tracked by
+    /// `track_with_replica`.
     NextChanged {
         /// The track.
         track: TrackId,
@@ -112,7 +115,7 @@ pub enum RingEvent {
 pub enum TrackError {
     /// This member does not own the name. Holds the owner, if any.
     NotMine(Option<MemberId>),
-    /// This member owns it already.
+    /// This member already owns the name.
     Mine,
     /// The limit on tracked names has been reached.
     Full,
@@ -165,7 +168,7 @@ impl RingView {
         self.owner(name) == Some(self.me)
     }
 
-    /// The owner of a name; none when there is no member.
+    /// The owner of a name, or `None` if there are no members.
     #[must_use]
     pub fn owner(&self, name: &[u8]) -> Option<MemberId> {
         self.placement.owner_of(name)

@@ -23,15 +23,19 @@ use core::fmt;
 use crate::ids::{LogSeq, SegmentId, len_u64, len_usize};
 use crate::wal::record::{Batch, Opening, Record};
 
-/// Encodes a batch, appending exactly `batch.len` bytes to `out`. Call it where the batch is
-/// written, not where it was created.
+/// Encodes a batch, appending exactly `batch.len` bytes to `out`. The code that writes the batch to
+/// disk calls this, so that the state machine does not spend time on encoding.
 ///
-/// The world must write all of these bytes at `offset` of the segment's file or fail, and report
-/// the batch as stored only after the file is synced. Before it writes a batch that opens a
-/// segment, it must sync the previous segment's file *and* the directory. Afterwards it must sync
-/// the new file and the directory. The existence of an opening batch implies that everything before
-/// it is durable. This also applies to a previous segment found by recovery, because the writes of
-/// a killed process may be readable without being durable.
+/// The caller must follow these rules:
+///
+/// - Write all of these bytes at `offset` of the segment's file, or fail.
+/// - Report the batch as stored only after the file is synced.
+/// - Before writing a batch that opens a segment, sync the previous segment's file *and* the
+///   directory. Afterwards, sync the new file and the directory.
+///
+/// The existence of an opening batch then implies that everything before it is durable. A previous
+/// segment found by recovery must be synced too, because the writes of a killed process may be
+/// readable without being durable.
 ///
 /// # Panics
 /// If the encoded length differs from `batch.len`, which means that [`crate::wal::Log`] did not
@@ -313,9 +317,9 @@ fn u64_at(head: &[u8; HEADER], at: usize) -> u64 {
     u64::from_le_bytes(*head[at..].first_chunk().expect("fields lie within the header"))
 }
 
-/// Bytes before the body.
+/// The size of a batch's header in bytes.
 pub(super) const HEADER: usize = 64;
-/// Maximum length of a batch, so that its lengths fit their fields.
+/// Maximum length of a batch in bytes, so that all lengths fit their 32-bit fields.
 pub(super) const BATCH_BYTES_MAX: u64 = 1 << 31;
 
 const MAGIC: [u8; 4] = *b"RGWL";

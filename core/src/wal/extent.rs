@@ -23,13 +23,14 @@ pub struct Extent {
     pub last_index: LogIndex,
     /// The first index of each term, with that term. The last term extends to `last_index`.
     pub terms: Vec<(LogIndex, Term)>,
-    /// The segments that hold entries, oldest first, with the first index that each holds.
+    /// The *spans*: the segments that hold entries, oldest first, each with the first index that it
+    /// holds.
     pub spans: Vec<(SegmentId, LogIndex)>,
 }
 
 impl Extent {
-    /// Creates an extent from the oldest remaining checkpoint. The location of its entries may no
-    /// longer be known.
+    /// Creates an extent from the oldest remaining checkpoint. It has no spans, because the
+    /// segments with the entries before that checkpoint have been discarded.
     pub(super) fn of_checkpoint(says: &GroupCheckpoint) -> Self {
         Self {
             cut_index: says.cut_index,
@@ -51,7 +52,8 @@ impl Extent {
         }
     }
 
-    /// The term of a held entry or of the last compacted one.
+    /// The term of the entry at `index`, if the WAL holds that entry or it is the last compacted
+    /// one.
     pub(super) fn term_at(&self, index: LogIndex) -> Option<Term> {
         if index == self.cut_index {
             return Some(self.cut_term);
@@ -169,9 +171,10 @@ impl Extent {
 pub(super) struct Change {
     /// The oldest segment that this group no longer needs once the WAL record is durable.
     pub(super) freed: Option<SegmentId>,
-    /// Whether a compaction invalidated entries past its own index. Without the entry at the
-    /// compaction point a replay cannot detect this, and keeps them until a later checkpoint or
-    /// later entries correct it. So the freed segments must be kept until a later segment has been
-    /// opened.
+    /// Whether a compaction also invalidated entries past its own index, as a conflicting snapshot
+    /// does. Replay detects this only by comparing the term of the entry at the compaction point.
+    /// If that entry's segment is gone, replay keeps the invalid entries until a later checkpoint
+    /// or later entries replace them. So the freed segments must be kept until a later segment has
+    /// been opened.
     pub(super) ambiguous: bool,
 }

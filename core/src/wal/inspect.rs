@@ -59,8 +59,8 @@ pub struct SegmentReport {
     pub segment: SegmentId,
     /// The file's length in bytes.
     pub bytes: u64,
-    /// The number of bytes that belong to the WAL; if the WAL is damaged, the number that form
-    /// valid batches.
+    /// The number of bytes that belong to the WAL. If the WAL is damaged, this is the number of
+    /// bytes that form valid batches.
     pub counted: u64,
     /// The number of ignored bytes after the counted ones.
     pub void: u64,

@@ -29,7 +29,7 @@ pub struct Log {
     last: Option<(SegmentId, u64)>,
     /// Whether `last` was opened in this run, and so may be written to.
     open: bool,
-    /// Whether `last` counts as full at any length.
+    /// Whether `end_segment` has marked `last` as full, regardless of its length.
     is_ended: bool,
     staged: Vec<Record>,
     staged_bytes: u64,
@@ -40,8 +40,8 @@ pub struct Log {
     groups: BTreeMap<GroupId, Extent>,
     /// Batches that are not durable yet, with the oldest segment that each makes obsolete.
     freeing: VecDeque<(LogSeq, SegmentId)>,
-    /// Segments with ambiguous compactions, with the oldest segment that each needs until a later
-    /// one has been opened.
+    /// For each segment that contains an ambiguous compaction (`Change::ambiguous`), the oldest
+    /// segment that must be kept until a later segment has been opened.
     cutting: BTreeMap<SegmentId, SegmentId>,
     /// Segments whose opening is not durable yet.
     openings: VecDeque<(LogSeq, SegmentId)>,
@@ -51,12 +51,12 @@ pub struct Log {
 
 impl Log {
     /// Creates a WAL that continues after the recovered tail, or an empty one. A segment is full
-    /// when it is longer than `segment_bytes`.
+    /// once it has reached `segment_bytes`.
     ///
     /// Recovered data counts as stored. However, the writes of a killed process may be readable
     /// without being durable. They are known to be durable only once the first batch of this run is
-    /// stored, for which the world syncs the previous segment. So a member sends no message before
-    /// then.
+    /// stored, because the previous segment is synced before that batch is written. So a member
+    /// sends no message before then.
     #[must_use]
     pub fn new(tail: &Tail, segment_bytes: u64) -> Self {
         let next_seq = tail.next_seq.max(LogSeq(1));

@@ -21,31 +21,34 @@
 //! to be durable when it was created. Any part of the unsynced data may be missing after a crash,
 //! in any order. Recovery therefore applies these rules along the chain:
 //!
-//! 1. All data before the end named by the next segment's opening was durable, because the world
-//!    syncs a segment before it creates the next. A bad byte there is damage.
+//! 1. The next segment's opening records where a segment ends. All data before that point was
+//!    durable, because a segment is synced before the next one is created. A bad byte there is
+//!    damage.
 //! 2. In the last segment, the first bad batch marks the point of the crash. If a later batch
 //!    records it as durable, it is damage instead.
-//! 3. A file with a bad opening is ignored, unless a batch in it records that opening as durable.
-//!    Bytes past the end named by the next segment are ignored too.
+//! 3. A file with a bad opening batch is ignored, unless a later batch in it records that opening
+//!    as durable. Bytes past a segment's recorded end (rule 1) are ignored too.
 //! 4. Recovery writes nothing, so it can be interrupted and repeated. The member continues in a new
 //!    file with an id above all existing ones. Nothing is ever written after a torn tail, where a
 //!    stale batch could follow it.
-//! 5. Any subset of the deleted files may reappear, so segments older than a gap in the chain are
-//!    ignored. The final check that each group's entries are complete shows whether the gap was a
-//!    deletion.
+//! 5. Any subset of the deleted files may reappear after a crash, so segments older than a gap in
+//!    the chain are ignored. Recovery finally checks that each group's entries are complete, which
+//!    fails if the missing file was still needed.
 //!
 //! # Limits
 //!
 //! - Corruption of batches that no later batch records as durable is indistinguishable from a torn
 //!   tail. This affects the last batch and those in flight with it. Corruption that also destroys
 //!   the later batches looks the same: the last 4 KiB block can hold about 30 small writes. If the
-//!   only remaining opening is corrupted, the directory looks empty; peers detect that.
+//!   only remaining opening batch is corrupted, the directory looks empty, and only the member's
+//!   peers can detect the loss.
 //! - After a failed sync the kernel may return bytes that are not on disk, and mark them clean. The
 //!   member halts. If it is restarted without a reboot, recovery trusts the bytes that it reads. So
-//!   the world must rewrite and sync the data that no batch records as durable ([`unsure_from`]).
-//! - A value that contains a batch forged for its exact position on disk could make recovery reject
-//!   a torn tail that includes it. An attacker that can predict a member's offsets can only prevent
-//!   that member from starting.
+//!   at startup the caller must rewrite and sync the data that no batch records as durable
+//!   ([`unsure_from`]).
+//! - A stored value could contain bytes that form a valid batch for their exact position on disk.
+//!   If that value is in a torn tail, recovery may report damage. An attacker that can predict a
+//!   member's offsets can use this to prevent that member from starting, but for nothing else.
 
 pub mod codec;
 pub mod extent;
@@ -81,9 +84,9 @@ pub struct Recovered {
     pub genesis: Option<Genesis>,
     /// Whether the cluster is known to exist.
     pub founded: bool,
-    /// The boot counter of the last start; 0 in an empty directory.
+    /// The boot (start counter and random number) of the last start; 0 in an empty directory.
     pub boot: Boot,
-    /// The random numbers of earlier starts, oldest first.
+    /// The random numbers of the boots before that one, oldest first.
     pub earlier: Vec<u32>,
     /// The boot with which each peer was last admitted.
     pub peers: BTreeMap<MemberId, Boot>,
@@ -96,7 +99,7 @@ pub struct Recovered {
 }
 
 impl Recovered {
-    /// The random numbers of all remembered starts, including the last. The next start uses them as
+    /// The random numbers of all remembered boots, including the last. The next start uses them as
     /// `earlier`.
     #[must_use]
     pub fn starts(&self) -> Vec<u32> {
@@ -132,9 +135,11 @@ pub struct RecoveredGroup {
 /// is written after a torn tail.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Tail {
-    /// The number of the next batch; 1 in an empty directory (0 counts as 1).
+    /// The sequence number of the next batch; 1 in an empty directory. A value of 0 is treated
+    /// as 1.
     pub next_seq: LogSeq,
-    /// The segment to open next: above every file that exists (0 counts as 1).
+    /// The id of the next segment to open, above that of every existing file. A value of 0 is
+    /// treated as 1.
     pub next_segment: SegmentId,
     /// The last valid segment.
     pub last: Option<SegmentId>,

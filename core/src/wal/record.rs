@@ -25,11 +25,12 @@ pub enum Record {
     Founded,
     /// This member has started.
     Boot(Boot),
-    /// A peer was seen with this boot counter; a lower one is refused from now on.
+    /// A peer was admitted with this boot. A lower boot counter from that peer is rejected from now
+    /// on.
     PeerBoot {
         /// The peer.
         member: MemberId,
-        /// Its counter.
+        /// The peer's boot: its start counter and random number.
         boot: Boot,
     },
     /// Term and vote of a replica (Raft section 3.4).
@@ -49,7 +50,7 @@ pub enum Record {
         group: GroupId,
         /// This member's replica of the group.
         replica: ReplicaId,
-        /// Contiguous, at least one.
+        /// The entries: at least one, with contiguous indexes.
         entries: Vec<Entry>,
     },
     /// A compaction: the store durably holds this group's state up to `index`, so the Raft log up
@@ -84,7 +85,8 @@ pub enum Record {
         /// The group.
         group: GroupId,
     },
-    /// The last genesis written is invalid: its proposer abandoned it before any member took part.
+    /// The last genesis written is void: the member that proposed it abandoned the bootstrap before
+    /// any member took part in the cluster.
     Released,
 }
 
@@ -120,9 +122,9 @@ pub struct Checkpoint {
     pub genesis: Option<Genesis>,
     /// Whether the cluster is known to exist.
     pub founded: bool,
-    /// This start's counter.
+    /// The boot (start counter and random number) of the current run.
     pub boot: Boot,
-    /// The random numbers of earlier starts, oldest first; at most [`Boot::EARLIER_MAX`].
+    /// The random numbers of earlier boots, oldest first; at most [`Boot::EARLIER_MAX`].
     pub earlier: Vec<u32>,
     /// The boot with which each peer was last admitted, sorted by member.
     pub peers: Vec<(MemberId, Boot)>,
@@ -155,18 +157,18 @@ pub struct GroupCheckpoint {
     pub last_index: LogIndex,
 }
 
-/// WAL records that become durable together. Core assigns the position. The world encodes the batch
-/// with [`crate::wal::encode_batch`], which also lists the world's obligations, and writes it
-/// at exactly that position.
+/// WAL records that become durable together. The core assigns the position. The world (the runtime
+/// or the simulator) encodes the batch and writes it at exactly that position. See
+/// [`crate::wal::encode_batch`] for the rules that it must follow.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Batch {
     /// The sequence number, which increases by one per batch.
     pub seq: LogSeq,
-    /// The segment it belongs to.
+    /// The segment that the batch belongs to.
     pub segment: SegmentId,
-    /// Where in the segment it begins, in bytes.
+    /// The batch's offset in the segment, in bytes.
     pub offset: u64,
-    /// How many bytes it takes when encoded.
+    /// The batch's encoded length in bytes.
     pub len: u64,
     /// The last batch known to be durable when this one was created. For a segment's first batch
     /// this is the preceding batch, because the world syncs the previous segment first.

@@ -33,7 +33,7 @@ pub trait SegmentSource {
     /// A segment's whole content.
     ///
     /// # Errors
-    /// The segment could not be read. The error is the world's description of the failure.
+    /// The segment could not be read. The error describes the I/O failure.
     fn read(&mut self, segment: SegmentId) -> Result<Bytes, String>;
 
     /// Returns at least the first `len` bytes of a segment, or all of a shorter one. Overriding
@@ -81,14 +81,14 @@ pub enum RecoveryError {
     Read {
         /// The file.
         segment: SegmentId,
-        /// The world's description of the failure.
+        /// A description of the I/O failure.
         problem: String,
     },
     /// Bytes that were durable have been corrupted.
     Damaged {
         /// The file.
         segment: SegmentId,
-        /// Where the bad batch begins.
+        /// The offset of the bad batch, in bytes.
         offset: u64,
         /// The kind of damage.
         what: Flaw,
@@ -97,7 +97,7 @@ pub enum RecoveryError {
     Missing {
         /// The file.
         segment: SegmentId,
-        /// A group that needs it.
+        /// A group that needs entries from the file.
         group: GroupId,
         /// The first index that the group lacks.
         index: LogIndex,
@@ -106,7 +106,7 @@ pub enum RecoveryError {
     Version {
         /// The file.
         segment: SegmentId,
-        /// Where the batch begins.
+        /// The offset of the batch, in bytes.
         offset: u64,
         /// The batch's format version.
         version: u16,
@@ -117,9 +117,9 @@ pub enum RecoveryError {
         segment: SegmentId,
         /// The offset of the batch that reveals the contradiction.
         offset: u64,
-        /// The group concerned, if one is.
+        /// The affected group, if any.
         group: Option<GroupId>,
-        /// The index concerned, if one is.
+        /// The affected index, if any.
         index: Option<LogIndex>,
         /// A description of the contradiction.
         what: &'static str,
@@ -350,9 +350,9 @@ pub(super) fn conclude(walked: Walked, replay: Replay) -> Result<Recovered, Reco
     Ok(recovered)
 }
 
-/// Checks a file past the end of the chain whose opening is bad. If one of its batches records a
-/// batch beyond the chain as durable, then the opening or the end of the chain was durable and is
-/// damaged.
+/// Checks a file that lies past the end of the chain and has a bad opening batch. Fails if an
+/// intact batch in it records `next_seq` or a later batch as durable, because durable data has then
+/// been damaged.
 fn check_orphan(segment: SegmentId, bytes: &[u8], next_seq: LogSeq) -> Result<(), RecoveryError> {
     match frame(bytes, segment, 0) {
         Err(BatchError::Broken(what)) if knows(bytes, segment, 8, next_seq) => {
@@ -372,7 +372,7 @@ fn knows(bytes: &[u8], segment: SegmentId, from: u64, seq: LogSeq) -> bool {
 
 /// Iterates over the batches of successive segments.
 struct Cursor<'a> {
-    /// None until the first batch was read.
+    /// The sequence number that the next batch must have; `None` if it is not known yet.
     next_seq: Option<LogSeq>,
     replay: &'a mut Replay,
 }
@@ -459,10 +459,11 @@ impl Cursor<'_> {
     }
 }
 
-/// No WAL lives long enough to reach this id or sequence number, so libring cannot have assigned
-/// it.
+/// The limit for segment ids and sequence numbers. No WAL lives long enough to reach it, so libring
+/// cannot have assigned such a value.
 const IDS_END: u64 = 1 << 63;
-/// Bytes read first to find a segment's opening batch. Most are shorter.
+/// The number of bytes read at first to find a segment's opening batch. Most opening batches are
+/// shorter.
 const HEAD_LEN: usize = 64 << 10;
 
 #[cfg(test)]

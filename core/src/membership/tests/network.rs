@@ -6,16 +6,16 @@ use core::cmp::Reverse;
 
 use super::*;
 
-/// A world for members 1 to n.
+/// A simulated network of members 1 to n.
 pub(super) struct Net {
     pub(super) now: Instant,
     nodes: BTreeMap<u64, Host>,
     queue: BinaryHeap<Reverse<(Instant, u64, Happening)>>,
     scheduled: u64,
     rng: Rng,
-    /// Lost datagrams, in 1,000.
+    /// The number of datagrams per 1,000 that are lost.
     pub(super) loss: u64,
-    /// Datagrams that come twice, in 1,000.
+    /// The number of datagrams per 1,000 that are duplicated.
     pub(super) repeats: u64,
     pub(super) delay: (Duration, Duration),
     /// One side of a network split. Members inside cannot reach members outside.
@@ -310,8 +310,8 @@ fn a_member_that_leaves_is_gone_at_once_and_is_not_called_dead() {
     net.settle(&[1, 2, 3, 4, 5, 6], secs(10));
 }
 
-/// Many simultaneous restarts with datagram loss. Each new life overrides the updates about the old
-/// one.
+/// Views converge after many simultaneous restarts with datagram loss, because each new life
+/// overrides the updates about the old one.
 #[test]
 fn a_mass_restart_settles() {
     let mut net = Net::cluster(4, 9);
@@ -330,7 +330,7 @@ fn a_mass_restart_settles() {
     net.settle(&[1, 2, 3, 4, 5, 6, 7, 8, 9], secs(60));
 }
 
-/// The only seed is down at the start.
+/// A member joins through its only seed even if that seed is down at first.
 #[test]
 fn a_seed_that_comes_up_later_is_found() {
     let mut net = Net::new(5);

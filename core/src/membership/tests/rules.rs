@@ -17,7 +17,7 @@ pub(super) struct Bench {
 /// A sent datagram: destination, header, body and updates.
 pub(super) type Said = (SocketAddr, Header, Body, Vec<Update>);
 
-/// The first incarnation of a peer's start.
+/// The first incarnation of a peer's start number `start`.
 pub(super) fn life(start: u64) -> Incarnation {
     Incarnation(start << 40)
 }
@@ -140,7 +140,7 @@ impl Bench {
         self.flush().events
     }
 
-    /// Lets time pass as far as the next deadline, and acts on it.
+    /// Advances the time to the next deadline and runs the timers that are due.
     pub(super) fn wake(&mut self) {
         self.now = self.machine.deadline().expect("a running member waits for something");
         self.machine.on_wakeup(self.now);
@@ -333,7 +333,8 @@ fn an_indirect_prober_pings_relays_and_sends_a_nack() {
     assert_eq!((*to, *body), (address(2), Body::Relayed { echo: asked }), "late is not too late");
 }
 
-/// Lifeguard, local health: not even a nack arrives.
+/// Lifeguard: local health worsens when the indirect probers do not even send a nack, and improves
+/// with each ack.
 #[test]
 fn missing_nacks_worsen_local_health_and_acks_restore_it() {
     let mut bench = Bench::among(&[2, 3, 4, 5]);
@@ -650,7 +651,8 @@ fn memory_is_bounded() {
     assert!(bench.machine.counters().full > 0);
 }
 
-/// Updates received while a member leaves do not take its own slot in the table.
+/// Updates received while this member is leaving cannot fill the table slot that it needs to
+/// rejoin.
 #[test]
 fn a_member_that_comes_back_finds_room_for_itself() {
     let mut bench = Bench::with(Config { members_max: 3, ..Config::new(CLUSTER) });
@@ -725,7 +727,7 @@ fn a_member_that_is_alone_again_asks_its_seeds() {
     assert!(bench.said().iter().any(|(.., body, _)| *body == Body::Join));
 }
 
-/// Tests use few and small ids.
+/// Finds the member id of a recipient by search, which works because tests use only small ids.
 fn member_of(recipient: Recipient) -> MemberId {
     (0..1000).map(MemberId).find(|&id| Recipient::from(id) == recipient).expect("a small id")
 }

@@ -1,4 +1,4 @@
-//! Bugs that other failure detectors had, each with the schedule that shows it.
+//! Regression tests for bugs known from other failure detectors.
 
 use super::rules::{Bench, alive, datagram, dead, left, life, read, suspect};
 use super::*;
@@ -270,7 +270,7 @@ fn x10_datagrams_replayed_after_a_restart_change_nothing() {
             recorded.push(datagram(CLUSTER, 2, life(1), seen, body, &news));
         }
     }
-    // Sender 2 is unknown, then known from others.
+    // Sender 2 is unknown in the first pass, and known only through gossip in the second.
     for known in [false, true] {
         let mut bench = Bench::among(&[3]);
         if known {
@@ -308,7 +308,7 @@ fn x10_a_proof_fits_its_question() {
     assert_eq!(bench.state(3), None, "a question is answered once");
 }
 
-/// A length field alone allocates no memory.
+/// A huge length field is rejected before any memory is allocated for it.
 #[test]
 fn x1_a_claimed_length_is_refused() {
     let mut bench = Bench::among(&[2]);

@@ -24,7 +24,7 @@ fn leader_and_follower() -> Raft {
     raft
 }
 
-/// Rule 1.
+/// Rule 1: an acknowledgement stops counting when its connection closes.
 #[test]
 fn an_acknowledgement_counts_only_for_its_connection() {
     let mut raft = leader_and_follower();
@@ -84,7 +84,8 @@ fn a_leader_that_counts_lost_entries_gets_no_response_for_a_while() {
     assert_eq!(step(&mut raft, at(2020), from(3, 3, beat(0, 1))).sends.len(), 1);
 }
 
-/// Rule 2: the log has as many entries as were acknowledged, but older ones.
+/// Rule 2: a heartbeat does not commit stale entries that have reappeared in place of the
+/// acknowledged ones.
 #[test]
 fn a_beat_commits_no_entry_that_came_back() {
     let mut raft = three(2, &[1, 1, 1]);
@@ -114,7 +115,8 @@ fn who_has_heard_of_a_commit_elects_nobody_without_it() {
     assert!(granted(&step(&mut raft, at(5000), from(2, 4, asked_for_vote(9, 2)))));
 }
 
-/// Rule 4.
+/// Rule 4: after an unclean shutdown a replica delays its vote, and campaigns only in a much later
+/// term.
 #[test]
 fn after_an_end_that_was_not_clean_the_others_elect() {
     let restarted = || {
@@ -124,7 +126,8 @@ fn after_an_end_that_was_not_clean_the_others_elect() {
     };
     let mut raft = restarted();
     assert!(!granted(&step(&mut raft, at(999), from(2, 5, asked_for_vote(2, 4)))));
-    // Replica 3 has shown a longer log since: for a while no shorter one wins.
+    // Replica 3 shows a longer log, so shorter logs get no vote until four election timeouts have
+    // passed.
     let better = Body::PreVote { last_index: LogIndex(4), last_term: Term(4) };
     step(&mut raft, at(999), from(3, 6, better));
     assert!(!granted(&step(&mut raft, at(3999), from(2, 6, asked_for_vote(3, 4)))));
@@ -153,7 +156,8 @@ fn a_voter_alone_or_without_a_log_does_not_wait() {
     assert_eq!(new, before);
 }
 
-/// Rule 5: entry 2 is committed here, and the group has another one there.
+/// Rule 5: a replica is quarantined if it has committed entry 2 and the leader has a different
+/// entry at that index.
 #[test]
 fn a_replica_whose_commits_the_group_lost_is_quarantined() {
     let forgotten = || {
@@ -210,8 +214,8 @@ fn a_replica_whose_commits_the_group_lost_is_quarantined() {
     assert!(!raft.is_cast_off());
 }
 
-/// A leader of the first release transfers leadership to a replica that it wrongly assumes to have
-/// the whole log.
+/// A replica that lacks committed entries ignores `TimeoutNow`. A leader of release 0.1.0 can send
+/// it, wrongly assuming that the replica has the whole log.
 #[test]
 fn a_replica_that_lacks_committed_entries_refuses_a_transfer() {
     for (commit, stands) in [(3, false), (2, true)] {
@@ -235,7 +239,8 @@ fn a_replica_that_cannot_campaign_forgets_a_silent_leader() {
     assert_eq!((raft.leader(), fx.leader_changed, raft.role()), (None, true, Role::Follower));
 }
 
-/// If a run ends before a leader has counted on the replica, rule 4 also applies to the next run.
+/// Rule 4 ends only when its timeouts have passed and a leader is known. Until then it also applies
+/// after the next restart.
 #[test]
 fn the_unclean_shutdown_rule_ends_with_a_leader() {
     let mut raft = three(1, &[1, 1]);

@@ -30,11 +30,12 @@ struct Member {
     batches: VecDeque<Batch>,
     /// Number of the last batch that was stored.
     stored: u64,
-    /// How long a sync takes.
+    /// The duration of an fsync, in milliseconds.
     sync: u64,
-    /// Number of its current start; 0 while it is down.
+    /// A number that identifies the member's current run; 0 while the member is down.
     start: u64,
-    /// Whether it behaves like earlier releases, which treat an acknowledgement as permanent.
+    /// Whether the member behaves like earlier releases, which treat an acknowledgement as
+    /// permanent.
     is_released: bool,
     losses: Vec<Loss>,
 }
@@ -44,7 +45,7 @@ struct Flying {
     due: u64,
     from: usize,
     to: usize,
-    /// The starts of sender and receiver. A message is lost when either restarts.
+    /// The run numbers of the sender and the receiver. The message is lost if either restarts.
     starts: (u64, u64),
     message: Message,
 }
@@ -492,7 +493,7 @@ fn a_torn_leader_that_is_back_at_once_loses_nothing() {
     let run = |seed: u64| {
         let mut cluster = Cluster::new(seed);
         cluster.run(4000 + seed * 13 % 500);
-        // Another election, and a moment of writes under the new leader.
+        // Force another election, and let the new leader write briefly.
         let first = cluster.leader().unwrap_or(0);
         cluster.restart(first);
         cluster.run(cluster.now + 1500 + seed * 31 % 700);
@@ -508,16 +509,16 @@ fn a_torn_leader_that_is_back_at_once_loses_nothing() {
     assert_eq!(tally(RUNS, run), BTreeMap::from([(Verdict::Fine, RUNS)]));
 }
 
-/// The lost entries had replaced the same number of older ones, which reappear and must not be
-/// mistaken for them. Returns the number of these stale entries that the leader and the victim
-/// applied, and the verdict.
+/// Runs a scenario in which the victim loses entries that had overwritten stale ones, so that the
+/// stale entries reappear. Returns how many stale entries the leader and the victim each applied,
+/// and the verdict.
 fn replaced(seed: u64, released: bool) -> Option<([usize; 2], Verdict)> {
     let mut cluster = Cluster::new(seed);
     cluster.run(WARM);
     let leader = cluster.leader()?;
     let victim = (leader + 1 + usize::try_from(seed % 2).unwrap()) % MEMBERS;
     let third = 3 - leader - victim;
-    // Entries of this leader that only the victim gets.
+    // Add three entries of the leader's term that only the victim has.
     let mut kept = cluster.members[victim].disk.clone();
     let (last, term) = (crate::ids::len_u64(kept.entries.len()), kept.term);
     let never = EntryBody::Data(bytes::Bytes::from_static(b"never"));
@@ -528,7 +529,7 @@ fn replaced(seed: u64, released: bool) -> Option<([usize; 2], Verdict)> {
     cluster.restart(leader);
     cluster.is_busy = false;
     cluster.run(WARM + 3000);
-    // With the next leader's first entry these are three.
+    // Together with the new leader's no-op, these two entries overwrite the three stale ones.
     cluster.propose(b"real");
     cluster.propose(b"real");
     cluster.run(WARM + 4000);
@@ -549,8 +550,8 @@ fn replaced(seed: u64, released: bool) -> Option<([usize; 2], Verdict)> {
     Some(([count(leader), count(victim)], cluster.verdict()))
 }
 
-/// The victim may have won an election with the stale entries, in which case all replicas have
-/// applied them.
+/// The victim applies no stale entry that the leader does not apply. Both may apply them if the
+/// victim won an election with them.
 #[test]
 fn replaced_entries_that_come_back_are_never_applied() {
     let run = |seed| match replaced(seed, false) {

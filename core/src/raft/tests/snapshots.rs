@@ -1,4 +1,4 @@
-//! Snapshots, and logs that they replace.
+//! Tests of snapshot transfer and of its effect on the log.
 
 use super::*;
 use crate::ids::SnapshotId;
@@ -70,7 +70,7 @@ fn a_repeated_chunk_does_not_end_the_closing() {
     raft.check();
 }
 
-/// Planted bug R19: an old snapshot does not replace a log that holds more.
+/// Mutation R19: a stale snapshot does not replace newer committed entries.
 #[test]
 fn a_late_snapshot_is_not_installed() {
     let mut raft = three(2, &[1, 1, 1, 2, 2, 2, 2]);
@@ -79,8 +79,8 @@ fn a_late_snapshot_is_not_installed() {
     assert_eq!((fx.installs.len(), fx.promises), (0, vec![to(2, 2, accepted(6))]));
 }
 
-/// Planted bug R15: if the log conflicts with the snapshot, its later entries and their membership
-/// are discarded.
+/// Mutation R15: if the log conflicts with the snapshot, the log's later entries are discarded,
+/// including membership entries.
 #[test]
 fn a_snapshot_replaces_a_log_that_conflicts() {
     let mut raft = three(2, &[1, 1, 1, 1, 1]);
@@ -127,7 +127,7 @@ fn a_follower_behind_the_compaction_point_gets_a_snapshot() {
     assert!(fx.sends.iter().any(|(member, _)| *member == MemberId(3)));
 }
 
-/// Planted bug R20: a store that is ahead of the log, or has another history, takes precedence.
+/// Mutation R20: a store that is ahead of the log, or conflicts with it, takes precedence.
 #[test]
 fn a_store_ahead_of_the_log_takes_its_place() {
     let durable = Durable {

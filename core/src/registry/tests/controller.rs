@@ -124,7 +124,7 @@ fn remaining_members_have_a_majority_without_lost_ones() {
     let leaving = with(&lost, &[leave(1)]);
     let next = leaving.advanced(&|_| ids(&[2]), 100, &NO_GROUPS).unwrap();
     assert_eq!(voters(&next, 1), ids(&[2]));
-    // The same when a member is drained by its weight.
+    // The same holds when a member is drained by setting its weight to 0.
     let drained = with(&lost, &[registration(1, 0)]);
     let next = drained.advanced(&|_| ids(&[2]), 100, &NO_GROUPS).unwrap();
     assert_eq!(voters(&next, 1), ids(&[2]));
@@ -136,7 +136,8 @@ fn remaining_members_have_a_majority_without_lost_ones() {
     assert_eq!(voters(&next, 0), ids(&[3]));
 }
 
-/// A group that no member could take stays where it is, even if some of its holders are lost.
+/// A group stays where it is if no member could take it, even if some of its replicas are on lost
+/// members.
 #[test]
 fn a_group_that_no_member_could_hold_stays() {
     let changes = [registration(1, 0), registration(2, 0), Change::Lose(MemberId(3))];
@@ -153,7 +154,7 @@ fn the_last_member_with_a_weight_stays() {
     assert_eq!(refused, Err(ChangeRefused::LastMember));
 }
 
-/// The result of a leave by the first of three members while those in `here` are reachable: the
+/// Requests that member 1 of three leave while the members in `here` are reachable. Returns the
 /// next table or the rejection.
 fn leave_of_the_first(here: &[u64], force: bool) -> Result<Table, ChangeRefused> {
     let mut controller = controller();
@@ -347,7 +348,7 @@ fn a_lost_name_can_be_read() {
     assert!(table.is_sound());
     assert!(is_called("m2", "m2") && is_called("m2 (lost 2)", "m2") && !is_called("m22", "m2"));
 
-    // The first release wrote a control character and a number.
+    // Release 0.1.0 stored such a name as NUL followed by the member's id.
     table.members[1].name = "\u{0}2".to_string();
     let read = Table::decode(&table.encode()).unwrap();
     assert_eq!(read.members[1].name, "(lost, m2)");
@@ -357,8 +358,8 @@ fn a_lost_name_can_be_read() {
 /// if forced.
 #[test]
 fn a_member_that_cannot_be_drained_stays() {
-    // Two of seven members are unreachable, which is a majority in some groups. The registry has
-    // five voters.
+    // Two of seven members are unreachable. They are a majority in some shards, but not in the
+    // registry, which has five voters.
     let table = Table::of_genesis(&genesis(7, 32));
     let away = ids(&[6, 7]);
     let is_stuck = |group: &&Assignment| {

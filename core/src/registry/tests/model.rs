@@ -46,7 +46,7 @@ enum Event {
         member: u64,
         force: bool,
     },
-    /// An arbitrarily delayed request for a replication factor, made under some table.
+    /// A request for a replication factor, based on the setting of an arbitrarily old table.
     Wish {
         controller: usize,
         table: usize,
@@ -78,7 +78,7 @@ enum Event {
 
 struct Group {
     committed: Vec<Membership>,
-    /// Appended by some leader, and perhaps committed later.
+    /// A membership that a leader has appended and that may be committed later.
     appended: Option<Membership>,
 }
 
@@ -215,7 +215,7 @@ impl Cluster {
 
     fn hear(&mut self, member: MemberId, table: usize) {
         let (heard, held) = self.members.get_mut(&member).unwrap();
-        // Tables only get newer.
+        // A member never goes back to an older table.
         *heard = table.max(*heard);
         let table = &self.tables[*heard];
         for group in 0..GROUPS {

@@ -2,8 +2,7 @@
 
 use super::*;
 
-/// The response may be lost with the connection. The next candidate then handles the request, and
-/// sees that it is a retry.
+/// After a lost connection the request goes to the next candidate, with a higher attempt count.
 #[test]
 fn a_lost_connection_sends_a_request_to_the_next_in_line() {
     let mut one = One::new(&[A, B]);
@@ -132,8 +131,8 @@ fn an_overtaken_message_is_not_taken() {
     assert_eq!(one.handle().id.number, 2);
 }
 
-/// Requests beyond the window wait at the caller, bounded by the application's own limits. A
-/// request that still waits at its deadline was not handled.
+/// Requests that do not fit in the window wait at the caller. A request that still waits at its
+/// deadline is reported as not handled.
 #[test]
 fn a_connection_carries_no_more_than_its_window() {
     let mut one = One::new(&[A]);
@@ -180,7 +179,8 @@ fn acknowledgements_are_batched() {
     assert_eq!(reported.last(), Some(&one.places[&ConnId(2)]));
 }
 
-/// A connection that lost parts or their acknowledgement does not stall forever.
+/// A sender with a full window requests an acknowledgement, so that a lost part or acknowledgement
+/// does not stall the connection.
 #[test]
 fn a_full_window_requests_an_acknowledgement() {
     let mut one = One::new(&[A]);
@@ -258,7 +258,7 @@ fn a_peer_that_consumes_no_responses_is_dropped() {
     assert_eq!(one.machine.stuck(), None);
 }
 
-/// A handler has its caller's deadline, however distant.
+/// A handler gets its caller's deadline, however distant. One-way requests are limited to one hour.
 #[test]
 fn a_handler_has_as_long_as_its_caller_waits() {
     let mut one = One::new(&[ME, A]);

@@ -165,7 +165,7 @@ impl One {
         core::mem::take(&mut self.effects)
     }
 
-    /// The one request that is to be handled.
+    /// Takes the single effect, which must be a request to handle.
     fn handle(&mut self) -> Handle {
         let mut effects = self.effects();
         assert_eq!(effects.len(), 1, "{effects:?}");

@@ -1,4 +1,4 @@
-//! Streams: credit, order, ends.
+//! Tests of streams: credit, ordering and termination.
 
 use super::*;
 use crate::wire::request::StreamOf;
@@ -137,7 +137,7 @@ fn a_reader_that_takes_gives_credit_and_one_that_does_not_stops_its_writer() {
         let data = chunk.clone();
         one.comes(A, Part::Data { of: of_caller(0), offset, data, last: false }).unwrap();
     }
-    // Another stream is not held up.
+    // A stream whose window is full does not block another stream.
     one.comes(A, data(of_caller(1), 0, "other", true)).unwrap();
     assert_eq!(one.effects().len(), 3);
     one.sent.clear();
@@ -196,7 +196,8 @@ fn a_cancelled_direction_breaks_at_the_other_end() {
     assert_eq!(one.effects(), [given_up(Half::Write), given_up(Half::Read)]);
 }
 
-/// A writer ends or cancels its stream before there is a reader.
+/// If a writer closes or cancels its stream before there is a reader, the reader is notified once
+/// it grants credit.
 #[test]
 fn a_stream_that_ends_before_it_begins_notifies_its_reader() {
     let mut one = One::new(&[A]);
@@ -215,6 +216,7 @@ fn a_stream_that_ends_before_it_begins_notifies_its_reader() {
     assert_eq!(one.effects(), []);
 }
 
+/// If the caller cancels an incoming stream before the request is sent, `Stop` follows the request.
 /// Otherwise a handler that writes nothing would keep its end open as long as the connection lasts.
 #[test]
 fn a_stream_cancelled_before_its_request_is_sent_notifies_its_writer() {
@@ -315,7 +317,7 @@ fn credit_is_bounded_by_the_writer() {
     assert!(matches!(beyond, Err(Refused::Invalid { .. })));
 }
 
-/// Both ends on one node: the same as over a connection.
+/// A stream with both ends on one node behaves like one over a connection.
 #[test]
 fn a_local_stream_goes_both_ways() {
     let mut one = One::new(&[ME]);

@@ -5,7 +5,7 @@ use alloc::string::String;
 
 use super::*;
 
-/// XXH64, seed 0, of the ids in the order of the slots, eight bytes each, least significant first.
+/// The XXH64 hash, with seed 0, of the member ids in slot order, each as eight little-endian bytes.
 fn digest(of: impl Fn(u16) -> Option<MemberId>) -> u64 {
     let bytes: Vec<u8> =
         (0..=u16::MAX).flat_map(|slot| of(slot).unwrap_or_default().0.to_le_bytes()).collect();

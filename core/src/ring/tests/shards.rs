@@ -33,7 +33,8 @@ fn few_members_lead_evenly() {
     }
 }
 
-/// The table in `docs/guide/clusters.md`.
+/// With the default shard count, no member leads or holds more shards than the table in
+/// `docs/guide/clusters.md` states.
 #[test]
 fn the_default_serves_three_to_nine_members() {
     let mut rng = Rng::new(1);
@@ -100,7 +101,7 @@ fn degenerate_inputs_give_empty_or_short_replica_lists() {
     assert_eq!(place(&equal(3), 2, 0).replicas(GroupId(1)), []);
 }
 
-/// More shards and members than anyone runs, within the time of a test.
+/// A placement far larger than any practical cluster is balanced and is computed quickly.
 #[test]
 fn many_shards_on_many_members() {
     let mut rng = Rng::new(1);

@@ -14,7 +14,7 @@ fn moved(a: &Placement, b: &Placement) -> usize {
 /// order from its definition.
 struct Twin {
     owners: Vec<Option<usize>>,
-    /// The furthest slot of a full member.
+    /// For each member, the distance of its furthest slot if it has reached its bound.
     closed_at: Vec<Distance>,
     members: Vec<Member>,
 }
@@ -88,7 +88,8 @@ fn distances_rise_with_the_rank_whatever_the_weight() {
         let ranking = Ranking::new(MemberId(5), weight);
         let distance = |rank| ranking.distance(rank, ranking.slot(rank), 7);
         let distances: Vec<_> = (0..=u16::MAX).map(distance).collect();
-        // This holds even without the member's index, which is the same in all distances.
+        // Distances increase strictly even without their low 16 bits, which hold the member's
+        // index.
         assert!(distances.is_sorted_by(|a, b| a.0 >> 16 < b.0 >> 16), "weight {weight}");
         assert!(distances.iter().all(|distance| distance.member() == 7));
     }

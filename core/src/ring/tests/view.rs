@@ -133,7 +133,7 @@ fn a_successor_is_reported_at_once_and_on_each_change() {
     assert_eq!(tracks(view.set_members(without(2))), [next(track, 3, Some(2))]);
     assert_eq!(tracks(view.set_members(three.clone())), [next(track, 2, Some(3))]);
     assert_eq!(tracks(view.set_members(without(3))), []);
-    // A lone member has no successor, so the next successor has no predecessor.
+    // A lone member has no successor, so `old` is `None` when the next successor appears.
     assert_eq!(tracks(view.set_members([(ME, 1)])), []);
     assert_eq!(tracks(view.set_members(without(3))), [next(track, 2, None)]);
 
@@ -216,7 +216,8 @@ proptest! {
     fn tracks_follow_the_owner(history in prop::collection::vec(sets(5), 1..6), seed: u64) {
         let mut view = RingView::new(ME, 1000);
         let mut rng = Rng::new(seed);
-        // Name, whether it is tracked with its replica, or else waited for.
+        // For each track: the name, whether it is tracked with its replica (otherwise it is
+        // awaited), and its current successor.
         let mut expected: BTreeMap<TrackId, (Vec<u8>, bool, Option<MemberId>)> = BTreeMap::new();
         for set in history {
             let mut due = Vec::new();

@@ -256,7 +256,7 @@ fn intact_but_malformed_batches_are_classified() {
 
 #[test]
 fn false_lengths_allocate_nothing() {
-    // Lengths of four billion entries or bytes, in WAL records that end long before.
+    // Each WAL record is a few bytes long but claims to hold four billion entries or bytes.
     for record in ["060102ffffffff0f", "060102010603 02ffffffff0f", "01 07 ffffffff0f"] {
         let digits = record.replace(' ', "");
         let body: Vec<u8> = (0..digits.len() / 2)

@@ -32,7 +32,7 @@ fn vote(group: GroupId, replica: u64) -> Record {
     Record::Vote { group, replica: ReplicaId(replica), term: Term(1), vote: None }
 }
 
-/// A checkpoint of groups with (group, replica, cut index, cut term, last index).
+/// Builds a checkpoint from (group, replica, compacted index, compacted term, last index) tuples.
 fn checkpoint(groups: &[(GroupId, u64, u64, u64, u64)]) -> Checkpoint {
     let groups = groups.iter().map(|(group, replica, cut, term, last)| GroupCheckpoint {
         group: *group,
@@ -48,7 +48,7 @@ fn checkpoint(groups: &[(GroupId, u64, u64, u64, u64)]) -> Checkpoint {
     Checkpoint { groups: groups.collect(), ..Checkpoint::default() }
 }
 
-/// Seals and stores what is staged.
+/// Seals the current batch and reports it as durable.
 fn store(log: &mut Log) -> Batch {
     let batch = log.seal().unwrap();
     log.on_stored(batch.seq);
@@ -236,8 +236,9 @@ fn another_replica_and_a_vanished_group_need_nothing() {
     assert_eq!(log.discardable(), Some(SegmentId(3)));
 }
 
-/// A snapshot of another history invalidates entries past its index. During replay only the entry
-/// at the compaction point reveals this, until a later checkpoint records where the Raft log ends.
+/// A snapshot that conflicts with the log invalidates the entries past its index. Until a later
+/// checkpoint records where the Raft log ends, replay can detect this only from the entry at the
+/// compaction point, so that entry's segment is kept.
 #[test]
 fn an_ambiguous_compaction_keeps_segments_until_a_later_checkpoint() {
     let mut log = opened();

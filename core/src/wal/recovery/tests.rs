@@ -295,7 +295,7 @@ fn a_missing_segment_is_an_error_exactly_when_its_entries_are_needed() {
     }
 }
 
-/// Of three unsynced batches the first is lost and the others are there.
+/// If the first of three unsynced batches is lost, recovery treats all three as a torn tail.
 #[test]
 fn a_hole_in_what_was_not_synced_is_a_torn_tail() {
     let mut writer = small();
@@ -329,14 +329,14 @@ fn a_hole_in_what_was_not_synced_is_a_torn_tail() {
     assert_eq!(indexes(&recovered), [(3, 1), (4, 2), (5, 2), (6, 2)]);
     assert_eq!(recovered.tail.next_seq, tail[0].seq.next());
 
-    // If the hole were repaired by chance, both runs would be valid.
+    // If the hole is repaired by chance, both runs look valid, and recovery reports the conflict.
     bytes[hole..hole + 8].copy_from_slice(&writer.files[&SegmentId(3)][hole..hole + 8]);
     source.insert(SegmentId(3), bytes.into());
     let error = recover(&mut source).unwrap_err().to_string();
     assert!(error.contains("was begun before this one ended"), "{error}");
 }
 
-/// The same hole is damage if a later batch records the missing one as durable.
+/// A lost batch is damage, not a torn tail, if a later batch records it as durable.
 #[test]
 fn a_hole_that_a_later_batch_knew_to_be_durable_is_damage() {
     let mut writer = small();
@@ -356,7 +356,8 @@ fn a_hole_that_a_later_batch_knew_to_be_durable_is_damage() {
     assert_eq!(recover(&mut source), Err(damaged));
 }
 
-/// Repeatedly recovers, opens a segment, and crashes before it is durable.
+/// A member repeatedly recovers, opens a segment, and crashes before the opening is durable.
+/// Recovery ignores these files but does not reuse their ids.
 #[test]
 fn unopened_segments_are_ignored_and_their_ids_are_not_reused() {
     let writer = small();
@@ -384,7 +385,7 @@ fn unopened_segments_are_ignored_and_their_ids_are_not_reused() {
         assert_eq!(recovered.tail.segments.last(), Some(&(SegmentId(orphan), 0)));
     }
 
-    // Finally a segment opens, and the orphans before it are skipped.
+    // Finally an opening becomes durable, and the ignored files before it are skipped.
     let mut run = Writer::new(&recover(&mut source).unwrap().tail);
     run.log.open_segment(Checkpoint::default());
     run.write();
@@ -498,7 +499,8 @@ fn another_replica_begins_anew() {
     assert_eq!(recovered.groups, [(G, group)].into());
 }
 
-/// Recovery's errors for batches that the WAL itself never writes.
+/// Recovery reports intact batches that contradict earlier ones. The WAL itself never writes such
+/// batches.
 #[test]
 fn intact_batches_that_contradict_one_another_are_reported() {
     let mut writer = Writer::new(&Tail::default());

@@ -42,7 +42,7 @@ fn profiles_out_of_bounds_are_refused() {
     assert!(matches!(large, Err(ProfileError::TooLarge { len }) if len > PROFILE_BYTES_MAX));
 }
 
-/// Golden bytes that define this protocol version.
+/// The encoding of datagrams matches the fixed bytes that define this protocol version.
 #[test]
 fn datagrams_have_their_golden_bytes() {
     let bytes =

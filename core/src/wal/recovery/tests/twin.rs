@@ -10,19 +10,19 @@ use crate::rng::Rng;
 /// state.
 #[derive(Clone, Debug)]
 enum Op {
-    /// Entries that replace up to `back` of the last ones.
+    /// Writes `count` entries, which overwrite up to `back` of the last ones.
     Entries {
         group: u32,
         back: u64,
         count: u64,
         rise: u64,
     },
-    /// The store has persisted some of the log.
+    /// Compacts the log up to one of its entries.
     Cut {
         group: u32,
         index: u64,
     },
-    /// A snapshot was installed, perhaps of another history.
+    /// Installs a snapshot, which may conflict with the log.
     Snapshot {
         group: u32,
         ahead: u64,
@@ -240,14 +240,14 @@ impl Model {
 struct File {
     bytes: Vec<u8>,
     synced: usize,
-    /// Whether the directory was synced since the file was made.
+    /// Whether the directory has been synced since the file was created.
     named: bool,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Disk {
     files: BTreeMap<SegmentId, File>,
-    /// Deleted since the directory was synced.
+    /// The files deleted since the directory was last synced.
     deleted: BTreeMap<SegmentId, File>,
 }
 
@@ -495,7 +495,7 @@ impl Run {
         }
     }
 
-    /// The group with this member's replica of it; a new one if it has none.
+    /// Returns the group and this member's replica of it, creating the replica if there is none.
     fn group(&mut self, group: u32) -> (GroupId, ReplicaId) {
         let group = GroupId(group);
         self.left.retain(|left| *left != group);
@@ -655,7 +655,7 @@ proptest! {
     }
 }
 
-/// Small indexes and those at the end of their type.
+/// Generates small indexes and indexes near `u64::MAX`.
 fn edge() -> impl Strategy<Value = u64> {
     prop_oneof![6 => 0..6_u64, 1 => u64::MAX - 2..=u64::MAX]
 }
