@@ -128,8 +128,8 @@ mod tests {
         }
     }
 
-    /// Keys after or before the range, too many, out of order, duplicated or newer than the
-    /// snapshot; and an empty page that announces more.
+    /// A page is rejected if its keys are out of range, too many, out of order, duplicated or newer
+    /// than the snapshot, or if it is empty and announces more.
     #[test]
     fn odd_pages_are_found() {
         let empty = Done::Page { items: Vec::new(), more: true, revision: Some(1) };

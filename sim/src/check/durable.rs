@@ -62,7 +62,7 @@ impl Change<'_> {
         matches!(self.operation.outcome, Outcome::Ok(_))
     }
 
-    /// When it had certainly taken effect.
+    /// The event index by which the change had taken effect, if it was acknowledged.
     fn end(&self) -> Option<u64> {
         let completed = self.operation.completed;
         completed.filter(|_| self.is_acknowledged())
@@ -143,7 +143,8 @@ fn found<'a>(operation: &'a Operation<'a>, key: &Key) -> Option<Read<'a>> {
     }
 }
 
-/// The acknowledged change that the read should have found, or something later.
+/// Returns a violation if the final read missed an acknowledged change, or found a value that no
+/// operation wrote.
 fn lost(
     key: &Key,
     changes: &[Change<'_>],
@@ -165,7 +166,7 @@ fn lost(
     });
     let mut refuted = Vec::new();
     for source in sources {
-        // It was replaced if an acknowledged change began after it had ended.
+        // The write was replaced if an acknowledged change began after the write had ended.
         let replaced = changes.iter().find(|change| {
             change.is_acknowledged()
                 && change.value != value
@@ -203,7 +204,7 @@ mod tests {
         Durable.check(&script.history()).to_string()
     }
 
-    /// Everything acknowledged is there or was replaced.
+    /// A history passes if every acknowledged write is present at the end or was replaced.
     #[test]
     fn what_was_written_last_is_found() {
         let mut script = Script::new();
@@ -258,7 +259,7 @@ mod tests {
         assert!(verdict(&script).contains("newer than what the last read found"));
     }
 
-    /// A refused write is found.
+    /// Reading the value of a write that was reported as failed is a violation.
     #[test]
     fn a_refused_write_is_found() {
         let mut script = Script::new();

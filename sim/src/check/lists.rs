@@ -13,7 +13,7 @@ use super::{Verdict, Violation};
 /// The history of list transactions: their accesses and the values read.
 #[derive(Clone, Debug, Default)]
 pub struct Lists {
-    /// In the order in which they began.
+    /// The transactions, in the order in which they began.
     transactions: Vec<Transaction>,
     /// Counts beginnings and ends.
     clock: u64,
@@ -22,9 +22,9 @@ pub struct Lists {
 /// One access of a transaction to the list with this number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// It finds these elements.
+    /// A read that found these elements.
     Read(u64, Vec<u64>),
-    /// It adds this one.
+    /// An append of this element.
     Append(u64, u64),
 }
 
@@ -32,7 +32,7 @@ pub enum Access {
 struct Transaction {
     begun: u64,
     ended: u64,
-    /// None: the outcome is unknown.
+    /// Whether the transaction committed; `None` if the outcome is unknown.
     committed: Option<bool>,
     accesses: Vec<Access>,
 }
@@ -134,7 +134,7 @@ impl Lists {
 }
 
 impl Transaction {
-    /// The lists after it, if it can be the next of those that are `left`.
+    /// The lists after this transaction, if it can be the next among the transactions in `left`.
     fn after(&self, state: &State, longest: &State, left: &[&Self]) -> Option<State> {
         let mut state = state.clone();
         for access in &self.accesses {
@@ -165,8 +165,8 @@ mod tests {
         Access::Read(list, found.to_vec())
     }
 
-    /// Whether both checkers accept transactions that run all at once, or else one after the other.
-    /// The first has this outcome, and the others commit.
+    /// Whether both checkers accept the transactions. They run concurrently if `at_once` is set,
+    /// and otherwise in sequence. The first has the outcome `first`, and the others commit.
     fn passes(at_once: bool, first: Option<bool>, all: &[&[Access]]) -> bool {
         let mut lists = Lists::default();
         for together in all.chunks(if at_once { all.len() } else { 1 }) {

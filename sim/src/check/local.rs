@@ -94,7 +94,7 @@ mod tests {
     use super::LocalReads;
     use crate::check::{Checker, Linearizable};
 
-    /// A stale local read is fine; no other checker minds it.
+    /// A stale local read passes both this checker and the linearizability checker.
     #[test]
     fn stale_is_fine() {
         let mut script = Script::new();
@@ -107,7 +107,8 @@ mod tests {
         assert!(Linearizable::default().check(&script.history()).is_ok());
     }
 
-    /// A value that was refused, is of another revision, or comes from the future.
+    /// A local read must not return a value whose write failed, had another revision, or began
+    /// later.
     #[test]
     fn false_reads_are_found() {
         let mut refused = Script::new();

@@ -77,9 +77,10 @@ impl fmt::Display for Verdict {
 pub struct Violation {
     /// A description in one sentence.
     pub what: String,
-    /// Indices of the invokes of the operations involved, as few as the checker could find; rising.
+    /// The event indexes at which the operations involved were invoked, in increasing order. The
+    /// checker reports as few as it can.
     pub events: Vec<u64>,
-    /// The operations involved, one a line.
+    /// The operations involved, one per line.
     pub text: String,
 }
 
@@ -102,7 +103,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Every checker of the workload `kv`; `bounds` says how operations may end.
+/// Every checker of the workload `kv`. `bounds` limits the unknown outcomes and requires successes.
 #[must_use]
 pub fn all(bounds: Outcomes, linearizable: Linearizable) -> Vec<Box<dyn Checker>> {
     vec![

@@ -18,7 +18,7 @@ pub struct Outcomes {
 }
 
 impl Outcomes {
-    /// In a run without faults hardly any outcome is unknown.
+    /// The bounds for a run without faults, in which hardly any outcome is unknown.
     pub const CALM: Self = Self { info_permille_max: 5, ok_min: 1 };
 }
 
@@ -65,11 +65,11 @@ impl Checker for Outcomes {
 /// How operations of one kind ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Happened.
+    /// Operations that took effect.
     pub ok: u64,
-    /// Did not happen.
+    /// Operations that did not take effect.
     pub fail: u64,
-    /// Unknown, or still open at the end.
+    /// Operations with an unknown outcome, or still open at the end.
     pub info: u64,
 }
 
@@ -89,7 +89,7 @@ impl Tally {
         tallies
     }
 
-    /// All of them.
+    /// The total number of operations.
     #[must_use]
     pub fn total(&self) -> u64 {
         self.ok + self.fail + self.info

@@ -2,9 +2,9 @@
 //! check the registers of a run. A disagreement is itself a failure.
 //!
 //! A register is a key with its puts, gets, deletes and compare-and-sets. Batches and scans are
-//! reduced to their effect on that key, which weakens them. Revisions are ignored: a comparison by
-//! revision becomes one by the value seen at that revision, and if none was seen, the key is
-//! skipped.
+//! reduced to their effect on that key, which weakens the check. Revisions are ignored: a
+//! comparison by revision becomes a comparison with the value seen at that revision. If no value
+//! was seen there, the key is skipped.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +16,7 @@ use super::linearizable::{Linearizable, partitions};
 use super::{Checker, Verdict, Violation};
 use crate::check::history::{Done, History, Key, Op, Operation, Outcome, Value};
 
-/// Two checkers on the registers of a run.
+/// The checker that compares our verdict with that of `todc-utils` on each register.
 #[derive(Clone, Copy, Debug)]
 pub struct SecondOpinion {
     /// Registers with more operations are left out: the other checker takes quadratic time.
@@ -317,7 +317,7 @@ mod tests {
         SecondOpinion::default().check(&script.history())
     }
 
-    /// Both call a good history good.
+    /// Both checkers accept a legal history.
     #[test]
     fn both_accept() {
         let mut script = Script::new();
@@ -331,7 +331,7 @@ mod tests {
         assert_eq!(verdict(&script), Verdict::Ok);
     }
 
-    /// Both find a lost write.
+    /// Both checkers find a lost write.
     #[test]
     fn both_refuse() {
         let mut script = Script::new();
@@ -341,7 +341,7 @@ mod tests {
         assert!(text.contains("say both"), "{text}");
     }
 
-    /// On random histories, good and damaged, the two never disagree.
+    /// The two checkers agree on random histories, legal and damaged.
     #[test]
     fn they_agree_on_random_histories() {
         let (mut good, mut bad, mut left_out) = (0, 0, 0);

@@ -1,6 +1,6 @@
-//! Checks session guarantees. Within one process, the revisions of a key never decrease, its writes
-//! follow everything that it saw of their partition, and a scan contains everything that it saw
-//! before. Linearizability implies this, but the separate check needs no search and names the
+//! Checks session guarantees. A process never sees the revision of a key decrease. Its writes
+//! follow everything that it has seen of their partition, and its scans include everything that it
+//! has seen. Linearizability implies this, but the separate check needs no search and names the
 //! process.
 
 use std::collections::BTreeMap;
@@ -52,11 +52,11 @@ fn check_partition(operations: &[Operation<'_>]) -> Option<Violation> {
 
 /// A revision that a response reveals.
 enum Sight<'h> {
-    /// A key's value is of this revision.
+    /// A key's value was written at this revision.
     Key(&'h Key, u64),
     /// A change of this process got this revision.
     Change(u64),
-    /// A snapshot holds all up to this revision.
+    /// A scan's snapshot includes all changes up to this revision.
     Snapshot(u64),
 }
 
@@ -70,7 +70,7 @@ impl Sight<'_> {
     }
 }
 
-/// The greatest revision seen and by which operation.
+/// The index of the operation that saw the highest revision, and that revision.
 type Seen = Option<(usize, u64)>;
 
 #[derive(Default)]
@@ -195,7 +195,7 @@ mod tests {
         assert!(verdict(&script).contains("saw a snapshot of v4 after it had seen v5"));
     }
 
-    /// A change gets a revision below one that its process had seen.
+    /// A change must get a higher revision than any that its process has seen.
     #[test]
     fn a_change_below_what_was_seen_is_found() {
         let mut script = Script::new();

@@ -75,7 +75,8 @@ impl Script {
     }
 }
 
-/// Short words for answers: a number is a revision, a pair of numbers a value and its revision.
+/// Shorthand for responses in scripts. For example, an `i32` is the revision of a write, and a pair
+/// of them is a value with its revision.
 pub(super) trait Answer {
     fn done(self, op: &Op) -> Done;
 }
@@ -174,7 +175,7 @@ pub(super) fn batch(changes: &[(&str, u64)]) -> Op {
     Op::Batch { changes: changes.iter().map(change).collect() }
 }
 
-/// The whole partition.
+/// A scan of the whole partition.
 pub(super) fn scan() -> Op {
     Op::Scan { from: key(""), to: None, limit: 1000, reverse: false, local: false }
 }
@@ -183,7 +184,7 @@ pub(super) fn absent() -> Done {
     Done::Value(None)
 }
 
-/// A whole answer of a scan: names, values and revisions; the snapshot's revision.
+/// A complete scan response, from items (name, value, revision) and the snapshot's revision.
 pub(super) fn page(items: &[(&str, u64, u64)], revision: u64) -> Done {
     let item = |&(name, value, revision): &(&str, u64, u64)| {
         (key(name), Value::from(value), Some(revision))

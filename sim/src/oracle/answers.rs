@@ -1,17 +1,18 @@
 //! Checks responses against their requests and the committed state (check ANSWER). The reference
 //! model is in `oracle/model/mod.rs`.
 //!
-//! 1. A write reported as successful happened at the reported revision, on the state at that time,
-//!    and after everything that any client knew when it was requested. A write reported as
-//!    definitely failed is never committed.
+//! 1. A write reported as successful happened at the reported revision, on the state at that time.
+//!    That revision is newer than any that a client knew when the write was requested. A write
+//!    reported as definitely failed is never committed.
 //! 2. A read returns the state of one moment, no older than anything known when it was requested.
 //! 3. A page holds the beginning of its range, in the requested order and within the limit, and
-//!    reports whether more follows. All of it is of the revision that it names.
-//! 4. A local read may be stale, but only by the age that it reports: it includes every write
-//!    acknowledged before that.
-//! 5. No call ends early with an unknown outcome, unless its session legitimately expired just
-//!    before.
-//! 6. Rules 2 and 4 count a transaction from its acknowledgement, also where it is still in doubt.
+//!    reports whether more follows. All its items reflect the revision that the page reports.
+//! 4. A local read may be stale, but only by the age that it reports: it includes every write that
+//!    was acknowledged longer ago.
+//! 5. No call ends with an unknown outcome before its timeout, unless its session legitimately
+//!    expired just before.
+//! 6. Rules 2 and 4 apply to a transaction from its acknowledgement on, even in shards where it is
+//!    still in doubt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -58,14 +59,16 @@ pub struct Question {
     group: GroupId,
     at: Nanos,
     least: u64,
-    /// The number of writes that had failed on stuck participants.
+    /// The number of plain writes that had failed because a prepared transaction held their key for
+    /// too long.
     stuck: u64,
 }
 
 /// The time of a read's reply, and its staleness bound if it has one.
 pub type Age = (Nanos, Option<Duration>);
 
-/// Slack for 1% clock drift on both the replica and the calling node, and for processing time.
+/// Slack on a reported age: a divisor of the age, for 1% clock drift on both the replica and the
+/// calling node, and a fixed processing time.
 const AGE_SLACK: (u64, Nanos) = (40, 100_000);
 /// How long the notification of an expired session may be in flight while its owner still uses the
 /// session.
@@ -92,7 +95,7 @@ impl Oracle {
         self.answers.count = count;
     }
 
-    /// A client is about to ask something about a partition.
+    /// Records the known state of a partition's group when a client is about to make a call.
     #[must_use]
     pub fn on_question(&self, partition: &str, now: Nanos) -> Question {
         let group = self.home_of(partition);
@@ -104,7 +107,7 @@ impl Oracle {
         self.answers.shard(group).map_or(0, |shard| shard.parts().writes_failed)
     }
 
-    /// An entry is applied for the first time.
+    /// Applies an entry to the reference model when the first replica applies it.
     pub(super) fn apply_to_model(&mut self, group: GroupId, entry: &Entry) {
         let shard = self.answers.shards.entry(group).or_default();
         if let Err(problem) = shard.apply(group, entry) {
@@ -164,13 +167,13 @@ impl Oracle {
         }
     }
 
-    /// How many commands that were done came again after their session was forgotten.
+    /// The number of applied commands that were resent after their session had expired.
     #[must_use]
     pub fn strays(&self) -> u64 {
         self.answers.shards.values().map(|shard| shard.strays).sum()
     }
 
-    /// A client was answered.
+    /// Checks the response that a client received.
     pub fn on_answer(&mut self, op: &Op, question: Question, done: &Done, age: Option<Age>) {
         let Question { group, at, mut least, .. } = question;
         let local = matches!(op, Op::Get { local: true, .. } | Op::Scan { local: true, .. });
@@ -258,7 +261,7 @@ impl Oracle {
     ) {
         let forgotten = self.answers.known.get(&question.group).and_then(|known| known.forgotten);
         let may_be_early = match failure {
-            // Of these only the pages of a scan that goes on are interrupted.
+            // Only the later pages of a scan can fail with `Interrupted`.
             Failure::Deadline | Failure::Interrupted | Failure::Older | Failure::Malformed => false,
             Failure::OutcomeUnknown => forgotten.is_some_and(|at| at + FORGOTTEN_FOR > question.at),
             Failure::Locked => self.writes_failed(question.group) > question.stuck,
@@ -273,7 +276,7 @@ impl Oracle {
     }
 }
 
-/// A read of this age has all that was acknowledged before the moment returned.
+/// The time before which every acknowledged write must be visible to a read of this age.
 fn fresh_since((now, age): Age) -> Nanos {
     let (part, moment) = AGE_SLACK;
     age.map(nanos).map_or(0, |age| now.saturating_sub(age + age / part + moment))
@@ -381,7 +384,7 @@ fn fits(shard: &Shard, op: &Op, done: &Done, least: u64) -> Found {
     if holds { Ok(()) } else { Err(String::from("it was not so")) }
 }
 
-/// Whether a compare-and-set was decided rightly.
+/// Whether a compare-and-set has the correct result.
 fn is_compared(
     shard: &Shard,
     key: &Key,
@@ -401,7 +404,7 @@ fn is_compared(
                 && written_at(shard, key, new) == Some(revision)
                 && expects(at(revision - 1))
         }
-        // Removed, or it was not there and was not to be.
+        // The key was removed, or it was absent as expected.
         None => {
             let removals = cells_of(shard, key).iter().filter(|cell| cell.value.is_none());
             let mut removals = removals.filter(|cell| cell.revision > least);

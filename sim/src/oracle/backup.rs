@@ -36,13 +36,14 @@ impl Oracle {
         self.shards().map(|group| self.applied(group)).collect()
     }
 
-    /// Shard and id of each hold and each snapshot.
+    /// The shard and backup id of each hold and each snapshot. A hold blocks new cross-shard
+    /// transactions until the backup pins its snapshot.
     pub(crate) fn open_backups(&self) -> Vec<(GroupId, u64)> {
         let shards = self.answers.shards.iter();
         shards.flat_map(|(group, its)| its.backups().ends().map(|(id, _)| (*group, id))).collect()
     }
 
-    /// A shard that a backup holds.
+    /// A shard on which a backup has a hold, if any.
     pub(crate) fn held_shard(&self) -> Option<GroupId> {
         let mut shards = self.answers.shards.iter();
         shards.find(|(_, shard)| shard.backups().is_held()).map(|(group, _)| *group)
@@ -100,7 +101,8 @@ impl Oracle {
         Ok(legacy)
     }
 
-    /// Returns the state after `count` entries, if the shard's pieces list exactly that.
+    /// Returns the model's state after `count` entries, and checks that the shard's pieces list
+    /// exactly that state.
     fn check_pieces(&self, group: GroupId, count: usize, pieces: &[Piece]) -> Found<Shard> {
         let entries = self.entries(group).get(..count);
         let entries = entries.ok_or_else(|| format!("{group} i{count} is not committed"))?;
@@ -126,7 +128,8 @@ impl Oracle {
 }
 
 impl Legacy {
-    /// The prepared participants with a decision, or those without one.
+    /// The prepared participants that have a commit decision if `are_decided` is set, and otherwise
+    /// those without one.
     pub(crate) fn parts(&self, are_decided: bool) -> BTreeSet<(TxnId, GroupId)> {
         let (decided, shards) = (self.decided(), self.shards.iter());
         let all = shards.flat_map(|(group, its)| its.parts().prepared().map(|txn| (txn, *group)));

@@ -1,8 +1,8 @@
 //! BIRTH: a cluster is bootstrapped once.
 //!
-//! 1. The cluster exists only when every initial member holds its genesis durably, or did when its
-//!    disk was wiped. Bootstrap never completes while an expected member is missing. The initial
-//!    members are distinct and of the expected number.
+//! 1. The cluster exists only when every initial member holds its genesis (the record that defines
+//!    the cluster) durably, or did when its disk was wiped. Bootstrap never completes while an
+//!    expected member is missing. The initial members are distinct and of the expected number.
 //! 2. There is one cluster. No member records that another exists, and no initial member discards
 //!    the genesis of one that exists.
 //! 3. A genesis that a member reports as held, proposed or joined is durable. A proposer neither
@@ -25,7 +25,7 @@ use super::{Oracle, name};
 pub(super) struct Bootstraps {
     /// The expected number of initial members, with peer discovery.
     expected: Option<usize>,
-    /// By machine.
+    /// The bootstrap state in each machine's WAL.
     logs: BTreeMap<usize, Log>,
     /// The cluster that each member holds durably, including members that have since lost their
     /// disks.
@@ -46,7 +46,7 @@ struct Log {
     queue: VecDeque<(LogSeq, Held)>,
 }
 
-/// The genesis that is held, and whether it is known that the cluster exists.
+/// The genesis that a member holds, and whether the member knows that the cluster exists.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Held {
     genesis: Option<Genesis>,
@@ -176,7 +176,7 @@ impl Oracle {
         self.births.founded = Some(genesis.cluster);
     }
 
-    /// A batch goes to a member's WAL.
+    /// Checks the bootstrap records in a batch that is appended to a member's WAL.
     pub(super) fn on_birth_written(&mut self, machine: usize, batch: &Batch) {
         let written = self.births.on_append(machine, self.id_of(machine), batch);
         self.check_birth(machine, written);
@@ -187,7 +187,7 @@ impl Oracle {
         self.check_birth(machine, stored);
     }
 
-    /// A member reports its bootstrap state.
+    /// Checks the bootstrap state that a member reports to its peers.
     pub(super) fn on_gather(&mut self, machine: usize, said: &Gather) {
         let said = self.births.on_said(machine, self.id_of(machine), said);
         self.check_birth(machine, said);
@@ -210,7 +210,7 @@ impl Oracle {
         }
     }
 
-    /// A machine has an empty disk from now on.
+    /// Forgets the bootstrap state of a machine whose disk was erased.
     pub(super) fn on_birth_forgotten(&mut self, machine: usize) {
         self.births.logs.remove(&machine);
     }
@@ -227,8 +227,8 @@ impl Oracle {
         self.births.founded.is_some()
     }
 
-    /// A machine whose member has proposed a cluster, and has not yet decided or notified all
-    /// others.
+    /// A machine whose member has proposed a cluster, while some member that holds a genesis still
+    /// awaits the decision.
     #[must_use]
     pub fn proposer(&self) -> Option<usize> {
         let mut waiting = self.undecided();
@@ -254,8 +254,8 @@ impl Oracle {
     }
 
     /// Whether a machine's disk may be wiped before the cluster exists. A proposer must survive to
-    /// decide. A majority must also survive for each genesis that the member holds, in case it is
-    /// bootstrapped.
+    /// decide. In addition, any genesis that names the member may still be bootstrapped, so each of
+    /// its groups must keep a majority.
     #[must_use]
     pub fn may_forget(&self, machine: usize) -> bool {
         let me = self.id_of(machine);

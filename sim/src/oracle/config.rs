@@ -9,7 +9,7 @@ use ring_core::raft::message::{Entry, EntryBody, Membership, Replica};
 use super::{Oracle, name};
 
 impl Oracle {
-    /// A membership stands in a member's log, as of the batch that was appended last.
+    /// Checks an entry of the batch that a member has just appended, if the entry is a membership.
     pub fn on_shape(&mut self, member: usize, group: GroupId, entry: &Entry) {
         let EntryBody::Membership(shape) = &entry.body else {
             return;
@@ -22,7 +22,7 @@ impl Oracle {
         }
         let facts = &self.groups[&group];
         let mirror = self.members[member].written.get(&group);
-        // A lost disk is not mirrored, and an entry that its own batch replaces never counted.
+        // Skip lost disks, which are not mirrored, and entries that their own batch overwrites.
         let Some(mirror) = mirror.filter(|m| m.term_at(entry.index) == Some(entry.term)) else {
             return;
         };
@@ -97,7 +97,7 @@ pub(super) fn decides(shape: &Membership, holds: impl Fn(ReplicaId) -> bool) -> 
     majority(&shape.voters) && (shape.outgoing.is_empty() || majority(&shape.outgoing))
 }
 
-/// Whether the two memberships have disjoint quorums.
+/// Whether some quorum of one membership is disjoint from some quorum of the other.
 pub(super) fn may_part(one: &Membership, other: &Membership) -> bool {
     let shapes = [one, other];
     let voters = shapes.iter().flat_map(|shape| shape.voters.iter().chain(&shape.outgoing));

@@ -1,8 +1,8 @@
 //! LEAVE: no member may leave, except by force, if the remaining members would lack a majority.
 //!
-//! When every remaining member is to hold a shard, the membership without the leaving member needs
-//! a majority of them. If too many are lost and no member is connected to them any more, the
-//! registry controller knows it and must refuse.
+//! If the cluster is so small that every remaining member must hold each shard, a majority of them
+//! must be available. A member that is lost, and to which no member has a link, is known to be
+//! unavailable. If there are too many of those, the registry controller must refuse the request.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,13 +16,14 @@ use super::Oracle;
 pub(super) struct Leaves {
     /// By machine: the members to which its process has a link.
     links: BTreeMap<usize, BTreeSet<MemberId>>,
-    /// By requesting member: the members that all knew to be lost at the time.
+    /// For each member that asked to leave: the lost members to which no process had a link at that
+    /// time.
     asked: BTreeMap<MemberId, BTreeSet<MemberId>>,
     forced: BTreeSet<MemberId>,
 }
 
 impl Oracle {
-    /// The process on a machine has a link to a member, or has none any more.
+    /// Records that the link from a machine's process to a member went up or down.
     pub fn on_link(&mut self, machine: usize, member: MemberId, is_up: bool) {
         let links = self.leaves.links.entry(machine).or_default();
         match is_up {
@@ -36,7 +37,7 @@ impl Oracle {
         self.leaves.links.get(&machine).is_some_and(|links| links.contains(&self.id_of(other)))
     }
 
-    /// The process on a machine has ended.
+    /// Forgets the links of a machine's process, which has ended.
     pub fn on_links_lost(&mut self, machine: usize) {
         self.leaves.links.remove(&machine);
     }
@@ -47,7 +48,7 @@ impl Oracle {
         self.lost().any(|id| self.is_linked(id))
     }
 
-    /// The member on a machine asks to go.
+    /// Records that the member on a machine asked to leave.
     pub fn on_leave_asked(&mut self, machine: usize) {
         let id = self.id_of(machine);
         let missed = self.lost().filter(|lost| !self.is_linked(*lost)).collect();
@@ -55,13 +56,13 @@ impl Oracle {
         self.leaves.asked.insert(id, missed);
     }
 
-    /// The member on a machine leaves by force.
+    /// Records that the member on a machine leaves by force.
     pub fn on_leave_forced(&mut self, machine: usize) {
         let id = self.id_of(machine);
         self.leaves.forced.insert(id);
     }
 
-    /// A table follows another.
+    /// Checks that each member that the table `next` newly marks as leaving is allowed to leave.
     pub(super) fn on_departures(&mut self, before: &Table, next: &Table) {
         let leaves = |table: &Table, id: MemberId| {
             table.member(id).is_some_and(|member| member.standing == Standing::Leaving)

@@ -20,7 +20,7 @@ use crate::world::clock::Nanos;
 pub(super) struct Views {
     /// By id: the highest incarnation that the member has announced, over all its starts.
     said: BTreeMap<MemberId, Incarnation>,
-    /// By machine: what its present process knows.
+    /// By machine: the view of its current process.
     known: BTreeMap<usize, Known>,
     /// The cluster is healthy from now on.
     quiet: bool,
@@ -78,12 +78,13 @@ impl Oracle {
         }
     }
 
-    /// A node begins on a machine: it knows nothing.
+    /// Clears the view of a machine whose node has just started.
     pub fn on_view_begun(&mut self, machine: usize) {
         self.views.known.remove(&machine);
     }
 
-    /// The node on a machine has declared a running member dead.
+    /// Reports that the node on a machine declared a running member dead. This is a violation in a
+    /// healthy cluster.
     pub fn on_false_death(&mut self, machine: usize, id: MemberId) {
         if self.views.quiet {
             self.fail("MEMBER", format!("{}: {id} is dead, and lives", name(machine)));

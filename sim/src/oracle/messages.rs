@@ -208,7 +208,7 @@ impl Oracle {
         true
     }
 
-    /// A member acts as leader, or names the leader.
+    /// Records the leader of a term, and checks that the term has no other leader.
     pub fn on_leader(&mut self, group: GroupId, term: Term, leader: MemberId) {
         let known = *self.groups.entry(group).or_default().leaders.entry(term).or_insert(leader);
         if known != leader {

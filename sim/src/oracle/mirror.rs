@@ -39,12 +39,12 @@ pub(super) enum Fact {
         index: LogIndex,
         term: Term,
     },
-    /// A new, empty replica takes the place of whatever there was.
+    /// A new, empty replica is created.
     Made {
         group: GroupId,
         replica: ReplicaId,
     },
-    /// There is no replica any more.
+    /// The replica is removed.
     Dropped {
         group: GroupId,
     },
@@ -78,7 +78,7 @@ impl LogMirror {
         }
     }
 
-    /// Whether it is, as far as is known, this replica's.
+    /// Whether the log may belong to this replica. An unknown replica on either side matches.
     pub(super) fn is_of(&self, replica: Option<ReplicaId>) -> bool {
         self.replica.is_none() || replica.is_none() || self.replica == replica
     }
@@ -150,7 +150,7 @@ impl Fact {
         }
     }
 
-    /// The vote that it records, if it records one.
+    /// The vote that this fact records, if any.
     pub(super) fn vote(&self) -> Option<(GroupId, Term, ReplicaId)> {
         match self {
             Self::Vote { group, term, vote } => Some((*group, *term, (*vote)?)),

@@ -3,11 +3,11 @@
 //!
 //! The checks, by the name under which they are reported:
 //!
-//! - ELECT: each group has one leader per term, and no voter's log is newer than that of its
-//!   candidate (section 3.6.1).
+//! - ELECT: each group has at most one leader per term, and no voter's log is newer than that of
+//!   its candidate (Raft dissertation, section 3.6.1).
 //! - MATCH: entries with equal index and term are equal, as are the terms of their predecessors. A
-//!   replica's log ends where its writes end. A snapshot removes nothing from a log that holds the
-//!   snapshot's last entry (checked by the process).
+//!   replica's in-memory log ends at the same index as the log in its WAL. A snapshot removes no
+//!   later entry from a log that holds the snapshot's last entry (checked by the process).
 //! - LEDGER: the entry applied at an index is the same everywhere, no leader lacks it, and no
 //!   replica overwrites it.
 //! - COMMIT: an applied entry is durable on a majority of the group's voters. In some term, a
@@ -18,9 +18,10 @@
 //! - CONFIG: every majority of a membership intersects every majority of its predecessor in the
 //!   log. A replica uses the last membership in its log.
 //! - HASH: states with equal applied index have equal digests.
-//! - ONCE: entries are handed out and applied in order, each once, starting from the store's
-//!   position. None is applied to a state that a complete snapshot is about to replace.
-//! - ORDER, TABLE, R22: the groups follow the registry's orders. See `oracle/registry.rs`.
+//! - ONCE: entries are passed to the store and applied in order, each once, starting from the
+//!   store's position. None is applied to a state that a complete snapshot is about to replace.
+//! - ORDER, TABLE, READY, R22: the groups carry out the membership changes that the registry
+//!   orders. See `oracle/registry.rs`.
 //! - `BEAT`: a leader sends heartbeats on every tick, regardless of its disk (checked by the
 //!   process).
 //! - RECOVER: after a crash, the WAL holds a prefix of the written batches that includes all
@@ -122,7 +123,7 @@ use watches::Watches;
 /// A rule was broken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The check, as in the table.
+    /// The name of the check, as listed in the module documentation.
     pub check: &'static str,
     /// A description of the violation and where it occurred.
     pub problem: String,
@@ -157,18 +158,20 @@ pub struct Oracle {
 #[derive(Debug, Default)]
 struct GroupFacts {
     leaders: BTreeMap<Term, MemberId>,
-    /// The applied entries, from index 1.
+    /// The term and hash of each applied entry, from index 1.
     ledger: Vec<(Term, u64)>,
     /// By index: the digest of the state, and the member that first reported it.
     digests: BTreeMap<LogIndex, (u64, usize)>,
     /// By index and term: hash of the entry and term of the one before.
     entries: BTreeMap<(LogIndex, Term), (u64, Term)>,
-    /// By index and term: the memberships that any log holds or held; at 0 that of the genesis.
+    /// By index and term: the memberships that any log holds or held. Index 0 has the membership of
+    /// the genesis.
     shapes: BTreeMap<(LogIndex, Term), Membership>,
-    /// By term and replica: the last index of that term which the replica has stored while in that
-    /// term. A leader commits by counting these, and nothing else.
+    /// By term and replica: the last index of that term that the replica stored while it was in
+    /// that term. Only these indexes count towards a commit.
     stored: BTreeMap<Term, BTreeMap<(usize, Option<ReplicaId>), LogIndex>>,
-    /// By term and candidate: with which last entry it stood.
+    /// By term and candidate: the term and index of the candidate's last entry when it requested
+    /// votes.
     candidates: BTreeMap<(Term, ReplicaId), (Term, LogIndex)>,
     /// By replica and request number: the applied index when a read index was requested.
     asked: BTreeMap<(ReplicaId, u64), LogIndex>,
@@ -176,7 +179,8 @@ struct GroupFacts {
 
 #[derive(Debug, Default)]
 struct MemberFacts {
-    /// Its id, once a process has started. An initial member's id follows from its position.
+    /// The member's id, once a process has started. An initial member's id follows from its
+    /// machine's index.
     id: Option<MemberId>,
     durable: BTreeMap<GroupId, LogMirror>,
     written: BTreeMap<GroupId, LogMirror>,
@@ -218,7 +222,7 @@ impl Oracle {
         self.violation.as_ref()
     }
 
-    /// The leader of the highest term known of a group.
+    /// The leader of a group's highest known term.
     #[must_use]
     pub fn leader(&self, group: GroupId) -> Option<MemberId> {
         let (_, leader) = self.groups.get(&group)?.leaders.last_key_value()?;
@@ -260,7 +264,7 @@ impl Oracle {
         self.violation.get_or_insert(Violation { check, problem });
     }
 
-    /// A member says that the cluster exists.
+    /// Checks the genesis of a member that reports that the cluster exists.
     pub fn on_up(&mut self, member: usize, genesis: &Genesis) {
         if let Some(known) = &self.genesis {
             if known != genesis && !self.is_restored_genesis(genesis) {
@@ -284,7 +288,7 @@ impl Oracle {
         self.members[member] = MemberFacts { id, forgotten, ..MemberFacts::default() };
     }
 
-    /// A member's disk is gone. It must not take part in any group again.
+    /// Records that a member's disk is gone. The member must not take part in any group again.
     pub fn on_lost(&mut self, member: usize) {
         self.members[member].lost = true;
     }

@@ -1,20 +1,21 @@
-//! Checks membership changes: tracks the machine of each member, and checks that the groups follow
-//! the registry's orders.
+//! Checks membership changes. It tracks the machine of each member, and checks that the groups
+//! follow the registry. The registry's *table* assigns replicas to each group, and each new
+//! assignment is a numbered *order*.
 //!
-//! - TABLE: each version has the same content on all nodes. A node's version never decreases within
-//!   a process. A replica id has one owner.
+//! - TABLE: each version of the table has the same content on all nodes. A node's version never
+//!   decreases within a process. A replica id has one owner.
 //! - ORDER: a group's committed memberships never return to an older order. The newest table names
 //!   every replica of a committed membership, and of the membership of the leader of the highest
 //!   term. A dropped replica is in no committed membership. A leaving member is in none either,
 //!   except as a learner that was never created. No replica is created twice.
-//! - READY: a voter added by an order was a learner first. Before the voters change, it holds
-//!   everything that was applied when its membership as a learner was written.
+//! - READY: a voter added by an order was a learner first. Before it becomes a voter, it holds
+//!   every entry that had been applied when it was made a learner.
 //! - R22: a replica acknowledges nothing that is missing from its member's WAL, and a dropped
 //!   replica never acknowledges again.
 //!
-//! A table is known as soon as any node has it, and a committed membership as soon as any replica
-//! knows that it is committed. A leader reports an order as settled only after that, so neither
-//! lags behind the other.
+//! The oracle learns of a table as soon as any node has it, and of a committed membership as soon
+//! as any replica knows that it is committed. A leader reports an order as complete only after the
+//! commit, so the oracle's tables and memberships stay in step.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,15 +31,15 @@ use crate::world::member_id;
 /// The known state of the registry and of the replicas.
 #[derive(Debug, Default)]
 pub(super) struct Registry {
-    /// Where members live or lived.
+    /// The machine of each current or former member.
     machines: BTreeMap<MemberId, usize>,
     tables: BTreeMap<u64, Table>,
-    /// The version that the process on a machine has.
+    /// By machine: the table version that its process has.
     known: BTreeMap<usize, u64>,
     owners: BTreeMap<(GroupId, ReplicaId), MemberId>,
     made: BTreeSet<(GroupId, ReplicaId)>,
     gone: BTreeSet<(GroupId, ReplicaId)>,
-    /// The newest membership that any replica knows to be committed, and where.
+    /// By group: the newest membership that any replica knows to be committed, with its log index.
     committed: BTreeMap<GroupId, (LogIndex, Membership)>,
     /// By learner: the applied index when the leader of the highest term last wrote a membership
     /// with that learner.
@@ -52,11 +53,11 @@ pub(super) struct Registry {
 pub struct GoesBy<'a> {
     /// The group.
     pub group: GroupId,
-    /// The term that it leads in, if it does.
+    /// The replica's term, if it is the leader.
     pub leads: Option<Term>,
     /// The last membership in its log.
     pub present: &'a Membership,
-    /// The index of that, once it is committed.
+    /// The log index of that membership, once it is committed.
     pub committed: Option<LogIndex>,
 }
 
@@ -90,17 +91,17 @@ impl Registry {
         }
     }
 
-    /// A replica is durably there.
+    /// Records that the creation of a replica is durable.
     pub(super) fn on_made(&mut self, group: GroupId, replica: ReplicaId) {
         self.made.insert((group, replica));
     }
 
-    /// A replica is durably gone.
+    /// Records that the removal of a replica is durable.
     pub(super) fn on_gone(&mut self, group: GroupId, replica: ReplicaId) {
         self.gone.insert((group, replica));
     }
 
-    /// An entry is applied for the first time.
+    /// Checks that a newly applied membership does not return to an older order.
     pub(super) fn on_applied(&mut self, group: GroupId, entry: &Entry) -> Found {
         let EntryBody::Membership(shape) = &entry.body else { return Ok(()) };
         let before = self.orders.entry(group).or_default();
@@ -116,7 +117,7 @@ impl Registry {
         self.tables.last_key_value().map(|(_, table)| table)
     }
 
-    /// The newest table names everyone in this membership of a group.
+    /// Checks that the newest table names every replica in this membership of a group.
     fn names(&self, group: GroupId, shape: &Membership) -> Found {
         let Some(table) = self.newest() else { return Ok(()) };
         let Some(assignment) = table.group(group) else {
@@ -161,7 +162,7 @@ impl Registry {
 }
 
 impl Oracle {
-    /// A process of a member begins on a machine.
+    /// Records that a member's process has started on a machine.
     pub fn on_started(&mut self, machine: usize, id: MemberId) {
         let other = *self.directory.machines.entry(id).or_insert(machine);
         if other != machine {
@@ -198,20 +199,20 @@ impl Oracle {
         self.members[machine] = MemberFacts { id, restored: true, ..MemberFacts::default() };
     }
 
-    /// The member that lives on a machine.
+    /// The id of the member on a machine.
     #[must_use]
     pub fn id_of(&self, machine: usize) -> MemberId {
         self.members[machine].id.unwrap_or(member_id(machine))
     }
 
-    /// Where a member lives.
+    /// The machine of a member, unless another member has replaced it there.
     #[must_use]
     pub fn machine_of(&self, member: MemberId) -> Option<usize> {
         let machine = self.machine_ever_of(member)?;
         (self.id_of(machine) == member).then_some(machine)
     }
 
-    /// Where a member lives or lived.
+    /// The machine on which a member runs or last ran.
     #[must_use]
     pub fn machine_ever_of(&self, member: MemberId) -> Option<usize> {
         let by_place = || (0..self.members.len()).find(|machine| member_id(*machine) == member);
@@ -271,7 +272,7 @@ impl Oracle {
         self.directory.gone.contains(&(group, replica))
     }
 
-    /// A node has a table.
+    /// Checks the registry table that a node has.
     pub fn on_table(&mut self, machine: usize, table: &Table) {
         if self.directory.known.get(&machine) == Some(&table.version) {
             return;
@@ -321,7 +322,8 @@ impl Oracle {
         }
     }
 
-    /// A membership stands in a leader's own log for the first time.
+    /// Checks a membership entry when it is first written to any log. `before` is the highest order
+    /// seen earlier.
     pub(super) fn on_ordered(&mut self, member: usize, group: GroupId, entry: &Entry, before: u64) {
         let EntryBody::Membership(shape) = &entry.body else { return };
         for replica in all(shape) {
@@ -365,9 +367,9 @@ impl Oracle {
         self.mirror_of(group, voter).is_none_or(|mirror| mirror.last() < least)
     }
 
-    /// A member reports that it has left. A member unaware of its registration may still be named
-    /// as a learner that it never created. Such a learner cannot count, and the cluster treats it
-    /// as lost.
+    /// Checks that a member that reports having left is in no committed membership. There is one
+    /// exception: a member unaware of its registration may still be named as a learner that it
+    /// never created. Such a learner counts towards no quorum, and the cluster treats it as lost.
     pub fn on_left(&mut self, machine: usize) {
         let id = self.id_of(machine);
         let made = &self.directory.made;
@@ -387,14 +389,15 @@ impl Oracle {
     }
 
     /// Whether a machine's disk may be lost: the remaining replicas must be a quorum of every
-    /// current or ordered membership of every group. A leader may put an ordered membership in
-    /// force before it learns of the loss, but not while an ordered voter lags, and a lost voter
-    /// keeps lagging.
+    /// current or ordered membership of every group. Ordered memberships count because a leader may
+    /// put one in force before it learns of the loss. An order with a new voter that is lost and
+    /// lagging does not count, because it can never take effect.
     #[must_use]
     pub fn may_lose(&self, machine: Option<usize>, leaves: impl Fn(usize) -> bool) -> bool {
         let there = |replica: &Replica| self.machine_of(replica.member);
         let intact = |replica: &Replica| {
-            // A member that returned on a copy may still be refused by a peer with newer knowledge.
+            // A member that restarted from an old copy of its disk may still be refused by a peer
+            // that knows its later state.
             let is_sound = |m: usize| !self.members[m].lost && !self.members[m].restored;
             there(replica).is_some_and(|m| Some(m) != machine && is_sound(m))
         };

@@ -1,6 +1,7 @@
 //! Checks the number of replicas that the registry's group has committed.
 //!
-//! REPLICAS: each stored table keeps the setting of the one before it, or has the next serial.
+//! REPLICAS: each stored table either keeps the previous table's replication setting, or has a
+//! setting with the next serial number.
 
 use ring_core::ids::GroupId;
 use ring_core::registry::{Replication, Table};
@@ -8,12 +9,13 @@ use ring_core::registry::{Replication, Table};
 use super::Oracle;
 
 impl Oracle {
-    /// The number that was set last, if any was.
+    /// The number of replicas that was set last, if it was ever set.
     pub(crate) fn replicas_set(&self) -> Option<u32> {
         Some(self.stored().next()?.1?.replicas)
     }
 
-    /// The lowest number under which a table after `before` was written, up to `next`.
+    /// The lowest number of replicas that was set in any table after `before`, up to and including
+    /// `next`. `first` is the number in the genesis.
     pub(super) fn replicas_between(&self, before: &Table, next: &Table, first: u32) -> u32 {
         let stored = self.stored().skip_while(|(table, _)| table.version > next.version);
         let stored = stored.take_while(|(table, _)| table.version > before.version);

@@ -4,8 +4,8 @@
 //!    key in the simulator's ring of the members that the handler considers alive (checked by the
 //!    process).
 //! 2. An at-most-once request is handled at most once, as are a request with streams and each
-//!    single attempt. All attempts share the name of the first, which no other request has. A later
-//!    attempt has a higher number.
+//!    single attempt. All attempts of a request share one `RequestName`, which no other request
+//!    has. A later attempt has a higher number.
 //! 3. A request reported as definitely not handled is never handled.
 //! 4. An answer is one that a handler of this request has given.
 //! 5. Every request ends once and by its deadline, at both caller and handler (checked by the
@@ -44,14 +44,14 @@ struct Facts {
     /// Digests of the handlers' responses.
     answers: Vec<u64>,
     outcome: Option<Asked>,
-    /// It must be answered by then.
+    /// The time by which the request must be answered, if the cluster is healthy.
     due: Option<Nanos>,
 }
 
 /// A request, as its caller made it.
 #[derive(Clone, Copy, Debug)]
 pub struct Asking {
-    /// The machine that asks.
+    /// The caller's machine.
     pub caller: usize,
     /// The kind of request.
     pub kind: Kind,
@@ -59,13 +59,13 @@ pub struct Asking {
     pub digest: u64,
     /// How many streams it opens.
     pub streams: u64,
-    /// When, in true time.
+    /// When the request was made, in true time.
     pub at: Nanos,
-    /// How long it waits.
+    /// The caller's timeout.
     pub patience: Nanos,
     /// The handler responds at once, and the request is not cancelled.
     pub prompt: bool,
-    /// That answer is an error.
+    /// The handler responds with an error.
     pub fails: bool,
 }
 
@@ -76,13 +76,13 @@ pub enum Asked {
     Answered(u64),
     /// A one-way request was sent.
     Sent,
-    /// It may have been handled.
+    /// The request may have been handled.
     Unknown,
-    /// It was certainly not handled, and never will be.
+    /// The request was not handled, and never will be.
     NotHandled,
 }
 
-/// How many requests there were.
+/// Counters of the requests in a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RequestCounts {
     /// Requests with a prompt handler.
@@ -128,7 +128,7 @@ impl Oracle {
         self.requests.living.clone().filter(|_| is_later)
     }
 
-    /// A caller is about to make a request.
+    /// Records a request that a caller is about to make.
     pub fn on_asking(&mut self, number: u64, asking: Asking) {
         let requests = &mut self.requests;
         let is_due = requests.quiet_since.is_some()
@@ -148,7 +148,7 @@ impl Oracle {
         requests.all.insert(number, facts);
     }
 
-    /// A request goes on a connection.
+    /// Checks that each attempt sent has a higher number than the one before.
     pub fn on_request_sent(&mut self, number: u64, attempt: u32) {
         let Some(facts) = self.requests.all.get_mut(&number) else { return };
         let rises = attempt > facts.sent;
@@ -159,7 +159,7 @@ impl Oracle {
         }
     }
 
-    /// A handler begins to handle a request.
+    /// Checks a request that a handler begins to handle.
     pub fn on_handled(
         &mut self,
         handler: usize,
@@ -195,7 +195,7 @@ impl Oracle {
         self.fail("REQUEST", problem);
     }
 
-    /// A handler answers.
+    /// Records a handler's response, and checks that the handler received the request.
     pub fn on_answering(&mut self, handler: usize, number: u64, digest: u64) {
         let Some(facts) = self.requests.all.get_mut(&number) else { return };
         facts.answers.push(digest);

@@ -4,9 +4,9 @@
 //! | check | what must hold |
 //! |---|---|
 //! | RESTORE | exactly the participants without a decision are reported as dropped |
-//! | | no token and no claim of the old cluster counts (checked by `swarm/restored.rs`) |
-//! | | new revisions and tokens are above all of the old cluster, and no claim gets an old id |
-//! | | with another number of shards, above those of every old shard |
+//! | | no token or claim of the old cluster is accepted (checked by `swarm/restored.rs`) |
+//! | | new revisions and tokens exceed the old cluster's, and no claim id is reused |
+//! | | after resharding, they exceed those of every old shard |
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -89,14 +89,14 @@ impl Oracle {
         all.map(|(key, value, revision)| (revision, named(key), parse(value))).collect()
     }
 
-    /// Queries for everything that either cluster has held, each with its name. The reference model
-    /// checks the responses.
+    /// Queries for everything that either cluster has held, each with the partition or name to
+    /// which it is addressed. The reference model checks the responses.
     pub(crate) fn inventory(&self) -> Vec<(Bytes, Action)> {
         let mut all = Vec::new();
         let (none, count) = (Shard::default(), self.answers.count);
         let last = self.former.keys().last().map_or(0, |last| last.0.max(count));
         for group in (1..=last).map(GroupId) {
-            // Only one of the clusters may have a shard of this number.
+            // After resharding, a shard number may exist in only one of the clusters.
             let [old, new] =
                 [&self.former, &self.answers.shards].map(|all| all.get(&group).unwrap_or(&none));
             let keys: BTreeSet<_> = old.keys().chain(new.keys()).collect();
@@ -128,7 +128,7 @@ impl Oracle {
         all
     }
 
-    /// A renewal of each token and an ack of each claim that the old cluster ever gave.
+    /// Calls that renew each token and acknowledge each claim that the old cluster ever issued.
     pub(crate) fn stale_calls(&self) -> Vec<(Bytes, Action)> {
         let mut all = Vec::new();
         for old in self.former.values() {
@@ -145,7 +145,7 @@ impl Oracle {
         all
     }
 
-    /// A claim of this cluster whose id the old one has given, too.
+    /// Describes a claim of this cluster whose id the old cluster also issued, if there is one.
     pub(crate) fn repeated_claim(&self) -> Option<String> {
         self.former.values().find_map(|old| {
             let mut claims = self.answers.shards.values().flat_map(|new| &new.topics().claims);

@@ -1,17 +1,17 @@
 //! Checks semaphores, locks, elections and ephemeral keys from their users' point of view (check
 //! LEASE).
 //!
-//! A *claim* is a caller's belief that it holds a lease. It begins with the node's reply, and ends
+//! A *claim* is a caller's belief that it holds a lease. It begins with the node's reply. It ends
 //! when the caller's clock passes the reported expiry, the node reports the loss, or the caller
-//! releases it. A claim that the node renews lasts until the node reports the loss, unless the
-//! process is stopped. A stopped process may resume at any moment, and can then rely only on its
+//! releases it. A claim that the node renews automatically lasts until the node reports the loss.
+//! The exception is a paused process: it may resume at any moment, and can then rely only on its
 //! clock.
 //!
 //! 1. The claims on a name never exceed its capacity, and an exclusive lock is never shared.
-//! 2. A caller that is granted a lease holds it at that moment, and has a place under its name in
-//!    the group's state.
-//! 3. Tokens increase: for each new holding after one that was reported to a caller, and for each
-//!    exclusive holder.
+//! 2. A caller that is granted a lease holds it at that moment, and has a *place* (a position as
+//!    holder or waiter) in the group's state.
+//! 3. Fencing tokens increase. A new acquire gets a higher token than any reported before it began,
+//!    and exclusive holders are granted in the order of their tokens.
 //! 4. Every call ends by its deadline.
 //! 5. A lease that is not renewed expires within its duration plus 1 s. Each leader change may add
 //!    two election timeouts and a tenth of the remaining time, at least 1 s. Time without a leader
@@ -56,17 +56,17 @@ pub(super) struct Leases {
     counts: LeaseCounts,
 }
 
-/// A name and the holder's.
+/// The name of a semaphore, lock or election, and the name of a holder.
 type Seeker = (String, Bytes);
 
-/// Counts of holdings.
+/// Counters of granted and lost leases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaseCounts {
     /// The number of grants reported to callers.
     pub held: u64,
     /// The number of those grants that followed a wait.
     pub waited: u64,
-    /// How often a holding ended because it was lost.
+    /// The number of leases that were reported as lost.
     pub lost: u64,
 }
 
@@ -75,7 +75,7 @@ struct Asked {
     order: u64,
     at: Nanos,
     due: Nanos,
-    /// None: nothing that can be held.
+    /// The lease that the call acquires, renews or releases; `None` for other calls.
     what: Option<Wish>,
     /// The call changes state. A query, by contrast, may wait beyond its caller's timeout.
     must_succeed: bool,
@@ -87,9 +87,9 @@ struct Wish {
     seeker: Seeker,
     kind: Kind,
     keep: bool,
-    /// It has asked for this before.
+    /// The holder has tried to acquire this name before.
     again: bool,
-    /// Its holder had a place already, and keeps its position.
+    /// The holder had a place already, and keeps its position.
     has_place: bool,
 }
 
@@ -121,7 +121,7 @@ struct Told {
 struct Left {
     order: u64,
     at: Nanos,
-    /// An acquire has failed. A lease from an earlier call stays.
+    /// The holder's acquire failed. A lease from an earlier call may remain.
     has_failed: bool,
 }
 
@@ -131,7 +131,8 @@ struct Timing {
     leads: BTreeMap<usize, Term>,
     term: Term,
     ends: BTreeMap<Thing, Limit>,
-    /// Places whose holder does not know that it has them, or does not want them, and for how long.
+    /// Places that were granted without a notification, or that their holder abandoned, each with
+    /// the time spent in that state.
     odd: BTreeMap<Token, Nanos>,
 }
 
@@ -139,7 +140,7 @@ struct Timing {
 enum Thing {
     Place(Token),
     Key(Bytes, Bytes),
-    /// Its hold or its snapshot.
+    /// The hold or the snapshot of the backup with this id.
     Backup(u64),
 }
 
@@ -149,26 +150,27 @@ struct Limit {
     free_by: Nanos,
 }
 
-/// How the machines are at a moment.
+/// The health of the machines at one moment.
 #[derive(Debug)]
 pub(crate) struct Health {
-    /// No machine that should run is away, stopped or slow, and no link is bad.
+    /// No machine that should run is down, paused or slow, and no link has a fault.
     pub(crate) well: bool,
-    /// By machine: whether it runs and is not stopped.
+    /// By machine: whether its process runs and is not paused.
     pub(crate) runs: Vec<bool>,
     /// The longest election timeout.
     pub(crate) election: Nanos,
 }
 
 const SECOND: Nanos = 1_000_000_000;
-/// A disk or a message may take this much longer than usual now and then.
+/// Slack for an occasional slow disk operation or message.
 const HITCH: Nanos = SECOND / 2;
-/// A node looks at its deadlines this often, at least.
+/// The longest interval between a node's checks of its deadlines.
 const MOMENT: Nanos = 50_000_000;
 /// The time limit for events that must happen promptly.
 const MOMENTS: Nanos = 2 * SECOND;
 
-/// How many may hold something of this name at once: names of semaphores say it.
+/// The number of permits of a semaphore, which the workload encodes in the name: `s2.0` has two.
+/// Returns `None` for other names.
 pub(crate) fn room(name: &str) -> Option<usize> {
     let own = name.split_once('}').map_or(name, |(_, own)| own);
     own.strip_prefix('s')?.split_once('.')?.0.parse().ok()
@@ -199,7 +201,7 @@ impl Wish {
 }
 
 impl Leases {
-    /// A call has ended without a lease.
+    /// Records a call that ended without a lease.
     fn on_nothing_held(
         &mut self,
         wish: Wish,
@@ -221,7 +223,7 @@ impl Leases {
 }
 
 impl Claim {
-    /// Whether its holder may act on it.
+    /// Whether the holder may act on this claim at `now`.
     fn counts(&self, now: Nanos, runs: &[bool]) -> bool {
         now < self.until || (self.keep && runs[self.machine])
     }
@@ -240,14 +242,14 @@ fn is_alone(name: &str, want: Want) -> bool {
 }
 
 impl Oracle {
-    /// The group of a semaphore, a lock or an election. One that begins with `{partition}` lives
-    /// with that.
+    /// The group of a semaphore, a lock or an election. A name that begins with `{partition}`
+    /// belongs to that partition's group.
     fn home_of_name(&self, name: &str) -> GroupId {
         let inner = name.strip_prefix('{').and_then(|rest| rest.split_once('}'));
         self.home_of(inner.map_or(name, |(partition, _)| partition))
     }
 
-    /// A node has taken a call. In true time its deadline is `due`.
+    /// Records a call that a node accepted at `at`, with deadline `due`. Both are in true time.
     pub(crate) fn on_lease_call(
         &mut self,
         machine: usize,
@@ -282,7 +284,7 @@ impl Oracle {
                 leases.left.insert(seeker, left);
             }
         } else if let Action::Semaphore(SemaphoreAction::ReleaseAll) = &call.action {
-            // A holder keeps the leases that it renews itself.
+            // `ReleaseAll` releases only the leases that the node renews automatically.
             let is_given = |claim: &mut Claim| claim.machine == machine && claim.keep;
             let all = leases.claims.extract_if(.., is_given);
             let all: Vec<Seeker> = all.map(|claim| claim.seeker).collect();
@@ -296,7 +298,8 @@ impl Oracle {
         leases.calls.insert((machine, request), asked);
     }
 
-    /// A node answers a call; `true_time` is that of an instant of its clock.
+    /// Checks a node's reply to a call. `true_time` converts an instant of the node's clock to true
+    /// time.
     pub(crate) fn on_lease_reply(
         &mut self,
         machine: usize,
@@ -314,7 +317,8 @@ impl Oracle {
             && asked.must_succeed
             && asked.due >= asked.at + MOMENTS
             && *failure != (Failure::Closed { maybe: false })
-            // The version of a permanently lost member is unknown.
+            // `Older` is excused while a machine is down, because a lost member's version is
+            // unknown.
             && (*failure != Failure::Older || runs().iter().all(|runs| *runs))
         {
             let problem = format!("{}: when all is well {failure}: {asked:?}", name(machine));
@@ -427,7 +431,7 @@ impl Oracle {
         }
     }
 
-    /// A node reports that it has renewed a lease.
+    /// Extends a claim whose lease the node reports as renewed.
     pub(crate) fn on_lease_renewed(
         &mut self,
         machine: usize,
@@ -475,7 +479,7 @@ impl Oracle {
         *leases.lives.entry(machine).or_default() += 1;
     }
 
-    /// A process that was stopped has had a turn.
+    /// Checks the claims of a paused process after its first turn since it resumed.
     pub(crate) fn on_went_on(&mut self, machine: usize, now: Nanos, runs: &[bool]) {
         let claims = self.leases.claims.iter().filter(|claim| claim.machine == machine);
         let names: BTreeSet<String> = claims.map(|claim| claim.seeker.0.clone()).collect();
@@ -484,13 +488,13 @@ impl Oracle {
         }
     }
 
-    /// Changes whenever the keys that live as long as a node may end.
+    /// A counter that increases whenever the ephemeral keys of a machine's node may have expired.
     #[must_use]
     pub(crate) fn life_of(&self, machine: usize) -> u64 {
         self.leases.lives.get(&machine).copied().unwrap_or_default()
     }
 
-    /// Whether a replica leads its group.
+    /// Records whether a machine's replica leads its group, and in which term.
     pub(crate) fn on_role(&mut self, machine: usize, group: GroupId, leads: Option<Term>) {
         let timing = self.leases.groups.entry(group).or_default();
         match leads {
@@ -606,7 +610,7 @@ impl Oracle {
         }
     }
 
-    /// Counts of holdings.
+    /// Counters of granted and lost leases.
     #[must_use]
     pub fn leases(&self) -> LeaseCounts {
         self.leases.counts

@@ -36,14 +36,14 @@ impl Oracle {
         self.on_digest(member, state.group, state.index, state.digest);
     }
 
-    /// A task goes to the store.
+    /// Checks a task that is passed to a member's store.
     pub fn on_task(&mut self, member: usize, task: &StoreTask) {
         if self.members[member].lost {
             return;
         }
         match task {
             StoreTask::Apply { group, entries, .. } => self.on_apply(member, *group, entries),
-            // Entries handed to a dropped state need not be applied.
+            // Entries already passed to the store need not be applied once the group is dropped.
             StoreTask::Drop { group } => {
                 let facts = &mut self.members[member];
                 facts.progress.remove(group);
@@ -142,8 +142,8 @@ impl Oracle {
             let forgotten = machine.and_then(|m| self.members[m].forgotten.get(&group));
             self.mirror_of(group, replica).is_some_and(has_it) || forgotten.is_some_and(has_it)
         };
-        // The leader counted by the last membership in its log: the one in force at this index, or
-        // a later one.
+        // The leader used the last membership in its log to count the quorum: the one in force at
+        // this index, or a later one.
         let from = facts.in_force(entry.index);
         let has_quorum = |holds: &dyn Fn(&Replica) -> bool| {
             facts.shapes.range(from..).any(|(_, shape)| {
@@ -184,7 +184,7 @@ impl Oracle {
         }
     }
 
-    /// The store has done something.
+    /// Checks a result that a member's store reports.
     pub fn on_done(&mut self, member: usize, done: &StoreDone) {
         if self.members[member].lost {
             return;

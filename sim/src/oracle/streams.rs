@@ -7,8 +7,9 @@
 //! 3. Each end closes once, and has no events afterwards (checked by the process).
 //! 4. When one end closes, the other closes within bounded time. On wild links, which lose frames
 //!    that core considers sent, a direction may stay open until its ends cancel it.
-//! 5. In a healthy cluster, a direction with two cooperating ends is read to its end within bounded
-//!    time, regardless of other streams on the same connections.
+//! 5. In a healthy cluster, a direction is read to its end within bounded time if both ends
+//!    *cooperate* (neither stalls nor cancels), regardless of other streams on the same
+//!    connections.
 
 use std::collections::BTreeMap;
 
@@ -17,14 +18,14 @@ use ring_core::request::{Half, STREAM_WINDOW};
 use super::{Oracle, name};
 use crate::world::clock::Nanos;
 
-/// One direction of a stream, in the whole run.
+/// Identifies one direction of a stream within a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Pipe {
-    /// The request that it belongs to.
+    /// The number of the request that the stream belongs to.
     pub number: u64,
-    /// Which stream of it.
+    /// The stream's index within the request.
     pub index: u16,
-    /// From the caller to the handler.
+    /// Whether the direction is from the caller to the handler.
     pub upward: bool,
 }
 
@@ -52,11 +53,11 @@ struct Facts {
     writer: Option<End>,
     reader: Option<End>,
     written: u64,
-    /// The writer has come to its end.
+    /// The writer has written its last byte.
     complete: bool,
     read: u64,
     taken: u64,
-    /// Read to its end.
+    /// The reader has received the last byte.
     done: bool,
 }
 
@@ -67,13 +68,13 @@ struct End {
     /// The end cooperates.
     willing: bool,
     over: Option<Nanos>,
-    /// How often it was still open when the other end was over.
+    /// How often this end was seen open after the other end had closed.
     shown: u32,
 }
 
 /// The time within which an end must learn that the other has closed.
 const ORPHAN_MAX: Nanos = 25_000_000_000;
-/// The number of turns that its process must have had in that time.
+/// The number of times that such an end must also have been seen open before it is a violation.
 const ORPHAN_TURNS: u32 = 20;
 /// The time within which a stream is read to its end in a healthy cluster.
 const DONE_WITHIN: Nanos = 3_000_000_000;
@@ -100,7 +101,7 @@ impl Oracle {
         self.streams.lossy = true;
     }
 
-    /// An end is open on a machine.
+    /// Records that an end was opened on a machine.
     pub fn on_end_opened(
         &mut self,
         machine: usize,
@@ -118,7 +119,7 @@ impl Oracle {
         }
     }
 
-    /// A writer gets credit for `upto` bytes in total.
+    /// Checks that credit for `upto` bytes in total stays within the window.
     pub fn on_credit(&mut self, pipe: Pipe, upto: u64) {
         let Some(facts) = self.streams.all.get(&pipe) else { return };
         if upto > facts.taken + STREAM_WINDOW {
@@ -127,8 +128,8 @@ impl Oracle {
         }
     }
 
-    /// A writer writes, and ends the direction if `last` is set. Its end closes when those bytes
-    /// are read.
+    /// Records a write, which ends the direction if `last` is set. The writer's end closes when
+    /// those bytes are read.
     pub fn on_wrote(&mut self, pipe: Pipe, bytes: u64, last: bool) {
         let Some(facts) = self.streams.all.get_mut(&pipe) else { return };
         facts.written += bytes;
@@ -140,7 +141,7 @@ impl Oracle {
         }
     }
 
-    /// A reader gets bytes, the last of all perhaps.
+    /// Checks bytes that a reader received. `last` marks the end of the direction.
     pub fn on_read(&mut self, pipe: Pipe, bytes: u64, last: bool, now: Nanos) {
         let Some(facts) = self.streams.all.get_mut(&pipe) else { return };
         facts.read += bytes;
@@ -189,7 +190,8 @@ impl Oracle {
         }
     }
 
-    /// An end is open, and its process runs.
+    /// Checks an end that its running process still has open: the other end must not have closed
+    /// long ago.
     pub fn on_end_shown(&mut self, pipe: Pipe, half: Half, now: Nanos) {
         let lossy = self.streams.lossy;
         let Some(facts) = self.streams.all.get_mut(&pipe) else { return };
@@ -208,7 +210,7 @@ impl Oracle {
         }
     }
 
-    /// A process is dead, with its ends of streams.
+    /// Closes all stream ends of a process that has died.
     pub fn on_streams_lost(&mut self, machine: usize, now: Nanos) {
         let ends = self.streams.all.values_mut().flat_map(|f| [&mut f.writer, &mut f.reader]);
         for end in ends.flatten().filter(|end| end.machine == machine) {
@@ -229,7 +231,7 @@ impl Oracle {
         }
     }
 
-    /// Directions of streams that were begun, and those that were read to their end.
+    /// The number of stream directions opened, and the number read to their end.
     #[must_use]
     pub fn streams(&self) -> (u64, u64) {
         (ring_core::ids::len_u64(self.streams.all.len()), self.streams.done)
@@ -243,7 +245,7 @@ mod tests {
     const PIPE: Pipe = Pipe { number: 3, index: 1, upward: true };
     const SECOND: Nanos = 1_000_000_000;
 
-    /// Both ends are open, 10 bytes are written and 4 of them read and done with.
+    /// An oracle in which both ends are open, 10 bytes are written, and 4 are read and consumed.
     fn open() -> Oracle {
         let mut oracle = Oracle::new(2);
         oracle.on_end_opened(0, PIPE, Half::Write, true, 0);
@@ -279,14 +281,15 @@ mod tests {
     #[test]
     fn each_lie_is_noticed() {
         let lies: [fn(&mut Oracle); 9] = [
-            // Read what was not written, an end that is none, and one that is too early.
+            // Bytes are read that were not written; the stream ends although the writer did not end
+            // it; it ends too early.
             |oracle| oracle.on_read(PIPE, 7, false, 7),
             |oracle| oracle.on_read(PIPE, 6, true, 7),
             |oracle| {
                 oracle.on_wrote(PIPE, 0, true);
                 oracle.on_read(PIPE, 5, true, 7);
             },
-            // Beyond the window: allowed, written.
+            // Credit exceeds the window; a write exceeds the window.
             |oracle| oracle.on_credit(PIPE, STREAM_WINDOW + 5),
             |oracle| oracle.on_wrote(PIPE, STREAM_WINDOW, false),
             // An end is open twice.

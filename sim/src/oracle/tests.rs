@@ -95,7 +95,7 @@ fn elect_sees_a_second_leader() {
     assert_eq!(check(&oracle), Some("ELECT"));
 }
 
-/// A vote for a candidate with an older log.
+/// A vote for a candidate with an older log is a violation.
 #[test]
 fn elect_sees_a_vote_for_an_older_log() {
     for (last_term, is_older) in [(0, true), (1, false)] {
@@ -131,7 +131,7 @@ fn match_sees_a_gap() {
     assert_eq!(check(&oracle), Some("MATCH"));
 }
 
-/// A second vote in one term.
+/// Withdrawing or changing a vote within a term is a violation.
 #[test]
 fn match_sees_a_vote_that_is_taken_back() {
     for other in [None, Some(2)] {
@@ -167,7 +167,7 @@ fn ledger_sees_an_applied_entry_given_up_but_not_a_late_leader() {
     assert_eq!(check(&oracle), Some("LEDGER"));
 }
 
-/// The leader counts its own disk before it has written.
+/// An entry is applied while it is durable on only one of three replicas.
 #[test]
 fn commit_sees_too_few_durable_copies() {
     let mut oracle = three();
@@ -192,7 +192,8 @@ fn commit_sees_an_old_entry_committed_by_its_copies() {
     assert_eq!(check(&oracle), Some("COMMIT"));
 }
 
-/// The same once the new leader's first entry is there too.
+/// An entry of an older term is committed once a majority also has an entry of the leader's own
+/// term.
 #[test]
 fn commit_counts_an_entry_of_the_leaders_own_term() {
     let mut oracle = three();
@@ -235,7 +236,7 @@ fn ack_check_sees_an_acceptance_that_is_not_durable_or_does_not_match() {
     assert_eq!(check(&oracle), Some("PROMISE"));
 }
 
-/// An empty disk under an old name.
+/// A member whose disk was lost must not vote under its old id.
 #[test]
 fn ack_check_sees_a_member_on_an_empty_disk() {
     let mut oracle = three();
@@ -451,7 +452,7 @@ fn config_sees_a_membership_that_is_not_in_the_log() {
     }
 }
 
-/// A snapshot reverts applied entries.
+/// A snapshot that reverts applied entries is a violation.
 #[test]
 fn once_sees_an_older_snapshot_installed() {
     for (at, is_older) in [(1, true), (2, false)] {

@@ -3,10 +3,10 @@
 //!
 //! | check | what must hold |
 //! |---|---|
-//! | TOPIC | an answer was true at a moment of its call, and shows all that was committed before |
+//! | TOPIC | a response was true during its call, and shows everything committed before the call |
 //! | CLAIM | a claim has its proc's next records, goes to one caller, and is acked once |
-//! | | it stays open for as long as its holder counts on it |
-//! | NAME | between transactions each proc has its name, and each name its proc |
+//! | | it stays open for as long as its holder relies on it |
+//! | NAME | while no transaction is open, procs and registered names match one to one |
 //! | WAKE | in a healthy cluster, responses to waiters and timeouts come within 1.5 s |
 //! | | a claim that no caller received is released |
 //! | LOG, EFFECT | see `oracle/topic/records.rs` |
@@ -42,11 +42,11 @@ pub(super) struct TopicCalls {
     commits: BTreeMap<u64, records::Commit>,
     /// Claims that callers got, by topic and id.
     held: BTreeMap<(Bytes, ClaimId), Held>,
-    /// The events that are due soon, and since when.
+    /// The events that must happen soon, each with the time at which it was first seen pending.
     owed: BTreeMap<String, Nanos>,
-    /// The last entry of each shard when all had become well.
+    /// The last entry of each shard when the cluster became healthy.
     quiet_from: BTreeMap<GroupId, u64>,
-    /// Stands for a shard without an entry.
+    /// An empty model, used for a shard that has no entry yet.
     nothing: Topics,
     reached: Reached,
 }
@@ -55,21 +55,21 @@ pub(super) struct TopicCalls {
 struct Call {
     topic: Bytes,
     action: Action,
-    /// The last entry of each shard at its beginning.
+    /// The last entry of each shard when the call began.
     begun: BTreeMap<GroupId, u64>,
-    /// Operations that were committed then, but still in doubt in their shards.
+    /// Operations that were committed when the call began, but still in doubt in their shards.
     unwritten: Vec<(TxnId, GroupId, Op<Bytes>)>,
 }
 
 #[derive(Debug)]
 struct Held {
-    /// The holder counts on it until this true time; 0 once it has begun to end it.
+    /// The holder relies on the claim until this true time; 0 once the holder has begun to end it.
     until: Nanos,
     is_acked: bool,
 }
 
 impl Oracle {
-    /// A call is about to begin. Returns its number.
+    /// Records a call that is about to begin. Returns its number.
     pub(crate) fn on_topic_call(&mut self, topic: &Bytes, action: &Action) -> u64 {
         self.topics.events += 1;
         let number = self.topics.events;
@@ -95,7 +95,7 @@ impl Oracle {
         number
     }
 
-    /// A call has ended, on a machine with this clock.
+    /// Checks the outcome of a call. `clock` is that of the caller's machine.
     pub(crate) fn on_topic_ended(&mut self, number: u64, ended: &Ended, clock: &Clock, now: Nanos) {
         let call = self.topics.open.remove(&number).expect("it has begun");
         self.topics.events += 1;
@@ -217,7 +217,7 @@ impl Oracle {
             && self.topics.held.insert(key, Held { until, is_acked: false }).is_none()
     }
 
-    /// Whether it is correct that a call for a claim got none.
+    /// Whether a call that requested a claim was right to get none.
     fn had_nothing(&self, call: &Call, wish: &ClaimWish, reply: &Reply) -> bool {
         let was = |source: &Source, answer| {
             self.was_true(
@@ -227,7 +227,7 @@ impl Oracle {
                 &answer,
             )
         };
-        // A rival's claim may begin and end within one entry.
+        // Another caller's claim may begin and end within one entry.
         let had_rival = |Source { topic, name, .. }: &Source| {
             let topics = self.topics_of(topic);
             let before = topics.at(call.begun_in(self.topic_home(topic))).proc(topic, name);
@@ -262,7 +262,7 @@ impl Oracle {
         }
     }
 
-    /// Whether the answer to a write is true of its ack, if it has one.
+    /// If a write acknowledges a claim, whether its reply agrees with the state of that claim.
     fn on_acked(&mut self, call: &Call, reply: &Reply) -> bool {
         let Some((topic, TopicOp::Proc { op: ProcOp::Ack(id), .. })) =
             call.ops().into_iter().next()

@@ -7,15 +7,15 @@
 //! | | a call commits at most once, and only while all its other participants are prepared |
 //! | | a participant is written if its attempt has committed, and dropped if not |
 //! | | a decision is kept until all its participants are written |
-//! | TXN | a caller hears "committed" only after the commit, and a conflict only of a real one |
-//! | | a call that "did not happen" never commits, and each ends by its deadline |
+//! | TXN | success is reported only after the commit, and a conflict only if one occurred |
+//! | | a call reported as definitely failed never commits; each call ends by its deadline |
 //! | DOUBT | while all shards are led and connected, no participant is in doubt for over 5 s |
 //! | BANK | each committed read of all accounts finds the same total |
 //! | SKEW | no committed read finds two bookings of a room |
 //!
-//! Each participant expects a key `#n`, which is never written, to be absent; `n` is the number of
-//! its call. The transactions by which a node changes a proc have no such mark, and each of their
-//! attempts counts as a call.
+//! Each participant carries a *mark* that identifies its call: it expects the key `#n` to be
+//! absent, where `n` is the call's number. That key is never written. The transactions by which a
+//! node changes a proc have no mark, and each of their attempts counts as a call.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,11 +38,11 @@ use crate::world::clock::Nanos;
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
     calls: Vec<Call>,
-    /// Calls without an answer, and for how long their nodes may still run.
+    /// The unanswered calls, each with the running time that its node has left to answer.
     unanswered: BTreeMap<usize, Nanos>,
-    /// Attempts of which a shard keeps a participant or the decision.
+    /// Attempts for which some shard still holds a prepared participant or the decision.
     open: BTreeMap<TxnId, Try>,
-    /// By key: when which call that writes it was acknowledged.
+    /// By key: the time of acknowledgement and the number of each call that wrote it.
     acknowledged: BTreeMap<Key, Vec<(Nanos, usize)>>,
     looked: Nanos,
     doubt_max: Nanos,
@@ -57,9 +57,9 @@ struct Call {
     written: BTreeMap<GroupId, u64>,
     /// Conditions that did not hold in some attempt.
     conflicts: Vec<Op<Bytes>>,
-    /// Its caller has heard that it did not happen.
+    /// The caller was notified that the call had no effect.
     is_denied: bool,
-    /// A node has made it, to change a proc. Its machine and its answer are not known.
+    /// A node made this call itself, to change a proc. Its machine and its answer are not known.
     is_own: bool,
 }
 
@@ -96,7 +96,7 @@ impl Oracle {
         number
     }
 
-    /// A call has ended for its caller.
+    /// Checks the outcome that a caller received.
     pub(crate) fn on_transaction_ended(&mut self, number: usize, ended: &Ended, now: Nanos) {
         let Transactions { calls, unanswered, acknowledged, reached, .. } = &mut self.transactions;
         unanswered.remove(&number);
@@ -138,14 +138,14 @@ impl Oracle {
         }
     }
 
-    /// A shard has committed a step.
+    /// Checks a transaction step that a shard has committed.
     pub(super) fn on_step(&mut self, group: GroupId, step: &Step) {
         if let Err(problem) = self.transactions.on_step(group, step) {
             self.fail("ATOM", format!("{group}: {problem}: {step:?}"));
         }
     }
 
-    /// The revision that a read must have, to show the transactions acknowledged before a moment.
+    /// The lowest revision at which a read shows all transactions acknowledged before `at`.
     pub(super) fn transacted_before(
         &self,
         op: &history::Op,
@@ -168,7 +168,8 @@ impl Oracle {
         })
     }
 
-    /// A committed transaction has read all accounts. They began empty, and may be overdrawn.
+    /// Checks the balances that a committed transaction read from all accounts. They began at 0 and
+    /// may be negative, so their sum must be 0.
     pub(crate) fn on_balances(&mut self, balances: &[i64]) {
         self.transactions.reached.add(CoveragePoint::TxnAudited);
         if balances.iter().sum::<i64>() != 0 {
@@ -176,14 +177,15 @@ impl Oracle {
         }
     }
 
-    /// A committed transaction has read all bookings of a room.
+    /// Checks that a committed transaction found at most one booking of a room.
     pub(crate) fn on_bookings(&mut self, bookings: &[Key]) {
         if bookings.len() > 1 {
             self.fail("SKEW", format!("one room has the bookings {bookings:?}"));
         }
     }
 
-    /// The callers begin only now, so the time before counts against none of their calls.
+    /// Starts measuring time at `now`, when the callers begin, so that earlier time counts against
+    /// no call.
     pub(crate) fn watch_transactions_from(&mut self, now: Nanos) {
         self.transactions.looked = now;
     }
@@ -216,7 +218,8 @@ impl Oracle {
         }
     }
 
-    /// An attempt of which a participant or the decision remains.
+    /// Describes an attempt that still has a prepared participant or a kept decision, if there is
+    /// one.
     pub(crate) fn open_transaction(&self) -> Option<String> {
         self.transactions.open.first_key_value().map(|(txn, open)| format!("{txn}: {open:?}"))
     }
@@ -245,7 +248,7 @@ impl Oracle {
         })
     }
 
-    /// The machine of a party to an attempt that is in this phase now.
+    /// The machine that has the role `party` in some attempt that is now in `phase`.
     pub(crate) fn party(&self, party: Party, phase: Phase) -> Option<usize> {
         let (txn, open) = self.transactions.open.iter().find(|(_, open)| open.phase() == phase)?;
         let call = &self.transactions.calls[open.call];

@@ -89,7 +89,7 @@ impl Oracle {
         }
     }
 
-    /// A batch goes to the WAL.
+    /// Checks a batch that a member appends to its WAL.
     pub fn on_append(&mut self, member: usize, batch: &Batch) {
         if self.members[member].lost {
             return;
@@ -161,7 +161,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// All batches up to this one are durable.
+    /// Records that all batches up to `upto` are durable.
     pub fn on_stored(&mut self, member: usize, upto: LogSeq) {
         let facts = &mut self.members[member];
         if facts.lost {
@@ -175,7 +175,8 @@ impl Oracle {
                 if let Some((group, term, vote)) = fact.vote() {
                     facts.votes.insert((group, term), vote);
                 }
-                // The next replica on this member is another voter.
+                // Forget the votes of a dropped replica: the next replica on this member is a
+                // different voter.
                 if let Fact::Dropped { group } = fact {
                     facts.votes.retain(|(voted, _), _| *voted != group);
                     let mirror = facts.durable.get(&group);

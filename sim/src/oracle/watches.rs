@@ -1,8 +1,8 @@
 //! Checks that watches report exactly the committed changes (check WATCH).
 //!
 //! A *known change* is a key's value at a revision that was acknowledged to a client, read, or
-//! reported by a watch. A watch has *covered* the revisions from the one after which it started to
-//! the one up to which it has received everything.
+//! reported by a watch. A watch has *covered* a revision if it started before that revision and has
+//! received everything up to it.
 //!
 //! 1. A new watch starts after everything that was known when it was requested.
 //! 2. Each response continues where the last one ended. Its changes follow the covered revisions,
@@ -47,7 +47,7 @@ struct Watch {
     reported: BTreeSet<(u64, Key)>,
     /// The revision up to which it has covered everything since its last restart.
     upto: Option<u64>,
-    /// The watch was up to date then, and the cluster was healthy.
+    /// The last response had no changes, and the cluster was healthy at that time.
     well: bool,
 }
 
@@ -103,7 +103,7 @@ impl Oracle {
         }
     }
 
-    /// A client is about to do something.
+    /// Records the values that a client is about to write.
     pub fn on_writing(&mut self, op: &Op) {
         let written = &mut self.watches.written;
         match op {
@@ -121,7 +121,7 @@ impl Oracle {
         }
     }
 
-    /// A client was answered.
+    /// Records the changes that a client's response reveals.
     pub fn on_done_for_watches(&mut self, op: &Op, done: &Done) {
         match (op, done) {
             (Op::Put { key, value }, Done::Written { revision: Some(revision) }) => {
@@ -156,7 +156,8 @@ impl Oracle {
         }
     }
 
-    /// A key had this value, or none, from this revision on.
+    /// Records a known change, and checks it against earlier knowledge and all watches. `None` is a
+    /// removal.
     fn learn(&mut self, revision: u64, key: &Key, value: Option<&Value>) {
         let place = (revision, key.clone());
         let known = self.watches.known.entry(key.partition().to_owned()).or_default();
@@ -178,8 +179,8 @@ impl Oracle {
         }
     }
 
-    /// A watch that had covered everything up to `after` receives these changes, as all changes up
-    /// to `upto`.
+    /// Checks a watch's response, which claims that `changes` are all the changes after revision
+    /// `after` and up to `upto`.
     pub fn on_watched(
         &mut self,
         watch: WatchId,
@@ -291,7 +292,8 @@ mod tests {
         (revision, key(name), Some(Value::Number(value)))
     }
 
-    /// A watch of a to d after revision 2, and 1, 2, 3 written to a, b, e at 3, 4, 5.
+    /// Creates a watch of `a..d` after revision 2. Then writes a = 1, b = 2 and e = 3, at revisions
+    /// 3, 4 and 5.
     fn watched() -> (Oracle, WatchId) {
         let mut oracle = Oracle::default();
         let watch = oracle.on_watch_begun(key("a"), Some(key("d")));
@@ -322,12 +324,12 @@ mod tests {
     #[test]
     fn each_lie_is_noticed() {
         let lies: [fn(&mut Oracle, WatchId); 11] = [
-            // It begins before what is known.
+            // The watch starts before a known revision.
             |oracle, watch| {
                 let known = oracle.known_to_watch(watch);
                 oracle.on_watch_set(watch, 4, known);
             },
-            // One is left out, known before or learnt later.
+            // A change is omitted: one that was already known, and one that becomes known later.
             |oracle, watch| oracle.on_watched(watch, 2, &[put(4, "b", 2)], 4),
             |oracle, watch| {
                 oracle.on_watched(watch, 2, &[put(3, "a", 1), put(4, "b", 2)], 9);
@@ -347,7 +349,8 @@ mod tests {
             |oracle, watch| {
                 oracle.on_watched(watch, 2, &[put(3, "a", 1), put(4, "b", 2), put(5, "e", 3)], 5);
             },
-            // A wrong value, a value that was never written, and a gap between two responses.
+            // A wrong value, a value that was never written, and a compaction that the watch did
+            // not run into.
             |oracle, watch| oracle.on_watched(watch, 2, &[put(3, "a", 2), put(4, "b", 2)], 4),
             |oracle, watch| {
                 oracle.on_watched(watch, 2, &[put(3, "a", 1), put(4, "b", 2), put(5, "c", 9)], 5);

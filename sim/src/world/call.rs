@@ -60,7 +60,7 @@ impl Ended {
     }
 }
 
-/// The node's end of a call. Dropped without an answer, the call is lost.
+/// The node's end of a call. If it is dropped without an answer, the call ends as `Ended::Lost`.
 #[derive(Debug)]
 pub(crate) struct ReplySender {
     slot: Arc<Mutex<Slot>>,
@@ -74,7 +74,7 @@ pub struct Pending {
 
 #[derive(Debug, Default)]
 struct Slot {
-    /// Set when the node takes the call.
+    /// Set when the node accepts the call.
     request: Option<RequestId>,
     ended: Option<Ended>,
     waker: Option<Waker>,
@@ -88,7 +88,7 @@ pub(crate) fn call() -> (ReplySender, Pending) {
 }
 
 impl ReplySender {
-    /// The node has taken the call.
+    /// Records that the node has accepted the call under this id.
     pub(crate) fn taken(&self, request: RequestId) {
         lock(&self.slot).request = Some(request);
     }

@@ -2,21 +2,22 @@
 
 use ring_core::time::{Instant, Now};
 
-/// True time, in nanoseconds since the run began.
+/// True (simulated) time, free of any clock drift, in nanoseconds since the run began.
 pub type Nanos = u64;
 
-/// Maps true time to what one machine reads, and back.
+/// Converts between true time and the clock readings of one machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Clock {
     /// The reading of the monotonic clock at true time 0.
     offset: u64,
-    /// How much faster than true time it runs, in millionths; negative: slower.
+    /// How much faster than true time the clock runs, in millionths. A slow clock has a negative
+    /// drift.
     drift_ppm: i64,
     /// The reading of the wall clock at true time 0, in milliseconds since 1970.
     wall_ms: u64,
 }
 
-/// Where wall clocks begin, before the plan sets them apart: 2025-01-01.
+/// The initial reading of all wall clocks, before the run's plan adds an offset: 2025-01-01.
 pub const WALL_START_MS: u64 = 1_735_689_600_000;
 
 const MILLION: i128 = 1_000_000;

@@ -1,10 +1,10 @@
-//! The directory of one member on a simulated disk.
+//! The data directory of one member on a simulated disk.
 //!
 //! Writes stay in the page cache until a sync makes them durable. A power cut keeps, loses or tears
 //! each unsynced change independently, in any order; the same holds for changes of the directory. A
 //! process crash keeps everything that was written.
 //!
-//! Within the plan's budget, a disk may also be damaged by bit rot or a misdirected write.
+//! If the run's plan allows it, a disk may also be damaged by bit rot or a misdirected write.
 //!
 //! Invariants:
 //! 1. a power cut never changes data that a successful sync covered;
@@ -38,9 +38,9 @@ pub struct Disk {
 pub struct DiskFaults {
     /// The next sync fails.
     pub sync_fails: bool,
-    /// The next write fails, half done.
+    /// The next write stores half of its data and fails.
     pub write_fails: bool,
-    /// There is no room: every write fails, half done.
+    /// The disk is full: every write stores half of its data and fails.
     pub full: bool,
     /// Reads fail.
     pub reads_fail: bool,
@@ -89,14 +89,14 @@ struct NameChange {
     to: Option<FileId>,
 }
 
-/// A batch and its place.
+/// The location of a WAL batch on the disk.
 #[derive(Clone, Debug)]
 struct Placed {
     name: String,
     id: FileId,
     offset: u64,
     len: u64,
-    /// The batch has records of groups that no later batch mentions.
+    /// The batch has records of at least one group, and is the last batch of each of those groups.
     is_last_word: bool,
 }
 
@@ -128,14 +128,14 @@ impl Disk {
         self.names.keys().map(String::as_str)
     }
 
-    /// The length of a file, or none.
+    /// The length of a file, or `None` if it does not exist.
     #[must_use]
     pub fn len(&self, name: &str) -> Option<u64> {
         let file = self.files.get(self.names.get(name)?)?;
         Some(len_u64(file.cached().len()))
     }
 
-    /// True when it holds no file.
+    /// Whether the directory has no files.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.names.is_empty()
@@ -156,7 +156,7 @@ impl Disk {
     /// Makes an empty file.
     ///
     /// # Errors
-    /// It exists, or there is no room.
+    /// The file exists, or the disk is full.
     pub fn create(&mut self, name: &str) -> Result<(), DiskError> {
         if self.faults.full {
             return Err(error(name, "create failed: no space left on device"));
@@ -196,7 +196,7 @@ impl Disk {
         failure.map_or(Ok(()), |problem| Err(error(name, problem)))
     }
 
-    /// Cuts a file to a length, or fills it with zeroes up to it.
+    /// Truncates a file to a length, or extends it with zeroes.
     ///
     /// # Errors
     /// No such file.
@@ -207,7 +207,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Removes a file's name. Its content lives while a durable name leads to it.
+    /// Removes a file's name. The content is kept until the removal is durable.
     ///
     /// # Errors
     /// No such file.
@@ -226,7 +226,8 @@ impl Disk {
     /// Completes a sync of one file that began at `mark`.
     ///
     /// # Errors
-    /// The sync failed: what it covered may or may not be durable, and no later sync makes it so.
+    /// The sync failed. Each change that it covered may or may not be durable, and a later sync
+    /// does not retry it.
     pub fn sync_file(&mut self, name: &str, mark: Mark, rng: &mut Rng) -> Result<(), DiskError> {
         let fails = std::mem::take(&mut self.faults.sync_fails);
         let id = *self.names.get(name).ok_or(error(name, "no such file"))?;
@@ -286,7 +287,8 @@ impl Disk {
         names != self.names || self.files.values().any(|file| !file.stranded.is_empty())
     }
 
-    /// The process died; the system lives. The last unsynced write may have been under way.
+    /// Simulates a process crash. The page cache survives, but the last unsynced write may be
+    /// incomplete.
     pub fn crash(&mut self, rng: &mut Rng) {
         let last =
             self.files.values_mut().filter_map(|f| f.pending.last_mut()).max_by_key(|c| c.number);
@@ -299,7 +301,7 @@ impl Disk {
         }
     }
 
-    /// The power failed: each unsynced change is kept, lost or torn.
+    /// Simulates a power cut: each unsynced change is kept, lost or torn.
     pub fn power_cut(&mut self, rng: &mut Rng) {
         let mood = match rng.below(4) {
             0 => Mood::LosesAll,
@@ -401,7 +403,8 @@ impl Disk {
         batches
     }
 
-    /// The durable files by name, each with the length that later writes knew to be durable.
+    /// The durable files, sorted by name. Each comes with the length of its prefix that later
+    /// writes declare durable.
     fn old_lens(&self) -> Vec<(String, FileId, u64)> {
         let last = self.last_synced;
         let old_len = |id: &FileId, file: &File| match last {
@@ -426,7 +429,8 @@ impl Disk {
         *self = Self { next_file: self.next_file, changes: self.changes, ..Self::default() };
     }
 
-    /// Puts an earlier state in place of this one, as from a backup: durable and whole.
+    /// Replaces the content with an earlier state, as a restore from a backup would. All of it is
+    /// durable.
     pub fn roll_back(&mut self, earlier: &Self, rng: &mut Rng) {
         *self = earlier.clone();
         self.faults = DiskFaults::default();
@@ -439,7 +443,7 @@ impl Disk {
         self.sync_dir(mark, rng).expect("no fault is set");
     }
 
-    /// Bytes in all files that have a name.
+    /// The total size in bytes of all files that have a name.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.names.values().map(|id| len_u64(self.files[id].cached().len())).sum()
@@ -583,8 +587,8 @@ fn groups_of(batch: &Batch) -> Vec<GroupId> {
     groups
 }
 
-/// Picks a batch and an earlier one that it could overwrite: one of equal length or, with `longer`,
-/// a longer one.
+/// Picks a batch and an earlier one for it to overwrite. The victim has the same length. If there
+/// is no such victim and `longer` is set, a longer one is picked.
 fn misplaced(batches: &[Placed], longer: bool, rng: &mut Rng) -> Option<(Placed, Placed)> {
     let at = |rng: &mut Rng, count: usize| len_usize(rng.below(len_u64(count)));
     if batches.is_empty() {
@@ -605,7 +609,7 @@ fn misplaced(batches: &[Placed], longer: bool, rng: &mut Rng) -> Option<(Placed,
     Some((source.clone(), victims[at(rng, victims.len())].clone()))
 }
 
-/// How many of a segment's bytes its own last whole batch knew to be durable.
+/// The length of the prefix of a segment that its last intact batch declares durable.
 fn vouched_len(segment: &[u8], id: SegmentId) -> u64 {
     let mut batches = Vec::new();
     let mut offset = 0;

@@ -11,14 +11,14 @@ use crate::world::wal::WalEvent;
 /// A scheduled event of a process.
 pub(crate) enum Due {
     Log(WalEvent),
-    /// The store thread begins with these.
+    /// The store thread starts to run these tasks.
     StoreRun(Vec<StoreTask>),
-    /// The store thread has answered.
+    /// The store thread has finished its tasks, with these results.
     StoreDone(Vec<StoreDone>),
     Delivery(Delivery),
     /// A connection with a backlog may have room again.
     Pump(ConnId),
-    /// The data that core waits for on a connection may have been sent.
+    /// Checks whether a connection has sent its queued data, for which core is waiting.
     Sent(ConnId),
     /// An operator, or an idle store, asks for a compaction of the WAL.
     CompactWal,

@@ -32,7 +32,8 @@ use crate::world::trace::{Brief, What};
 use crate::world::wal::WalWriter;
 use crate::world::{Sim, requests};
 
-/// Carries out what one node asks for. The process around it is [`crate::world::process`].
+/// Carries out the outputs of one node. The event loop that drives it is in
+/// [`crate::world::process`].
 pub(crate) struct SimWorld {
     pub(crate) sim: Arc<Sim>,
     pub(crate) me: usize,
@@ -40,7 +41,7 @@ pub(crate) struct SimWorld {
     pub(crate) rng: Rng,
     pub(crate) endpoint: Endpoint,
     pub(crate) conns: BTreeMap<ConnId, Conn>,
-    /// Connections on which something was sent in this turn.
+    /// Connections on which a message was queued in this turn.
     to_ship: Vec<ConnId>,
     pub(crate) due: BinaryHeap<Reverse<Timed>>,
     dues: u64,
@@ -50,12 +51,12 @@ pub(crate) struct SimWorld {
     /// The store has a pending sync, whose result the store thread will receive.
     pub(crate) syncing: bool,
     pub(crate) promises: BTreeMap<RequestId, ReplySender>,
-    /// Core's request effects in this turn.
+    /// The effects that core emitted in this turn for requests between nodes.
     pub(crate) effects: Vec<Effect>,
     pub(crate) halted: Option<Halt>,
     /// Members to which the node has a link.
     pub(crate) linked: BTreeSet<MemberId>,
-    /// When a leader of this process last sent a heartbeat.
+    /// When this process last sent a heartbeat as the leader of a group.
     pub(crate) heartbeat_at: Nanos,
     /// The ring that the node last emitted, if it watches the ring.
     pub(crate) placement: Option<Arc<Placement>>,
@@ -92,7 +93,8 @@ impl SimWorld {
         self.due.push(Reverse(Timed { at, number, due }));
     }
 
-    /// A time of about `usual`, sometimes much longer; longer still on a slow machine.
+    /// A random latency of about `usual`, sometimes much longer. It is multiplied by the machine's
+    /// slowdown factor.
     pub(crate) fn latency(&mut self, usual: Nanos) -> Nanos {
         let slow = lock(&self.sim.machines[self.me].state).slow;
         let usual = usual * slow;
@@ -127,7 +129,7 @@ impl SimWorld {
         }
     }
 
-    /// Puts as much on the wire as there is room for.
+    /// Sends as many queued frames as the connection's window allows.
     pub(crate) fn pump(&mut self, id: ConnId) {
         let now = self.now;
         let window = self.sim.pace.window_bytes;
@@ -159,7 +161,7 @@ impl SimWorld {
         }
     }
 
-    /// Whether a connection has sent all that was queued. If not, it is looked at again later.
+    /// Whether a connection has sent all its queued data. If not, another check is scheduled.
     pub(crate) fn has_sent(&mut self, id: ConnId) -> bool {
         let Some(conn) = self.conns.get(&id) else { return false };
         let has_sent = !conn.backlog;
@@ -370,7 +372,7 @@ impl World for SimWorld {
             }
             Event::Member { peer, change: MemberChange::Failed } => {
                 let sim = &self.sim;
-                // Without gossip, this only means that a link was lost.
+                // Without gossip, a failure event only means that a link was lost.
                 let gossips = |m: usize| sim.machines[m].config.gossip.is_some();
                 let machine = sim.oracle(|oracle| oracle.machine_of(peer.id));
                 let lives = |m: usize| gossips(m) && sim.machines[m].inbox.is_up();
@@ -428,7 +430,7 @@ pub(crate) struct Conn {
     encoder: Encoder,
     decoding: Decoding,
     flight: Arc<AtomicUsize>,
-    /// Something waits for room on the wire.
+    /// Queued frames are waiting for room in the window.
     backlog: bool,
     staged: bool,
 }

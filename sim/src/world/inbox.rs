@@ -40,7 +40,7 @@ pub(crate) enum Delivery {
         voters: Vec<MemberId>,
         learners: Vec<MemberId>,
     },
-    /// The member is asked to go, by force or not.
+    /// Asks the member to leave the cluster, by force if `force` is set.
     Leave {
         force: bool,
     },
@@ -48,7 +48,7 @@ pub(crate) enum Delivery {
     Join {
         addresses: Vec<String>,
     },
-    /// All connections to this machine are to break now.
+    /// Breaks all connections to the machine `peer`.
     Reset {
         peer: usize,
     },
@@ -71,13 +71,13 @@ struct State {
     up: bool,
     starts: u64,
     paused: bool,
-    /// It was stopped, and has not had a turn since.
+    /// The process was paused, and has not had a turn since.
     stopped: bool,
     conns: u64,
     deliveries: VecDeque<Delivery>,
-    /// Each with the moment at which it arrives.
+    /// Delayed deliveries, each with its arrival time.
     late: Vec<(Nanos, Delivery)>,
-    /// Datagrams among them.
+    /// The number of datagrams in `late`.
     datagrams: usize,
     calls: VecDeque<Submission>,
     waker: Option<Waker>,
@@ -100,7 +100,7 @@ impl Inbox {
         state.clear();
     }
 
-    /// The process is dead.
+    /// Closes the inbox of a process that has ended, and drops its inputs.
     pub(crate) fn close(&self) {
         let mut state = lock(&self.state);
         state.up = false;
@@ -110,7 +110,7 @@ impl Inbox {
         drop(dropped);
     }
 
-    /// How many processes have begun.
+    /// How many processes have started on this machine.
     pub(crate) fn starts(&self) -> u64 {
         lock(&self.state).starts
     }
@@ -121,7 +121,8 @@ impl Inbox {
         lock(&self.state).up
     }
 
-    /// Whether a process runs, and has had a turn since it was stopped.
+    /// Whether a process exists and is active. A paused process becomes active again with its next
+    /// turn.
     #[must_use]
     pub fn runs(&self) -> bool {
         let state = lock(&self.state);
@@ -134,7 +135,7 @@ impl Inbox {
         (state.paused, state.stopped) = (true, true);
     }
 
-    /// The process has had a turn. True when it had been stopped before.
+    /// Records that the process has had a turn. Returns true for the first turn after a pause.
     pub(crate) fn on_turn(&self) -> bool {
         std::mem::take(&mut lock(&self.state).stopped)
     }
@@ -146,7 +147,7 @@ impl Inbox {
         state.wake();
     }
 
-    /// A client calls. Lost at once if no process runs.
+    /// Submits a client's call. The call is lost at once if no process runs.
     pub fn call(&self, ask: Ask) -> Pending {
         let (promise, pending) = call();
         let mut state = lock(&self.state);
@@ -207,7 +208,7 @@ impl Inbox {
         look
     }
 
-    /// Takes up to `most` deliveries and calls, and all that come later.
+    /// Takes up to `most` deliveries, up to `most` calls, and all delayed deliveries.
     pub(crate) fn take(
         &self,
         most: usize,

@@ -17,13 +17,13 @@ use crate::world::store::SimStore;
 
 /// One machine: the state that outlives its process.
 pub struct Machine {
-    /// The configuration of its process, unless that joins.
+    /// The configuration of its process. If `joins` is set, that overrides some of the fields.
     pub config: Config,
-    /// How its process joins a cluster, if that is what it does.
+    /// Set if its process joins an existing cluster.
     pub joins: Mutex<Option<Joins>>,
-    /// Calls and deliveries that wait.
+    /// The queued calls and deliveries.
     pub inbox: Inbox,
-    /// Its directory.
+    /// Its data directory.
     pub disk: Mutex<Disk>,
     /// Its store.
     pub store: SimStore,
@@ -31,7 +31,7 @@ pub struct Machine {
     pub clock: Mutex<Clock>,
     /// The current state of its process.
     pub state: Mutex<MachineState>,
-    /// madsim's name of it.
+    /// The madsim node on which its process runs.
     pub(crate) node: OnceLock<NodeId>,
 }
 
@@ -76,51 +76,52 @@ impl Machine {
 /// How a process joins a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Joins {
-    /// Its name.
+    /// The name of the joining member.
     pub name: String,
-    /// Addresses, of which some may be wrong.
+    /// The addresses through which to join. Some may be wrong.
     pub through: Vec<String>,
 }
 
 /// The state of a machine's process.
 #[derive(Clone, Debug, Default)]
 pub struct MachineState {
-    /// A process is being started on it, or runs.
+    /// A process is starting or running.
     pub starting: bool,
-    /// Its node knows the cluster.
+    /// The node has reported that the cluster exists.
     pub founded: bool,
-    /// Why its node stopped for good.
+    /// Why the node halted, if it did.
     pub halted: Option<Halt>,
-    /// Its WAL could not be recovered.
+    /// The error, if the WAL or the store could not be recovered.
     pub unrecoverable: Option<String>,
-    /// Its disk was damaged beyond the plan's repair: it may stay down.
+    /// The disk has damage that the plan does not repair, so the machine is allowed to stay down.
     pub lost: bool,
-    /// Its disk is lost and nothing is left to start it on.
+    /// The disk is gone, so no process can start.
     pub gone: bool,
-    /// It was started on an earlier copy of the directory that its member has left: it may be
-    /// refused.
+    /// The process was started on an old copy of the data directory of a member that has left. The
+    /// cluster may refuse it.
     pub restored: bool,
-    /// It is not configured to join a cluster, or has left permanently.
+    /// The machine is not configured to join a cluster, or its member has left permanently.
     pub idle: bool,
-    /// Its node has reported that it has left and may be closed.
+    /// The node has reported that it has left and may be closed.
     pub left: bool,
-    /// Its node was asked to go.
+    /// The node was asked to leave the cluster.
     pub leaving: bool,
-    /// The data losses that other members reported to its node.
+    /// The data losses that other members reported to the node.
     pub forgotten: Vec<(GroupId, Loss)>,
-    /// No registry update reaches it.
+    /// All registry updates sent to the machine are dropped.
     pub uninformed: bool,
     /// The slowdown factor of the disk and the store.
     pub slow: u64,
     /// The additional slowdown factor of the store.
     pub slow_store: u64,
-    /// When the last round of the slowed store ends. A heal does not shorten it.
+    /// When the last round of the slowed store ends. Healing the faults does not shorten that
+    /// round.
     pub stalled_until: Nanos,
 }
 
 impl MachineState {
-    /// True when the machine must not be started again: its disk is gone, or it has detected that
-    /// the remains are unusable.
+    /// True when the machine must not be started again: its disk is gone, it is idle, or its
+    /// process has detected that the disk is damaged.
     #[must_use]
     pub fn down_for_good(&self) -> bool {
         let noticed = self.halted.is_some() || self.unrecoverable.is_some();

@@ -46,26 +46,27 @@ use crate::world::trace::{Trace, What};
 
 /// Everything that a run's machines share.
 pub struct Sim {
-    /// True time.
+    /// True time: the simulated time, free of any clock drift.
     pub time: TimeHandle,
-    /// How quick the machines are.
+    /// The speeds and buffer sizes of the machines.
     pub pace: Pace,
     /// The initial members in order of their ids, then machines that may join, then client-only
     /// machines.
     pub machines: Vec<Machine>,
-    /// How many of the machines are members, or may become some.
+    /// The number of machines that are members or may join as members.
     pub members: usize,
     /// The network.
     pub net: Net,
     watch: Mutex<Watch>,
 }
 
-/// How quick machines are; drawn by the plan. Times are in nanoseconds.
+/// The speeds and buffer sizes of the machines, as the run's plan generated them. Times are in
+/// nanoseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pace {
     /// The typical duration of a WAL sync.
     pub sync: Nanos,
-    /// A round of store tasks takes about this long.
+    /// The typical duration of a round of store tasks.
     pub store: Nanos,
     /// Maximum inputs that a process takes in one turn.
     pub turn_inputs: usize,
@@ -73,13 +74,13 @@ pub struct Pace {
     pub queue_bytes: usize,
     /// Maximum bytes in flight on a connection.
     pub window_bytes: usize,
-    /// One in this number of acknowledgements is checked by recovering a copy of the disk; 0
-    /// disables the check.
+    /// On average, one acknowledgement in `promise_sample` is checked by recovering a copy of the
+    /// disk; 0 disables the check.
     pub promise_sample: u64,
     /// The approximate interval between the requests that each node sends; 0 disables them.
     #[serde(default)]
     pub requests: Nanos,
-    /// A member compacts its WAL on request about this often; 0: never.
+    /// The average interval between requests that a member compact its WAL; 0 disables them.
     #[serde(default)]
     pub compactions: Nanos,
 }
@@ -132,7 +133,7 @@ impl Sim {
         })
     }
 
-    /// True time.
+    /// True time: the simulated time, free of any clock drift.
     #[must_use]
     pub fn now(&self) -> Nanos {
         net::nanos(self.time.elapsed())
@@ -162,17 +163,17 @@ impl Sim {
         violation
     }
 
-    /// Adds to the trace.
+    /// Runs a closure on the trace.
     pub fn trace<T>(&self, add: impl FnOnce(&mut Trace) -> T) -> T {
         add(&mut lock(&self.watch).trace)
     }
 
-    /// Runs a closure on the coverage observer.
+    /// Runs a closure on the coverage tracker.
     pub(crate) fn tracker<T>(&self, update: impl FnOnce(&mut CoverageTracker) -> T) -> T {
         update(&mut lock(&self.watch).tracker)
     }
 
-    /// A batch goes to a member's WAL.
+    /// Reports a batch appended to a member's WAL to the coverage tracker and the oracle.
     fn on_append(&self, me: usize, batch: &Batch) {
         {
             let Watch { oracle, tracker, .. } = &mut *lock(&self.watch);
@@ -188,7 +189,7 @@ impl Sim {
         });
     }
 
-    /// A task goes to a member's store.
+    /// Reports a task for a member's store to the coverage tracker and the oracle.
     fn on_task(&self, me: usize, task: &StoreTask) {
         {
             let Watch { oracle, tracker, .. } = &mut *lock(&self.watch);
@@ -202,7 +203,7 @@ impl Sim {
         self.oracle(|oracle| oracle.on_task(me, task));
     }
 
-    /// By machine: whether its process runs and is not stopped.
+    /// For each machine, whether its process runs and is not paused.
     #[must_use]
     pub(crate) fn running(&self) -> Vec<bool> {
         self.machines.iter().map(|machine| machine.inbox.runs()).collect()

@@ -1,8 +1,9 @@
 //! Connections between machines, over madsim's network, with faults of our own on top.
 //!
-//! madsim carries parcels between endpoints, and models latency and dead machines. On each directed
-//! link this module adds loss, delay, duplication, reordering and corruption of frames, one-way and
-//! two-way splits, and connections that break late after a machine loses power.
+//! madsim carries parcels (batches of frames) between endpoints, and models latency and dead
+//! machines. On each directed link, this module adds loss, delay, duplication, reordering and
+//! corruption of frames. It also adds one-way and two-way splits, and connections that break late
+//! after a machine loses power.
 //!
 //! A link is *tame* or *wild*. A tame link behaves like TCP: bytes arrive in order or the
 //! connection breaks, and a lost packet is a delay. A wild link loses, duplicates and reorders
@@ -10,8 +11,8 @@
 //! safety must still hold.
 //!
 //! Datagrams travel from inbox to inbox independently. Any link may lose, duplicate, delay or
-//! reorder them. A corrupted datagram is dropped, because the world's seal or checksum detects the
-//! damage.
+//! reorder them. A corrupted datagram is dropped, because in production its authentication tag or
+//! checksum reveals the damage.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -48,7 +49,7 @@ struct State {
     machines: usize,
     links: Vec<Link>,
     waiters: Vec<Waker>,
-    /// By machine: ends of connections to it notice its death only after this moment.
+    /// For each machine, the time until which its peers do not notice that it has died.
     half_open_until: Vec<Nanos>,
     /// The number of connection ends that are stalled or half-open.
     unwell: usize,
@@ -65,17 +66,17 @@ struct State {
 /// The faults of one directed link. Probabilities are per 10,000 frames.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
-    /// Nothing passes.
+    /// The link delivers nothing.
     pub blocked: bool,
-    /// Frames are treated one by one; see the module.
+    /// Faults apply to single frames. See the module documentation.
     pub wild: bool,
-    /// Lost.
+    /// The probability that a frame is lost.
     pub loss: u64,
-    /// Delivered twice.
+    /// The probability that a frame is delivered twice.
     pub duplication: u64,
-    /// Delayed on its own, so that others overtake it.
+    /// The probability that a frame is delayed, so that others overtake it.
     pub reordering: u64,
-    /// A bit is flipped.
+    /// The probability that a bit of a frame is flipped.
     pub corruption: u64,
     /// The maximum added delay.
     pub delay_max: Nanos,
@@ -94,11 +95,11 @@ pub struct Counts {
     pub reordered: u64,
     /// Frames damaged.
     pub corrupted: u64,
-    /// Connections broken by a partition.
+    /// Connections broken by a network split.
     pub broken: u64,
-    /// Datagrams sent...
+    /// Datagrams sent.
     pub datagrams: u64,
-    /// ... and of those lost, damaged ones included.
+    /// Datagrams lost, including corrupted ones.
     pub datagrams_lost: u64,
     /// Datagrams replayed by the recorder.
     pub replayed: u64,
@@ -147,7 +148,7 @@ impl Recorder {
 /// The maximum number of recorded datagrams. Each further one replaces a random one.
 const RECORDED_MAX: usize = 300;
 
-/// Frames of one connection that a machine ships to another at once.
+/// Frames of one connection that are sent together.
 #[derive(Debug)]
 pub(crate) struct Parcel {
     pub(crate) bytes: Vec<u8>,
@@ -165,13 +166,13 @@ pub(crate) struct Wire {
     pub(crate) dialled: bool,
 }
 
-/// A lost packet is sent again after this long on a tame link.
+/// The initial retransmission timeout of a tame link.
 const RESEND: Duration = Duration::from_millis(200);
-/// A connection whose link is blocked breaks after a time up to this.
+/// The maximum time until a connection on a blocked link breaks.
 const BREAK_AFTER_MAX: Duration = Duration::from_secs(12);
-/// A frame that others overtake is late by up to this.
+/// The maximum extra delay of a reordered frame.
 const OVERTAKEN_MAX: Duration = Duration::from_millis(300);
-/// A dial to a machine that does not answer fails after a time up to this.
+/// The maximum time until a dial to an unresponsive machine fails.
 const DIAL_TIMEOUT_MAX: Duration = Duration::from_secs(3);
 /// Datagrams lost per 10,000 on a healthy link.
 const DATAGRAM_LOSS: u64 = 20;
@@ -246,7 +247,7 @@ impl Net {
         });
     }
 
-    /// A machine lost its power: others notice only after `until`.
+    /// Records that a machine lost power. Its peers notice only after `until`.
     pub fn half_open(&self, machine: usize, until: Nanos) {
         lock(&self.state).half_open_until[machine] = until;
     }
@@ -332,9 +333,9 @@ impl Net {
     }
 }
 
-/// A guard that counts a connection as stalled, even if its links have healed: a lost packet
-/// (including that of a dial) has not been resent yet, or the other end has closed unnoticed. The
-/// guard is also dropped with the process.
+/// A guard that counts a connection as stalled, even if its links have healed. A connection is
+/// stalled while a lost packet or dial awaits retransmission, or while its other end has closed
+/// unnoticed. The guard is also dropped when the process dies.
 struct Unwell<'a>(&'a Net);
 
 impl<'a> Unwell<'a> {
@@ -409,7 +410,7 @@ pub(crate) async fn accept(sim: Arc<Sim>, me: usize, endpoint: Endpoint) {
     }
 }
 
-/// Dials another machine, and receives if it answers.
+/// Dials another machine and, on success, receives from the connection until it breaks.
 pub(crate) async fn dial(
     sim: Arc<Sim>,
     me: usize,
@@ -444,7 +445,8 @@ pub(crate) async fn dial(
 /// Receives parcels from a connection, applies the link's faults, and delivers them to the process.
 async fn receive(sim: Arc<Sim>, me: usize, peer: usize, conn: ConnId, mut receiver: Receiver) {
     let inbox = &sim.machines[me].inbox;
-    // After a damaged length the reader waits for the rest of a frame, until the link times out.
+    // If a frame's length is corrupted, the reader waits for the rest of the frame until the link
+    // times out. The connection therefore counts as stalled.
     let mut damaged = None;
     while let Ok(payload) = receiver.recv().await {
         let parcel = payload.downcast::<Parcel>().expect("only parcels travel between machines");
@@ -489,7 +491,7 @@ fn tame_delay(net: &Net, link: Link) -> Option<Duration> {
     Some(delay)
 }
 
-/// True when it has flipped a bit.
+/// Flips a bit of the parcel with the link's probability of corruption. Returns true if it did.
 fn corrupt(net: &Net, link: Link, parcel: &mut Parcel) -> bool {
     if link.corruption == 0 {
         return false;
@@ -566,7 +568,7 @@ pub fn nanos(duration: Duration) -> Nanos {
     Nanos::try_from(duration.as_nanos()).expect("runs are short")
 }
 
-/// Waits for a moment of true time, to the nanosecond.
+/// Schedules a wake-up of the task at true time `at`, to the nanosecond.
 pub(crate) fn arm(time: &TimeHandle, at: Nanos, cx: &mut Context<'_>) {
     let now = time.elapsed();
     let deadline = time.now_instant() + Duration::from_nanos(at).saturating_sub(now);

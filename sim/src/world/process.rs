@@ -40,7 +40,7 @@ use crate::world::trace::{Brief, What};
 use crate::world::wal::{WalResponse, recover_disk, settle_disk};
 use crate::world::{Sim, member_id, net};
 
-/// A node in its world.
+/// A node, together with its simulated world and its checkers.
 struct Process {
     node: Node,
     worker: Option<Worker<SimStore>>,
@@ -53,7 +53,7 @@ struct Process {
     armed: Nanos,
     requests: u64,
     traffic: Traffic,
-    /// Since when it leads a group of which it can reach another replica.
+    /// Since when the node has led some group in which it has a link to another voter.
     leads_since: Option<Nanos>,
     /// The failure detector's counters and the version of the live members when the view was last
     /// checked.
@@ -63,8 +63,9 @@ struct Process {
     scratch: Scratch,
 }
 
-/// Datagrams received and sent, the version of the view, the own incarnation; the version of the
-/// members alive.
+/// A summary that changes whenever the view may have changed. The first element comes from gossip:
+/// datagrams received, datagrams sent, the view's version and the node's own incarnation. The
+/// second is the version of the set of live members.
 type Viewed = (Option<(u64, u64, u64, Incarnation)>, u64);
 
 /// Buffers used again in each turn.
@@ -222,7 +223,7 @@ impl Process {
         })
     }
 
-    /// Turn after turn, until the node halts.
+    /// Runs turns until the node halts.
     async fn live(mut self) -> Halt {
         self.turn();
         loop {
@@ -234,7 +235,7 @@ impl Process {
         }
     }
 
-    /// Ready when there is something to do now.
+    /// Returns `Ready` when an input is queued or a deadline has passed.
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let sim = &self.world.sim;
         match sim.machines[self.world.me].inbox.look(cx.waker()) {
@@ -309,7 +310,7 @@ impl Process {
         });
     }
 
-    /// Handles core's request effects.
+    /// Handles core's effects for requests between nodes.
     fn on_effects(&mut self, now: ring_core::time::Now) {
         let sim = Arc::clone(&self.world.sim);
         for effect in std::mem::take(&mut self.world.effects) {
@@ -335,7 +336,8 @@ impl Process {
         self.plan_request_tasks();
     }
 
-    /// The end of a log that holds the last entry of a snapshot which its store has installed.
+    /// If the input reports an installed snapshot and the Raft log holds the snapshot's last entry,
+    /// returns the group and the log's last index.
     fn end_behind_snapshot(&self, input: &Input) -> Option<(GroupId, LogIndex)> {
         let Input::Store(StoreDone::Installed { state, .. }) = input else { return None };
         let log = self.node.view().group(state.group)?.raft().log();
@@ -343,8 +345,8 @@ impl Process {
         holds.then(|| (state.group, log.last_index()))
     }
 
-    /// Checks that such a log keeps the entries after the snapshot: they were accepted and may be
-    /// committed (Raft, section 7).
+    /// Checks that the Raft log still reaches the index that `end_behind_snapshot` returned. The
+    /// entries after the snapshot were accepted and may be committed (Raft, section 7).
     fn watch_end(&self, end: Option<(GroupId, LogIndex)>) {
         let Some((group, end)) = end else { return };
         let log = self.node.view().group(group).map(|group| group.raft().log().last_index());
@@ -687,7 +689,8 @@ fn trace_done(done: &StoreDone) -> u64 {
     }
 }
 
-/// The number of ticks without a leader's heartbeat that indicates a bug rather than clock drift.
+/// The longest silence of a leader, in heartbeat intervals, that clock drift can explain. A longer
+/// one is a bug.
 const HEARTBEATS_LOST_MAX: u64 = 3;
 
 /// True when a member that stopped for this reason may be started again on the same directory.

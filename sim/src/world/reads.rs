@@ -25,7 +25,7 @@ impl StoreReads {
         Self { applied: applied.collect(), ..Self::default() }
     }
 
-    /// These tasks are about to be carried out.
+    /// Records the reads among the tasks that the store is about to run.
     pub(crate) fn on_tasks(&mut self, tasks: &[StoreTask]) {
         for task in tasks {
             if let StoreTask::Read { read, group, query, .. } = task

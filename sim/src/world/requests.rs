@@ -32,7 +32,7 @@ mod streams;
 use owners::Owners;
 use streams::Ends;
 
-/// The requests of one process, and those that it handles.
+/// The requests that one process sends and handles.
 #[derive(Debug)]
 pub(crate) struct Traffic {
     rng: Rng,
@@ -49,7 +49,7 @@ pub(crate) struct Traffic {
     /// are.
     early: Vec<(ConnId, Box<Ask>)>,
     owners: Owners,
-    /// Connections carry as much as large bodies and streams need.
+    /// Whether connections have enough capacity for large bodies and streams.
     wide: bool,
 }
 
@@ -70,7 +70,7 @@ pub(crate) enum RequestTask {
     Leave(StreamId, Half),
 }
 
-/// A request of this process.
+/// An open request that this process sent.
 #[derive(Clone, Copy, Debug)]
 struct Open {
     number: u64,
@@ -101,7 +101,8 @@ enum Conduct {
 
 /// The longest delay of a prompt handler, in milliseconds.
 const PROMPT: u64 = 30;
-/// The number, how it is to be handled, after how long.
+/// The length of a body's header: the request number, the code of the `Conduct`, and the handler's
+/// delay.
 const HEAD: usize = 8 + 1 + 8;
 
 impl Conduct {
@@ -264,7 +265,7 @@ impl Traffic {
         }
     }
 
-    /// This process's ends of streams that begin, the first of which has this index.
+    /// Opens this process's ends of new streams. The streams are numbered from `first`.
     fn open_ends(
         &mut self,
         sim: &Sim,
@@ -304,8 +305,8 @@ impl Traffic {
         }
     }
 
-    /// Checks again, around a change of the node's state, whether it is responsible for the early
-    /// requests.
+    /// Records for which requests in `early` the node is responsible now. It runs before and after
+    /// each input, since any input may change that.
     pub(crate) fn check_early(&mut self, node: &Node) {
         for (_, ask) in &self.early {
             if is_responsible(node, &ask.target) {
@@ -403,7 +404,7 @@ impl Traffic {
         sim.oracle(|oracle| oracle.on_outcome(number, outcome, sim.now()));
     }
 
-    /// Answers a request that it handles, unless it is over.
+    /// Responds to a request that this process handles, unless the request has already ended.
     fn answer(&mut self, sim: &Sim, me: usize, node: &mut Node, handle: HandleId) {
         let Some(handling) = self.handling.remove(&handle) else { return };
         let Handling { number, attempt, streams, .. } = handling;
@@ -437,7 +438,7 @@ impl Traffic {
         }
     }
 
-    /// After a turn nothing is overdue, here or there.
+    /// Checks after a turn that no request, sent or handled, is open past its deadline.
     pub(crate) fn check(&mut self, sim: &Sim, me: usize, node: &Node, now: Instant) {
         self.responsible.clear();
         self.early.retain(|(conn, _)| node.view().is_pending(*conn));
@@ -456,7 +457,7 @@ impl Traffic {
     }
 }
 
-/// The number of a request that goes on a connection, and as which attempt.
+/// Returns the number and attempt of the request that a message carries, if any.
 pub(crate) fn sent(message: &Message) -> Option<(u64, u32)> {
     let Message::Request { part: Part::Ask(ask), .. } = message else { return None };
     Some((number_of(&ask.body), ask.attempt))

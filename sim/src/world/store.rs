@@ -1,10 +1,11 @@
 //! The ordered store of one member. It is in memory, with exactly the durability that core's
 //! contract requires.
 //!
-//! Batches since the last sync can be undone from the end: a power cut keeps a random prefix of
-//! them that ends with a whole batch. A process crash does the same, since `write` need not have
-//! reached the operating system. An asynchronous sync completes some time after it begins; until
-//! then a power cut may undo the batches that it covers.
+//! A batch is *whole* if the state after it is consistent, so that a crash may expose it. Batches
+//! since the last sync can be undone from the end: a power cut keeps a random prefix of them that
+//! ends with a whole batch. A process crash does the same, since `write` need not have reached the
+//! operating system. An asynchronous sync completes some time after it begins; until then a power
+//! cut may undo the batches that it covers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
@@ -29,7 +30,7 @@ pub struct SimStore {
 #[derive(Clone, Debug)]
 pub struct SimSnapshot {
     map: Arc<Map>,
-    /// Lets its store count it.
+    /// Lets the store count its live snapshots through the weak count.
     _store: Weak<Mutex<Content>>,
 }
 
@@ -38,10 +39,10 @@ struct Content {
     map: Arc<Map>,
     /// The batches since the last sync, oldest first.
     unsynced: Vec<Undo>,
-    /// The number of batches written. It seeds the choice of when a whole batch is wanted.
+    /// The number of batches written. It seeds the random result of `wants_whole`.
     written: u64,
     syncing: VecDeque<Syncing>,
-    /// Syncs begun, and the last of them that is done.
+    /// The numbers of the last sync begun and, in `done`, of the last sync completed.
     begun: SyncNumber,
     done: SyncNumber,
     write_fails: bool,
@@ -55,7 +56,7 @@ struct Content {
 struct Undo {
     /// The values that the batch replaced.
     replaced: Vec<(Bytes, Option<Bytes>)>,
-    /// Whether it was a whole one.
+    /// Whether the batch is whole.
     whole: bool,
 }
 
@@ -108,13 +109,14 @@ impl SimStore {
         *lock(&self.content) = Content::default();
     }
 
-    /// A copy, for a disk that is rolled back to it later.
+    /// An independent copy, to which the store can be rolled back later.
     #[must_use]
     pub fn copy(&self) -> Self {
         Self { content: Arc::new(Mutex::new(lock(&self.content).clone())) }
     }
 
-    /// Puts an earlier state in place of this one, durable and whole.
+    /// Replaces the content with an earlier state, up to its last whole batch. All of it is
+    /// durable.
     pub fn roll_back(&self, earlier: &Self) {
         let mut content = lock(&earlier.content).clone();
         content.drop_loose();
@@ -150,7 +152,7 @@ impl SimStore {
         lock(&self.content).syncs
     }
 
-    /// How many of its snapshots are kept.
+    /// The number of live snapshots of the store.
     pub(crate) fn snapshots(&self) -> usize {
         Arc::weak_count(&self.content)
     }
@@ -184,7 +186,7 @@ impl Content {
         self.undo_after(end);
     }
 
-    /// A sync covers whole states only.
+    /// Asserts that the last batch is whole, which a sync requires.
     fn expect_whole(&self) {
         let whole = self.unsynced.last().is_none_or(|batch| batch.whole);
         assert!(whole, "a sync follows a whole batch");
@@ -400,7 +402,8 @@ mod tests {
         assert!(seen[1..].iter().all(|n| *n > 3), "{seen:?}");
     }
 
-    /// A sync that was begun covers what was written before it, and only once it is done.
+    /// An asynchronous sync covers the batches written before it began, but only once it has
+    /// completed.
     #[test]
     fn a_pending_sync_guarantees_nothing() {
         let keys = ["a", "b", "c", "d", "e", "f"];

@@ -14,7 +14,7 @@ use ring_core::wire::Message;
 
 use crate::world::clock::Nanos;
 
-/// A running hash. Not for secrets; quick on long slices.
+/// A running hash. It is fast on long slices, and not cryptographic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hash64(u64);
 
@@ -42,7 +42,7 @@ impl Hash64 {
         self.mix(u64::from_le_bytes(last));
     }
 
-    /// The number.
+    /// The hash of everything mixed in so far.
     #[must_use]
     pub fn value(self) -> u64 {
         let mixed = self.0 ^ (self.0 >> 32);
@@ -70,18 +70,18 @@ pub struct Line {
 /// The content of a trace line.
 #[derive(Clone, Debug)]
 pub enum What {
-    /// A message came.
+    /// A message was received.
     Received(ConnId, Brief),
-    /// A message went out.
+    /// A message was sent.
     Sent(ConnId, Brief),
     /// The node emitted an event. It is formatted lazily, because that is expensive and few are
     /// shown.
     Event(Box<Event>),
-    /// Something rarer, in words.
+    /// Free text about a less frequent occurrence.
     Said(String),
 }
 
-/// The gist of a message, without its data.
+/// A summary of a message, without its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Brief {
     kind: &'static str,
@@ -121,7 +121,7 @@ impl Trace {
         self.hash.value()
     }
 
-    /// Keeps a line of a machine.
+    /// Adds a line to a machine's trace, dropping the oldest if the trace is full.
     pub fn line(&mut self, machine: usize, at: Nanos, what: What) {
         let line = Line { at, what };
         if self.aloud {
@@ -150,7 +150,7 @@ impl Trace {
 }
 
 impl Brief {
-    /// The gist of a message.
+    /// Summarizes a message.
     #[must_use]
     pub fn of(message: &Message) -> Self {
         let plain = |kind, group, a, b| Self { kind, group, term: Term(0), a, b };

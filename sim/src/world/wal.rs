@@ -30,13 +30,13 @@ pub(crate) struct WalWriter {
 
 /// A step of a round.
 pub(crate) enum WalEvent {
-    /// The batches that wait are written.
+    /// Write the queued batches.
     Write,
-    /// The sync ends.
+    /// The sync of the written batches completes.
     Synced {
         /// The file.
         name: String,
-        /// Whether the directory is synced too.
+        /// Whether the file is new, so that the directory is synced too.
         new: bool,
         mark: Mark,
         upto: LogSeq,
@@ -55,7 +55,7 @@ impl WalWriter {
         self.queue.push_back(batch);
     }
 
-    /// Removes the files of all segments before this one.
+    /// Removes the files of all segments before `below`.
     pub(crate) fn discard(disk: &mut Disk, below: SegmentId) {
         let old: Vec<String> = disk
             .names()
@@ -97,7 +97,7 @@ impl WalWriter {
 }
 
 impl SimWorld {
-    /// Begins a round if none is under way and something waits.
+    /// Begins a round if batches are queued and no round is running.
     pub(crate) fn start_wal(&mut self) {
         if self.log.busy || self.log.failed || self.log.queue.is_empty() {
             return;
@@ -110,7 +110,7 @@ impl SimWorld {
         self.at(self.now + wait, Due::Log(WalEvent::Write));
     }
 
-    /// A step of a round is due.
+    /// Runs a step of the current round.
     pub(crate) fn on_wal(&mut self, event: WalEvent) -> WalResponse {
         let sim = std::sync::Arc::clone(&self.sim);
         let disk = &mut *lock(&sim.machines[self.me].disk);
@@ -142,7 +142,8 @@ impl SimWorld {
         }
     }
 
-    /// Now and then recovers a copy of the disk, as a power cut at this moment would leave it.
+    /// For a random sample of acknowledgements, recovers a copy of the disk as a power cut would
+    /// leave it now. The oracle checks the result.
     pub(crate) fn sample_acknowledgement(&mut self) {
         let every = self.sim.pace.promise_sample;
         if every == 0 || !self.rng.chance(1, every) {

@@ -9,7 +9,7 @@ use serde_json::{Map, Value as Json, json};
 use super::{Done, Event, History, Key, Op, Phase, ProcessId, Value, What};
 
 impl History {
-    /// Writes it as JSON lines, `meta` first.
+    /// Writes the history as JSON lines, `meta` first.
     ///
     /// # Errors
     /// Writing to `out` fails.
@@ -35,7 +35,7 @@ impl History {
     /// Reads JSON lines. Operations of workloads other than `kv` are kept as they are.
     ///
     /// # Errors
-    /// A line that cannot be read, is not of the format, or breaks the order of a process.
+    /// A line cannot be read, is malformed, or is out of order for its process.
     pub fn read(lines: impl BufRead) -> Result<Self, ReadError> {
         let mut history = Self::default();
         let mut reader = Reader::default();

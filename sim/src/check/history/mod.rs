@@ -2,8 +2,8 @@
 //! lines ([`History::write`], [`History::read`]).
 //!
 //! `ok` means that an operation took effect, `fail` that it did not and never will, and `info` that
-//! the outcome is unknown: it may take effect now, later or never. A process runs one operation at
-//! a time, and its number is retired after an `info`.
+//! the outcome is unknown: it may take effect now, later or never. A *process* is a logical client.
+//! It runs one operation at a time, and its number is retired after an `info`.
 //!
 //! Besides the common fields of the format, events of the workload `kv` carry the revisions that
 //! the store reported. These make the checkers stricter, and other tools may ignore them:
@@ -33,15 +33,15 @@ pub use json::ReadError;
 /// A whole run as its clients saw it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct History {
-    /// The fields of the `meta` line: seed, build, options, and what checkers need.
+    /// The fields of the `meta` line: seed, build, options, and parameters for the checkers.
     pub meta: Map<String, Json>,
-    /// In the recorder's order; `index` rises strictly.
+    /// The events in the recorder's order; `index` increases strictly.
     pub events: Vec<Event>,
 }
 
 impl History {
-    /// The operations: each invoke with its completion, in order of invocation. What is still open
-    /// counts as `info`.
+    /// The operations: each invoke with its completion, in order of invocation. An operation that
+    /// is still open counts as `info`.
     #[must_use]
     pub fn operations(&self) -> Vec<Operation<'_>> {
         let mut operations = Vec::with_capacity(self.events.len() / 2);
@@ -101,7 +101,8 @@ impl Recorder {
         next
     }
 
-    /// A client is about to ask. Asserts that the process has nothing open and is not retired.
+    /// Records the invocation of an operation. Asserts that the process has no open operation and
+    /// is not retired.
     pub fn invoke(&self, time: u64, process: ProcessId, node: Option<u64>, op: Op) {
         let mut inner = self.lock();
         inner.step(process, ProcessState::Idle, ProcessState::Busy(node));
@@ -228,18 +229,18 @@ impl fmt::Display for ProcessId {
 /// How the operations of a run ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Begun.
+    /// Invoked.
     pub invoked: u64,
-    /// Happened.
+    /// Took effect.
     pub ok: u64,
-    /// Did not happen.
+    /// Did not take effect.
     pub fail: u64,
-    /// Unknown.
+    /// The outcome is unknown.
     pub info: u64,
 }
 
 impl Counts {
-    /// Begun and not ended.
+    /// The number of operations that were invoked and have not ended.
     #[must_use]
     pub fn open(&self) -> u64 {
         self.invoked - self.ok - self.fail - self.info
@@ -249,7 +250,7 @@ impl Counts {
 /// One line of a history.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Event {
-    /// The recorder's order.
+    /// The event's position in the recorder's order.
     pub index: u64,
     /// Nanoseconds of true time.
     pub time: u64,
@@ -260,11 +261,11 @@ pub struct Event {
 /// The content of an event.
 #[derive(Clone, Debug, PartialEq)]
 pub enum What {
-    /// A client asked or was answered.
+    /// A client invoked an operation, or the operation completed.
     Client {
         /// The client.
         process: ProcessId,
-        /// The node that was asked.
+        /// The node that was called.
         node: Option<u64>,
         /// The invocation or the completion.
         phase: Phase,
@@ -273,26 +274,26 @@ pub enum What {
     Fault {
         /// Its kind: crash, partition, disk, clock, ...
         name: String,
-        /// More about it.
+        /// The details of the fault.
         fields: Map<String, Json>,
     },
 }
 
-/// Part of an operation.
+/// The invocation or the completion of an operation.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Phase {
-    /// Begun.
+    /// Invoked.
     Invoke(Op),
-    /// Happened.
+    /// Took effect.
     Ok(Done),
     /// Certainly did not happen and never will.
     Fail {
-        /// A word for reports.
+        /// A short description of the error, for reports.
         error: String,
     },
-    /// Unknown.
+    /// The outcome is unknown.
     Info {
-        /// A word for reports.
+        /// A short description of the error, for reports.
         error: String,
     },
 }
@@ -311,7 +312,7 @@ pub enum Op {
     Get {
         /// The key.
         key: Key,
-        /// It may be stale.
+        /// Whether the read is local, and so may be stale.
         local: bool,
     },
     /// Remove a key.
@@ -339,20 +340,21 @@ pub enum Op {
     },
     /// Several changes of one partition at once; later ones win.
     Batch {
-        /// Keys with their new value; none: removed.
+        /// The keys with their new values; `None` removes a key.
         changes: Vec<(Key, Option<Value>)>,
     },
     /// Read a range of one partition.
     Scan {
-        /// First key (inclusive); with an empty name after the `/`: the beginning of the partition.
+        /// The first key (inclusive). An empty name after the `/` denotes the beginning of the
+        /// partition.
         from: Key,
-        /// End (exclusive); none: the end of the partition.
+        /// The end of the range (exclusive); `None` for the end of the partition.
         to: Option<Key>,
         /// The maximum number of items.
         limit: u64,
-        /// Begin at the end.
+        /// Whether the scan runs backwards from the end of the range.
         reverse: bool,
-        /// It may be stale.
+        /// Whether the read is local, and so may be stale.
         local: bool,
     },
     /// An operation of another workload, kept as it stands in the file.
@@ -385,18 +387,18 @@ pub enum Done {
     },
     /// Compare-and-set, by value or revision.
     Compared {
-        /// Whether it took place.
+        /// Whether the comparison succeeded and the change was made.
         swapped: bool,
-        /// The key's revision now; 0: absent.
+        /// The key's revision after the operation; 0 if the key is absent.
         revision: Option<u64>,
     },
-    /// Get.
+    /// Get: the value and its revision, or `None` if the key is absent.
     Value(Option<(Value, Option<u64>)>),
     /// Scan.
     Page {
-        /// In the order asked for.
+        /// The keys with their values and revisions, in the requested order.
         items: Vec<(Key, Value, Option<u64>)>,
-        /// It ended before the range did.
+        /// Whether more items follow in the range.
         more: bool,
         /// Revision of the snapshot.
         revision: Option<u64>,
@@ -472,16 +474,16 @@ impl fmt::Display for Value {
     }
 }
 
-/// An operation from end to end.
+/// An operation with its invocation and its outcome.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Operation<'h> {
     /// The client.
     pub process: ProcessId,
-    /// The node that was asked.
+    /// The node that was called.
     pub node: Option<u64>,
     /// Index of the invoke.
     pub invoked: u64,
-    /// Index of the completion; none: still open at the end of the history.
+    /// Index of the completion; `None` if the operation is still open at the end of the history.
     pub completed: Option<u64>,
     /// The operation.
     pub op: &'h Op,
@@ -492,11 +494,11 @@ pub struct Operation<'h> {
 /// The outcome of an operation.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Outcome<'h> {
-    /// Happened.
+    /// Took effect.
     Ok(&'h Done),
     /// Did not happen and never will.
     Fail,
-    /// Unknown.
+    /// The outcome is unknown.
     Info,
 }
 

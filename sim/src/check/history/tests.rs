@@ -47,7 +47,7 @@ fn sample() -> Recorder {
     recorder
 }
 
-/// What was written is read back equal, and counted.
+/// A history is read back from its file unchanged, and its operations are counted.
 #[test]
 fn histories_survive_a_file() {
     let recorder = sample();
@@ -63,7 +63,7 @@ fn histories_survive_a_file() {
     assert_eq!(history.operations().len(), 9);
 }
 
-/// The lines are those of the format.
+/// The written lines match the history format exactly.
 #[test]
 fn lines_are_of_the_format() {
     let mut file = Vec::new();

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::tasks::{ABSENT, Names, Task, UNSEEN, Want};
 
-/// A value that an operation with an unknown outcome wrote and no read saw.
+/// A placeholder for any value that no read saw, written by an operation with an unknown outcome.
 const SOME_VALUE: u32 = u32::MAX;
 
 /// Operations that cannot all be true.
@@ -14,7 +14,7 @@ const SOME_VALUE: u32 = u32::MAX;
 pub(super) struct Conflict {
     /// A description of the conflict.
     pub(super) what: String,
-    /// The tasks' operations.
+    /// The indexes of the operations involved.
     pub(super) operations: Vec<usize>,
 }
 
@@ -66,7 +66,7 @@ impl<'a> Deduction<'a> {
         }
     }
 
-    /// Every value that was seen was written, or may have been.
+    /// Checks that every value that was seen was written, or may have been.
     fn know_values(&self) -> Result<(), Conflict> {
         for (at, task) in self.tasks.iter().enumerate() {
             for &(key, want) in &task.wants {
@@ -117,7 +117,7 @@ impl<'a> Deduction<'a> {
         Ok(())
     }
 
-    /// No two writes of a partition share a revision.
+    /// Records the write that owns each revision, and checks that no two writes share one.
     fn own_revisions(&mut self) -> Result<(), Conflict> {
         for at in 0..self.tasks.len() {
             self.own(at)?;

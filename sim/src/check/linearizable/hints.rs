@@ -1,4 +1,4 @@
-//! A second attempt at a history whose search is exhausted.
+//! A second attempt to check a history whose search has exceeded its budget.
 //!
 //! The search grows with the number of writes whose outcome is unknown. Each value is written once,
 //! so the committed entries show whether such a write took effect, and at which revision. The
@@ -8,7 +8,7 @@
 use super::{Linearizable, Verdict};
 use crate::check::history::{Done, Key, Op, Operation, Outcome, Value};
 
-/// The revision at which a key was set to a value. None: it never was.
+/// Looks up the revision at which a key was set to a value; `None` if it never was.
 pub type Committed<'a> = &'a dyn Fn(&Key, &Value) -> Option<u64>;
 
 impl Linearizable {
@@ -32,7 +32,8 @@ impl Linearizable {
     }
 }
 
-/// The answer that an unknown write would have got, if it took effect. None: there is no hint.
+/// The hint for a write with an unknown outcome: `Some(Some(response))` if it took effect,
+/// `Some(None)` if it did not, and `None` if there is no hint.
 fn hint(operation: &Operation<'_>, committed: Committed<'_>) -> Option<Option<Done>> {
     if operation.outcome != Outcome::Info {
         return None;

@@ -3,10 +3,12 @@
 //!
 //! Linearizability is local (Herlihy and Wing, 1990, theorem 1), so each partition is checked
 //! separately, as are keys that no batch or scan connects. [`deduce`] finds facts that hold in
-//! every order, mainly which unknown writes took effect and the order of revisions; [`search`]
-//! looks for an order. A violation is then reduced to the shortest illegal prefix (prefixes of
-//! legal histories are legal), to one or two keys, and to few operations (a history stays legal
-//! when reads and the responses to writes are dropped).
+//! every order, mainly the order of revisions and which *unknown writes* (those with an unknown
+//! outcome) took effect. [`search`] looks for an order.
+//!
+//! A violation is then reduced to the shortest illegal prefix, to one or two keys, and to few
+//! operations. This is sound because a legal history stays legal when it is cut to a prefix, or
+//! when reads and the responses to writes are dropped.
 //!
 //! # What an order must explain
 //! The checker covers values, absence, results of compare-and-set, scans as one snapshot, and
@@ -121,7 +123,7 @@ pub(super) fn partitions(history: &History) -> BTreeMap<String, Vec<Operation<'_
     partitions
 }
 
-/// A key of the partition that an operation concerns; none if it is not to be linearizable.
+/// A key in the operation's partition; `None` if the operation need not be linearizable.
 fn home(op: &Op) -> Option<&Key> {
     match op {
         Op::Get { local: true, .. } | Op::Scan { local: true, .. } | Op::Other { .. } => None,
@@ -237,7 +239,7 @@ impl Case<'_, '_> {
         what
     }
 
-    /// Looks for a smaller history that is wrong as well.
+    /// Looks for a smaller history that still has a violation.
     fn reduce(&mut self, beliefs: &mut Vec<Belief>, mut broken: Broken) -> Broken {
         if broken.plain {
             return broken;
@@ -268,7 +270,8 @@ impl Case<'_, '_> {
             chunk /= 2;
         }
         if tries < TRIES_MAX && !broken.plain {
-            // Every operation that is still believed is needed, if only to constrain the others.
+            // Every operation that the reduction has kept is needed, if only to constrain the
+            // others.
             for (at, operation) in self.operations.iter().enumerate() {
                 let answered = matches!(operation.outcome, Outcome::Ok(_));
                 if answered && beliefs[at] == Belief::Whole {
@@ -279,7 +282,7 @@ impl Case<'_, '_> {
         broken
     }
 
-    /// The shortest prefix that is wrong.
+    /// Reduces the violation to the shortest illegal prefix of the history.
     fn shorten(&mut self, beliefs: &mut Vec<Belief>, broken: &mut Broken) {
         let mut ends: Vec<u64> = self.operations.iter().filter_map(|o| o.completed).collect();
         ends.sort_unstable();
@@ -344,8 +347,8 @@ impl Case<'_, '_> {
     }
 }
 
-/// Groups of keys that some task ties together. Revisions tie all keys that have them: they rise
-/// along the order.
+/// The groups of keys that tasks connect. All keys with known revisions form one group, because
+/// revisions must increase along the order.
 fn components(tasks: &[Task], keys: usize) -> Vec<Vec<usize>> {
     let mut parent: Vec<usize> = (0..keys).collect();
     fn root(parent: &mut [usize], mut key: usize) -> usize {

@@ -2,16 +2,16 @@
 //! objects" (1993), with Lowe's cache of dead configurations ("Testing for linearizability", 2017).
 //! It uses four reductions, each of which leaves a legal order if there is one:
 //!
-//! 1. A read that fits now is placed now: it changes nothing, and placing it only widens what may
-//!    come next.
+//! 1. A read that fits the current state is placed at once. It changes nothing, and placing it only
+//!    allows more operations to come next.
 //! 2. Writes whose revision is known are placed in the order of revisions.
-//! 3. A write without a known outcome is placed only right before an operation that depends on it.
-//!    (Any legal order can be brought into this form: such a write has no deadline, so it can move
-//!    towards the end until the next operation that looks at its key; if that one overwrites the
-//!    key unseen, the write can be left out.) Writes of several keys are exempt: they are tried
-//!    everywhere, last.
-//! 4. A dead configuration also rules out those with the same writes and state, no more reads
-//!    placed and no fewer unknown writes spent.
+//! 3. An *unknown write* (one without a known outcome) is placed only right before an operation
+//!    that depends on it. Any legal order can be brought into this form: such a write has no
+//!    deadline, so it can move towards the end until the next operation on its key. If that
+//!    operation overwrites the key without reading it, the write can be left out. Writes of several
+//!    keys are exempt: they are tried at every position, after all other choices.
+//! 4. A *dead* configuration (one from which no legal order continues) also rules out those with
+//!    the same writes and state, no more reads placed and no fewer unknown writes used.
 
 use std::collections::HashMap;
 
@@ -22,7 +22,7 @@ use super::tasks::{ABSENT, NEVER, Task, UNSEEN, Want};
 pub(super) enum Found {
     /// A legal order exists.
     Order,
-    /// None exists.
+    /// No legal order exists.
     Stuck(Stuck),
     /// The budget is spent.
     Exhausted,
@@ -35,7 +35,7 @@ pub(super) struct Stuck {
     pub(super) placed: usize,
     /// The task that has to come next and cannot.
     pub(super) blocked: Option<usize>,
-    /// The values of the keys that it looks at, at that point.
+    /// The values, at that point, of the keys whose preconditions the blocked task fails.
     pub(super) state: Vec<(usize, u32)>,
 }
 
@@ -60,14 +60,15 @@ struct Search<'t> {
     order: Vec<usize>,
     /// Everything in `order` before this is placed.
     low: usize,
-    /// Tasks with a known revision, in its order, and how many are placed.
+    /// The tasks with a known revision, sorted by revision. `rank` counts those placed.
     ranked: Vec<usize>,
     rank: usize,
-    /// Unknown writes of one key, by key, and of several keys; by invocation.
+    /// The unknown writes of one key, indexed by key. `several` has those of several keys. Both are
+    /// sorted by invocation.
     single: Vec<Vec<usize>>,
     several: Vec<usize>,
     state: Vec<Cell>,
-    /// Keys whose last write is unknown and not yet looked at (reduction 3).
+    /// Keys whose last write is an unknown write that no operation has read yet (reduction 3).
     dirty: Vec<usize>,
     placed: Bits,
     placed_count: usize,
@@ -211,8 +212,8 @@ impl<'t> Search<'t> {
         }
     }
 
-    /// Nothing that was invoked after this can come next: an operation that is not placed had ended
-    /// by then.
+    /// The earliest deadline of a mandatory task that is not placed. No task invoked after it can
+    /// come next.
     fn limit(&self) -> u64 {
         let mut limit = NEVER;
         for &task in &self.order[self.low..] {
@@ -247,7 +248,7 @@ impl<'t> Search<'t> {
         self.note_stuck(limit);
         direct.retain(|&task| self.dirty.iter().all(|&key| self.looks_at(task, key)));
         let mut unknown = self.helpful(&blocked, limit);
-        // Those that fit nowhere else first.
+        // Try conditional writes first, since they fit at fewer positions.
         unknown.sort_by_key(|&task| self.tasks[task].wants.is_empty());
         if self.dirty.is_empty() {
             for &task in &self.several {
@@ -259,14 +260,15 @@ impl<'t> Search<'t> {
                 }
             }
         }
-        // Taken from the end: known writes first, those with the earliest deadline before others.
+        // Choices are taken from the end: known writes first, and among them the earliest deadline
+        // first.
         unknown.reverse();
         direct.sort_by_key(|&task| core::cmp::Reverse(self.tasks[task].deadline));
         unknown.append(&mut direct);
         unknown
     }
 
-    /// Unknown writes of one key that help an operation that does not fit now (reduction 3).
+    /// The unknown single-key writes that could make a blocked operation fit (reduction 3).
     fn helpful(&self, blocked: &[usize], limit: u64) -> Vec<usize> {
         let mut found: Vec<usize> = Vec::new();
         for &task in blocked {
@@ -493,7 +495,7 @@ fn len(at: usize) -> u64 {
     u64::try_from(at).expect("usize has 64 bits")
 }
 
-/// A number that depends on all bits of the three (the finalizer of SplitMix64).
+/// Hashes three numbers with the finalizer of SplitMix64.
 fn mix(a: u64, b: u64, c: u64) -> u64 {
     let mut x = 0;
     for part in [a, b, c] {

@@ -5,23 +5,23 @@ use std::collections::HashMap;
 
 use crate::check::history::{Done, Key, Op, Operation, Outcome, Value};
 
-/// Absent, as a value.
+/// The value number that denotes an absent key.
 pub(super) const ABSENT: u32 = 0;
 /// A revision that no operation saw.
 pub(super) const UNSEEN: u64 = 0;
-/// The end of time: an operation without an answer.
+/// The deadline of an operation without a response.
 pub(super) const NEVER: u64 = u64::MAX;
 
-/// One operation.
+/// One operation, as the search sees it.
 #[derive(Clone, Debug)]
 pub(super) struct Task {
-    /// Where the operation stands in the list of operations.
+    /// The operation's index in the list of operations.
     pub(super) operation: usize,
-    /// Cannot take effect before this event...
+    /// The event before which the operation cannot take effect.
     pub(super) invoked: u64,
-    /// ... nor after this one.
+    /// The event after which the operation cannot take effect.
     pub(super) deadline: u64,
-    /// It did take effect.
+    /// The operation is known to have taken effect, so every legal order includes it.
     pub(super) mandatory: bool,
     /// The preconditions.
     pub(super) wants: Vec<(usize, Want)>,
@@ -46,11 +46,12 @@ pub(super) enum Want {
     Revision(u64),
     /// Not the value that this revision wrote.
     NotRevision(u64),
-    /// A value whose revision no operation is known to have had.
+    /// A value written by an operation whose revision is not known.
     Unseen,
 }
 
-/// How much of an operation to believe; less than all of it never makes a good history bad.
+/// How much of an operation's record the check uses. Using less never makes a legal history
+/// illegal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Belief {
     /// As recorded.
@@ -62,7 +63,7 @@ pub(super) enum Belief {
     Nothing,
 }
 
-/// Names of a partition's keys and values.
+/// The numbering of a partition's keys and values.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     keys: HashMap<Key, usize>,
@@ -269,7 +270,7 @@ impl Names {
 fn see(task: &mut Task, key: usize, value: u32, revision: Option<u64>) {
     task.wants.push((key, Want::Is(value)));
     task.wants.extend(revision.map(|revision| match revision {
-        // No value has revision 0: it says that the key is absent.
+        // No value has revision 0, so that revision means that the key is absent.
         0 => (key, Want::Is(ABSENT)),
         revision => (key, Want::Revision(revision)),
     }));

@@ -18,7 +18,7 @@ fn assert_legal(script: &Script) {
     assert!(verdict.is_ok(), "{verdict}");
 }
 
-/// The operations of the report, by their invokes.
+/// Asserts a violation whose report lists exactly the operations invoked at `events`.
 #[track_caller]
 fn assert_broken(script: &Script, events: &[u64]) {
     match verdict(script) {
@@ -27,7 +27,7 @@ fn assert_broken(script: &Script, events: &[u64]) {
     }
 }
 
-/// One process after the other: everything is as the last change left it.
+/// Operations that do not overlap are legal if each sees the state that the last change left.
 #[test]
 fn sequential_operations_are_legal() {
     let mut script = Script::new();
@@ -48,7 +48,7 @@ fn sequential_operations_are_legal() {
     assert_legal(&script);
 }
 
-/// A read that begins after a write ended does not see it.
+/// A read that begins after a write has ended, and misses it, is a violation.
 #[test]
 fn a_stale_read_is_found() {
     for revisions in [true, false] {
@@ -63,7 +63,7 @@ fn a_stale_read_is_found() {
     }
 }
 
-/// Two concurrent reads see two concurrent writes in opposite orders.
+/// Reads that see two concurrent writes in opposite orders are a violation.
 #[test]
 fn reads_that_disagree_about_the_order_are_found() {
     let mut script = Script::new();
@@ -104,7 +104,7 @@ fn a_lost_update_is_found() {
     assert_broken(&script, &[0, 2, 3]);
 }
 
-/// The same by revision.
+/// Two compare-and-sets that both replace the same revision are a violation.
 #[test]
 fn a_revision_that_is_replaced_twice_is_found() {
     let mut script = Script::new();
@@ -123,7 +123,7 @@ fn a_false_refusal_is_found() {
     assert_broken(&script, &[0, 2]);
 }
 
-/// A refused write takes effect.
+/// A write that was reported as failed must not take effect.
 #[test]
 fn a_refused_write_that_took_effect_is_found() {
     let mut script = Script::new();
@@ -150,7 +150,7 @@ fn an_unknown_write_may_take_effect_late() {
     assert!(verdict(&script).is_violation());
 }
 
-/// An unknown write takes effect twice.
+/// A write with an unknown outcome must not take effect twice.
 #[test]
 fn an_unknown_write_that_took_effect_twice_is_found() {
     let mut script = Script::new();
@@ -174,7 +174,7 @@ fn an_unknown_removal_is_spent_once() {
     assert!(verdict(&script).is_violation());
 }
 
-/// Chains of unknown operations.
+/// An operation with an unknown outcome may depend on the effect of another such operation.
 #[test]
 fn an_unknown_change_may_depend_on_another() {
     let mut script = Script::new();
@@ -189,7 +189,7 @@ fn an_unknown_change_may_depend_on_another() {
     assert!(verdict(&script).is_violation());
 }
 
-/// Half of a batch is seen.
+/// Seeing half of a batch is a violation.
 #[test]
 fn a_torn_batch_is_found() {
     for (rev_a, rev_b) in [(Some(3), Some(2)), (None, None)] {
@@ -239,7 +239,7 @@ fn a_scan_speaks_of_its_range_only() {
     }
 }
 
-/// A scan's snapshot is older than what it must contain.
+/// A scan's snapshot revision must not be older than its items.
 #[test]
 fn an_old_snapshot_is_found() {
     let mut script = Script::new();
@@ -249,7 +249,7 @@ fn an_old_snapshot_is_found() {
     assert!(verdict(&script).is_violation());
 }
 
-/// A later write gets a lower revision.
+/// A later write must not get a lower revision.
 #[test]
 fn a_falling_revision_is_found() {
     let mut script = Script::new();
@@ -263,7 +263,7 @@ fn a_falling_revision_is_found() {
     assert_broken(&script, &[0, 2]);
 }
 
-/// Revisions belong to one change, and a value to one revision.
+/// Each revision belongs to one change, and each value to one revision.
 #[test]
 fn revisions_are_unique() {
     let mut two = Script::new();
@@ -298,7 +298,7 @@ fn an_unseen_write_explains_a_refusal() {
     assert!(verdict(&script).is_violation());
 }
 
-/// A budget that is too small makes the verdict unknown, not good.
+/// A budget that is too small gives the verdict `Unknown`, never `Ok`.
 #[test]
 fn a_spent_budget_is_unknown() {
     let history = random::history(1, Shape::small());
@@ -327,7 +327,7 @@ fn hints_give_an_exhausted_search_its_verdict() {
     assert!(checker.check_with(&script.history(), Some(&committed)).is_violation());
 }
 
-/// Replaces one answer by another one that might have been.
+/// Replaces one response with a different, plausible one.
 fn mutate(history: &mut History, rng: &mut SplitMix) {
     let values: Vec<Value> = history
         .operations()
@@ -393,8 +393,8 @@ proptest! {
     }
 
     /// On tiny histories, legal or not, the verdict equals that of the brute-force checker. The one
-    /// exception is documented: revisions of otherwise unseen writes that a failed compare-and-set
-    /// saw.
+    /// exception is in the checker's documented limits: a failed compare-and-set saw the revision
+    /// of a write that no other operation saw.
     #[test]
     fn tiny_histories_agree_with_brute_force(seed in any::<u64>(), wrong in any::<bool>()) {
         for shape in shapes() {

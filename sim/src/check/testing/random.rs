@@ -1,5 +1,6 @@
-//! Histories that are legal by construction: operations that overlap at random take effect one by
-//! one on a model, each at some moment while it runs; unknown ones at any later moment, or never.
+//! Generates histories that are legal by construction. Operations overlap at random, and each takes
+//! effect on a model at some moment while it runs. An operation with an unknown outcome may take
+//! effect at any later moment, or never.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,9 +21,9 @@ pub(crate) struct Shape {
     pub(crate) fail_permille: u64,
     /// Responses include revisions.
     pub(crate) revisions: bool,
-    /// Batches and scans as well.
+    /// Whether batches and scans are generated.
     pub(crate) several: bool,
-    /// Compare-and-set by revision as well.
+    /// Whether compare-and-sets by revision are generated.
     pub(crate) by_revision: bool,
     /// Every key is read at the end.
     pub(crate) final_reads: bool,
@@ -94,7 +95,7 @@ struct Run {
     recorder: Recorder,
     idle: Vec<ProcessId>,
     flying: Vec<Flying>,
-    /// Unknown ones that have not taken effect.
+    /// Operations that ended with an unknown outcome and have not taken effect yet.
     limbo: Vec<Op>,
     state: BTreeMap<Key, (Value, u64)>,
     revision: u64,

@@ -35,7 +35,7 @@ fn swap(name: &str, old: &str, new: u64) -> Command<Bytes> {
     }
 }
 
-/// A session's command of this number, whose caller has all answers before `first`.
+/// Command `seq` of a session whose caller has received all replies before `first`.
 fn item(session: u64, seq: u64, first: u64, command: &Command<Bytes>) -> Item<Bytes> {
     let command = Bytes::from(postcard::to_allocvec(command).expect("it is plain data"));
     Item::Command { session: SessionId(session), seq: Seq(seq), first: Seq(first), command }
@@ -45,14 +45,14 @@ fn open() -> Item<Bytes> {
     Item::Open { member: MemberId(1), nonce: 1 }
 }
 
-/// An entry of these items at this many seconds of shard time.
+/// An entry with these items, stamped with `seconds` of shard time.
 fn entry(index: u64, seconds: u64, items: Vec<Item<Bytes>>) -> Entry {
     let payload = Payload { version: 1, stamp: seconds * SECOND, items };
     let data = Bytes::from(postcard::to_allocvec(&payload).expect("it is plain data"));
     Entry { index: LogIndex(index), term: Term(1), body: EntryBody::Data(data) }
 }
 
-/// a = 1 at revision 1, b = 2 at 2, a = 3 at 3, b removed at 4, c = 5 at 5.
+/// An oracle with five committed revisions: a = 1, b = 2, a = 3, b removed, c = 5.
 fn committed() -> Oracle {
     let mut oracle = Oracle::new(2);
     let commands = [put("a", 1), put("b", 2), swap("a", "1", 3), delete("b"), put("c", 5)];
@@ -140,14 +140,15 @@ fn each_false_answer_is_noticed() {
     let put = |name, value| Op::Put { key: key(name), value: Value::Number(value) };
     let swap = |old: u64| Op::Cas { key: key("a"), old: Some(old.into()), new: Some(3.into()) };
     let wrong = [
-        // A kind that answers something else.
+        // The response is of the wrong kind for the operation.
         (swap(1), Done::Written { revision: Some(3) }, 0),
         (put("a", 1), Done::Compared { swapped: true, revision: Some(1) }, 0),
-        // At another revision, never committed, before what was known.
+        // A write at the wrong revision, one never committed, and one that is not after the known
+        // revision.
         (put("a", 1), Done::Written { revision: Some(2) }, 0),
         (put("a", 8), Done::Written { revision: Some(1) }, 0),
         (put("a", 1), Done::Written { revision: Some(1) }, 1),
-        // Swapped though it was something else, and not swapped though it was as expected.
+        // A swap although the value differed, and no swap although it matched.
         (swap(2), Done::Compared { swapped: true, revision: Some(3) }, 0),
         (swap(3), Done::Compared { swapped: false, revision: Some(3) }, 3),
         (
@@ -160,8 +161,8 @@ fn each_false_answer_is_noticed() {
         (get("a", false), value(3, 2), 0),
         (get("a", false), Done::Value(None), 1),
         (get("b", false), value(2, 2), 4),
-        // Pages that are out of range, too long, in the wrong order, of two moments, too old, wrong
-        // about more.
+        // Pages that are out of range, too long, in the wrong order, a mix of two revisions, too
+        // old, wrong about `more`, or from a future revision.
         (scan(Some("b"), 9, false), page(&[("a", 3, 3), ("c", 5, 5)], false, 5), 0),
         (scan(None, 1, false), page(&[("a", 3, 3), ("c", 5, 5)], false, 5), 0),
         (scan(None, 9, true), page(&[("a", 3, 3), ("c", 5, 5)], false, 5), 0),
@@ -176,7 +177,8 @@ fn each_false_answer_is_noticed() {
     }
 }
 
-/// Revision 3 was acknowledged at 10 s, revision 5 at 20 s; what was read at 21 s is of revision 3.
+/// Revision 3 was acknowledged at 10 s and revision 5 at 20 s. A local read at 21 s returns
+/// revision 3, so it must not report an age of 0.
 #[test]
 fn a_local_read_is_not_older_than_it_says() {
     let old_page = page(&[("a", 3, 3), ("b", 2, 2)], false, 3);
@@ -244,7 +246,7 @@ fn no_call_fails_early_without_a_reason() {
 /// A reply is kept until its caller has it, and a session until it was idle for a minute.
 #[test]
 fn nothing_is_forgotten_early() {
-    // Command 3 comes again after command 5 has said that the answers before `first` have arrived.
+    // Command 3 is resent after command 6 has confirmed the replies before `first`.
     let again = |first: u64, seconds: u64, outcome: ItemOutcome| {
         let mut oracle = committed();
         oracle.apply_to_model(G, &entry(7, 1, vec![item(1, 6, first, &put("d", 6))]));
@@ -263,7 +265,7 @@ fn nothing_is_forgotten_early() {
     assert_eq!(again(3, 62, done), (false, 1));
 }
 
-/// Carried out a second time, in another session.
+/// A command that is applied a second time, in another session, is a violation.
 #[test]
 fn a_value_that_is_set_twice_is_noticed() {
     let mut oracle = committed();
@@ -305,7 +307,7 @@ fn an_uncommitted_table_is_noticed() {
     assert_eq!(oracle.violation().map(|violation| violation.check), Some("TABLE"));
 }
 
-/// A store is asked when it has applied entry 4, which is revision 3.
+/// A store's reads must match its applied index: here entry 4, which is revision 3.
 #[test]
 fn a_store_finds_what_it_has_applied() {
     let ask = |query: &Query, answer: &Answer| {

@@ -1,4 +1,6 @@
-//! The reference model of a shard's backups. A snapshot is modelled as an index.
+//! The reference model of a shard's backups. A backup first places a *hold*, which refuses the
+//! `Prepare` and `Decide` steps of transactions. It then *pins* a snapshot, which is modelled as a
+//! log index.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +14,10 @@ use crate::coverage::{CoveragePoint, Reached};
 pub(in crate::oracle) struct Backups {
     /// By id: the shard time at which each hold ends.
     holds: BTreeMap<u64, u64>,
-    /// The same for snapshots.
+    /// By id: the shard time at which each snapshot expires.
     snapshots: BTreeMap<u64, u64>,
-    /// By id: the entry that pinned it, and the last one after which it was still kept.
+    /// By id: the index of the entry that pinned the snapshot, and the last index at which the
+    /// snapshot still existed.
     pins: BTreeMap<u64, (u64, u64)>,
     /// Index and shard time of the entry that is being applied.
     index: u64,
@@ -37,7 +40,7 @@ impl Backups {
         self.pins.get(&id).map(|(at, _)| *at)
     }
 
-    /// An entry with data begins.
+    /// Begins an entry with data, and ends the expired holds and snapshots.
     pub(super) fn begin(&mut self, index: u64, stamp: u64) {
         (self.index, self.stamp) = (index, stamp);
         for (id, _) in self.ends().filter(|(_, until)| *until <= stamp).collect::<Vec<_>>() {
@@ -92,12 +95,13 @@ impl Backups {
         refuses
     }
 
-    /// Whether a replica that has applied an index may have a snapshot.
+    /// Whether a replica at applied index `applied` may have the snapshot of backup `id`.
     pub(super) fn is_kept(&self, id: u64, applied: u64) -> bool {
         self.pins.get(&id).is_some_and(|(first, last)| (*first..=*last).contains(&applied))
     }
 
-    /// Evicts a snapshot before a hold, choosing the one that would expire first.
+    /// At the limit of concurrent backups, evicts the snapshot that expires first. If there is no
+    /// snapshot, it evicts the hold that expires first.
     fn make_room(&mut self) {
         let is_full = self.holds.len() + self.snapshots.len() >= AT_ONCE;
         let among = if self.snapshots.is_empty() { &self.holds } else { &self.snapshots };
@@ -117,7 +121,7 @@ impl Backups {
 
 /// Nanoseconds of shard time for which a hold lasts.
 const HELD_FOR: u64 = 2_000_000_000;
-/// The same for a snapshot whose caller is silent.
+/// Nanoseconds of shard time for which a snapshot lasts without a renewal.
 const PINNED_FOR: u64 = 300_000_000_000;
 /// Maximum concurrent backups.
 const AT_ONCE: usize = 4;

@@ -8,7 +8,8 @@
 //! 2. A value is set once. All client values are distinct, so a repeated value means that a command
 //!    was applied twice.
 //! 3. A store's reads match the model at the store's applied index.
-//! 4. Neither shard time nor the version of entries ever falls along a log.
+//! 4. Neither shard time (the timestamp in the entries) nor the entries' format version ever
+//!    decreases along a log.
 
 use std::collections::BTreeMap;
 
@@ -53,13 +54,13 @@ pub(super) struct Shard {
     outcomes: Vec<Vec<Due>>,
     /// Shard time after each entry.
     stamps: Vec<u64>,
-    /// The numbers of participants and decisions after each entry.
+    /// The numbers of prepared participants and of kept transaction decisions after each entry.
     open: Vec<(u64, u64)>,
     version: u8,
-    /// In the order in which they were opened.
+    /// The client sessions, in the order in which they were opened.
     sessions: Vec<Session>,
     content: Content,
-    /// Commands that were done and came again after their session was forgotten.
+    /// The number of applied commands that were resent after their session had expired.
     pub(super) strays: u64,
 }
 
@@ -79,7 +80,7 @@ struct Content {
 /// partition names first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum End {
-    /// With the lease of this token.
+    /// When the lease with this token ends.
     With(Token),
     /// At this shard time.
     At(u64),
@@ -109,7 +110,7 @@ struct Session {
 #[derive(Debug)]
 struct Due {
     outcome: ItemOutcome,
-    /// Its caller has the reply already, so that it may be forgotten.
+    /// The caller has already received the reply, so the shard may forget it.
     is_old: bool,
 }
 
@@ -135,7 +136,7 @@ impl Shard {
         &self.content.backups
     }
 
-    /// The steps of transactions since the last call.
+    /// Takes the transaction steps applied since the last call of this method.
     pub(super) fn take_steps(&mut self) -> Vec<Step> {
         std::mem::take(&mut self.content.parts.steps)
     }
@@ -159,7 +160,7 @@ impl Shard {
         place.map_or(0, |place| self.revisions.get(place).copied().unwrap_or(self.revision()))
     }
 
-    /// The next entry is committed.
+    /// Applies the next committed entry.
     pub(super) fn apply(&mut self, group: GroupId, entry: &Entry) -> Found {
         self.entries.push(entry.clone());
         self.content.topics.begin();
@@ -179,7 +180,7 @@ impl Shard {
     }
 
     fn apply_payload(&mut self, group: GroupId, data: &Bytes) -> Found<Vec<Due>> {
-        // A member that cannot read an entry halts; see HALT.
+        // A member that cannot decode an entry halts, so the entry has no outcomes.
         let Some((payload, wall_ms)) = Payload::decode(data) else {
             return Ok(Vec::new());
         };
@@ -327,14 +328,15 @@ impl Shard {
                 open.shard == group && found == due.copied().unwrap_or_default()
             }
             (Query::Topic { topic, query }, Answer::Topic(answer)) => {
-                // A replica that is dropped sends its waiters away.
+                // A dropped replica answers its waiting queries with `Again`.
                 let is_dropped = applied.0 == 0 && **answer == TopicAnswer::Again;
                 is_dropped || self.content.topics.fits(applied.0, (topic, query), answer)
             }
             (Query::Backup { id, .. }, Answer::Pairs { .. }) => {
                 self.content.backups.is_kept(*id, applied.0)
             }
-            // Their cursors and what they forget are their own; see `answers.rs` and `watches.rs`.
+            // Semaphore queries are modelled exactly. Cursors and watches, in the next arm, are
+            // local to a store; `answers.rs` and `watches.rs` check them.
             (Query::Semaphore(query), Answer::Semaphore(answer)) => {
                 let place = applied.0.checked_sub(1).map(len_usize);
                 let stamp = place.and_then(|place| self.stamps.get(place).copied());
@@ -366,7 +368,7 @@ impl Shard {
             && page.more == (page.items.len() < due.len())
     }
 
-    /// Every value that a key was ever set to; those of one key in order.
+    /// Every value that any key was ever set to. The values of one key are in order.
     pub(super) fn values(&self) -> impl DoubleEndedIterator<Item = &Bytes> {
         let cells = self.content.partitions.values().flat_map(BTreeMap::values).flatten();
         cells.filter_map(|cell| cell.value.as_ref())
@@ -383,7 +385,7 @@ impl Shard {
         present(self.cells(partition, key), revision)
     }
 
-    /// All that is in a range at a revision, with the revision of each.
+    /// The keys in a range at a revision, each with its value and the revision that set it.
     pub(super) fn range(
         &self,
         partition: &[u8],
@@ -553,7 +555,7 @@ impl Turn<'_> {
         Ok(Outcome::Compared { swapped: true, revision: Revision(revision) })
     }
 
-    /// The key is that from the present revision on.
+    /// Sets a key to `value` at the current revision. Fails if the key had that value before.
     fn set(&self, keys: &mut Keys, key: Bytes, value: Option<Bytes>) -> Found {
         let cells = keys.entry(key.clone()).or_default();
         let before = cells.iter().find(|cell| value.is_some() && cell.value == value);
@@ -565,7 +567,7 @@ impl Turn<'_> {
             ));
         }
         let revision = self.revision;
-        // Of two changes of one batch the later one counts.
+        // If a batch changes a key twice, the later change wins.
         cells.retain(|cell| cell.revision < revision);
         cells.push(Cell { revision, value });
         Ok(())

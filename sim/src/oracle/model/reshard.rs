@@ -29,7 +29,7 @@ impl Shard {
 }
 
 impl Content {
-    /// Copies from an old shard all that belongs to the partitions for which `is_here` holds.
+    /// Copies from an old shard the state of the partitions for which `is_here` holds.
     fn adopt(&mut self, from: &Shard, is_here: impl Fn(&[u8]) -> bool) {
         let moved = |time: u64| START + time - from.stamp();
         let Self { partitions, endings, queues, topics, .. } = &from.content;
@@ -54,5 +54,5 @@ fn beside(name: &[u8]) -> &[u8] {
     inner.filter(|inner| !inner.is_empty()).unwrap_or(name)
 }
 
-/// The shard time at which every shard of such a cluster begins.
+/// The shard time at which every shard of a resharded cluster begins.
 const START: u64 = 1 << 60;

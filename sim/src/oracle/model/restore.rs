@@ -23,7 +23,7 @@ impl Shard {
         Ok(shard)
     }
 
-    /// Partition and name of each key that it ever had.
+    /// The partition and name of each key that the shard ever had.
     pub(in crate::oracle) fn keys(&self) -> impl Iterator<Item = (&Bytes, &Bytes)> {
         let partitions = self.content.partitions.iter();
         partitions.flat_map(|(partition, keys)| keys.keys().map(move |key| (partition, key)))

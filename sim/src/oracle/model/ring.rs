@@ -25,18 +25,18 @@ pub(crate) type Set = Vec<(MemberId, u16)>;
 #[derive(Debug)]
 pub(crate) struct Ring {
     members: Vec<Member>,
-    /// By slot: the owner's place in `members`.
+    /// By slot: the owner's index in `members`.
     owners: Vec<usize>,
 }
 
 #[derive(Debug)]
 struct Member {
     id: MemberId,
-    /// The most slots that it may own.
+    /// The maximum number of slots that the member may own.
     bound: u32,
-    /// How far each slot is from it. No two members are equally far from a slot.
+    /// The member's distance to each slot. No two members are equally far from a slot.
     distances: Vec<u64>,
-    /// It owns as many slots as it may, and refuses all that are further than this.
+    /// Set if the member has reached `bound`. It refuses all slots beyond this distance.
     refuses_beyond: Option<u64>,
 }
 
@@ -56,7 +56,8 @@ fn top_16(hash: u64) -> u16 {
     u16::try_from(hash >> 48).expect("16 bits")
 }
 
-/// Core's placement on a set. Each node would take milliseconds to make the same.
+/// Core's placement for a member set. It is cached, because each node would spend milliseconds
+/// computing the same result.
 pub(crate) fn placement_of(set: Set) -> Arc<Placement> {
     static KNOWN: Known<Placement> = Known::new(PLACEMENTS_MAX);
     KNOWN.get(&set, || Placement::new(set.iter().copied()))
@@ -151,8 +152,8 @@ impl Ring {
         self.owners = owners.into_iter().map(|owner| owner.expect("there is room")).collect();
     }
 
-    /// All members in line for a slot: its owner, then those that do not refuse it, then the
-    /// others, the nearest first.
+    /// All members in order of preference for a slot: its owner, then the members that do not
+    /// refuse it, then the others. Within each class, the nearest comes first.
     pub(crate) fn line(&self, slot: usize) -> Vec<MemberId> {
         let mut places: Vec<usize> = (0..self.members.len()).collect();
         places.sort_by_key(|place| {
@@ -182,9 +183,10 @@ impl Ring {
 }
 
 impl Member {
-    /// A member at this place in the order of ids, of members with these weights in all.
+    /// Creates a member. `place` is its index in the order of ids, and `total` is the sum of all
+    /// weights.
     fn new(place: u64, id: MemberId, weight: u16, total: u64) -> Self {
-        // Eight words of 16 bits, drawn from its id.
+        // Eight words of 16 bits, hashed from the member's id.
         let words: Vec<u16> = [1, 2]
             .into_iter()
             .flat_map(|seed| XxHash64::oneshot(seed, &id.0.to_le_bytes()).to_le_bytes())
@@ -198,8 +200,8 @@ impl Member {
         let mut low = 0;
         for rank in 0..=u16::MAX {
             let high = low + (1 << 28) / u64::from(SLOTS - u32::from(rank));
-            // The slot of this rank: three rounds that lose nothing, so that each rank has a slot
-            // of its own.
+            // Map the rank to a slot with three invertible rounds, so that each rank has a distinct
+            // slot.
             let mut slot = rank;
             for round in words[..6].chunks(2) {
                 slot = slot.wrapping_mul(round[0] | 1).wrapping_add(round[1]);
@@ -209,7 +211,8 @@ impl Member {
             distances[usize::from(slot)] = (((low + between) * slowness) >> 16 << 16) | place;
             low = high;
         }
-        // 1.10 of its share, less up to one slot; or its share rounded up where that is more.
+        // The bound is 1.10 times the member's share, minus up to one slot. It is at least the
+        // share, rounded up.
         let share = u64::from(SLOTS) * u64::from(weight);
         let most = (((share * 11) << 16) / (total * 10) + rounding) >> 16;
         let bound = most.saturating_sub(1).max(share.div_ceil(total));

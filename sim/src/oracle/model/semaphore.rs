@@ -1,7 +1,8 @@
 //! The reference model of semaphores, locks, elections and the leases of ephemeral keys: one list
 //! of every place that ever existed, with its state after each entry.
 //!
-//! A place is a holding or waits to become one. Its token follows from its number in the list.
+//! A *place* is a position in the queue of a name, and belongs to a holder or a waiter. Its fencing
+//! token follows from its index in the list.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,11 +13,11 @@ use ring_core::shard::semaphore::command::{
     SemaphoreQuery, Want,
 };
 
-/// A place in a queue lasts this long unless it is kept, in nanoseconds of shard time.
+/// The time for which a waiter's place lasts without a renewal, in nanoseconds of shard time.
 const PLACE: u64 = 10_000_000_000;
 /// The maximum numbers of holders and of busy names in a response.
 const REPORTED_MAX: (usize, usize) = (256, 16);
-/// Maximum withdrawable acquires of one place.
+/// The maximum number of acquire calls per place that are tracked for withdrawal.
 const CALLS_MAX: usize = 16;
 
 /// All places of a group.
@@ -27,7 +28,8 @@ pub(in crate::oracle) struct Queues {
     base: u64,
     /// The places that have not ended, in order.
     open: BTreeSet<usize>,
-    /// How many permits each semaphore had, after which entry; 0: there was none.
+    /// The history of each semaphore, as pairs of entry index and permit count. A count of 0 means
+    /// that the semaphore does not exist.
     permits: BTreeMap<Bytes, Vec<(u64, u32)>>,
     /// The entry that is being applied, and shard time.
     index: u64,
@@ -42,7 +44,7 @@ pub(in crate::oracle) struct Place {
     value: Bytes,
     pub(in crate::oracle) want: Want,
     lease: u64,
-    /// The acquires that can still be withdrawn; none: the place stays whatever is withdrawn.
+    /// The acquire calls that can still be withdrawn. With `None`, no withdrawal ends the place.
     calls: Option<BTreeSet<u64>>,
     /// Its state after each entry that changed it.
     stages: Vec<(u64, Stage)>,
@@ -109,7 +111,7 @@ impl Queues {
         self.places.iter().enumerate().map(|(number, place)| (self.token(number), place))
     }
 
-    /// The last token that was given or skipped.
+    /// The last token that was issued or skipped.
     pub(in crate::oracle) fn last(&self) -> u64 {
         self.base + len_u64(self.places.len())
     }
@@ -128,13 +130,14 @@ impl Queues {
             .filter(|(_, permits)| *permits > 0)
     }
 
-    /// Only the semaphores stay, as the state after the first entry of a new cluster.
+    /// Becomes the state after the first entry of a restored cluster: the semaphores remain, and
+    /// all places are dropped.
     pub(super) fn restore(&mut self, raised: impl Fn(u64) -> u64) {
         let permits = self.semaphores().map(|(name, permits)| (name.clone(), vec![(1, permits)]));
         *self = Self { base: raised(self.last()), permits: permits.collect(), ..Self::default() };
     }
 
-    /// The next token follows this one. There must be no place yet.
+    /// Makes the next token follow `token`. No place may exist yet.
     pub(super) fn skip_to(&mut self, token: u64) {
         self.base = token;
     }
@@ -176,7 +179,7 @@ impl Queues {
         self.permits.entry(name).or_default().push((self.index, permits));
     }
 
-    /// Whether one more fits beside those that hold it.
+    /// Whether a request for `want` is compatible with the current holders of the name.
     fn fits(&self, name: &[u8], want: Want) -> bool {
         let mut held = self.of(name).filter(|&place| self.places[place].stage().is_held());
         match want {
@@ -379,7 +382,8 @@ impl Queues {
                 match stage {
                     Some(Stage::Held { ends }) => SemaphoreAnswer::Held { ends },
                     Some(Stage::Over) => SemaphoreAnswer::Over,
-                    // It may be given by an entry that this store has yet to apply.
+                    // An unknown token may be issued by an entry that this store has not applied
+                    // yet.
                     Some(Stage::Waits { .. }) | None => SemaphoreAnswer::Waiting,
                 }
             }
@@ -403,7 +407,7 @@ impl Queues {
         }
     }
 
-    /// The places of a name that were not over after an entry.
+    /// The places of a name that were open after the entry at `index`.
     fn at(&self, name: &[u8], index: u64) -> impl Iterator<Item = (usize, Stage)> {
         let of_name = self.places.iter().enumerate().filter(move |(_, place)| place.name == name);
         let there = of_name.filter_map(move |(n, place)| Some((n, place.stage_at(index)?)));

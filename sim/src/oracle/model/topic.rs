@@ -1,5 +1,5 @@
-//! The reference model of a shard's topics and procs. It keeps every record and every claim, has no
-//! blocks or indexes, and finds each position by a linear scan.
+//! The reference model of a shard's topics and procs (durable consumers). It keeps every record and
+//! every claim, has no blocks or indexes, and finds each position by a linear scan.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -35,7 +35,7 @@ pub(in crate::oracle) struct Topics {
     pub(in crate::oracle) reached: Reached,
     /// The state before each entry.
     past: Vec<Arc<State>>,
-    /// The clocks of the present entry.
+    /// The shard time of the current entry. `wall_ms` is its wall-clock time.
     stamp: u64,
     wall_ms: u64,
 }
@@ -45,7 +45,7 @@ pub(in crate::oracle) struct Topics {
 pub(in crate::oracle) struct State {
     topics: BTreeMap<Bytes, Topic>,
     pub(in crate::oracle) procs: BTreeMap<ProcKey, Proc>,
-    /// The topic of each name.
+    /// The topic of each registered proc name.
     pub(in crate::oracle) names: BTreeMap<Bytes, Bytes>,
 }
 
@@ -59,14 +59,14 @@ struct Topic {
 
 #[derive(Clone, Debug)]
 pub(in crate::oracle) struct Proc {
-    /// Its `lag` is left at 0.
+    /// The proc's description. `lag` stays 0 here, and is computed for each query.
     pub(in crate::oracle) info: ProcInfo,
-    /// Where it began.
+    /// The `seq` at which the proc began.
     pub(in crate::oracle) first: u64,
     pub(in crate::oracle) next_claim: ClaimId,
-    /// Claims before this one are of an earlier proc, or of an earlier cluster.
+    /// Claims before this one belong to an earlier proc or an earlier cluster.
     first_claim: ClaimId,
-    /// Records before this one were part of a failed claim.
+    /// Records before this `seq` were part of a failed claim.
     suspect_until: u64,
     claim_ends: Option<u64>,
     lease_ends: Option<u64>,
@@ -76,7 +76,7 @@ pub(in crate::oracle) struct Proc {
 pub(in crate::oracle) struct Claim {
     pub(in crate::oracle) name: Bytes,
     pub(in crate::oracle) seqs: Range<u64>,
-    /// The entry that granted it.
+    /// The index of the entry that granted the claim.
     pub(in crate::oracle) index: u64,
     pub(in crate::oracle) fate: Fate,
     holder: u64,
@@ -90,7 +90,7 @@ pub(in crate::oracle) enum Fate {
     Buried,
     Failed,
     Returned,
-    /// Its proc is gone.
+    /// The claim's proc was destroyed.
     Orphaned,
 }
 
@@ -126,12 +126,13 @@ impl Topics {
         all.flatten().min().map(|at| at.saturating_sub(self.stamp))
     }
 
-    /// An entry of any kind begins.
+    /// Saves the current state before an entry of any kind is applied.
     pub(super) fn begin(&mut self) {
         self.past.push(Arc::clone(&self.now));
     }
 
-    /// The entry has these clocks. Whatever is due happens before its commands.
+    /// Advances the clocks to those of an entry. Timeouts and retention that are due take effect
+    /// before the entry's commands.
     pub(super) fn pass_time(
         &mut self,
         stamp: u64,
@@ -208,7 +209,8 @@ impl Topics {
         ids
     }
 
-    /// Prepared records keep the time of their prepare.
+    /// Stamps each undated `Append` with the current wall clock, so that its records keep the time
+    /// of the prepare.
     pub(super) fn dated(&self, mut ops: Vec<Op<Bytes>>) -> Vec<Op<Bytes>> {
         for op in &mut ops {
             if let Op::Topic { op: TopicOp::Append { ms, .. }, .. } = op {
@@ -265,7 +267,7 @@ impl Topics {
         }
     }
 
-    /// An operation of a transaction that commits at this revision.
+    /// Applies an operation of a transaction that commits at this revision.
     pub(super) fn change(&mut self, topic: &Bytes, op: &TopicOp<Bytes>, revision: u64) {
         match op {
             TopicOp::Append { ms, bodies } => {
@@ -438,7 +440,8 @@ impl Topics {
         self.now.procs.values().any(|proc| proc.info.topic == topic && proc.info.next <= seq)
     }
 
-    /// A retention becomes due, and a topic that has nothing at all is forgotten.
+    /// Schedules a changed topic's retention. Removes the topic if it never had a record and has no
+    /// retention rule and no proc.
     fn on_changed(&mut self, name: &Bytes) {
         let (stamp, has_procs) = (self.stamp, self.is_needed(name, u64::MAX));
         let topic = self.topic(name);

@@ -23,12 +23,12 @@ pub(in crate::oracle) struct Parts {
     /// The entry that applied each participant.
     written_at: BTreeMap<TxnId, u64>,
     decided: BTreeSet<TxnId>,
-    /// Attempts that an inquiry has found without a decision.
+    /// Attempts that an inquiry found undecided. They can no longer commit.
     barred: Vec<TxnId>,
-    /// Until when keys and partitions refuse prepares.
+    /// The shard times until which keys, and in the next field partitions, refuse prepares.
     reserved_keys: BTreeMap<(Bytes, Bytes), u64>,
     reserved_partitions: BTreeMap<Bytes, u64>,
-    /// Until when keys refuse new readers.
+    /// The shard times until which keys refuse new readers.
     wanted_keys: BTreeMap<(Bytes, Bytes), u64>,
     /// Steps that the oracle has yet to see.
     pub(super) steps: Vec<Step>,
@@ -135,8 +135,9 @@ impl Parts {
         self.prepared.values().flat_map(|(_, ops)| ops).filter_map(released)
     }
 
-    /// Marks the keys that only readers hold as wanted when a participant meets a lock. A
-    /// participant that meets none gets them.
+    /// Updates `wanted_keys` for the keys that a participant writes. If the participant is blocked
+    /// by a lock, those of its keys that only readers hold are marked as wanted. Otherwise their
+    /// marks are removed.
     fn note_wanted(&mut self, ops: &[Op<Bytes>], stamp: u64) {
         let is_locked = ops.iter().any(|op| self.is_locked(op));
         for (of, key) in ops.iter().filter_map(written) {
@@ -162,7 +163,7 @@ impl Parts {
 }
 
 impl Turn<'_> {
-    /// Carries out a step that came in this session.
+    /// Applies a transaction step that was submitted in this session.
     pub(super) fn step(
         &mut self,
         content: &mut Content,
@@ -329,7 +330,8 @@ impl Content {
     }
 }
 
-/// The ends of topics, procs and names are locked like keys, of partitions that no client uses.
+/// Rewrites topic operations as key operations, for locking. Topic ends, procs and proc names
+/// become keys in partitions that no client uses.
 fn as_keys(ops: &[Op<Bytes>]) -> Vec<Op<Bytes>> {
     let as_key = |op: &Op<Bytes>| {
         let Op::Topic { topic, op } = op.clone() else { return op.clone() };
@@ -375,7 +377,8 @@ fn covers(op: &Op<Bytes>, of: &[u8], name: &[u8]) -> bool {
 
 const ENDS: &[u8] = b"ends of topics";
 const NAMES: &[u8] = b"names of procs";
-/// Nanoseconds after which plain writes fail on a prepared participant.
+/// The age of a prepared participant, in nanoseconds, from which plain writes to its keys fail
+/// instead of waiting.
 const STUCK: u64 = 4_000_000_000;
 /// Nanoseconds for which the key of a waiting write refuses prepares.
 const KEY_RESERVED: u64 = 1_000_000_000;

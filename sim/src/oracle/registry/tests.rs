@@ -113,7 +113,8 @@ fn promise(oracle: &mut Oracle, machine: usize, from: ReplicaId) {
     oracle.on_send(machine, &Message::Raft(message));
 }
 
-/// A whole order: the table, the membership, its settling, and the end of the replica that retired.
+/// A complete replica move passes: the order in the table, the new membership, the settled table,
+/// and the removal of the retired replica.
 #[test]
 fn a_move_is_good() {
     let mut oracle = cluster();
@@ -146,7 +147,7 @@ fn table_sees_two_tables_of_one_version_and_one_that_goes_back() {
     assert_eq!(oracle.violation(), None, "another life knows nothing");
 }
 
-/// Planted bug D4.
+/// A replica id that is assigned to two members is a violation (bug D4 in `sim/planted`).
 #[test]
 fn table_sees_a_replica_id_of_two_members() {
     let mut oracle = cluster();
@@ -158,7 +159,8 @@ fn table_sees_a_replica_id_of_two_members() {
     assert_eq!(check(&oracle), Some("TABLE"));
 }
 
-/// Planted bugs D1 and D3: the table names a voter no more that is in force.
+/// A table that no longer names a voter of the membership in force is a violation (planted bugs D1
+/// and D3).
 #[test]
 fn order_sees_a_voter_that_the_table_does_not_name() {
     let mut oracle = cluster();
@@ -171,7 +173,7 @@ fn order_sees_a_voter_that_the_table_does_not_name() {
     goes_by(&mut oracle, 0, 1, &genesis().membership(G));
     assert_eq!(check(&oracle), Some("ORDER"), "whichever comes first");
 
-    // The same applies to the log of the leader of the highest term, and to no other.
+    // An uncommitted membership is checked too, but only on the leader of the highest term.
     for (term, found) in [(1, Some("ORDER")), (0, None)] {
         let mut oracle = cluster();
         oracle.on_table(0, &ordered(2, true));
@@ -182,7 +184,7 @@ fn order_sees_a_voter_that_the_table_does_not_name() {
     }
 }
 
-/// Planted bug D2.
+/// A membership of an older order must not be applied after one of a newer order (planted bug D2).
 #[test]
 fn order_sees_an_older_order_after_a_newer_one() {
     let mut oracle = cluster();
@@ -201,7 +203,8 @@ fn order_sees_an_older_order_after_a_newer_one() {
     assert_eq!(check(&oracle), Some("ORDER"));
 }
 
-/// Planted bug D5.
+/// A voter of the committed membership must not be dropped, and its member must not leave (planted
+/// bug D5).
 #[test]
 fn order_sees_a_voter_dropped_and_one_that_leaves() {
     let mut oracle = cluster();
@@ -215,7 +218,8 @@ fn order_sees_a_voter_dropped_and_one_that_leaves() {
     assert_eq!(check(&oracle), Some("ORDER"));
 }
 
-/// A member unaware of its registration may leave while named, if it has created no replica.
+/// A member unaware of its registration may leave while it is named as a learner, if it has not
+/// created that replica.
 #[test]
 fn order_lets_a_named_member_without_replicas_leave() {
     for (made, found) in [(false, None), (true, Some("ORDER"))] {
@@ -243,7 +247,7 @@ fn order_sees_a_replica_made_twice() {
     assert_eq!(check(&oracle), Some("ORDER"));
 }
 
-/// Planted bug D6.
+/// A new voter must hold the entries that were already applied (planted bug D6).
 #[test]
 fn ready_sees_a_voter_that_lacks_what_was_applied() {
     for (has, found) in [(false, Some("READY")), (true, None)] {
@@ -270,7 +274,7 @@ fn ready_sees_a_voter_that_lacks_what_was_applied() {
     }
 }
 
-/// Planted bug D7: a replica that was dropped, or never created, must not acknowledge anything.
+/// A replica that was dropped, or never created, must not acknowledge anything (planted bug D7).
 #[test]
 fn r22_sees_an_ack_of_a_missing_replica() {
     let mut oracle = cluster();

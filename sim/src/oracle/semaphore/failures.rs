@@ -1,9 +1,9 @@
 //! An acquire that fails changes nothing (check LEASE).
 //!
-//! 1. It takes nothing away: a lease is in its shard for as long as its holder counts on it.
-//! 2. It leaves nothing behind: in a healthy cluster, a place whose token no caller has received is
-//!    gone within seconds, however long its lease is. This requires the nodes that took the calls
-//!    to be alive.
+//! 1. It ends no lease: a lease stays in its shard for as long as its holder relies on it.
+//! 2. It leaves no place behind: in a healthy cluster, a place whose token no caller has received
+//!    is removed within seconds, however long its lease is. This requires the nodes that accepted
+//!    the calls to be alive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use crate::world::clock::Nanos;
 /// The acquires of a run.
 #[derive(Debug, Default)]
 pub(super) struct Acquires {
-    /// The machines that each holder has asked.
+    /// The machines to which each holder has submitted an acquire.
     machines: BTreeMap<Seeker, BTreeSet<usize>>,
     /// The leases granted to the calls of the running processes.
     granted: BTreeMap<(usize, RequestId), (String, Token)>,
@@ -23,12 +23,12 @@ pub(super) struct Acquires {
     received: BTreeMap<(String, Token), u64>,
     /// Holders whose places may stay until their leases end.
     excused: BTreeSet<Seeker>,
-    /// For how long each place has been left behind while all was well.
+    /// For how long each abandoned place has remained while the cluster was healthy.
     leftovers: BTreeMap<GroupId, BTreeMap<Token, Nanos>>,
 }
 
 impl Acquires {
-    /// Records a call. Returns true if the holder has asked before.
+    /// Records an acquire. Returns true if the holder has tried to acquire this name before.
     pub(super) fn on_call(&mut self, seeker: &Seeker, machine: usize) -> bool {
         let machines = self.machines.entry(seeker.clone()).or_default();
         let again = !machines.is_empty();
@@ -36,18 +36,18 @@ impl Acquires {
         again
     }
 
-    /// A call has got a lease.
+    /// Records that a call was granted a lease.
     pub(super) fn on_granted(&mut self, call: (usize, RequestId), name: &str, token: Token) {
         self.granted.insert(call, (name.to_owned(), token));
         *self.received.entry((name.to_owned(), token)).or_default() += 1;
     }
 
-    /// An unknown outcome was reported to the holder.
+    /// Records that an unknown outcome was reported to the holder.
     pub(super) fn on_unknown(&mut self, seeker: &Seeker) {
         self.excused.insert(seeker.clone());
     }
 
-    /// A process has ended, and cannot undo its calls any more.
+    /// Records that a process has ended, and can no longer undo its acquires.
     pub(super) fn on_lost(&mut self, machine: usize) {
         self.granted.retain(|(of, _), _| *of != machine);
         let asked = self.machines.iter().filter(|(_, machines)| machines.contains(&machine));
@@ -88,7 +88,8 @@ impl Oracle {
         }
     }
 
-    /// Checks rule 2. The group has been well and led for the time `passed`, or it is not now.
+    /// Checks rule 2. `passed` is the time since the last check, or `None` if the cluster is
+    /// unhealthy or the group has no leader.
     pub(super) fn watch_leftovers(&mut self, group: GroupId, passed: Option<Nanos>, now: &Health) {
         let leases = &mut self.leases;
         let before = leases.acquires.leftovers.remove(&group).unwrap_or_default();

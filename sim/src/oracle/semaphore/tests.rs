@@ -99,13 +99,13 @@ impl World {
         self.oracle.on_lease_reply(machine, request, &Ok(reply), at, |instant| instant.0);
     }
 
-    /// It is held for ten seconds from now on.
+    /// Replies that the lease is held for 10 s from `now`.
     fn held(&mut self, machine: usize, request: RequestId, now: Nanos, token: u64) {
         let (token, until) = (Token(token), Instant(now + 10 * SECOND));
         self.reply(machine, request, now, Reply::Held { token, until });
     }
 
-    /// Time passes, and all is well.
+    /// Runs the periodic checks on a healthy cluster, from second `from` to second `to`.
     fn look(&mut self, from: u64, to: u64) {
         let health = Health { well: true, runs: ALL.to_vec(), election: SECOND };
         for tenths in from * 10..=to * 10 {
@@ -118,7 +118,7 @@ impl World {
     }
 }
 
-/// Two hold a lock one after the other, by the clocks of both.
+/// Two holders that hold a lock one after the other cause no violation.
 #[test]
 fn honest_holders_pass() {
     let mut world = World::new();
@@ -142,7 +142,7 @@ fn honest_holders_pass() {
 fn each_lie_is_noticed() {
     type Lie = fn(&mut World, RequestId);
     let lies: [Lie; 9] = [
-        // Two hold one lock: both that want it alone, and one that shares it.
+        // An exclusive lock gets a second holder: first an exclusive one, then a shared one.
         |world, _| {
             let second = world.acquire((1, SECOND), ("l", "b"), (Want::Exclusive, false));
             world.place(1, ("l", "b"), Want::Exclusive);
@@ -169,12 +169,12 @@ fn each_lie_is_noticed() {
             let (token, until) = (Token(2), Instant(2 * SECOND));
             world.reply(1, other, 2 * SECOND, Reply::Held { token, until });
         },
-        // A call without an answer.
+        // A call is not answered by its deadline.
         |world, _| {
             world.acquire((1, SECOND), ("l", "b"), (Want::Exclusive, false));
             world.look(1, 7);
         },
-        // A lease without an end.
+        // A lease never expires.
         |world, _| world.look(1, 17),
         // In a healthy cluster: a released place stays, and a granted waiter is not notified.
         |world, _| {
@@ -201,7 +201,7 @@ fn each_lie_is_noticed() {
     }
 }
 
-/// A stopped process does not use its leases. When it resumes, it must know that it has lost them.
+/// A paused process does not use its leases. When it resumes, it must know that it has lost them.
 #[test]
 fn a_stopped_process_holds_nothing_until_it_resumes() {
     for knows in [true, false] {
@@ -227,7 +227,7 @@ fn a_stopped_process_holds_nothing_until_it_resumes() {
     }
 }
 
-/// A repeated acquire that fails leaves its holder the lease.
+/// A repeated acquire that fails must not end the lease that its holder already has.
 #[test]
 fn a_failed_repeat_must_not_end_the_lease() {
     for ends in [false, true] {
@@ -266,7 +266,7 @@ fn a_failed_acquire_must_leave_nothing() {
     }
 }
 
-/// Names say how many may hold them.
+/// A semaphore's name encodes its number of permits.
 #[test]
 fn names_have_room() {
     let rooms = [("s2.0", Some(2)), ("{p0}s1.1", Some(1)), ("l0", None), ("{p0}l1", None)];

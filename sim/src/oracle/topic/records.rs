@@ -5,10 +5,10 @@
 //! |---|---|
 //! | LOG | each record belongs to one commit, and appears once |
 //! | | a commit appears whole and in order, or not at all, as reported to its caller |
-//! | | its records have the reported ids, and share their `ms` unless a topic was ahead |
+//! | | its records have the reported ids, and one `ms` unless a topic had a later one |
 //! | | it follows all commits that were acknowledged before it began |
-//! | EFFECT | each record that a stage has passed has one output, in order, or is a dead letter |
-//! | | the dead-letter topic has exactly the records that were buried |
+//! | EFFECT | each record that a stage has consumed has one output, in order, or is a dead letter |
+//! | | the dead-letter topic has exactly the records that procs dead-lettered |
 
 use std::collections::BTreeMap;
 
@@ -25,11 +25,11 @@ use crate::world::call::Ended;
 /// A call that appends records.
 #[derive(Debug, Default)]
 pub(super) struct Commit {
-    /// Topics and bodies.
+    /// The appends of the call, each with its topic and bodies.
     pub(super) parts: Vec<(Bytes, Vec<Bytes>)>,
-    /// At which count of events it was acknowledged, and with which ids.
+    /// The value of `TopicCalls::events` when the call was acknowledged, and the ids reported.
     told: Option<(u64, Vec<LogId>)>,
-    /// Its caller has heard that it did not happen.
+    /// The caller was notified that the call had no effect.
     is_denied: bool,
 }
 
@@ -51,7 +51,7 @@ impl Commit {
         }
     }
 
-    /// Removes its records from `places`. Returns the first id of each part, if the commit
+    /// Removes the call's records from `places`. Returns the first id of each append, if the commit
     /// happened.
     fn take<'a>(&'a self, places: &mut Places<'a>) -> Found<Vec<LogId>> {
         let mut firsts = Vec::new();
@@ -79,7 +79,8 @@ impl Commit {
 }
 
 impl Oracle {
-    /// No call and no transaction is left. Each stage is a proc and the topic of its outputs.
+    /// Checks all records once no call and no transaction is open. A *stage* is a proc together
+    /// with the topic to which it appends its outputs.
     pub(crate) fn on_topics_over(&mut self, stages: &[(Source, Bytes)], dead_letters: &Bytes) {
         if let Err(problem) = self.check_commits(dead_letters) {
             self.fail("LOG", problem);
@@ -94,9 +95,9 @@ impl Oracle {
         let mut places = Places::new();
         let topics = self.all_topics().flat_map(|topics| &topics.logs);
         for (topic, logs) in topics.filter(|(topic, _)| *topic != dead_letters) {
-            // Only a restored cluster has records after its first entry. No call of its own
-            // appended them: its audits read each one, and the reference model checks it against
-            // the old entries.
+            // A restored cluster already has records at its first entry, which none of its calls
+            // appended. Skip them: its audits read each one, and the reference model checks it
+            // against the old entries.
             let inherited = self.topics_of(topic).at(1).kept(topic).end;
             for (log, _) in logs.iter().filter(|(log, _)| log.id.seq >= inherited) {
                 if let Some(first) = places.insert((topic, &log.body), log.id) {
@@ -126,7 +127,8 @@ impl Oracle {
         places.pop_first().map_or(Ok(()), |log| Err(format!("no call has committed {log:?}")))
     }
 
-    /// The body of an output begins with the `seq` of its input and `>`.
+    /// Checks that a stage has one output per input, in order. The body of an output begins with
+    /// the `seq` of its input and `>`.
     fn check_stage(&self, Source { topic, name, .. }: &Source, to: &Bytes) -> Found {
         let proc =
             self.topics_of(topic).now.proc(topic, name).ok_or("a stage has lost its proc")?;
@@ -159,7 +161,7 @@ impl Oracle {
         }
     }
 
-    /// All records that were buried, each with its proc.
+    /// All records that were dead-lettered, each with the name of its proc.
     fn buried(&self) -> impl Iterator<Item = (&Bytes, &Log)> {
         self.all_topics().flat_map(|topics| {
             let claims = topics.claims.iter().filter(|(_, claim)| claim.fate == Fate::Buried);

@@ -9,7 +9,7 @@ const PARTICIPANT: GroupId = GroupId(1);
 const DECIDER: GroupId = GroupId(2);
 const SECOND: Nanos = 1_000_000_000;
 
-/// A step of one call that puts a key in each of two shards. Steps name their attempt.
+/// A step of one call that puts a key in each of two shards. The number identifies the attempt.
 enum Act {
     Prepare(u64),
     Decide(u64),
@@ -18,7 +18,7 @@ enum Act {
     Hear(Result<Reply, Failure>),
     /// A get of the participant's key finds nothing.
     Get,
-    /// Seconds pass, in which all is well or not.
+    /// This number of seconds passes. The flag says whether the cluster is healthy.
     Pass(u64, bool),
 }
 

@@ -45,8 +45,8 @@ fn a_power_cut_never_touches_what_was_synced() {
     }
 }
 
-/// Each of the outcomes of an unsynced write appears: all kept, all lost, cut at a byte, cut at a
-/// sector, holes.
+/// A power cut produces every outcome of an unsynced write: all kept, all lost, truncated at any
+/// byte, truncated at a sector boundary, and holes.
 #[test]
 fn a_power_cut_tears_in_every_way() {
     let (mut all, mut none, mut sector, mut byte, mut hole) = (0, 0, 0, 0, 0);

@@ -1,5 +1,6 @@
-//! Checks that the right node handles a request for a key. It uses the simulator's ring of the
-//! members that the handler considers alive or, in a healthy cluster, of those that are alive.
+//! Checks that the right node handles a request for a key, using the simulator's own hash ring. In
+//! a healthy cluster, the ring consists of the live members. Otherwise it consists of the members
+//! that the handler considers alive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,9 +34,9 @@ impl Owners {
         }
     }
 
-    /// Whether a node may handle such a request: it owns the key, or is next after the members that
-    /// the caller could not reach. `quiet` holds the live members if the cluster was healthy when
-    /// the request was made.
+    /// Whether a node may handle a request for a key: it owns the key, or is next after the members
+    /// that the caller could not reach. `quiet` holds the live members if the cluster was healthy
+    /// when the request was made.
     pub(super) fn is_in_line(
         &self,
         node: &Node,
@@ -58,13 +59,13 @@ impl Owners {
         is_own || owns(&self.living) || possible(&self.living, &living(node)).iter().any(owns)
     }
 
-    /// Describes the node's view when it handled such a request, for reports.
+    /// Describes the node's view when it handled a request for a key, for reports.
     pub(super) fn describe(&self, name: (u64, u32), node: &Node) -> String {
         let (before, now, skipped) = (&self.living, living(node), self.skipped.get(&name));
         format!("before its turn {before:?} lived, now {now:?}; passed over: {skipped:?}")
     }
 
-    /// A turn ends.
+    /// Records the live members at the end of a turn.
     pub(super) fn end_turn(&mut self, node: &Node) {
         let view = node.view();
         let table = view.directory().map_or(u64::from(view.genesis().is_some()), |t| t.version + 2);
@@ -77,7 +78,7 @@ impl Owners {
 }
 
 /// The members that can own keys in a node's view, with their weights: those that are registered,
-/// staying and alive.
+/// not leaving, and alive.
 fn living(node: &Node) -> Set {
     let view = node.view();
     let alive: BTreeSet<MemberId> = view.alive().collect();
@@ -108,7 +109,7 @@ fn possible(before: &Set, after: &Set) -> Vec<Set> {
 mod tests {
     use super::*;
 
-    /// One comes while another goes: either may have been noticed first.
+    /// One member joins while another leaves. A node may have noticed either change first.
     #[test]
     fn between_two_moments_any_part_may_be_known() {
         let set = |ids: &[u64]| -> Set { ids.iter().map(|id| (MemberId(*id), 1)).collect() };

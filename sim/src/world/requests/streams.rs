@@ -19,7 +19,8 @@ use crate::world::Sim;
 pub(super) struct Ends {
     writers: BTreeMap<StreamId, Writer>,
     readers: BTreeMap<StreamId, Reader>,
-    /// Writers that finished before any reader began. They may still learn that none ever did.
+    /// Writers that closed before they received any credit. Core may still report their streams as
+    /// broken.
     early: BTreeSet<StreamId>,
     /// Ends that this process closed in this turn. Core may have closed them just before, and
     /// report it shortly.
@@ -35,7 +36,7 @@ struct Writer {
     total: u64,
     /// The action after the last byte.
     then: Then,
-    /// A write is under way.
+    /// A write is scheduled.
     busy: bool,
 }
 
@@ -58,13 +59,14 @@ struct Reader {
 
 type RequestTasks = Vec<(Duration, RequestTask)>;
 
-/// The timeout of a cooperating end.
+/// The time after which an end cancels its stream, unless it was given a shorter timeout.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum bytes of a stream: enough for its window to reopen repeatedly.
 const TOTAL_MAX: u64 = 1_300_000;
 
 impl Ends {
-    /// One end of one direction of a stream.
+    /// Opens the writing or reading end of one direction of a stream, and returns the tasks to
+    /// schedule.
     pub(super) fn open(
         &mut self,
         sim: &Sim,
@@ -108,7 +110,7 @@ impl Ends {
         Some((wait, RequestTask::Write(stream)))
     }
 
-    /// The writer may write up to there.
+    /// Handles credit that lets the writer write up to offset `upto`.
     pub(super) fn on_credit(
         &mut self,
         sim: &Sim,
@@ -184,7 +186,7 @@ impl Ends {
         }
     }
 
-    /// Bytes have come.
+    /// Checks received bytes, and returns the reader's next task.
     pub(super) fn on_data(
         &mut self,
         sim: &Sim,
@@ -250,8 +252,8 @@ impl Ends {
         }
     }
 
-    /// Checks an effect for an end that this process does not have. That is valid only in the turn
-    /// in which the process cancelled the end.
+    /// Checks an effect for an end that is not open. Such an effect is valid only in the turn in
+    /// which the process closed the end.
     fn over(&self, sim: &Sim, stream: StreamId, half: Half, what: &str) {
         if !self.closed.contains(&(stream, half)) {
             over(sim, stream, what);
@@ -276,7 +278,7 @@ impl Ends {
         }
     }
 
-    /// Shows the oracle which ends are open, now that this process has had a turn.
+    /// Reports to the oracle which ends are still open.
     pub(super) fn show(&self, sim: &Sim) {
         if self.writers.is_empty() && self.readers.is_empty() {
             return;

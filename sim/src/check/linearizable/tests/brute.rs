@@ -11,7 +11,7 @@ pub(super) fn is_legal(history: &History) -> bool {
     extend(&operations, &mut order)
 }
 
-/// Puts one more operation after `order`, in every way.
+/// Whether `order` can be extended to a legal order. Tries each operation as the next one.
 fn extend(operations: &[Operation<'_>], order: &mut Vec<usize>) -> bool {
     if !plausible(operations, order) {
         return false;
@@ -43,7 +43,7 @@ struct Run {
     state: BTreeMap<Key, (Value, usize)>,
     /// The revisions of the changes, where an operation saw them.
     changes: Vec<Option<u64>>,
-    /// Change, and a revision that it did not have.
+    /// Pairs of a change and a revision that it is known not to have.
     not: Vec<(usize, u64)>,
     /// Number of changes in a snapshot, and its revision.
     snapshots: Vec<(usize, u64)>,

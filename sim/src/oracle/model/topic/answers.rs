@@ -97,7 +97,7 @@ impl Topics {
         }
     }
 
-    /// Where a new proc begins.
+    /// The `seq` at which a new proc with this offset begins.
     pub(super) fn first_after(&self, topic: &[u8], offset: Offset) -> u64 {
         let kept = self.now.kept(topic);
         let first = self.within(topic, &kept).find(|log| !leaves_out(offset, log.id));

@@ -51,9 +51,10 @@ impl Topics {
         self.wall_ms = 0;
     }
 
-    /// Ends all claims and subscriptions. What is left is the state after the first entry.
+    /// Becomes the state after the first entry of a restored cluster: all claims and subscriptions
+    /// end.
     pub(in crate::oracle) fn restore(&mut self, raised: impl Fn(u64) -> u64) {
-        // The check of dead letters still needs their claims.
+        // Keep the claims of dead-lettered records, because the check of dead letters needs them.
         self.claims.retain(|_, claim| claim.fate == Fate::Buried);
         self.claims.values_mut().for_each(|claim| claim.index = 0);
         self.state().procs.retain(|_, proc| proc.lease_ends.is_none());
@@ -61,7 +62,7 @@ impl Topics {
             proc.next_claim.number = raised(proc.next_claim.number - 1) + 1;
             (proc.first_claim, proc.info.claim, proc.claim_ends) = (proc.next_claim, None, None);
         }
-        // Each retention is due, as if its topic had changed at the beginning of time.
+        // Make every retention rule due, as if its topic had changed at shard time 0.
         let stamp = std::mem::take(&mut self.stamp);
         for name in Arc::clone(&self.now).topics.keys() {
             self.on_changed(name);
