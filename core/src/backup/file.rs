@@ -1,9 +1,9 @@
 //! The backup file format. A file is written and read sequentially, so it can pass through a pipe.
 //!
-//! [`MAGIC`] is followed by frames: `shard:4 length:4 checksum:8 body`, little-endian. The first
-//! frame has shard 0, and its body holds the entry version and the [`Header`]. The last frame has
-//! shard 0 and no body. Every other frame holds a [`Piece`]; the pieces of several shards may be
-//! interleaved.
+//! [`MAGIC`] is followed by frames: `shard:4 length:4 checksum:8 body`, with sizes in bytes and
+//! little-endian numbers. The first frame has shard 0, and its body holds the format version
+//! (`PAYLOAD_VERSION`) and the [`Header`]. The last frame has shard 0 and no body. Every other
+//! frame holds a [`Piece`]; the pieces of several shards may be interleaved.
 //!
 //! Each checksum (XXH64) is seeded with the one before it, so the last one covers the whole file.
 
@@ -153,8 +153,8 @@ impl Writer {
     }
 }
 
-/// Reads and validates a backup. `R` returns the requested number of bytes, or fewer at the end of
-/// the file.
+/// Reads and validates a backup. `R` is a function that reads the file: it returns the requested
+/// number of bytes, or fewer at the end of the file.
 #[derive(Debug)]
 pub struct Reader<R> {
     frames: Frames<R>,
@@ -171,10 +171,10 @@ struct Frames<R> {
 }
 
 impl<E: From<FileError>, R: FnMut(usize) -> Result<Bytes, E>> Reader<R> {
-    /// Reads the header.
+    /// Starts reading a backup, and validates its header.
     ///
     /// # Errors
-    /// Returns an error of `read`, or a [`FileError`].
+    /// Returns the error that `read` returned, or a [`FileError`] if the file is invalid.
     pub fn open(mut read: R) -> Result<Self, E> {
         let magic = read(MAGIC.len())?;
         if !MAGIC.starts_with(&magic) {
@@ -254,6 +254,6 @@ fn damaged(at: u64, what: impl Into<String>) -> FileError {
 /// The first bytes of every backup.
 const MAGIC: &[u8] = b"libring backup\n\0";
 const NO_SHARD: GroupId = GroupId(0);
-/// Bytes before a frame's body.
+/// The length of a frame's header in bytes.
 const HEAD: usize = 16;
 const BODY_MAX: usize = 2 * VALUE_BYTES_MAX;

@@ -1,4 +1,4 @@
-//! Restore: creates the only member of a new cluster from the pieces of an old one.
+//! Restore: creates the first member of a new cluster from the data of an old cluster.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -19,12 +19,12 @@ use crate::wal::{Log, Tail};
 pub struct NewCluster {
     /// The name of the cluster.
     pub cluster: String,
-    /// The name of its first member.
+    /// The name of the cluster's first member.
     pub name: String,
-    /// The number of shards. It must equal that of the old cluster, unless a
+    /// The number of shards. It must equal the shard count of the old cluster, unless a
     /// [`Resharder`](super::Resharder) filled the store.
     pub shards: u32,
-    /// Replicas of each shard, once there are enough members.
+    /// The number of replicas per shard, once the cluster has enough members.
     pub replication: u32,
     /// A random number. The cluster id and the member id derive from it, so no node of the old
     /// cluster is admitted.
@@ -36,15 +36,15 @@ pub struct NewCluster {
 /// A restored member whose WAL has yet to be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Founded {
-    /// The complete WAL, which the world must write.
+    /// The complete WAL of the member, which the caller must write to disk.
     pub log: Batch,
     /// The result for each shard, in shard order.
     pub shards: Vec<Settled>,
 }
 
 /// Bootstraps a cluster on a store that holds only the output of
-/// [`Piece::writes`](super::Piece::writes). `tails` holds the Raft entries that follow the pieces.
-/// The store is durable on return.
+/// [`Piece::writes`](super::Piece::writes). `tails` holds, for each shard, the Raft entries that
+/// remain to be applied to that data. The store is durable on return.
 ///
 /// # Errors
 /// The store failed, or an entry was written by a later release.
@@ -55,8 +55,8 @@ pub fn found(
     tails: BTreeMap<GroupId, Vec<Entry>>,
 ) -> Result<Founded, StoreError> {
     let birth = new.birth.max(1);
-    // With a joiner's id, the member takes the shard count and replication factor from its
-    // registry.
+    // The id is that of a joining member, so the member reads the shard count and the replication
+    // factor from its registry.
     let id = MemberId::joiner(birth);
     let genesis = Genesis {
         cluster: cluster_id(&new.cluster, iter::once((id, birth))),

@@ -1,8 +1,8 @@
 //! Recovers the newest state of a shard from the data directories of lost members.
 //!
 //! The newest Raft log is the one that would win an election (Raft, section 5.4.1). All its entries
-//! are kept, since any of them may have been acknowledged. It has every committed entry if the
-//! directories share a voter with every majority.
+//! are kept, since any of them may have been acknowledged. That log has every committed entry if
+//! every majority of the voters includes a member whose data directory is available.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -26,22 +26,24 @@ pub struct Remains<V> {
 /// The newest replica of one shard.
 #[derive(Debug)]
 pub struct Salvage {
-    /// The index of its member in `remains`.
+    /// The index in `remains` of the member that has this replica.
     pub source: usize,
-    /// The index of its last entry.
+    /// The index of the replica's last Raft entry.
     pub index: LogIndex,
-    /// The leader's wall clock, from the last entry of the Raft log that records one.
+    /// The leader's wall clock in milliseconds since 1970, from the last entry of the Raft log that
+    /// records one.
     pub last_ms: Option<u64>,
     /// Whether every acknowledged write is present, provided that each data directory holds its
     /// member's final state.
     pub is_complete: bool,
-    /// The entries that follow its pieces.
+    /// The Raft entries that the replica's store has not applied.
     pub tail: Vec<Entry>,
     shard: GroupId,
     term: Term,
     /// The memberships under which entries missing from this replica may have been committed.
     memberships: Vec<Membership>,
-    /// The epoch that holds the remaining pieces; `None` when there are no more.
+    /// The epoch (key prefix in the store) from which the next piece is read; `None` after the last
+    /// piece.
     epoch: Option<Epoch>,
     intake: Intake,
 }
@@ -89,7 +91,8 @@ impl Salvage {
             Payload::decode(data).map(|(_, wall_ms)| wall_ms).filter(|&wall_ms| wall_ms > 0)
         });
         let mut tail = log.entries;
-        // A snapshot may have been installed over the log.
+        // An installed snapshot may have superseded the log. The log is used only if it continues
+        // the stored state.
         let is_continued = stored == (log.cut_term, log.cut_index)
             || tail.iter().any(|entry| stored == (entry.term, entry.index));
         tail.retain(|entry| is_continued && entry.index > stored.1);
@@ -101,7 +104,8 @@ impl Salvage {
         let mut memberships = Vec::from([before]);
         for entry in &tail {
             let EntryBody::Membership(next) = &entry.body else { continue };
-            // A change is proposed only when the one before it is committed.
+            // A membership change is proposed only after the previous change has committed, so at
+            // most the last two memberships matter.
             memberships.drain(..memberships.len() - usize::from(entry.index > log.commit));
             memberships.push(Membership::clone(next));
         }

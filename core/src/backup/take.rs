@@ -1,11 +1,13 @@
 //! The caller's side of a backup: issues the calls and turns their replies into the file.
 //!
-//! This state is not durable. If the caller dies, its holds and snapshots expire.
+//! A backup first *holds* every shard, which blocks multi-shard transactions. It then *pins* every
+//! shard, which makes the replicas keep a snapshot, and copies the snapshots. The caller's state is
+//! not durable. If the caller dies, its holds and snapshots expire.
 //!
 //! 1. No shard is held until all have responded, so an outage of one shard blocks no other.
-//! 2. No shard is pinned until every shard has been seen held and without a prepared participant.
+//! 2. No shard is pinned until every shard is known to be held and to have no prepared transaction.
 //! 3. Each attempt has its own id, and only replies to the current stage count.
-//! 4. The end of the file is written only after all shards.
+//! 4. The last frame of the file is written only after all shards have been copied.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -24,9 +26,9 @@ use crate::time::Instant;
 
 /// A backup in progress.
 ///
-/// The owner submits the calls from [`Taker::calls`], writes the output of [`Taker::bytes`], and
-/// waits for a reply or the [`Taker::deadline`]. It repeats this until there is an
-/// [`Taker::outcome`].
+/// The code that drives the backup submits the calls from [`Taker::calls`], writes the output of
+/// [`Taker::bytes`], and waits for a reply or the [`Taker::deadline`]. It repeats these steps until
+/// [`Taker::outcome`] returns a result.
 #[derive(Debug)]
 pub struct Taker {
     id: u64,
@@ -36,9 +38,9 @@ pub struct Taker {
     stage: Stage,
     /// The shards that have not finished this stage.
     left: BTreeSet<GroupId>,
-    /// Held shards that will be polled again at `due` for prepared participants.
+    /// Held shards that reported a prepared transaction. They are polled again at `due`.
     open: Vec<GroupId>,
-    /// Shards that still had a prepared participant in the second half of the hold.
+    /// Shards that still had a prepared transaction in the second half of the hold.
     stuck: BTreeSet<GroupId>,
     copying: BTreeMap<GroupId, Intake>,
     due: Option<Instant>,
@@ -59,13 +61,13 @@ enum Stage {
     Over,
 }
 
-/// Identifies a call. The owner passes it back with the reply.
+/// Identifies a call. Pass it to `Taker::on_reply` with the call's result.
 #[derive(Clone, Copy, Debug)]
 pub struct Asked {
     id: u64,
     stage: Stage,
     shard: GroupId,
-    /// `None` for a query.
+    /// The step that the call submits; `None` if the call is a query.
     step: Option<BackupStep>,
 }
 
@@ -75,7 +77,7 @@ pub struct Asked {
 pub enum TakeError {
     /// This shard did not respond in time.
     Silent(GroupId),
-    /// A transaction stayed open in this shard.
+    /// A prepared transaction in this shard was not resolved in time.
     Open(GroupId),
     /// No reachable replica has this shard's snapshot.
     Lost(GroupId),
@@ -105,7 +107,8 @@ impl fmt::Display for TakeError {
 impl core::error::Error for TakeError {}
 
 impl Taker {
-    /// Starts a backup of the cluster that `header` describes. `id` must be random.
+    /// Starts a backup of the cluster that `header` describes. `id` must be random. `patience` is
+    /// the timeout of one step.
     #[must_use]
     pub fn new(now: Instant, header: Header, id: u64, patience: Duration) -> Self {
         let (left, open, stuck, copying, error, calls) = Default::default();
@@ -127,7 +130,7 @@ impl Taker {
         }
     }
 
-    /// Takes the calls that are due.
+    /// Removes and returns the calls that must be submitted now.
     pub fn calls(&mut self, now: Instant) -> Vec<(Asked, Call)> {
         if self.due.take_if(|due| *due <= now).is_some() {
             match self.stage {
@@ -154,7 +157,7 @@ impl Taker {
         self.due
     }
 
-    /// Takes the next bytes of the file.
+    /// Removes and returns the bytes of the file that were produced since the last call.
     pub fn bytes(&mut self) -> Vec<Bytes> {
         mem::take(&mut self.writer.out)
     }
@@ -268,8 +271,8 @@ impl Taker {
 
     fn on_pairs(&mut self, now: Instant, shard: GroupId, pairs: Bytes, more: bool) {
         let intake = self.copying.get_mut(&shard).expect("it was asked");
-        // One replica's `more` may refer to removed topic records that the next replica has already
-        // dropped.
+        // The last response may be empty. One replica may set `more` because of removed topic
+        // records, which the replica that answers next has already deleted from its store.
         if more || !pairs.is_empty() || intake.last().is_empty() {
             if intake.accept(shard, pairs.clone(), &mut self.writer.summary.contents).is_err() {
                 return self.fail(now, TakeError::Failed(Failure::Malformed));

@@ -3,12 +3,12 @@
 //! 1. Each peer has two budgets of [`Limits::response_bytes`] for responses that have not been
 //!    sent: one for large responses, one for small ones. A read is admitted while its budget is
 //!    not used up, so the budget is exceeded by at most one response.
-//! 2. One run of the worker produces about [`RUN_BYTES`] of responses. Further large reads continue
-//!    in the next run, behind the tasks that have arrived meanwhile.
+//! 2. One call of `Worker::run` (a *run*) produces about [`RUN_BYTES`] of responses. Further large
+//!    reads continue in the next run, behind the tasks that have arrived meanwhile.
 //! 3. The deferred reads of one peer resume in order, and peers take turns.
 //!
-//! A deferred read sees a later state than it would have. That is safe: a read must only see
-//! everything up to its read index.
+//! A deferred read sees a later state than it would have seen on arrival. That is safe, because a
+//! read only has to see all entries up to its read index.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -37,13 +37,13 @@ pub(super) type Peer = Option<MemberId>;
 pub(super) struct Admission {
     budget: usize,
     unsent: BTreeMap<MemberId, Unsent>,
-    /// Peers that may need a confirmation of what has been sent.
+    /// Peers for which the run may have to emit a `StoreDone::AwaitSent`.
     charged: BTreeSet<MemberId>,
-    /// No queue is empty.
+    /// The deferred reads of each peer. An empty queue is removed.
     deferred: BTreeMap<Peer, BTreeMap<ReadId, Deferred>>,
     /// The peer whose read resumed last.
     turn: Peer,
-    /// Bytes of responses in this run.
+    /// The total size in bytes of the responses produced in this run.
     produced: usize,
     /// Whether this run has resumed a read. Every run may resume one, however many small reads it
     /// has answered.
@@ -54,15 +54,16 @@ pub(super) struct Admission {
 #[derive(Clone, Debug)]
 pub(super) struct Deferred {
     pub(super) read: Read,
-    /// Its wait for a change has timed out meanwhile, so it must not wait again.
+    /// Whether the read is a long poll that timed out while it was deferred. It then must not wait
+    /// for a change when it resumes.
     pub(super) is_closed: bool,
 }
 
-/// Responses to one peer that are not known to be sent.
+/// The size of the responses to one peer that are not confirmed as sent.
 #[derive(Clone, Copy, Debug, Default)]
 struct Unsent {
     all: Load,
-    /// The part of `all` that an open [`StoreDone::AwaitSent`] covers.
+    /// The part of `all` that the outstanding [`StoreDone::AwaitSent`] covers.
     awaited: Option<Load>,
 }
 
@@ -104,7 +105,7 @@ impl Admission {
         self.load(peer).small < self.budget
     }
 
-    /// Whether the budget of a peer has room for a response of this kind.
+    /// Whether a peer's budget has room for a large or a small response, as `is_large` selects.
     pub(super) fn has_room_for(&self, peer: Peer, is_large: bool) -> bool {
         if is_large { self.has_room(peer) } else { self.admits_small(peer) }
     }
@@ -113,7 +114,7 @@ impl Admission {
         is_large(size, self.budget)
     }
 
-    /// Records a response.
+    /// Charges a response of `size` bytes to the run and to the peer's budget.
     pub(super) fn charge(&mut self, peer: Peer, size: usize) {
         self.produced += size;
         let Some(peer) = peer else { return };
@@ -125,8 +126,8 @@ impl Admission {
         }
     }
 
-    /// Requests confirmation that responses were sent. Small responses need only one confirmation
-    /// per half budget.
+    /// Requests confirmation that responses were sent. Small responses cause a request only once
+    /// they fill half of their budget.
     pub(super) fn await_sent(&mut self, answers: &mut Vec<StoreDone>) {
         for peer in mem::take(&mut self.charged) {
             let Some(unsent) = self.unsent.get_mut(&peer) else { continue };
@@ -135,7 +136,8 @@ impl Admission {
                 answers.push(StoreDone::AwaitSent { peer });
             }
         }
-        // Bound the table as peers come and go. This discards less than half a budget per peer.
+        // Bound the table as peers come and go. Less than half a budget of charges is forgotten for
+        // each removed peer.
         if self.unsent.len() > PEERS_MAX {
             self.unsent.retain(|_, unsent| unsent.awaited.is_some());
         }
@@ -160,7 +162,7 @@ impl Admission {
     /// Takes the next deferred read that may run now.
     pub(super) fn resume(&mut self) -> Option<Deferred> {
         let peer = self.next_peer().filter(|_| self.produced < RUN_BYTES || !self.has_resumed)?;
-        // A read costs time even if it goes back to waiting.
+        // Resuming a read costs time even if the read waits again and produces no response.
         self.produced += RESUME_COST;
         (self.turn, self.has_resumed) = (peer, true);
         let queue = self.deferred.get_mut(&peer)?;
@@ -176,7 +178,7 @@ impl Admission {
         self.next_peer().is_some()
     }
 
-    /// See [`Deferred::is_closed`].
+    /// Marks a deferred long poll as timed out; see [`Deferred::is_closed`].
     pub(super) fn close(&mut self, read: ReadId) {
         if let Some(deferred) = self.deferred.values_mut().find_map(|queue| queue.get_mut(&read)) {
             deferred.is_closed = true;
@@ -217,13 +219,14 @@ impl Admission {
     }
 }
 
-/// The largest response that counts as small.
+/// The size in bytes of the largest response that counts as small.
 const SMALL_BYTES_MAX: usize = 16 << 10;
 /// The memory that a queued message uses in addition to its payload.
 const OVERHEAD_BYTES: usize = size_of::<crate::wire::Message>();
-/// Bytes of responses after which a run defers large reads.
+/// A run defers large reads once it has produced this number of bytes of responses.
 const RUN_BYTES: usize = 4 << 20;
-/// The cost of resuming a read, counted towards [`RUN_BYTES`].
+/// The cost in bytes of resuming a read, counted towards [`RUN_BYTES`].
 const RESUME_COST: usize = 4 << 10;
-/// Above this number of peers, the loads that await no confirmation are forgotten.
+/// The number of peers above which the charges of peers without an outstanding `AwaitSent` are
+/// discarded.
 const PEERS_MAX: usize = 16_384;

@@ -37,9 +37,10 @@ impl From<StoreError> for Stop {
     }
 }
 
-/// Applies entries to a group. Updates `state`, and adds writes to `pending`, which overlays `view`
-/// for reads. Appends the outcomes of each entry to `outcomes`, if given. Stops after an entry that
-/// pins a backup, and returns the remaining entries.
+/// Applies entries to a group. Updates `state` and adds the writes to `pending`. Commands read
+/// `view` with `pending` applied on top. The outcomes of each entry are appended to `outcomes`, if
+/// given. Stops after an entry that requests a snapshot for a backup, and returns the remaining
+/// entries.
 ///
 /// Panics if the entries do not directly follow the last applied one. That is a bug, and applying
 /// them would corrupt the state.
@@ -67,13 +68,14 @@ pub(super) struct Applier<'a, V> {
     pub(super) state: &'a mut State,
     pub(super) view: &'a V,
     pub(super) pending: &'a mut Pending,
-    /// The leader's wall clock in the current entry.
+    /// The leader's wall clock in the current entry, in milliseconds since 1970.
     pub(super) wall_ms: u64,
-    /// Whether the current entry began with expired keys that are hidden from gets.
+    /// Whether expired keys remained when the current entry's commands began. Gets report such keys
+    /// as absent, so commands must treat them as absent too.
     pub(super) has_hidden_keys: bool,
     /// The outcomes of the current entry.
     outcomes: Vec<ItemOutcome>,
-    /// Sessions that the current entry ended.
+    /// The sessions that expired or were evicted in the current entry.
     gone: Vec<SessionId>,
     /// The current entry's input to the digest, apart from its writes.
     pub(super) trail: Vec<u8>,
@@ -230,7 +232,8 @@ impl<'a, V: View> Applier<'a, V> {
         outcome.map(Some)
     }
 
-    /// Computes the digest of the history up to the current entry, whose writes start at `begin`.
+    /// Computes the digest of all entries up to and including the current one. `begin` is the index
+    /// of that entry's first write in `pending`.
     fn digest(&self, begin: usize) -> u64 {
         let meta = &self.state.meta;
         let mut hasher = XxHash64::with_seed(meta.digest);

@@ -24,7 +24,8 @@ use crate::ids::{CursorId, GroupId, LogIndex, MemberId, Revision, Seq, SessionId
 
 /// The data of a shard's Raft entry: all items that the leader staged since its previous entry.
 ///
-/// Since version 4 the leader's wall clock may follow it, in milliseconds since 1970.
+/// From version 4 on, the encoded payload may be followed by the leader's wall clock, in
+/// milliseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Payload<B> {
     /// The format version. A member that does not support it halts. It never decreases along a Raft
@@ -80,7 +81,7 @@ pub enum Item<B> {
     Command {
         /// The session.
         session: SessionId,
-        /// Number of the command in its session.
+        /// The sequence number of the command in its session.
         seq: Seq,
         /// The client has the replies to all commands before `first`, so the shard may discard
         /// them.
@@ -104,7 +105,7 @@ impl<B> Item<B> {
 /// A command that changes a shard. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Command<B> {
-    /// Takes the sequence number of an abandoned command, so that the command can never apply
+    /// Consumes the sequence number of an abandoned command, so that the command can never apply
     /// later.
     Skip,
     /// Sets a key.
@@ -113,7 +114,7 @@ pub enum Command<B> {
         partition: B,
         /// The key.
         key: B,
-        /// Its new value.
+        /// The new value.
         value: B,
     },
     /// Removes a key.
@@ -123,7 +124,7 @@ pub enum Command<B> {
         /// The key.
         key: B,
     },
-    /// Sets (or removes) a key if it is as expected.
+    /// Sets or removes a key if its current state matches `expect`.
     CompareAndSet {
         /// The partition.
         partition: B,
@@ -152,7 +153,7 @@ pub enum Command<B> {
         partition: B,
         /// The key.
         key: B,
-        /// Its new value.
+        /// The new value.
         value: B,
         /// The key's lifetime.
         life: Life,
@@ -176,8 +177,9 @@ pub enum Command<B> {
 }
 
 impl<B> Command<B> {
-    /// Returns the entry version that introduced this command. In an older entry the command is
-    /// malformed, which is also the result on replicas of an older release.
+    /// Returns the entry version that introduced this command. In an entry of an earlier version,
+    /// the command has the outcome `Malformed`, as it does on replicas of an older release that
+    /// cannot decode it.
     #[must_use]
     pub fn since(&self) -> u8 {
         match self {
@@ -249,7 +251,7 @@ pub enum Outcome {
     Compared {
         /// Whether the key was as expected and is now set.
         swapped: bool,
-        /// The key's revision now; 0 when it does not exist.
+        /// The key's revision after the command; 0 if the key does not exist.
         revision: Revision,
     },
     /// The command could not be decoded, or exceeds a limit that all replicas share. Nothing
@@ -261,9 +263,10 @@ pub enum Outcome {
     Transaction(TransactionOutcome),
     /// The result of a topic write outside a transaction.
     Topic(TopicOutcome),
-    /// A participant that appends records was prepared or committed, as its step requested.
+    /// A transaction step that appends records succeeded. This outcome replaces `Prepared` or
+    /// `Committed`.
     Placed {
-        /// The wall clock of its entry.
+        /// The leader's wall clock in the step's entry, in milliseconds since 1970.
         wall_ms: u64,
         /// The id of the first record of each `Append`.
         #[serde(deserialize_with = "bounded::list::<APPENDS_MAX, _, _>")]
@@ -279,7 +282,8 @@ pub enum ItemOutcome {
     /// The command was applied, by this item or by an earlier copy of it.
     Done(Outcome),
     /// The command was not applied because earlier ones are missing; the client must resend from
-    /// `next`. For a write blocked by a transaction's lock, `next` is the write's own number.
+    /// `next`. A write that a transaction's lock blocks also gets this outcome, with its own
+    /// sequence number as `next`.
     Gap {
         /// The sequence number that the session expects.
         next: Seq,
@@ -346,7 +350,8 @@ pub enum Query {
     Backup {
         /// The backup.
         id: u64,
-        /// The last suffix that the caller has received.
+        /// The suffix (key without its group and epoch prefix) of the last pair that the caller has
+        /// received; empty in the first query.
         after: Bytes,
     },
 }
@@ -388,8 +393,8 @@ pub struct Watch {
     /// Requests the changes after this revision. With `None`, the response has no changes and only
     /// reports the current revision.
     pub after: Option<Revision>,
-    /// The maximum number of changes. The replica may return fewer, or more if they all belong to
-    /// one revision. 0 counts as 1, and marks the first query of a watch.
+    /// The maximum number of changes. The replica may return fewer, or more to avoid splitting a
+    /// revision. A limit of 0 counts as 1, and marks the first query of a watch.
     pub limit: u32,
     /// Whether to wait up to a few seconds for a change if there is none yet.
     pub wait: bool,
@@ -420,8 +425,8 @@ pub enum Answer {
     Value(Option<(Bytes, Revision)>),
     /// One page of a scan.
     Page(Page),
-    /// The replica no longer has the scan's snapshot: continue with a new scan, from the key after
-    /// the last.
+    /// The replica does not have the snapshot of the scan or backup. A scan continues as a new scan
+    /// that starts after the last key received.
     NoCursor,
     /// Statistics of a partition.
     Info(PartitionInfo),
@@ -446,7 +451,7 @@ pub enum Answer {
     Topic(Box<TopicAnswer>),
     /// Part of a backup's snapshot.
     Pairs {
-        /// Suffixes with their values.
+        /// Encoded pairs, each a key without its group and epoch prefix and a value.
         pairs: Bytes,
         /// Whether more pairs follow.
         more: bool,

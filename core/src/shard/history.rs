@@ -2,8 +2,8 @@
 //!
 //! Every replica keeps the history in memory. It is not replicated state: replicas that have
 //! applied the same entries may retain different amounts. A watch needs the history to start at a
-//! past revision or to continue at another replica. After that it has its own backlog
-//! (`watches.rs`).
+//! past revision or to continue at another replica. Once started, a watch reads from the backlog of
+//! its range (`watches.rs`).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -29,21 +29,22 @@ pub(super) struct History {
     /// The revision of the newest evicted change, by hash of the partition name. Empty until the
     /// first eviction.
     forgotten: Vec<Revision>,
-    /// The buffer for the next short texts. They are evicted in order, so they can share
-    /// allocations.
+    /// The buffer from which short `Past::text` values are allocated. Changes are evicted in order,
+    /// so they can share allocations.
     chunk: BytesMut,
 }
 
 const FORGOTTEN_SLOTS: usize = 1024;
 const CHUNK: usize = 2 << 10;
-/// A longer text has its own allocation, so that little of a chunk stays unused.
+/// The maximum length in bytes of a `Past::text` that is allocated from the shared buffer. A longer
+/// text has its own allocation, so that little of the buffer is wasted.
 const SHORT_MAX: usize = CHUNK / 8;
 
 /// One change.
 #[derive(Clone, Debug)]
 pub(super) struct Past {
     pub(super) revision: Revision,
-    /// Shard time.
+    /// The shard time of the change.
     stamp: u64,
     /// The partition name, the key and the value, concatenated.
     text: Bytes,
@@ -59,7 +60,7 @@ pub(super) struct Memory {
     bytes: usize,
     pub(super) time: Duration,
     pub(super) watch_bytes: usize,
-    /// The limit of one range's backlog.
+    /// The maximum size in bytes of one range's backlog.
     pub(super) backlog_bytes: usize,
     pub(super) page: usize,
     pub(super) page_bytes: usize,
@@ -67,7 +68,8 @@ pub(super) struct Memory {
 
 impl Memory {
     pub(super) fn new(limits: &Limits) -> Self {
-        // A program that has lowered the history relies on it to bound each watch's lag.
+        // An application that has lowered `history_bytes` relies on that limit to bound each
+        // watch's lag.
         let is_lowered = limits.history_bytes < Limits::default().history_bytes;
         Self {
             bytes: limits.history_bytes,
@@ -99,7 +101,8 @@ impl Past {
         }
     }
 
-    /// Copies a short text, so that a watcher does not keep its whole chunk alive.
+    /// Returns the text. A short text is copied, so that a watch does not keep the whole shared
+    /// buffer alive.
     fn own_text(&self) -> Bytes {
         if self.text.len() > SHORT_MAX { self.text.clone() } else { self.text.to_vec().into() }
     }
@@ -201,7 +204,8 @@ mod tests {
         Memory::new(&Limits { history_time: Duration::from_secs(10), ..Limits::default() })
     }
 
-    /// Revisions 1 to 6, a second apart; the third is in another partition.
+    /// Returns a history of revisions 1 to 6, one second apart. Revision 3 is in partition `q`, and
+    /// the others are in `p`.
     fn history() -> History {
         let mut history = History::new(Revision(0));
         for revision in 1..=6 {

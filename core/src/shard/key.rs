@@ -1,5 +1,6 @@
 //! The layout of all keys that shards keep in the store. It is frozen and covered by golden-byte
-//! tests. Numbers are big-endian, so that keys sort numerically.
+//! tests. In the table, `field:n` is a field of n bytes. Numbers are big-endian, so that keys sort
+//! numerically.
 //!
 //! | key | value |
 //! |---|---|
@@ -17,23 +18,24 @@
 //! | `02 group:4 epoch:4 09 end:8 len:1 name:len key` | empty: the key expires at this shard time |
 //! | `02 group:4 epoch:4 0a token:8 len:1 name:len key` | empty: the key expires with this lease |
 //!
-//! Each epoch of a group is thus one key range, as is each partition within it. The bytes after the
-//! first nine are the key's *suffix*. Suffixes are the same on all replicas, and snapshots carry
-//! them in place of full keys.
+//! An *epoch* numbers one copy of a group's state; each installed snapshot gets a new epoch. Each
+//! epoch is one key range, as is each partition within it. The bytes after the first nine are the
+//! key's *suffix*. Suffixes are the same on all replicas, and snapshots carry them in place of full
+//! keys.
 
 use alloc::vec::Vec;
 
 use super::ttl::End;
 use crate::ids::{Epoch, GroupId, Revision, SessionId, Token};
 
-/// Bytes before a key's suffix.
+/// The length in bytes of the prefix before a key's suffix.
 pub(super) const PREFIX: usize = 9;
-/// Bytes before a value: its revision.
+/// The length in bytes of the revision that precedes a stored value.
 pub(super) const REVISION: usize = 8;
-/// Longest name of a partition: its length is one byte.
+/// The maximum length of a partition name in bytes. The length is stored in one byte.
 pub(super) const NAME_MAX: usize = 255;
 
-/// First byte of a suffix.
+/// This constant and the following ones, up to `BOUND`, are the possible first bytes of a suffix.
 pub(super) const META: u8 = 0;
 pub(super) const SESSION: u8 = 1;
 pub(super) const DATA: u8 = 2;
@@ -52,7 +54,7 @@ const STATE: u8 = 2;
 /// Names the current epoch of a group. Updating it makes an installed snapshot current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Pointer {
-    /// The epoch of the current state; 0: the group has none.
+    /// The epoch of the current state; 0 if the group has no state.
     pub(super) current: Epoch,
     /// The next epoch to use: higher than every one under which a key was ever written.
     pub(super) next: Epoch,
@@ -88,7 +90,7 @@ pub(super) fn pointer(group: GroupId) -> [u8; 5] {
     key
 }
 
-/// The range of all pointers.
+/// Returns the key range that holds the pointers of all groups.
 pub(super) fn pointers() -> ([u8; 1], [u8; 1]) {
     ([POINTER], [STATE])
 }
@@ -114,7 +116,7 @@ pub(super) fn next(mut key: Vec<u8>) -> Vec<u8> {
     key
 }
 
-/// A key from its suffix.
+/// Joins an epoch's prefix and a suffix into a store key.
 pub(super) fn join(prefix: &[u8; PREFIX], suffix: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(PREFIX + suffix.len());
     key.extend_from_slice(prefix);

@@ -1,10 +1,24 @@
 //! The replicated state machine of a shard: partitions, key expiry, semaphores, transactions,
 //! topics, backups and client sessions. It runs on the store thread.
 //!
-//! Core passes committed entries to the world as [`StoreTask`](crate::store::StoreTask)s. The world
-//! runs them through a [`Worker`] over its [`Store`](crate::store::Store), and passes the results
-//! back. The state is a function of the entries alone, so all replicas agree; a digest of the
-//! history verifies this.
+//! The node passes committed entries as [`StoreTask`](crate::store::StoreTask)s to the *world*, the
+//! code that performs its I/O. The world runs the tasks through a [`Worker`] over its
+//! [`Store`](crate::store::Store), and passes the results back. The state is a function of the
+//! entries alone, so all replicas agree.
+//!
+//! These modules use the following terms:
+//!
+//! - A *group* is the Raft group of one shard.
+//! - *Shard time* (`stamp`) is a clock in nanoseconds that the leader records in its entries. It
+//!   advances only while the group has a leader.
+//! - A *revision* numbers the changes to a shard's keys.
+//! - The *digest* is a hash of all applied entries and their effects. It verifies that replicas
+//!   agree.
+//! - The *entry version*, also called payload version or format, determines which commands an entry
+//!   may contain and how they are applied.
+//! - A *participant* is the part of a transaction that falls in one shard.
+//! - A *proc* is a durable consumer of a topic.
+//! - A *whole* write batch leaves the store in a consistent state, to which a crash may roll back.
 //!
 //! | module | what it is |
 //! |---|---|
@@ -30,9 +44,10 @@
 //!
 //! # Exactly once
 //!
-//! The commands of a session apply exactly once, in sequence order (RIFL). A duplicate gets the
-//! original outcome. A command that arrives early gets the number from which to resend. A command
-//! of an unknown session changes nothing.
+//! The commands of a session apply exactly once, in sequence order, as in RIFL (Lee et al., SOSP
+//! 2015). A duplicate gets the original outcome. A command that arrives before its predecessors is
+//! rejected with the sequence number from which to resend. A command of an unknown session changes
+//! nothing.
 //!
 //! A session expires 60 s of shard time after its last command. A group keeps at most 4096 sessions
 //! and 262,144 replies, and a session at most its last 4096 replies. Shard time is recorded in the
@@ -88,6 +103,6 @@ pub use apply::PAYLOAD_VERSION;
 pub use partition::{KEY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};
 pub use worker::Worker;
 
-// Paths of releases 0.1.0 and 0.2.0.
+// This re-export keeps a public path of releases 0.1.0 and 0.2.0 working.
 #[doc(hidden)]
 pub use ttl as ending;

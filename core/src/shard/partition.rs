@@ -11,13 +11,13 @@ use super::{key, semaphore, topic, transaction, ttl};
 use crate::ids::Revision;
 use crate::store::{StoreError, View};
 
-/// The maximum key length. A longer key makes a command malformed on every replica.
-/// [`crate::config::Limits`] can only lower it.
+/// The maximum key length in bytes. A longer key makes a command malformed on every replica.
+/// [`crate::config::Limits`] can only lower this limit.
 pub const KEY_BYTES_MAX: usize = 64 << 10;
-/// The maximum value length. A longer value makes a command malformed on every replica.
+/// The maximum value length in bytes. A longer value makes a command malformed on every replica.
 pub const VALUE_BYTES_MAX: usize = 16 << 20;
-/// The maximum length of a partition name. A longer or empty name makes a command malformed on
-/// every replica.
+/// The maximum length of a partition name in bytes. A longer or empty name makes a command
+/// malformed on every replica.
 pub const NAME_BYTES_MAX: usize = key::NAME_MAX;
 
 impl<V: View> Applier<'_, V> {
@@ -116,7 +116,8 @@ impl<V: View> Applier<'_, V> {
     }
 }
 
-/// Whether a key with this revision and value, or an absent one, is as expected.
+/// Whether a key matches `expect`. `present` is the key's revision and value, or `None` if the key
+/// is absent.
 pub(super) fn is_expected(present: Option<&(Revision, Bytes)>, expect: &Expect<&[u8]>) -> bool {
     match *expect {
         Expect::Revision(expected) => expected == present.map_or(Revision(0), |found| found.0),

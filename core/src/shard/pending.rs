@@ -14,8 +14,8 @@ use crate::store::{StoreError, View, WriteBatch};
 pub(super) struct Pending {
     writes: Vec<(Bytes, Option<Bytes>)>,
     bytes: usize,
-    /// A shared buffer for small writes, because two allocations per write would dominate its cost.
-    /// Each key and value keeps the whole chunk alive.
+    /// A shared buffer for small writes, because two allocations would dominate the cost of such a
+    /// write. Each key and value keeps the whole buffer alive.
     chunk: BytesMut,
     /// The position of each key's last write, among the first `indexed` writes. It is built lazily
     /// on a read, because most batches hold only puts.
@@ -29,7 +29,8 @@ impl Pending {
         self.writes.push((Bytes::from(key), value));
     }
 
-    /// Adds a key and its value, each given in parts.
+    /// Adds a write. The key and the value are each the concatenation of their slices; a value of
+    /// `None` removes the key.
     pub(super) fn put(&mut self, key: &[&[u8]], value: Option<&[&[u8]]>) {
         let len = |parts: &[&[u8]]| parts.iter().map(|part| part.len()).sum::<usize>();
         let (key_len, value_len) = (len(key), value.map_or(0, len));
@@ -98,7 +99,8 @@ impl Pending {
         })
     }
 
-    /// The value of the least key in `from..to` that these writes set.
+    /// Returns the value of the least key in `from..to` that a pending write sets. Removals are
+    /// skipped.
     pub(super) fn first_written(&mut self, from: &[u8], to: &[u8]) -> Option<&[u8]> {
         self.index_all();
         let mut within = self.index.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
@@ -130,5 +132,5 @@ impl Pending {
     }
 }
 
-/// Bytes of a chunk of small writes.
+/// The size in bytes of the shared buffer for small writes.
 const CHUNK: usize = 64 << 10;

@@ -39,9 +39,9 @@ pub(super) struct Reader<S: Store> {
 /// The result of starting a read.
 pub(super) enum Progress {
     Done(Answer),
-    /// [`Reader::step`] will answer it.
+    /// The read needs further steps, and [`Reader::step`] will answer it.
     Unfinished,
-    /// Too many long reads are in progress.
+    /// The read was refused, because too many long reads are in progress.
     Refused,
 }
 
@@ -52,7 +52,7 @@ enum Job<V> {
         rest: Range,
         info: PartitionInfo,
     },
-    /// A page that has found only tombstones so far.
+    /// A page of a scan whose steps have found only tombstones so far.
     Page {
         id: CursorId,
         cursor: Cursor<V>,
@@ -64,7 +64,7 @@ enum Job<V> {
     },
 }
 
-/// A scan between two pages.
+/// The state of an open scan between two pages.
 struct Cursor<V> {
     group: GroupId,
     snapshot: V,
@@ -145,15 +145,16 @@ impl<S: Store> Reader<S> {
         })
     }
 
-    /// Returns the next job whose response fits its peer's budget. The flag passed to `has_room`
-    /// says whether the response may be large.
+    /// Returns the index of the next job whose response fits its peer's budget. The flag passed to
+    /// `has_room` says whether the response may be large.
     pub(super) fn next_job(&self, has_room: impl Fn(Peer, bool) -> bool) -> Option<usize> {
         self.jobs
             .iter()
             .position(|(_, peer, job)| has_room(*peer, !matches!(job, Job::Count { .. })))
     }
 
-    /// Runs one step of [`Reader::next_job`]. Returns the response if the job has finished.
+    /// Runs one step of the job that [`Reader::next_job`] selects. Returns the response if the job
+    /// has finished.
     pub(super) fn step(
         &mut self,
         has_room: impl Fn(Peer, bool) -> bool,
@@ -217,7 +218,7 @@ impl<S: Store> Reader<S> {
         };
         let (items, rest) = self.page(store, range, scan.limit)?;
         let cursor = rest.map(|rest| {
-            // Nothing was written since the page was read.
+            // Nothing was written since the page was read, so the snapshot matches the page.
             let snapshot = store.snapshot_range(&rest.from, &rest.to);
             Cursor { group: state.meta.group, snapshot, rest, revision, page: 0 }
         });
@@ -280,7 +281,8 @@ impl<S: Store> Reader<S> {
         })
     }
 
-    /// Counts one step of a range. Returns the remaining range, if any.
+    /// Runs one step of counting the keys in a range, and adds the counts to `info`. Returns the
+    /// remaining range, if any.
     fn count(
         &self,
         view: &impl View,
@@ -361,7 +363,7 @@ impl Range {
     }
 }
 
-/// The length of a key's value; 0 if it has none.
+/// Returns the length of a key's value, or 0 if the key is absent.
 pub(super) fn value_len(
     state: &State,
     store: &impl View,
@@ -421,8 +423,8 @@ type Item = (Bytes, Bytes, Revision);
 /// The response to a read, or the job that continues it.
 type Step<V> = Result<ControlFlow<Answer, Job<V>>, StoreError>;
 
-/// The maximum bytes of values that one step of a count covers, since a store may have to read
-/// them.
+/// The maximum number of bytes that one step of a count covers, since a store may have to read the
+/// values.
 const STEP_BYTES: usize = 4 << 20;
 /// The maximum number of long reads in progress. Each holds a snapshot.
 const JOBS_MAX: usize = 256;

@@ -1,5 +1,6 @@
-//! In-memory tables that are written to the store with whole batches. A record that is added and
-//! removed between two such batches is never written.
+//! In-memory tables that are written to the store only as part of a whole batch (see
+//! `WriteBatch::whole`). A record that is added and removed between two such batches is never
+//! written.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -9,7 +10,8 @@ use core::ops::Deref;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// All records of one kind. Each is stored under `MACHINE`, `KIND` and its postcard-encoded key.
+/// All records of one kind. The suffix of a record's store key is the byte `MACHINE` (which
+/// identifies the state machine), the byte `KIND`, and the postcard-encoded `K`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Records<const MACHINE: u8, const KIND: u8, K, V> {
     all: BTreeMap<K, V>,
@@ -75,8 +77,8 @@ pub(super) fn encode(what: &impl Serialize) -> Vec<u8> {
     postcard::to_allocvec(what).expect("memory does not fail")
 }
 
-/// Accepts only the canonical form that `encode` writes. A key in another form could never be
-/// removed.
+/// Decodes a value, accepting only the canonical form that `encode` writes. A record whose key had
+/// another form could never be removed from the store.
 pub(super) fn decode<T: DeserializeOwned + Serialize>(bytes: &[u8]) -> Option<T> {
     postcard::from_bytes(bytes).ok().filter(|what| encode(what) == bytes)
 }

@@ -44,9 +44,9 @@ impl Rules {
 /// One session. This is also the stored form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Session {
-    /// The command expected next.
+    /// The sequence number of the next expected command.
     next: Seq,
-    /// Shard time of its last item.
+    /// The shard time of the session's last activity.
     active: u64,
     /// Replies to the commands just before `next`, in order.
     replies: VecDeque<Outcome>,
@@ -94,7 +94,8 @@ impl Session {
 pub(super) enum Turn {
     /// The command is the session's next: apply it, then `record` its outcome.
     Now,
-    /// The command was already applied. Holds its reply, if that is still kept.
+    /// The command was already applied. The field is its reply, or `None` if the reply has been
+    /// discarded.
     Before(Option<Outcome>),
     /// Earlier commands are missing.
     Gap { next: Seq },

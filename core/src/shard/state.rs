@@ -1,5 +1,5 @@
-//! The in-memory state of one group on the store thread. It is written to the store once per batch,
-//! atomically with the corresponding data.
+//! The in-memory state of one group on the store thread. Its changes are written to the store with
+//! each whole batch, so a crash never separates them from the corresponding data.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -24,7 +24,8 @@ use crate::store::{StoreError, StoreState, View};
 
 /// A bound that no counter reaches in practice.
 pub(super) const COUNTER_MAX: u64 = 1 << 62;
-/// The version of a new group, regardless of the library's. The group's entries raise it.
+/// The entry version of a new group, whichever versions the library supports. Applying an entry of
+/// a later version raises it.
 const VERSION: u8 = 1;
 
 /// A group's metadata, stored as one value.
@@ -40,13 +41,13 @@ pub(super) struct Meta {
     pub(super) term: Term,
     /// The Raft membership as of that entry.
     pub(super) membership: Membership,
-    /// Shard time.
+    /// The shard time in nanoseconds, as of the last applied entry.
     pub(super) stamp: u64,
     /// The revision of the last change.
     pub(super) revision: Revision,
     /// The id of the next session.
     pub(super) next_session: SessionId,
-    /// Hash over the group's history.
+    /// A hash of all applied entries and their effects.
     pub(super) digest: u64,
     /// The session limits that all replicas share.
     pub(super) rules: Rules,
@@ -119,8 +120,9 @@ impl State {
         Self::load_with(view, (group, epoch), None)
     }
 
-    /// As `load`, but can reuse the `endings` collected while the epoch was written, since there
-    /// may be millions.
+    /// As `load`, but uses `endings`, if given, instead of reading the expiry index from the store.
+    /// A snapshot installation builds that index as it writes, because the index may have millions
+    /// of keys.
     pub(super) fn load_with(
         view: &impl View,
         (group, epoch): (GroupId, Epoch),
@@ -237,7 +239,7 @@ impl State {
             .min()
     }
 
-    /// Marks the state as changed. Returns true on the first call since it was written.
+    /// Marks the state as changed. Returns true on the first call since the state was last written.
     pub(super) fn touch(&mut self) -> bool {
         !core::mem::replace(&mut self.touched, true)
     }

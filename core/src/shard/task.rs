@@ -1,4 +1,4 @@
-//! The tasks that core sends to the store thread, and their results.
+//! The tasks that the node sends to the store thread, and their results.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -13,15 +13,15 @@ use crate::ids::{CursorId, GroupId, LogIndex, MemberId, ReadId, SnapshotId};
 use crate::raft::message::{Entry, Membership};
 use crate::store::StoreState;
 
-/// A request from core to the store thread. Tasks run strictly in the order in which they were
-/// emitted, so a read that follows an apply sees it.
+/// A request from the node to the store thread. Tasks run strictly in the order in which they were
+/// emitted, so a read that follows an `Apply` sees the applied entries.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StoreTask {
     /// Creates an empty state for a group that the store does not have yet. Not answered.
     Create {
         /// The group.
         group: GroupId,
-        /// Its first membership.
+        /// The group's initial Raft membership.
         membership: Membership,
     },
     /// Permanently deletes a group's state, including snapshots that are being sent or received.
@@ -30,13 +30,14 @@ pub enum StoreTask {
         /// The group.
         group: GroupId,
     },
-    /// Applies committed entries: contiguous, each once. Answered with [`StoreDone::Applied`].
+    /// Applies committed entries, which must directly follow the last applied entry. Answered with
+    /// [`StoreDone::Applied`].
     Apply {
         /// The group.
         group: GroupId,
         /// The entries.
         entries: Vec<Entry>,
-        /// Whether the outcomes are wanted (this member leads the group).
+        /// Whether to report the outcomes, which is needed when this member leads the group.
         answers: bool,
     },
     /// Runs a query. Answered with [`StoreDone::Read`], possibly after later tasks.
@@ -51,20 +52,20 @@ pub enum StoreTask {
         /// The query.
         query: Query,
     },
-    /// Answered with [`StoreDone::Cancelled`] if the read is still deferred. Nothing happens
-    /// otherwise.
+    /// Cancels a read. Answered with [`StoreDone::Cancelled`] if the read is still deferred.
+    /// Nothing happens otherwise.
     CancelRead {
         /// The read.
         read: ReadId,
-        /// Its group.
+        /// The queried group.
         group: GroupId,
     },
-    /// Answers a [`StoreDone::AwaitSent`].
+    /// Confirms that the responses that a [`StoreDone::AwaitSent`] covers were sent or lost.
     Sent {
         /// The peer that `AwaitSent` named.
         peer: MemberId,
     },
-    /// Answers a [`StoreDone::Unfinished`]: runs the next step of a long operation.
+    /// Runs the next step of a long operation, as a [`StoreDone::Unfinished`] requested.
     Step,
     /// Releases a scan's snapshot. Not answered.
     CloseCursor {
@@ -85,8 +86,9 @@ pub enum StoreTask {
         read: ReadId,
         /// The queried group.
         group: GroupId,
-        /// Whether to answer with [`StoreDone::Read`] anyway, with possibly stale data. Expired
-        /// keys are never returned: the read still waits for their removal.
+        /// Whether to answer the read with [`StoreDone::Read`] in spite of the lock, with possibly
+        /// stale data. If false, the read is dropped. Expired keys are never returned: an answered
+        /// read still waits for their removal.
         answers: bool,
     },
     /// Makes everything applied so far durable. Answered with [`StoreDone::Persisted`], possibly
@@ -95,14 +97,14 @@ pub enum StoreTask {
     /// Reads a chunk of a group's state. Answered with [`StoreDone::Loaded`].
     ///
     /// Chunk 0 opens the snapshot `id`, replacing any other with that id. A later request may name
-    /// the last chunk returned or the one after it. If the snapshot is closed, evicted or at
-    /// another position, the result is chunk 0 of a new snapshot.
+    /// the last chunk returned or the one after it. If the request names any other chunk, or the
+    /// snapshot was closed or evicted, the result is chunk 0 of a new snapshot.
     Load {
         /// The group.
         group: GroupId,
         /// Identifies the snapshot.
         id: SnapshotId,
-        /// Number of the chunk, from 0.
+        /// The number of the chunk, counted from 0.
         chunk: u64,
     },
     /// Releases a snapshot opened by `Load`. Not answered.
@@ -116,18 +118,18 @@ pub enum StoreTask {
     ///
     /// The last chunk makes the snapshot and its applied index current. It is answered with
     /// [`StoreDone::Installed`] once they are durable, possibly long after later tasks. Until then,
-    /// nothing may be applied to the group, and reads see its old state. A duplicate chunk that
-    /// arrives afterwards is also answered with `Installed`.
+    /// no entry may be applied to the group, and reads see the group's old state. A duplicate chunk
+    /// that arrives afterwards is also answered with `Installed`.
     Install {
         /// The group.
         group: GroupId,
         /// Identifies the snapshot.
         id: SnapshotId,
-        /// Number of the chunk, from 0.
+        /// The number of the chunk, counted from 0.
         chunk: u64,
         /// The bytes from the sender's `Loaded`.
         data: Bytes,
-        /// True on the last chunk.
+        /// Whether this is the last chunk.
         last: bool,
     },
 }
@@ -148,8 +150,8 @@ pub enum StoreDone {
         index: LogIndex,
         /// The outcomes of the items of each entry, in order; empty if they were not requested.
         outcomes: Vec<Vec<ItemOutcome>>,
-        /// Hash over the group's whole history; equal on all replicas that have applied the same
-        /// index.
+        /// A hash of all applied entries and their effects. It is equal on all replicas that have
+        /// applied the same index.
         digest: u64,
         /// The shard time of the last entry.
         stamp: u64,
@@ -163,7 +165,8 @@ pub enum StoreDone {
         /// The response.
         answer: Answer,
     },
-    /// A read waits for its budget, or takes several steps. It will be answered or cancelled.
+    /// A read waits for room in its peer's response budget, or takes several steps. It will be
+    /// answered or cancelled.
     Deferred {
         /// The read.
         read: ReadId,
@@ -181,8 +184,8 @@ pub enum StoreDone {
     },
     /// Requests a [`StoreTask::Step`]. At most one is outstanding.
     Unfinished,
-    /// A read waits for a transaction's lock, or for the removal of expired keys. It is answered
-    /// afterwards, unless it is closed or its group is dropped first.
+    /// A read waits for a transaction's lock, or for the removal of expired keys. The read is
+    /// answered when the wait ends, unless `CloseLocked` drops it or its group is dropped first.
     Locked {
         /// The read.
         read: ReadId,
@@ -196,16 +199,17 @@ pub enum StoreDone {
     Loaded {
         /// The snapshot.
         id: SnapshotId,
-        /// Number of the chunk.
+        /// The number of the chunk, counted from 0.
         chunk: u64,
-        /// Its bytes.
+        /// The chunk's bytes.
         data: Bytes,
-        /// True on the last chunk.
+        /// Whether this is the last chunk.
         last: bool,
         /// The applied state that the snapshot captures.
         state: Box<StoreState>,
     },
-    /// A snapshot chunk was staged, or was ignored because it was not the expected one.
+    /// A snapshot chunk was written under the new epoch, or was ignored because it was not the
+    /// expected one.
     Staged {
         /// The group.
         group: GroupId,
@@ -242,15 +246,16 @@ pub enum StoreDone {
 /// new leader already has them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub struct News {
-    /// The greatest version of the group's entries.
+    /// The greatest entry version among the group's applied entries.
     pub version: u8,
     /// The shard time of the next expiry or timeout. The leader must propose an entry then.
     pub due: Option<u64>,
     /// Whether expired keys remain, in which case the next entry should follow at once.
     pub is_expiring: bool,
-    /// The resolver tasks and statistics of transactions.
+    /// The statistics of transactions, and the tasks needed to resolve prepared ones.
     pub transactions: TransactionNews,
-    /// A topic whose ids are ahead of the leader's wall clock, and by how many milliseconds.
+    /// A topic whose record timestamps are ahead of the leader's wall clock, and the difference in
+    /// milliseconds.
     pub topic_ahead: Option<Box<(Bytes, u64)>>,
     /// Statistics of the group's procs, for metrics.
     pub procs: ProcCounts,

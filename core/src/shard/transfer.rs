@@ -1,9 +1,9 @@
 //! Snapshot transfer: sends a group's state to another replica in chunks.
 //!
-//! A chunk is a [`Head`] followed by pairs of suffix and value, in suffix order. `Meta` has the
-//! least suffix, so it comes first in chunk 0 and identifies the state. Every head repeats the
-//! state's index and digest, and carries the hash of all earlier chunks, so chunks of two snapshots
-//! cannot be mixed.
+//! A chunk is a [`Head`] followed by pairs of key suffix (see `key.rs`) and value, in suffix order.
+//! `Meta` has the least suffix, so it comes first in chunk 0 and identifies the state. Every head
+//! repeats the state's index and digest, and carries the hash of all earlier chunks, so chunks of
+//! two snapshots cannot be mixed.
 
 use alloc::borrow::ToOwned;
 use alloc::boxed::Box;
@@ -53,7 +53,7 @@ pub(super) struct Sender<S: Store> {
     loading: Option<Loading<S::Snapshot>>,
 }
 
-/// A chunk that takes several steps, because it spans many tombstones.
+/// A chunk that is being read. Reading takes several steps if the chunk spans many tombstones.
 struct Loading<V> {
     id: SnapshotId,
     sending: Sending<V>,
@@ -73,7 +73,7 @@ pub(super) struct Filling {
 /// The result of one step of a [`Filling`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Filled {
-    /// It needs another step.
+    /// The step reached its limit of tombstones, and another step must follow.
     Paused,
     /// The next pair does not fit.
     Full,
@@ -247,13 +247,14 @@ pub(super) struct Checker {
     pub(super) last: Vec<u8>,
     /// The number of sessions so far.
     sessions: u32,
-    /// The last token issued. It precedes the holders' rows in key order.
+    /// The last token that the group issued. Its key sorts before the holders' rows, so it is known
+    /// when they are checked.
     last_token: Token,
 }
 
 impl Receiving {
-    /// Starts an installation with chunk 0, and adds its pairs to `pending` under `epoch`. The
-    /// bytes come from a peer, so invalid ones are rejected.
+    /// Starts an installation with chunk 0, and adds the chunk's pairs to `pending` under `epoch`.
+    /// The bytes come from a peer and are validated.
     pub(super) fn begin(
         group: GroupId,
         id: SnapshotId,

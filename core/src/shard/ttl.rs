@@ -6,8 +6,8 @@
 //! until no transaction has it locked.
 //!
 //! An entry removes a bounded number of keys. While expired keys remain, the leader keeps proposing
-//! entries, and no read returns those keys. From format 6 on, a get hides such a key and a command
-//! that reads it removes it first. Other reads wait for the removal
+//! entries, and no read returns those keys. From entry version 6 on, a get reports such a key as
+//! absent, and a command removes the key before reading it. Other reads wait for the removal
 //! (`shard/transaction/blocked_reads.rs`).
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -31,7 +31,7 @@ use crate::store::View;
 pub enum Life {
     /// A TTL in nanoseconds of shard time.
     For(u64),
-    /// As long as the lease with this token is held.
+    /// The key is ephemeral: it exists for as long as the lease with this token is held.
     While(Token),
 }
 
@@ -47,7 +47,7 @@ pub(super) enum End {
 /// The expiry index of a group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Endings {
-    /// Indexed by partition and key, encoded as in the key's suffix.
+    /// The expiry of each key, indexed by partition and key as `key::name` joins them.
     keys: BTreeMap<Bytes, End>,
     order: BTreeSet<(End, Bytes)>,
     /// Ended leases that still have keys.
@@ -162,7 +162,8 @@ impl State {
         self.endings.due().is_some_and(|due| due <= self.meta.stamp)
     }
 
-    /// Whether a key, named by partition and key, has expired and waits only for its removal.
+    /// Whether a key has expired and is not locked, so that only its removal is outstanding. `name`
+    /// is the partition and key as `key::name` joins them.
     pub(super) fn is_expired(&self, name: &[u8]) -> bool {
         let has_ended = |end: &End| match *end {
             End::At(at) => at <= self.meta.stamp,
@@ -199,7 +200,7 @@ impl<V: View> Applier<'_, V> {
         self.state.next_expired().is_some()
     }
 
-    /// Removes an expired key out of order if a get may have hidden it.
+    /// Removes a key ahead of its turn if it has expired and a get may have reported it as absent.
     pub(super) fn expire_key(&mut self, name: &[u8]) {
         if self.has_hidden_keys && self.state.is_expired(name) {
             self.remove_expired(name);
@@ -256,13 +257,14 @@ pub(super) fn is_life(life: Life) -> bool {
     }
 }
 
-/// The maximum number of expired keys that one entry removes.
+/// The maximum number of expired keys that one call of `expire_keys` removes. An entry makes two
+/// such calls: one before its commands and one after.
 const REMOVED_MAX: usize = 1000;
 /// The maximum number of keys whose memory one step frees.
 const DISCARDED_MAX: usize = 4096;
 /// The maximum number of keys with a TTL and ephemeral keys in one shard.
 pub const ENDING_MAX: usize = 1 << 24;
-/// The value of `ENDING_MAX` before format 6.
+/// The value of `ENDING_MAX` before entry version 6.
 pub const ENDING_MAX_BEFORE_6: usize = 1 << 20;
 /// The maximum TTL: ten years, in nanoseconds.
 pub const LIFE_MAX: u64 = 10 * 365 * 24 * 3600 * 1_000_000_000;

@@ -100,8 +100,8 @@ impl Waits {
         }
     }
 
-    /// Rechecks all semaphore queries after a snapshot was installed, since it reports no
-    /// individual changes.
+    /// Rechecks all semaphore queries after a snapshot was installed, since an installation reports
+    /// no individual changes.
     pub(super) fn notify_all(&mut self, state: &mut State, answers: &mut Vec<StoreDone>) {
         self.notify(state, answers);
         for asked in self.asked.clone().into_values() {
@@ -171,7 +171,8 @@ fn semaphore(answer: SemaphoreAnswer) -> Answer {
     Answer::Semaphore(Box::new(answer))
 }
 
-/// The token of the leader that an answer names.
+/// Returns the token of the leader that a response names: `Some(None)` if there is no leader, and
+/// `None` if the response is not `Leader`.
 fn leader_of(answer: &SemaphoreAnswer) -> Option<Option<Token>> {
     match answer {
         SemaphoreAnswer::Leader(leader) => Some(leader.as_ref().map(|leader| leader.token)),

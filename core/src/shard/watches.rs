@@ -1,19 +1,20 @@
 //! The watches of one group, indexed by partition and key range.
 //!
 //! A watch is a series of queries, each of which continues after the revision that the previous one
-//! reached. For each watched range, a replica keeps a *backlog*: the changes that some watch has
-//! not yet acknowledged with its next query. A watch therefore depends on the group's [`History`]
-//! only for its first query at a replica, and changes outside its range neither end it nor wake it.
+//! reached. The `after` revision of a watch's last query is the watch's *position*. For each
+//! watched range, a replica keeps a *backlog*: the changes after the lowest position. A watch
+//! therefore depends on the group's [`History`] only for its first query at a replica, and changes
+//! outside its range neither end it nor wake it.
 //!
 //! Invariants:
 //! 1. A range's backlog has every change of the range after `complete`, in order.
-//! 2. `complete` is at most the lowest position of a range.
+//! 2. A range's `complete` is at most the lowest position among its watches.
 //!
 //! # Limits
-//! Watches have no identity: unless a query is marked as the first of its watch, it continues any
-//! watch of the same node that has reached its revision. A closed watch is not announced, so its
-//! position stays until [`Watches::shed`] or a sweep removes it. A watch without a position falls
-//! back to the history.
+//! Watches have no identity. Unless a query is marked as the first of its watch, it is taken to
+//! continue any watch from the same node that has reached the query's `after` revision. The replica
+//! is not notified when a watch is closed, so the position stays until [`Watches::shed`] or a
+//! periodic sweep removes it. A watch without a position falls back to the history.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -34,7 +35,7 @@ use crate::time::nanos;
 /// All watched ranges of a group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Watches {
-    /// By partition, then by the prefix that all keys of a range share.
+    /// The ranges, indexed by partition and then by the prefix that all keys of a range share.
     ranges: BTreeMap<Bytes, BTreeMap<Bytes, Vec<Range>>>,
     /// The queries that have not been answered.
     open: BTreeMap<ReadId, (Watch, Peer)>,
@@ -42,7 +43,7 @@ pub(super) struct Watches {
     waiting: BTreeMap<ReadId, Read>,
     /// The group's revision, up to which the backlogs are filled.
     revision: Revision,
-    /// Memory of all backlogs. A change that several share counts once.
+    /// The memory of all backlogs in bytes. A change that several backlogs share counts once.
     bytes: usize,
     sweep: Sweep,
 }
@@ -63,15 +64,16 @@ struct Range {
     waiting: BTreeSet<ReadId>,
 }
 
-/// A sweep removes the positions that have not moved since the sweep before.
+/// The state of the periodic sweep, which removes the positions that have not moved since the
+/// previous sweep.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sweep {
     /// The shard time of the last sweep.
     stamp: u64,
-    /// The newest query at the last sweep; `newest` is the newest one now.
+    /// The id of the newest query at the last sweep. `newest` is the id of the newest query so far.
     before: ReadId,
     newest: ReadId,
-    /// Memory of the positions and ranges added since the last sweep.
+    /// The memory in bytes of the positions and ranges added since the last sweep.
     added_bytes: usize,
 }
 
@@ -120,8 +122,8 @@ impl Watches {
         self.waiting.insert(read.id, read);
     }
 
-    /// Ends an open query. Its watch is expected to continue after `upto`, or at its previous
-    /// position if that is `None`.
+    /// Ends an open query. The watch's next query is expected to continue after `upto`, or at the
+    /// watch's current position if `upto` is `None`.
     pub(super) fn finish(&mut self, read: ReadId, upto: Option<Revision>) {
         let Some((watch, peer)) = self.open.remove(&read) else { return };
         let after = watch.after.unwrap_or_default();
@@ -167,8 +169,9 @@ impl Watches {
         woken.iter().filter_map(|read| self.waiting.remove(read)).collect()
     }
 
-    /// Returns the waiting queries when the group's state is replaced, each advanced past the
-    /// revisions that it has waited through.
+    /// Returns the waiting queries when a snapshot replaces the group's state. Each query's `after`
+    /// is advanced to the last revision before the snapshot, since its range had no change up to
+    /// there.
     pub(super) fn into_waiting(self) -> Vec<Read> {
         let mut reads: Vec<Read> = self.waiting.into_values().collect();
         for read in &mut reads {
@@ -183,7 +186,7 @@ impl Watches {
         self.waiting.keys().copied().collect()
     }
 
-    /// Memory of all backlogs.
+    /// Returns the memory of all backlogs in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -192,8 +195,8 @@ impl Watches {
         self.ranges.is_empty()
     }
 
-    /// Frees `excess` bytes, or all if there are fewer. Drops the watches that lag most, starting
-    /// with the range that has the longest backlog.
+    /// Frees at least `excess` bytes, or all backlogs if they are smaller. Drops the positions of
+    /// the watches that lag most, starting with the range that has the largest backlog.
     pub(super) fn shed(&mut self, excess: usize) {
         let target = self.bytes.saturating_sub(excess);
         let all = self.ranges.values_mut().flat_map(BTreeMap::values_mut).flatten();
@@ -285,8 +288,8 @@ impl Range {
         size_of_val(changed)
     }
 
-    /// Adds the position of a query. Returns whether it replaced the position of the query that it
-    /// `continues`.
+    /// Adds the position of a query. If `continues` is set, also removes the position of the
+    /// previous query of the same watch. Returns whether a position was removed.
     fn move_position(
         &mut self,
         (read, peer): (ReadId, Peer),
@@ -303,7 +306,8 @@ impl Range {
         last.is_some()
     }
 
-    /// Whether the backlog is too long. A few changes, or one revision, may have any size.
+    /// Whether the backlog exceeds `bytes`. A backlog with at most `BACKLOG_MIN` changes, or with
+    /// only one revision, is exempt.
     fn exceeds(&self, bytes: usize) -> bool {
         let revision = |changed: Option<&Arc<Changed>>| changed.map(|changed| changed.revision);
         self.backlog_bytes > bytes
@@ -394,7 +398,8 @@ const CHANGE_BYTES: usize = size_of::<Changed>() + 80;
 const BACKLOG_MIN: usize = 32;
 /// The memory of a range with one position, excluding its keys.
 const RANGE_BYTES: usize = 1 << 10;
-/// A sweep starts early once new ranges and positions reach this size.
+/// A sweep starts early once the ranges and positions added since the last sweep use this number of
+/// bytes.
 const SWEEP_BYTES: usize = 16 << 20;
 
 #[cfg(test)]

@@ -1,20 +1,21 @@
 //! The state machine of the store thread, which executes [`StoreTask`]s in order.
 //!
 //! Invariants:
-//! 1. A group's in-memory state equals the store's contents plus the pending writes and, for
-//!    touched groups, the sessions and metadata.
+//! 1. A group's current state is the store's contents plus the pending writes. A *touched* group
+//!    also has changes to its sessions and metadata that exist only in memory.
 //! 2. No result is emitted before the writes that it reports are in the store ([`Worker::flush`]).
 //! 3. Sessions and the applied index change with every entry, so they stay in memory. They are
-//!    written only when the store wants a whole batch, or when a sync or a snapshot needs one. A
-//!    batch is whole if no group remains touched after it. A crash rolls the store back to a whole
-//!    batch, so an apply survives entirely or not at all.
+//!    written only when the store requests a whole batch, or when a sync or a snapshot needs one. A
+//!    batch is *whole* if no group remains touched after it. A crash rolls the store back to a
+//!    whole batch, so an apply survives entirely or not at all.
 //! 4. `Persisted` reports the state at the start of its sync, not entries applied since.
 //! 5. Epochs are never reused: the pointer's `next` is advanced in the first batch that uses an
 //!    epoch.
-//! 6. The pointer to a complete snapshot is written after its keys, so it is never durable without
-//!    them. The snapshot is read and reported only after a sync has covered both. The sync runs
-//!    concurrently with other groups' work, so a joining member serves its first groups while
-//!    others are still arriving. One sync covers all snapshots that are complete when it starts.
+//! 6. The pointer to a completely received snapshot is written after the snapshot's keys, so the
+//!    pointer is never durable without them. The snapshot is read and reported only after a sync
+//!    has covered both. The sync runs concurrently with other groups' work, so a joining member
+//!    serves its first groups while others are still arriving. One sync covers all snapshots that
+//!    are complete when it starts.
 
 mod backups;
 #[cfg(test)]
@@ -71,15 +72,15 @@ pub struct Worker<S: Store> {
     oversized: VecDeque<GroupId>,
     locked: LockedReads,
     admission: Admission,
-    /// A [`StoreDone::Unfinished`] has not been followed by its [`StoreTask::Step`] yet.
+    /// Whether a [`StoreDone::Unfinished`] is still waiting for its [`StoreTask::Step`].
     awaits_step: bool,
     sender: Sender<S>,
     /// Obsolete key ranges that wait for deletion.
     garbage: VecDeque<(Vec<u8>, Vec<u8>)>,
     /// The expiry indexes of obsolete states, which are freed in steps.
     discarded: Vec<Endings>,
-    /// Keys and bytes written since the last garbage collection step. The next step deletes that
-    /// much extra, to keep up.
+    /// The number of keys and bytes written since the last garbage collection step. The next step
+    /// raises its limits by these amounts, so that deletion keeps up with writing.
     written: (usize, usize),
     failed: bool,
 }
@@ -99,16 +100,16 @@ struct Group {
 struct Closing {
     group: GroupId,
     receiving: Receiving,
-    /// The epoch that the pointer named before.
+    /// The epoch that was current before this snapshot.
     before: Epoch,
-    /// The sync that makes it durable; `None` until that starts.
+    /// The sync that makes the snapshot durable; `None` until that sync starts.
     sync: Option<SyncNumber>,
 }
 
 impl<S: Store> Worker<S> {
     /// Loads the groups in the store and returns their durable states. The store is synced first,
     /// because data written by a killed process is readable but could still be lost in a power cut.
-    /// Only the `limits` of reads, watches and snapshot chunks are used.
+    /// Of `limits`, only those for reads, watches and snapshot chunks are used.
     ///
     /// # Errors
     /// The store could not be read or synced, or its contents are damaged.
@@ -191,8 +192,8 @@ impl<S: Store> Worker<S> {
     /// are written to the store on return, but only `Persist` and the end of an `Install` make them
     /// durable. After `Failed`, the worker does nothing more.
     ///
-    /// Call it without tasks when the store signals a completed sync or a background failure. It
-    /// then emits the results that waited for that.
+    /// Call this method without tasks when the store signals a completed sync or a background
+    /// failure. It then emits the results that waited for the sync, or the failure.
     ///
     /// Panics on an invalid task: entries out of order, or a group that the store does not have.
     pub fn run(&mut self, tasks: impl IntoIterator<Item = StoreTask>, done: &mut Vec<StoreDone>) {
@@ -315,8 +316,8 @@ impl<S: Store> Worker<S> {
                 self.drop_group(group)?
             }
             StoreTask::Install { group, id, chunk, data, last } => {
-                // A chunk that follows a complete snapshot is checked against the state that this
-                // snapshot installs.
+                // If the group has a complete snapshot that waits for its sync, finish that
+                // installation first. The new chunk must be checked against the installed state.
                 while self.closing.iter().any(|closing| closing.group == group) {
                     self.flush_whole(done)?;
                     self.store.sync()?;
@@ -625,7 +626,8 @@ fn epoch_range(group: GroupId, epoch: Epoch) -> (Vec<u8>, Vec<u8>) {
 const BATCH_BYTES: usize = 4 << 20;
 /// The number of keys at which the pending batch is written.
 const BATCH_KEYS: usize = 16_384;
-/// The maximum number of keys that one step deletes in an idle store.
+/// The maximum number of keys that one garbage collection step deletes if nothing was written since
+/// the previous step.
 const TIDY_KEYS: usize = 256;
-/// The maximum bytes of values that one step deletes in an idle store, which may have to read them.
+/// The corresponding limit on the bytes of deleted values, which the store may have to read.
 const TIDY_BYTES: usize = 256 << 10;

@@ -1,9 +1,9 @@
 //! An ordered map with byte-string keys and O(1) clones. It is a copy-on-write B+tree: clones share
 //! their nodes, and a write copies only the path to the changed leaf.
 //!
-//! Lookups are bound by memory latency, so they follow few pointers. A node stores inline the
-//! common prefix of its keys and the next eight bytes of each key, its *head*. Most lookups never
-//! read a full key.
+//! Memory latency dominates the cost of a lookup, so the layout minimizes pointer chasing. A node
+//! stores inline the common prefix of its keys and, for each key, the next eight bytes (the key's
+//! *head*). Most lookups never read a full key.
 //!
 //! Invariants, checked by [`Map::check`] in tests:
 //! 1. All leaves have the same depth. Only the root may be empty, and no node holds more than
@@ -562,13 +562,13 @@ mod tests {
         Remove(Vec<u8>),
         /// Removes all keys that begin with this byte.
         Clear(u8),
-        /// Keeps a copy, which must stay as it is.
+        /// Keeps a clone, which later steps must not change.
         Copy,
         Range(Vec<u8>, Vec<u8>, bool),
     }
 
-    /// Keys of varied lengths over a small alphabet, some with a long common prefix, so that heads
-    /// tie and keys end in zeros.
+    /// Generates keys of varied lengths over a small alphabet, some with a long common prefix. Many
+    /// keys therefore have equal heads or end in zeros.
     fn keys() -> impl Strategy<Value = Vec<u8>> {
         let letters = || prop_oneof![Just(0_u8), Just(1), Just(7), Just(255)];
         prop_oneof![

@@ -1,6 +1,7 @@
-//! The store interface: an ordered map with atomic batches and consistent snapshots, which the
-//! world provides. Core never accesses the store from its own thread. It emits [`StoreTask`]s, and
-//! the world runs them in order on its store thread through [`crate::shard::Worker`].
+//! The store interface: an ordered map with atomic batches and consistent snapshots. The *world*
+//! (the code that performs a node's I/O) provides the implementation. The node never accesses the
+//! store from its own thread. It emits [`StoreTask`]s, and the world runs them in order on its
+//! store thread through [`crate::shard::Worker`].
 
 mod map;
 mod memory;
@@ -17,7 +18,7 @@ use crate::raft::message::Membership;
 pub use map::{Map, Range};
 pub use memory::MemoryStore;
 
-// Paths of releases 0.1.0 and 0.2.0.
+// These re-exports keep the public paths of releases 0.1.0 and 0.2.0 working.
 #[doc(hidden)]
 pub use crate::shard::task::{News, StoreDone, StoreTask};
 
@@ -42,9 +43,10 @@ pub trait View {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), StoreError>;
 
-    /// As [`View::scan`], but stops after it has skipped `tombstones_max` tombstones, at least one.
-    /// It then returns the key of the last one, which is in the range: the scan is complete up to
-    /// and including that key. Returns `None` if the range or `visit` ended the scan.
+    /// As [`View::scan`], but pauses after skipping `tombstones_max` tombstones; a limit of 0
+    /// counts as 1. A paused scan returns the key of the last tombstone skipped. That key is in the
+    /// range, and the scan is complete up to and including it. Returns `None` if the scan reached
+    /// the end of the range or `visit` stopped it.
     ///
     /// # Errors
     /// As `scan`.
@@ -61,7 +63,8 @@ pub trait View {
     }
 
     /// As [`View::scan_step`] in ascending order, with the length of each value in place of the
-    /// value. A store that keeps large values apart does not read them.
+    /// value. A store that keeps large values separately from their keys does not read those
+    /// values.
     ///
     /// # Errors
     /// As `scan`.
@@ -98,7 +101,8 @@ pub trait Store: View {
         true
     }
 
-    /// Hints that many new keys follow, which are not read yet.
+    /// Hints that many new keys are about to be written and will not be read yet, as during a
+    /// snapshot installation.
     fn expect_bulk(&mut self) {}
 
     /// Makes everything written so far durable. The last batch must have been whole.
@@ -130,7 +134,8 @@ pub trait Store: View {
     /// Returns a snapshot of the current state.
     fn snapshot(&self) -> Self::Snapshot;
 
-    /// A snapshot that is read only within `from..to`, so it need not pin anything else.
+    /// Returns a snapshot that will be read only within `from..to`, so it need not retain any other
+    /// data.
     fn snapshot_range(&self, from: &[u8], to: &[u8]) -> Self::Snapshot {
         let _ = (from, to);
         self.snapshot()
@@ -147,9 +152,9 @@ pub struct SyncNumber(pub u64);
 pub struct WriteBatch {
     /// Keys with their new values; `None` removes the key.
     pub writes: Vec<(Bytes, Option<Bytes>)>,
-    /// Whether the state after this batch is consistent, so that a crash may leave the store in it.
-    /// After any other batch, the groups' metadata for the written data is still missing, and a
-    /// crash must not expose that state.
+    /// Whether the state after this batch is consistent, so that a crash may leave the store in
+    /// that state. If false, the groups' metadata for the written data is still missing, and a
+    /// crash must roll back to an earlier whole batch.
     pub whole: bool,
 }
 
@@ -176,12 +181,12 @@ pub struct StoreState {
     pub term: Term,
     /// The membership in force at `index`.
     pub membership: Membership,
-    /// Shard time of the last entry that had one.
+    /// The shard time in nanoseconds, from the last applied entry that records one.
     pub stamp: u64,
-    /// Hash over the group's history.
+    /// A hash of all applied entries and their effects.
     pub digest: u64,
     /// The epoch of the group's keys.
     pub epoch: Epoch,
-    /// The greatest version of its entries.
+    /// The greatest entry version among the applied entries.
     pub version: u8,
 }

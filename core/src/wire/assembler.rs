@@ -15,10 +15,10 @@ pub struct Assembler {
     lost: u64,
 }
 
-/// The message of one lane.
+/// The message that is being reassembled on one lane.
 #[derive(Clone, Debug, Default)]
 struct Partial {
-    /// The newest stream from which a chunk arrived.
+    /// The newest stream number (see `Chunk::stream`) that a chunk has carried.
     stream: Option<u32>,
     /// The total length and the next expected chunk; `None` once the message is complete or
     /// dropped.
@@ -58,7 +58,7 @@ impl Assembler {
         self.lost
     }
 
-    /// Bytes of memory held.
+    /// Returns the bytes of memory held for incomplete messages.
     #[must_use]
     pub fn held_bytes(&self) -> usize {
         self.urgent.data.capacity() + self.bulk.data.capacity()
@@ -100,7 +100,8 @@ impl Assembler {
             self.lost += 1;
             return Ok(Accepted::Gap);
         }
-        // Chunks hold at least a byte each and messages are shorter than 4 GiB.
+        // This cannot overflow: every chunk holds at least one byte, and messages are shorter than
+        // 4 GiB.
         open.next += 1;
 
         let total = open.total;

@@ -11,7 +11,7 @@ use super::message::Message;
 
 /// Turns the bytes of one connection into messages.
 ///
-/// The world appends bytes from its socket to [`Decoder::buffer`], or passes them to
+/// The caller appends bytes from its socket to [`Decoder::buffer`], or passes them to
 /// [`Decoder::feed`]. It then calls [`Decoder::next`] until no message is left, and reads again.
 /// Any error ends the connection.
 #[derive(Clone, Debug)]
@@ -90,9 +90,9 @@ impl Decoder {
     }
 
     /// Marks the peer as authenticated, so that the full limits apply from the next frame. Call it
-    /// between two calls of `next`. The dialling side must do so as soon as `next` returns a
-    /// `Welcome`, since large messages may follow at once. The accepting side must do so before it
-    /// sends its `Welcome`.
+    /// between two calls of `next`. The dialling side must call it as soon as `next` returns a
+    /// `Welcome`, since large messages may follow at once. The accepting side must call it before
+    /// sending its `Welcome`.
     pub fn authenticated(&mut self) {
         self.trust = Trust::Peer;
     }

@@ -31,14 +31,15 @@ struct Queue {
     /// The encoded messages. The bytes before `sent` are already framed.
     bytes: Vec<u8>,
     sent: usize,
-    /// The length of each message, excluding the chunks of the first that are already framed.
+    /// The length of each queued message. For the first message, the chunks that are already framed
+    /// do not count.
     lens: VecDeque<u32>,
     /// The stream number and next chunk number, while the first message is being sent in chunks.
     chunking: Option<(u32, u32)>,
 }
 
-/// The capacity that an empty lane may keep, and the minimum of sent bytes that justifies
-/// compacting its buffer.
+/// The capacity in bytes that an empty lane may keep. It is also the minimum number of sent bytes
+/// for which a buffer is compacted.
 const SPARE_BYTES: usize = 256 << 10;
 
 impl Encoder {
@@ -51,8 +52,8 @@ impl Encoder {
     /// Queues a message.
     ///
     /// # Errors
-    /// [`WireError::MessageTooLong`] if it takes more than [`MESSAGE_BYTES_MAX`]; nothing was
-    /// queued.
+    /// [`WireError::MessageTooLong`] if the encoded message exceeds [`MESSAGE_BYTES_MAX`]; nothing
+    /// was queued.
     pub fn push(&mut self, message: &Message) -> Result<(), WireError> {
         if message.urgent() { self.urgent.push(message) } else { self.bulk.push(message) }
     }
@@ -66,7 +67,7 @@ impl Encoder {
         self.urgent.push(message)
     }
 
-    /// The number of bulk messages that are not completely in frames.
+    /// Returns the number of bulk messages that have not been completely framed.
     #[must_use]
     pub fn bulk_messages(&self) -> usize {
         self.bulk.lens.len()
@@ -89,14 +90,14 @@ impl Encoder {
         true
     }
 
-    /// Appends the next frame to `out`; false if nothing is queued. Small messages of one lane
-    /// share a frame, so call this when the connection can take bytes, not after each message.
+    /// Appends the next frame to `out`. Returns false if nothing is queued. Small messages of one
+    /// lane share a frame, so call this when the connection can take bytes, not after each message.
     pub fn frame(&mut self, out: &mut Vec<u8>) -> bool {
         self.urgent.frame(Lane::Urgent, &mut self.next_stream, out)
             || self.bulk.frame(Lane::Bulk, &mut self.next_stream, out)
     }
 
-    /// Bytes of messages that are queued and not in any frame yet.
+    /// Returns the number of queued bytes that are not in any frame yet.
     #[must_use]
     pub fn queued_bytes(&self) -> usize {
         self.urgent.len() + self.bulk.len()

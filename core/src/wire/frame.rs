@@ -5,21 +5,22 @@ use core::fmt;
 
 use crate::ids::len_usize;
 
-/// Longest frame, header included.
+/// The maximum length of a frame in bytes, including the header.
 pub const FRAME_BYTES_MAX: usize = 64 << 10;
-/// Longest frame from an inbound peer before the handshake has completed.
+/// The maximum length of a frame on an inbound connection before the handshake has completed.
 pub const STRANGER_BYTES_MAX: usize = 4 << 10;
-/// Longest message, encoded.
+/// The maximum length of an encoded message in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
-/// Longest message on an outbound connection before the handshake has completed. It fits a genesis
-/// of [`crate::bounded::MEMBERS_MAX`] members with the longest names and addresses.
+/// The maximum length of a message received on an outbound connection before the handshake has
+/// completed. It fits a `Welcome` that lists [`crate::bounded::MEMBERS_MAX`] members with the
+/// longest names and addresses.
 pub const WELCOME_BYTES_MAX: usize = 1 << 20;
 /// The maximum number of messages in one frame. Without it, 64 KiB could decode into 65,536
 /// messages of hundreds of bytes each.
 pub const FRAME_MESSAGES_MAX: usize = 1024;
-/// Bytes before the body.
+/// The length of a frame's header in bytes.
 pub const HEADER_BYTES: usize = 12;
-/// Longest body.
+/// The maximum length of a frame's body in bytes.
 pub const BODY_BYTES_MAX: usize = FRAME_BYTES_MAX - HEADER_BYTES;
 /// The version of this format.
 pub const VERSION: u8 = 1;
@@ -46,9 +47,9 @@ pub(super) enum Kind {
 /// A priority lane. Order is preserved only within a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lane {
-    /// Overtakes bulk.
+    /// Control messages, which overtake those of the bulk lane.
     Urgent,
-    /// Everything else.
+    /// All other messages.
     Bulk,
 }
 
@@ -56,7 +57,7 @@ pub(super) enum Lane {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub(super) kind: Kind,
-    /// Bytes of the body.
+    /// The length of the body in bytes.
     pub(super) body: usize,
     crc: u32,
 }
@@ -88,7 +89,7 @@ impl Header {
         Ok(Some(Self { kind, body, crc: u32::from_le_bytes([c0, c1, c2, c3]) }))
     }
 
-    /// Bytes of the whole frame.
+    /// Returns the length of the whole frame in bytes.
     pub(super) fn frame(&self) -> usize {
         HEADER_BYTES + self.body
     }
@@ -99,7 +100,7 @@ impl Header {
     }
 }
 
-/// Appends a frame whose body is `head` and `rest`.
+/// Appends a frame whose body is `head` followed by `rest`.
 pub(super) fn write(kind: Kind, head: &[u8], rest: &[u8], out: &mut Vec<u8>) {
     out.reserve(HEADER_BYTES + head.len() + rest.len());
     let at = begin(out);
@@ -139,13 +140,14 @@ pub(super) fn finish(kind: Kind, at: usize, out: &mut [u8]) {
 /// The body of a [`Kind::Chunk`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Chunk<'a> {
-    /// Identifies the message. It increases per connection and wraps around.
+    /// The stream number, which identifies the message. It increases with each chunked message of a
+    /// connection, and wraps around.
     pub(super) stream: u32,
     /// The index of this chunk in the message, from 0.
     pub(super) number: u32,
-    /// Bytes of the whole message; in chunk 0 only.
+    /// The length of the whole message in bytes. Only chunk 0 carries it.
     pub(super) total: Option<usize>,
-    /// The part. Never empty.
+    /// This chunk's part of the message. It is never empty.
     pub(super) data: &'a [u8],
 }
 
@@ -175,7 +177,7 @@ impl<'a> Chunk<'a> {
         Ok(Self { stream, number, total, data })
     }
 
-    /// Appends the frame.
+    /// Appends a frame with this chunk to `out`.
     pub(super) fn write(&self, lane: Lane, last: bool, out: &mut Vec<u8>) {
         let mut head = [0; Self::FIRST_HEAD_BYTES];
         head[..4].copy_from_slice(&self.stream.to_le_bytes());
@@ -240,25 +242,25 @@ pub enum WireError {
         /// The decoder's error.
         error: postcard::Error,
     },
-    /// A message ends before its chunks do.
+    /// The reassembled chunks have trailing bytes after the end of the message.
     Trailing {
-        /// Bytes left over.
+        /// The number of trailing bytes.
         bytes: usize,
     },
     /// A chunk arrived before the handshake had completed.
     ChunkTooEarly,
     /// A chunk has a truncated header or no data.
     ChunkShort,
-    /// A chunk that does not follow the one before it.
+    /// A chunk arrived out of order.
     ChunkOrder {
-        /// The message that it belongs to.
+        /// The stream number of the chunk's message.
         stream: u32,
         /// The chunk's number.
         number: u32,
     },
     /// The chunks of a message do not add up to the length that the first one declared.
     ChunkTotal {
-        /// The message.
+        /// The stream number of the message.
         stream: u32,
         /// The declared length in bytes.
         total: usize,

@@ -16,7 +16,7 @@ use crate::registry::{ChangeRefused, Replication, Table};
 use crate::shard::command::{Answer, ItemOutcome, Query};
 use crate::wire::request::{Part, StreamOf};
 
-// Paths of releases 0.1.0 and 0.2.0.
+// This re-export keeps a public path of releases 0.1.0 and 0.2.0 working.
 #[doc(hidden)]
 pub use crate::raft::message::Role;
 
@@ -51,7 +51,7 @@ pub enum Message {
         /// Identifies this attempt among those of the sender.
         nonce: u64,
     },
-    /// A session is open.
+    /// The response to an `Open`: the session is open.
     Opened {
         /// The group.
         group: GroupId,
@@ -60,7 +60,7 @@ pub enum Message {
         /// The new session.
         session: SessionId,
     },
-    /// Commands of one session, to the group's leader, in order of their seqs.
+    /// Proposes commands of one session to the group's leader, in order of their sequence numbers.
     Propose {
         /// The group.
         group: GroupId,
@@ -82,8 +82,8 @@ pub enum Message {
         #[serde(deserialize_with = "bounded::list::<COMMANDS_MAX, _, _>")]
         outcomes: Vec<(Seq, ItemOutcome)>,
     },
-    /// The sender is not, or no longer, the group's leader. All unanswered messages to it for this
-    /// group must be resent.
+    /// The sender is not, or no longer, the group's leader. The receiver must resend all of its
+    /// unanswered messages for this group.
     NotLeader {
         /// The group.
         group: GroupId,
@@ -104,8 +104,8 @@ pub enum Message {
         group: GroupId,
         /// The query.
         query: Query,
-        /// If false, the replica answers from its applied state, however stale. It then uses
-        /// `LocalAnswer` for a value or a range.
+        /// Whether the read must be linearizable. If false, the replica answers from its applied
+        /// state, however stale, and sends a value or a range as `LocalAnswer`.
         linearizable: bool,
     },
     /// The response to an `Ask`.
@@ -150,41 +150,42 @@ pub enum Message {
         /// Whether to proceed even if absent members must be declared dead.
         force: bool,
     },
-    /// A group's leader reports to the registry's leader that an ordered membership change is
-    /// committed.
+    /// A group's leader reports to the registry's leader that the group has committed the
+    /// membership change that the registry requested.
     Settled {
         /// The group.
         group: GroupId,
-        /// The number of the order.
+        /// The version of the registry that requested the change.
         order: u64,
     },
     /// The registry's leader refuses a requested change.
     ChangeRefused(ChangeRefused),
     /// Synchronizes the SWIM membership state of two members.
     Sync(SyncMessage),
-    /// One part of the request protocol.
+    /// One message of the request protocol.
     Request {
-        /// The weight of all parts that were sent before it on this connection.
+        /// The offset of this part: the total `Part::weight` of all parts sent before it on this
+        /// connection.
         at: u64,
         /// The part.
         part: Part,
     },
     /// Acknowledges the parts of the request protocol up to this offset.
     RequestsTaken {
-        /// The offset: the total weight of the parts since the connection began.
+        /// The offset: the total `Part::weight` of the parts since the connection began.
         upto: u64,
     },
     /// Asks for an acknowledgement of the parts sent up to this offset. Answered with
     /// `RequestsTaken`.
     RequestsSent {
-        /// The offset: the total weight of the parts since the connection began.
+        /// The offset: the total `Part::weight` of the parts since the connection began.
         upto: u64,
     },
     /// Flow control: the reader of a stream grants credit up to a byte offset.
     StreamCredit {
         /// The stream, as the reader identifies it.
         of: StreamOf,
-        /// Bytes since the stream's beginning.
+        /// The offset in bytes from the start of the stream.
         upto: u64,
     },
     /// Peer discovery between members that are bootstrapping a cluster. A member that already
@@ -196,8 +197,8 @@ pub enum Message {
         call: u64,
         /// The result.
         answer: Answer,
-        /// The staleness bound in nanoseconds: the result includes every write acknowledged longer
-        /// ago. `None` if it is unknown.
+        /// The staleness bound in nanoseconds: the result includes every write that was
+        /// acknowledged more than this time ago. `None` if no bound is known.
         age: Option<u64>,
     },
     /// The entry version that all members of the cluster support. Since protocol version 2.
@@ -236,9 +237,9 @@ pub struct Welcome {
 /// The identity that a node presents when it connects.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Identity {
-    /// Name of its cluster.
+    /// The name of the node's cluster.
     pub cluster_name: String,
-    /// The cluster, if it belongs to one already.
+    /// The cluster id; `None` if the node does not belong to a cluster yet.
     pub cluster: Option<ClusterId>,
     /// The member id.
     pub member: MemberId,
@@ -246,16 +247,18 @@ pub struct Identity {
     pub name: String,
     /// The boot counter; 0 for clients.
     pub boot: Boot,
-    /// The random numbers that its data directory generated at earlier starts, oldest first. A peer
-    /// looks for the one that it last saw.
+    /// The random numbers that the node generated at its earlier starts from this data directory,
+    /// oldest first. A peer that has seen the node before looks for the number that it saw last, to
+    /// detect a rolled-back directory.
     #[serde(deserialize_with = "bounded::list::<{ Boot::EARLIER_MAX }, _, _>")]
     pub earlier: Vec<u32>,
-    /// The random number generated when its data directory was created.
+    /// The random number generated when the node's data directory was created (its *birth number*).
     pub birth: u64,
     /// A hash of the settings that all initial members must share: the members or their expected
     /// number, the shard count and the replication factor. 0 for clients and joining members.
     pub agreement: u64,
-    /// The parameters by which it places slots and shards: [`crate::ring::parameters`].
+    /// The parameters by which the node places slots and shards on the hash ring:
+    /// [`crate::ring::parameters`].
     pub ring: u64,
 }
 
@@ -279,26 +282,30 @@ pub enum Refusal {
         /// The refusing side's value.
         expected: ClusterId,
     },
-    /// The two were configured with different members, shards or replication.
+    /// The two nodes were configured with different initial members, shard counts or replication
+    /// factors.
     Agreement,
-    /// The caller's data directory was rolled back: the refusing side has seen a later state of it.
+    /// The refused node's data directory was rolled back: the refusing side has seen a later state
+    /// of that directory.
     RolledBack {
-        /// The boot counter seen.
+        /// The boot counter that the refusing side has seen.
         seen: Boot,
     },
-    /// The caller's data directory was wiped: the refusing side knows the member from an earlier
-    /// one.
+    /// The refused node's data directory was wiped: the refusing side knows the same member with an
+    /// earlier data directory.
     Wiped,
-    /// The caller is not a member that the refusing side knows.
+    /// The refused node is not a member that the refusing side knows.
     Stranger,
-    /// No room for more clients, or for more members that are not registered yet.
+    /// The refusing side has reached its limit of clients, or of members that are not registered
+    /// yet.
     Full,
     /// Two different processes have the same member id: one runs on a copy of the other's data
     /// directory.
     Twin,
-    /// The peer presented an identity that its certificate does not name.
+    /// The refused node presented an identity that its certificate does not name.
     Certificate,
-    /// The two would place keys and shards on different members.
+    /// The two nodes have different ring parameters, so they would place keys and shards on
+    /// different members.
     Ring,
     /// The node dialled one of its own addresses.
     Itself,
@@ -311,7 +318,8 @@ pub struct Founding {
     /// The id and birth number of every initial member whose birth number is known.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub births: Vec<(MemberId, u64)>,
-    /// The cluster id of the genesis that the sender has persisted, if any.
+    /// The cluster id of the genesis (the initial cluster configuration) that the sender has
+    /// persisted, if any.
     pub holds: Option<ClusterId>,
     /// Whether the sender knows that the cluster exists.
     pub founded: bool,
@@ -331,13 +339,15 @@ pub struct Gather {
     /// Other connected members and their addresses, except those already reported.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub others: Vec<(MemberId, String)>,
-    /// The genesis that the sender has persisted.
+    /// The cluster id of the genesis (the initial cluster configuration) that the sender has
+    /// persisted, if any.
     pub holds: Option<ClusterId>,
     /// The genesis that the sender proposes to the receiver.
     pub proposal: Option<Genesis>,
-    /// The genesis that the receiver holds, if the sender will never bootstrap that cluster.
+    /// The cluster id of the genesis that the receiver has persisted, if the sender will never
+    /// bootstrap that cluster. If the sender proposed that genesis, the receiver discards it.
     pub void: Option<ClusterId>,
-    /// The cluster that the sender belongs to.
+    /// The genesis of the cluster that the sender belongs to, if any.
     pub cluster: Option<Genesis>,
 }
 
@@ -359,19 +369,20 @@ pub struct BeatOf<T> {
 /// Why a member did not answer a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum AskError {
-    /// It has no replica of the group.
+    /// The member has no replica of the group.
     NotReplica,
     /// No leader could be reached to make the read linearizable.
     NoLeader,
-    /// Too many reads wait.
+    /// Too many reads are waiting at the member.
     Busy,
-    /// The read waits here for a transaction's lock, and may yet be answered. Since version 3.
+    /// The read is waiting at this member for a transaction's lock, and may yet be answered. Since
+    /// version 3.
     Locked {
         /// The group's leader, which is the first to learn that the lock is released.
         leader: MemberId,
     },
-    /// The read is queued here, or its response is being sent. Retry it at this member only. Since
-    /// version 6.
+    /// The read is queued at this member, or its response is being sent. Retry it only at this
+    /// member. Since version 6.
     Pending,
 }
 
@@ -381,8 +392,8 @@ pub enum Leave {
     /// The member stays.
     #[default]
     No,
-    /// The member's replicas move elsewhere, and it may then be closed. Refused if too many other
-    /// members are absent.
+    /// The member's replicas move to other members, after which the member may be shut down.
+    /// Refused if too many other members are absent.
     Drained,
     /// As `Drained`, but absent members are declared dead if they would block the move.
     Forced,
@@ -397,26 +408,26 @@ pub struct MemberStatus {
     pub name: String,
     /// The boot counter.
     pub boot: Boot,
-    /// Nanoseconds since it was started.
+    /// The nanoseconds since the member was started.
     pub uptime: u64,
-    /// Members that it is connected to.
+    /// The other members that this member is connected to.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub connected: Vec<MemberId>,
-    /// Clients connected to it.
+    /// The number of clients connected to the member.
     pub clients: u64,
-    /// The total size of its WAL files in bytes.
+    /// The total size of the member's WAL files in bytes.
     pub log_bytes: u64,
-    /// Every replica it has.
+    /// The status of each of the member's replicas.
     #[serde(deserialize_with = "bounded::list::<GROUPS_MAX, _, _>")]
     pub groups: Vec<GroupStatus>,
-    /// Its view of the state of the other registered members.
+    /// The member's view of the state of the other registered members.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub members: Vec<(MemberId, State)>,
     /// The tags that the application set on this member.
     #[serde(deserialize_with = "bounded::list::<TAGS_MAX, _, _>")]
     pub tags: Vec<(String, String)>,
-    /// Why the registry refused its last request to leave. `None` if it has not asked, is waiting,
-    /// or is leaving.
+    /// Why the registry refused the member's last request to leave. `None` if the member has not
+    /// asked, is waiting for a response, or is leaving.
     pub stays: Option<ChangeRefused>,
 }
 
@@ -427,17 +438,17 @@ pub struct GroupStatus {
     pub group: GroupId,
     /// The replica.
     pub replica: ReplicaId,
-    /// Its term.
+    /// The replica's current term.
     pub term: Term,
-    /// Its Raft role.
+    /// The replica's Raft role.
     pub role: Role,
-    /// The leader it knows.
+    /// The group's leader, if the replica knows it.
     pub leader: Option<MemberId>,
-    /// The last index of its Raft log.
+    /// The last index of the replica's Raft log.
     pub last: LogIndex,
-    /// Its commit index.
+    /// The replica's commit index.
     pub commit: LogIndex,
-    /// The last index that its store has applied.
+    /// The last index that the replica has applied to the store.
     pub applied: LogIndex,
 }
 

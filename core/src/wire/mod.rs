@@ -43,14 +43,15 @@
 //! 2. Exhaust memory through decoding. A list element takes at most 256 bytes in memory, and at
 //!    most 32 times its encoded size. A list has at most as many elements as [`bounded`] allows. A
 //!    message of *n* bytes therefore decodes to at most about 32·*n* bytes (twice that while a list
-//!    grows), and a list to at most 8 MiB more than its encoding. No message type is recursive.
-//! 3. Use more than a few kilobytes of memory before it has identified itself; see
-//!    [`Decoder::accepted`].
+//!    grows). A decoded list is at most 8 MiB larger than its encoding. No message type is
+//!    recursive.
+//! 3. Make the receiver use more than a few kilobytes of memory before the sender has identified
+//!    itself; see [`Decoder::accepted`].
 //!
 //! # Limits
 //!
-//! The CRC detects accidental corruption, not tampering; that is the job of TLS. A bulk message of
-//! 16 MiB delays later bulk messages by its whole transfer time.
+//! The CRC detects accidental corruption; only TLS detects tampering. A bulk message of 16 MiB
+//! delays later bulk messages by its whole transfer time.
 
 pub mod frame;
 pub mod message;
@@ -68,6 +69,6 @@ pub use encoder::Encoder;
 pub use frame::{FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, WireError};
 pub use message::Message;
 
-// Paths of releases 0.1.0 and 0.2.0.
+// This re-export keeps a public path of releases 0.1.0 and 0.2.0 working.
 #[doc(hidden)]
 pub use crate::bounded;

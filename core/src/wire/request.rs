@@ -1,5 +1,6 @@
-//! The wire format of requests. Every count and length is bounded during decoding, or by the length
-//! of its message. A member's own limits are checked when a request arrives.
+//! The wire format of requests. During decoding, every count and length is bounded, either by a
+//! constant or by the length of the enclosing message. A member checks its configured limits when a
+//! request arrives.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -18,7 +19,7 @@ pub const STREAMS_MAX: usize = 64;
 /// Maximum number of skipped members that a request lists.
 pub const SKIPPED_MAX: usize = 16;
 
-/// One message of the request protocol on a connection. Only add variants, at the end.
+/// One message of the request protocol on a connection. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Part {
     /// A request.
@@ -46,12 +47,12 @@ pub enum Part {
         /// Whether these are the last bytes.
         last: bool,
     },
-    /// The sender stops writing to a stream before its end.
+    /// The sender of this message stops writing to a stream without finishing it.
     Abort {
         /// The stream.
         of: StreamOf,
     },
-    /// The sender stops reading from a stream.
+    /// The sender of this message stops reading from a stream.
     Stop {
         /// The stream.
         of: StreamOf,
@@ -72,8 +73,8 @@ pub struct StreamOf {
 /// A request on the wire.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Ask {
-    /// The caller's number for the request. It is the same in every attempt, and unique within the
-    /// caller's run.
+    /// The caller's number for the request. It is the same in every attempt, and unique until the
+    /// caller restarts.
     pub number: u64,
     /// The number of this attempt, from 1.
     pub attempt: u32,
@@ -81,7 +82,8 @@ pub struct Ask {
     pub kind: Kind,
     /// The target that should handle the request.
     pub target: Target,
-    /// Earlier candidates that the caller could not reach.
+    /// The members that would have been preferred as the receiver, but that the caller could not
+    /// reach.
     #[serde(deserialize_with = "bounded::list::<SKIPPED_MAX, _, _>")]
     pub skipped: Vec<MemberId>,
     /// Nanoseconds until the caller's deadline.
@@ -93,7 +95,7 @@ pub struct Ask {
     pub headers: Vec<(String, Bytes)>,
     /// The body.
     pub body: Bytes,
-    /// The streams that it opens.
+    /// The streams that the request opens, each with its name and direction.
     #[serde(deserialize_with = "bounded::list::<STREAMS_MAX, _, _>")]
     pub streams: Vec<(String, Way)>,
 }
@@ -101,19 +103,20 @@ pub struct Ask {
 /// The delivery semantics of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Kind {
-    /// One response. Retried with the next candidate if it is unknown whether the request was
-    /// handled.
+    /// The request has one response. It is retried at the next candidate member if it is unknown
+    /// whether the request was handled.
     Retried,
-    /// One response. Handled at most once.
+    /// The request has one response, and is handled at most once.
     Once,
-    /// No response and no notification of the outcome. Handled at most once.
+    /// The request has no response, and is handled at most once. The caller does not learn the
+    /// outcome.
     OneWay,
 }
 
 /// The target that should handle a request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Target {
-    /// The owner of a key, by the ring.
+    /// The member that owns this key on the hash ring.
     Key(Bytes),
     /// A member, or a client that is connected to the caller.
     Member(MemberId),
@@ -140,7 +143,7 @@ pub struct Response {
     pub headers: Vec<(String, Bytes)>,
     /// The body.
     pub body: Bytes,
-    /// Streams that it adds to those of the request.
+    /// The streams that the response opens in addition to those of the request.
     #[serde(deserialize_with = "bounded::list::<STREAMS_MAX, _, _>")]
     pub streams: Vec<(String, Way)>,
 }
@@ -180,7 +183,7 @@ pub enum Large {
     Key,
     /// The route, or the name of a header or a stream.
     Name,
-    /// All headers together, or their number.
+    /// The total size of the headers, or their number.
     Headers,
     /// The body.
     Body,
@@ -212,12 +215,12 @@ impl Large {
     }
 }
 
-/// The minimum weight of a part.
+/// The weight of a part without a payload; see `Part::weight`.
 pub(crate) const WEIGHT_MIN: u64 = 64;
 
 impl Part {
-    /// The amount that this part counts towards its connection's window. Both sides compute the
-    /// same value.
+    /// Returns the approximate size of this part in bytes, which counts towards the connection's
+    /// flow-control window. Both sides compute the same value.
     #[must_use]
     pub fn weight(&self) -> u64 {
         let held = match self {

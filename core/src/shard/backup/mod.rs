@@ -1,7 +1,7 @@
 //! A shard's side of backups. `docs/internals/backups.md` describes the protocol.
 //!
-//! 1. No participant is prepared and no transaction is decided between a `Hold` and the end of the
-//!    entry that holds its `Pin`.
+//! 1. From a `Hold` until the end of the entry that contains its `Pin`, the shard prepares and
+//!    decides no transaction.
 //! 2. All snapshots of one backup are taken at the same entry, so any replica can continue a read
 //!    that another began.
 //! 3. A replica keeps a snapshot no longer than the shard keeps the backup's record.

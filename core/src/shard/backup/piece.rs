@@ -1,7 +1,7 @@
 //! Reads, validates and interprets a shard's keys outside a cluster.
 //!
-//! The keys are encoded as pairs of suffix and value, as in snapshot chunks, with the shard's state
-//! first.
+//! The data is a sequence of pairs, as in snapshot chunks. Each pair is a key without its group and
+//! epoch prefix (the *suffix*) and a value. The shard's metadata is the first pair.
 
 use alloc::borrow::ToOwned;
 use alloc::format;
@@ -28,7 +28,7 @@ pub(super) const EPOCH: Epoch = Epoch(1);
 #[derive(Clone, Debug)]
 pub struct Piece {
     pub(super) shard: GroupId,
-    /// The shard's time.
+    /// The shard time of the state that the piece belongs to, in nanoseconds.
     pub(super) stamp: u64,
     pub(super) pairs: Bytes,
 }
@@ -47,7 +47,7 @@ pub enum Found<'a> {
         /// The revision at which the value was written.
         revision: Revision,
     },
-    /// The expiry of a key. These items follow all keys of the shard.
+    /// The expiry of a key. Within a shard, all `End` items come after all `Key` items.
     End {
         /// The partition.
         partition: &'a [u8],
@@ -76,7 +76,7 @@ pub enum Found<'a> {
     Proc {
         /// The name.
         name: Bytes,
-        /// The topic that it consumes.
+        /// The topic that the proc consumes.
         topic: Bytes,
     },
 }
@@ -103,7 +103,7 @@ pub struct Contents {
 #[derive(Debug, Default)]
 pub(crate) struct Intake {
     checker: Option<Checker>,
-    /// The partition of the last key.
+    /// The partition of the last key accepted, used to count partitions.
     partition: Vec<u8>,
 }
 
@@ -139,7 +139,7 @@ impl Intake {
         Ok(Piece { shard, stamp, pairs })
     }
 
-    /// The last suffix so far.
+    /// Returns the suffix of the last pair accepted, or an empty slice before the first.
     pub(crate) fn last(&self) -> &[u8] {
         self.checker.as_ref().map_or(&[], |checker| &checker.last)
     }
@@ -206,7 +206,8 @@ impl<'a> Found<'a> {
     }
 }
 
-/// Reads about `bytes` of the pairs after the suffix `after`, and returns whether more follow.
+/// Reads the pairs that follow the suffix `after`, up to about `bytes` bytes. Also returns whether
+/// more pairs follow.
 pub(crate) fn read_pairs(
     view: &impl View,
     (group, epoch): (GroupId, Epoch),
@@ -218,7 +219,8 @@ pub(crate) fn read_pairs(
     Ok((pairs.data.into(), filled != transfer::Filled::End))
 }
 
-/// Starts an incremental read of about `bytes` of the pairs after the suffix `after`.
+/// Starts an incremental read of the pairs that follow the suffix `after`, up to about `bytes`
+/// bytes.
 pub(super) fn pairs_after(
     (group, epoch): (GroupId, Epoch),
     after: &[u8],

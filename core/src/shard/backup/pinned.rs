@@ -14,8 +14,8 @@ use crate::time::nanos;
 /// The pinned snapshots, by group and backup id.
 pub(in crate::shard) struct Pinned<V> {
     all: BTreeMap<(GroupId, u64), (V, Epoch)>,
-    /// The groups that have applied an entry since the last sweep, with the shard time of the
-    /// first.
+    /// The groups that have applied an entry since the last sweep, each with the shard time of its
+    /// first such entry. A sweep drops the snapshots of all other groups.
     active: BTreeMap<GroupId, u64>,
     chunk_bytes: usize,
 }
@@ -25,7 +25,8 @@ impl<V: View> Pinned<V> {
         Self { all: BTreeMap::new(), active: BTreeMap::new(), chunk_bytes }
     }
 
-    /// Keeps a snapshot, which must include all of `state`.
+    /// Keeps a snapshot for the backup `id`. The snapshot must have been taken after `state` was
+    /// written to the store.
     pub(in crate::shard) fn pin(&mut self, id: u64, state: &State, snapshot: V) {
         self.all.insert((state.meta.group, id), (snapshot, state.epoch));
     }
@@ -39,8 +40,8 @@ impl<V: View> Pinned<V> {
             state.is_none_or(|state| !state.backups.all.contains_key(id))
         };
         self.all.extract_if((group, 0)..=(group, u64::MAX), is_over).for_each(drop);
-        // A group without a majority cannot expire its records, so the time of the other groups is
-        // used to drop its snapshots.
+        // A group without a majority applies no entries, so its backups never expire. Its snapshots
+        // are dropped once an active group has seen `PIN_TIME` pass.
         if let Some(now) = state.map(|state| state.meta.stamp)
             && now.saturating_sub(*self.active.entry(group).or_insert(now)) > nanos(PIN_TIME)
         {
@@ -49,7 +50,8 @@ impl<V: View> Pinned<V> {
         }
     }
 
-    /// Begins to read the pairs that follow the suffix `after`, if the snapshot is here.
+    /// Begins to read the pairs that follow the suffix `after`. Returns `None` if this replica does
+    /// not have the snapshot.
     pub(in crate::shard) fn begin(&self, of: (GroupId, u64), after: &[u8]) -> Option<Filling> {
         let (_, epoch) = self.all.get(&of)?;
         Some(pairs_after((of.0, *epoch), after, self.chunk_bytes))

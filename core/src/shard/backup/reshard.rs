@@ -32,8 +32,9 @@ use crate::store::WriteBatch;
 /// Turns the pieces of a backup into the store of a cluster with another number of shards. It
 /// keeps a few numbers for each shard, and no data.
 ///
-/// Pass every piece to [`batch`](Self::batch) or [`split`](Self::split), write the results and then
-/// [`finish`](Self::finish), and call [`found`](crate::backup::found()).
+/// Pass every piece to [`batch`](Self::batch) or [`split`](Self::split), and write the results to
+/// the store. Then write the batch from [`finish`](Self::finish), and call
+/// [`found`](crate::backup::found()).
 #[derive(Debug)]
 pub struct Resharder {
     placer: Placer,
@@ -47,12 +48,14 @@ struct Placer {
     /// The greatest revision of the old shards so far.
     revision: Revision,
     token: Token,
-    /// The number of records that a shard holds in memory, by new shard and kind.
+    /// The number of topics, of procs and of proc names in each new shard, each limited to
+    /// `RECORDS_MAX`.
     counts: BTreeMap<(GroupId, &'static str), usize>,
 }
 
 impl Resharder {
-    /// Creates a resharder from a backup with `old_shards` shards to a cluster with `shards`.
+    /// Creates a resharder from a backup with `old_shards` shards to a cluster with `shards`
+    /// shards.
     ///
     /// # Errors
     /// `shards` is out of range.
@@ -76,7 +79,8 @@ impl Resharder {
     /// Converts a piece into writes to the new store.
     ///
     /// # Errors
-    /// A new shard would exceed a limit, or the piece holds something that cannot move.
+    /// A new shard would exceed a limit, or the piece holds a pair that cannot be assigned to a new
+    /// shard.
     pub fn batch(&mut self, piece: &Piece) -> Result<WriteBatch, ConfigError> {
         self.placer.place(piece, |shard, suffix, value| {
             self.pending.put(&[&key::epoch(shard, EPOCH), suffix], Some(&[value]));
@@ -101,7 +105,7 @@ impl Resharder {
         Ok(all.into_iter().map(piece).collect())
     }
 
-    /// Returns the writes that hold the state of every new shard. Call it after the last piece.
+    /// Returns the writes that store the metadata of every new shard. Call it after the last piece.
     #[must_use]
     pub fn finish(mut self) -> WriteBatch {
         let Placer { shards, revision, token, .. } = self.placer;
@@ -145,7 +149,8 @@ impl Placer {
         Ok(())
     }
 
-    /// Returns `None` for a pair that no backup should contain. Dropping it could lose data.
+    /// Places a pair that is neither a partition's key nor topic metadata. Returns `None` for a
+    /// pair that no backup should contain, because dropping that pair could lose data.
     fn place_other(
         &mut self,
         stamp: u64,
@@ -168,8 +173,8 @@ impl Placer {
                 let suffix = [&key::end_begin(end)[..], both].concat();
                 put(shard_of(key::split_name(both)?.0, self.shards), &suffix, value);
             }
-            // A shard is pinned only while it has no prepared participant, so no decision is
-            // needed.
+            // No shard has a prepared transaction when its snapshot is taken, so decisions can be
+            // dropped.
             [key::TRANSACTION, ..]
                 if !matches!(Record::decode(suffix, value)?, Record::Part(..)) => {}
             [key::SESSION | key::HOLDER | key::BACKUP, ..] => {}
@@ -201,10 +206,11 @@ fn moved_or_nearest(time: u64, stamp: u64) -> u64 {
     moved(time, stamp).unwrap_or(if time < stamp { 0 } else { u64::MAX })
 }
 
-/// The shard time at which all new shards begin: 36 years, so that every record keeps its age. It
-/// is fixed because data is written before the times of all old shards have been read.
+/// The shard time at which all new shards begin. It is about 36 years, so that the timestamp of
+/// even the oldest topic record can shift without underflow. It is a constant because data is
+/// written before the times of all old shards have been read.
 const STAMP: u64 = 1 << 60;
-/// Bytes of a key that an error shows.
+/// The maximum number of bytes of a key that an error message shows.
 const SHOWN_BYTES: usize = 16;
 
 #[cfg(test)]

@@ -24,12 +24,13 @@ use crate::store::{Store, StoreError, StoreState};
 pub struct Settled {
     /// The shard's applied state in the new cluster.
     pub state: StoreState,
-    /// The prepared participants that were aborted because no decision was found.
+    /// The transactions that were prepared in this shard and were aborted because no decision was
+    /// found.
     pub dropped: Vec<TxnId>,
 }
 
-/// Restores the shards whose pieces are in `store`: applies the entries that follow the pieces, and
-/// ends all operations in progress. A shard without pieces starts empty.
+/// Restores the shards whose pieces are in `store`. Applies the Raft entries in `tails`, and ends
+/// all operations in progress. A shard without pieces starts empty.
 pub(crate) fn restore_shards<S: Store>(
     store: &mut S,
     genesis: &Genesis,
@@ -134,20 +135,22 @@ impl<'a, S: Store> Shard<'a, S> {
 }
 
 /// Raises a counter above every value that callers may have seen. The old cluster kept counting
-/// after the backup, as did any cluster restored from it earlier, but none by more than one per
-/// microsecond.
+/// after the backup, and so may clusters that were restored from the same backup earlier. No
+/// counter grows by more than one per microsecond, so the wall clock in microseconds is an upper
+/// bound.
 fn raise(counter: &mut u64, wall_ms: u64) {
     let micros = wall_ms.saturating_mul(1000).min(COUNTER_MAX / 2);
     *counter = if micros > *counter { micros.max(GAP) } else { *counter + GAP };
 }
 
-/// Returns the initial value of a new counter in a shard at this revision. After a restore, the old
-/// cluster may have used the same counter.
+/// Returns the initial value of a new counter in a shard at this revision. In a restored shard the
+/// counter starts at the revision, because the old cluster may have created the same counter after
+/// the backup and issued its low values.
 pub(in crate::shard) fn first_number(revision: Revision) -> u64 {
     if revision.0 >= GAP { revision.0 } else { 0 }
 }
 
-/// A value that no counter reaches without a restore. A restore also adds it to a counter if the
-/// clock is behind.
+/// A value that no counter reaches without a restore. A restore adds it to a counter that is
+/// already ahead of the wall clock in microseconds.
 const GAP: u64 = 1 << 40;
 const BATCH_BYTES: usize = 4 << 20;

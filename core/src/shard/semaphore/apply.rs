@@ -222,8 +222,8 @@ impl<V: View> Applier<'_, V> {
         if later { SemaphoreOutcome::Fenced } else { SemaphoreOutcome::NotHeld }
     }
 
-    /// Whether a prepared participant releases the holder's lease. The transaction may already have
-    /// committed, so the lease must not be granted or renewed.
+    /// Whether a prepared transaction will release the holder's lease on commit. The transaction
+    /// may already have committed, so the lease must not be granted or renewed.
     fn is_being_released(&self, name: &[u8], holder: &[u8]) -> bool {
         let (queues, transactions) = (&self.state.semaphores.queues, &self.state.transactions);
         let has = || queues.get(name)?.holders.get(holder);

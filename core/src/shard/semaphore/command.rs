@@ -27,7 +27,8 @@ pub enum SemaphoreCommand<B> {
     },
     /// Requests a lease. Answered with `Held`, `Queued` or `Taken`.
     Acquire(Acquire<B>),
-    /// Extends a lease from now, but never shortens it. Answered with `Held` or `Fenced`.
+    /// Extends a lease from now, but never shortens it. Answered with `Held`, or with `Queued` for
+    /// a waiter. A lease that has ended gives `Fenced` or `NotHeld`.
     Renew {
         /// The semaphore.
         name: B,
@@ -41,7 +42,7 @@ pub enum SemaphoreCommand<B> {
     /// Renews leases, each for its requested duration, and keeps waiters in their queues. Answered
     /// with `Kept`.
     Keep {
-        /// All tokens that a node renews in this group.
+        /// The tokens of all leases and waiters that the sending node renews in this shard.
         #[serde(deserialize_with = "bounded::list::<TOKENS_MAX, _, _>")]
         tokens: Vec<Token>,
     },
@@ -61,21 +62,23 @@ pub enum SemaphoreCommand<B> {
         /// The semaphore.
         name: B,
     },
-    /// As `Acquire`, and records the call in the row so that it can be withdrawn. Since version 6.
+    /// As `Acquire`, but also records the call's id with the lease or waiter, so that `Withdraw`
+    /// can undo the call. Since version 6.
     AcquireOnce {
         /// The request.
         acquire: Acquire<B>,
         /// A random id of the call.
         call: u64,
     },
-    /// Removes a call from the holder's row, and the row with its last call. Answered with
-    /// `Released` if the row was removed, else with `NotHeld`. Since version 6.
+    /// Undoes an `AcquireOnce`. The lease or the place in the queue is released if no other call
+    /// relies on it. Answered with `Released` in that case, and otherwise with `NotHeld`. Since
+    /// version 6.
     Withdraw {
         /// The semaphore.
         name: B,
         /// The holder.
         holder: B,
-        /// As in `AcquireOnce`.
+        /// The call id from `AcquireOnce`.
         call: u64,
     },
 }
@@ -85,7 +88,8 @@ pub enum SemaphoreCommand<B> {
 pub struct Acquire<B> {
     /// The semaphore, lock or election.
     pub name: B,
-    /// The requesting holder. A repeated request returns its existing lease or place in the queue.
+    /// The requesting holder. If the holder already has a lease or a place in the queue, the
+    /// request returns that lease or place.
     pub holder: B,
     /// The kind of access.
     pub want: Want,
@@ -125,7 +129,7 @@ pub enum Kind {
     Lock,
     /// An election.
     Election,
-    /// Leases to which keys are bound.
+    /// The leases to which ephemeral keys are bound.
     Life,
 }
 
@@ -162,38 +166,39 @@ pub enum SemaphoreOutcome {
         /// The fencing token. It increases with each grant, even across destroying and recreating
         /// the semaphore.
         token: Token,
-        /// When the command applied.
+        /// The shard time at which the command was applied.
         at: u64,
-        /// When the lease ends.
+        /// The shard time at which the lease ends.
         ends: u64,
     },
-    /// The holder is queued, and stays so while it renews its place ([`PLACE`]).
+    /// The holder is a waiter in the queue. It is removed unless it renews its place within
+    /// [`PLACE`].
     Queued {
         /// Identifies the waiter, and becomes its fencing token when the lease is granted.
         token: Token,
-        /// When the command applied.
+        /// The shard time at which the command was applied.
         at: u64,
     },
-    /// No permit is free and the holder does not wait, or a transaction is releasing the holder's
-    /// lease.
+    /// The lease was not granted. Either no permit is free and the request does not wait, or a
+    /// transaction is releasing the holder's lease.
     Taken,
     /// The leases and places in queues were renewed.
     Kept {
-        /// When the command applied.
+        /// The shard time at which the command was applied.
         at: u64,
-        /// The tokens that had already ended.
+        /// The tokens whose lease or place in the queue had already ended.
         #[serde(deserialize_with = "bounded::list::<TOKENS_MAX, _, _>")]
         lost: Vec<Token>,
     },
     /// The lease or the place in the queue was released.
     Released,
-    /// The holder neither holds nor awaits this name.
+    /// The holder has neither a lease on this name nor a place in its queue.
     NotHeld,
     /// The lease has ended, and a later one has been granted.
     Fenced,
     /// There is no such semaphore.
     NotFound,
-    /// The semaphore is removed.
+    /// The semaphore was removed.
     Destroyed,
     /// The name refers to another kind of object.
     OtherKind(Kind),
@@ -235,7 +240,7 @@ pub enum SemaphoreQuery {
 pub enum SemaphoreAnswer {
     /// The lease has been granted.
     Held {
-        /// When the lease ends.
+        /// The shard time at which the lease ends.
         ends: u64,
     },
     /// The waiter is still queued.
@@ -275,8 +280,8 @@ pub struct Holder {
     pub holder: Bytes,
     /// The fencing token.
     pub token: Token,
-    /// The remaining duration of the lease in nanoseconds, as of the shard's last entry. That entry
-    /// may be a tenth of the lease, or 1 s, old.
+    /// The remaining duration of the lease in nanoseconds, as of the shard's last entry. The value
+    /// may be out of date by the age of that entry: a tenth of the lease, or 1 s.
     pub left: u64,
     /// The value that the holder published.
     pub value: Bytes,
@@ -295,11 +300,12 @@ pub const HOLDER_BYTES_MAX: usize = 255;
 pub const HOLDER_VALUE_MAX: usize = 4096;
 /// The maximum number of holders in a response.
 pub const HOLDERS_MAX: usize = 256;
-/// The assumed bound on clock drift: one part in `DRIFT`, in either direction.
+/// The assumed bound on clock drift: a clock runs at most 1/`DRIFT` too fast or too slow.
 const DRIFT: u64 = 100;
 
-/// Returns how long a holder may rely on a lease, on its own clock, from when it sent the command.
-/// It allows for that clock being slow and the shard's being fast.
+/// Returns how long a holder may rely on a lease of `lease` nanoseconds, measured on the holder's
+/// clock from when it sent the command. The result allows for the holder's clock running slow and
+/// the shard's clock running fast.
 #[must_use]
 pub fn countable(lease: u64) -> Duration {
     Duration::from_nanos(lease / (DRIFT + 1) * (DRIFT - 1))

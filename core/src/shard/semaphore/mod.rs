@@ -1,12 +1,13 @@
 //! The replicated state of semaphores, locks and elections: holders, leases and wait queues.
 //!
-//! One state machine serves all three. A name has *holders* and a queue of *waiters*, each with a
-//! row keyed by its token. Tokens come from one counter per group, so they increase for each name
-//! even if it is destroyed and recreated.
+//! One state machine serves all three kinds. A name has *holders* and a queue of *waiters*, each
+//! with a row keyed by its token. Tokens come from one counter per group, so the tokens of a name
+//! keep increasing even if the name is destroyed and recreated.
 //!
 //! 1. Only the front of the queue is granted a lease, and only if it is compatible with the
 //!    holders. A stream of readers therefore cannot starve a writer.
-//! 2. A row expires exactly at its end in shard time, neither later nor earlier.
+//! 2. A row expires in the first entry whose shard time has reached the row's `ends`, and never
+//!    earlier.
 //! 3. Expiries and grants are decided while an entry is applied, so all replicas agree on them.
 //! 4. The state is in memory and is written to the store with whole batches, as sessions are. The
 //!    exception is a semaphore's permit count, which is written at once and read on demand, because
@@ -34,7 +35,7 @@ use crate::ids::{Token, len_u64};
 const QUEUE_MAX: usize = 65_536;
 /// The maximum number of holders and waiters in a group.
 const ROWS_MAX: usize = 262_144;
-/// The maximum number of calls that a row records.
+/// The maximum number of call ids that a row records.
 const CALLS_MAX: usize = 16;
 
 /// All semaphores of a group that have holders or waiters.
@@ -59,7 +60,7 @@ pub(super) struct Semaphores {
 /// The changes that can complete long polls.
 #[derive(Clone, Debug, Default)]
 pub(super) struct News {
-    /// Tokens that were granted or removed.
+    /// The tokens of waiters that were granted a lease, and of rows that were removed.
     pub(super) decided: Vec<Token>,
     /// Elections whose leader changed.
     pub(super) elections: BTreeSet<Bytes>,
@@ -77,9 +78,10 @@ pub(super) struct Row {
     lease: u64,
     ends: u64,
     is_held: bool,
-    /// The ids of the acquires that entered this row and were not withdrawn. If empty, the row
-    /// cannot be withdrawn, because a command without a call id, or too many calls, may rely on it.
-    /// The ids are stored after the other fields, so rows of formats 2 to 5 keep their encoding.
+    /// The call ids of the `AcquireOnce` commands that rely on this row and were not withdrawn. An
+    /// empty list means that the row cannot be withdrawn: either a command without a call id relies
+    /// on it, or more than `CALLS_MAX` calls did. The ids are stored after the other fields, so
+    /// rows of formats 2 to 5 keep their encoding.
     #[serde(skip)]
     calls: Vec<u64>,
 }
@@ -100,7 +102,7 @@ impl Row {
         bytes
     }
 
-    /// Records a repeated acquire. `call` is `None` if it has no call id.
+    /// Records a repeated acquire. `call` is `None` if that acquire has no call id.
     fn add_call(&mut self, call: Option<u64>) {
         match call {
             Some(call) if self.calls.contains(&call) => {}
@@ -226,7 +228,9 @@ impl Semaphores {
         mem::take(&mut self.news)
     }
 
-    /// Calls `put` for every changed row, and without a token for the token counter.
+    /// Calls `put` with the token and stored form of every changed row; a form of `None` means that
+    /// the row was removed. If the token counter has changed, also calls `put` for the counter,
+    /// with `None` as the token.
     pub(super) fn write(&mut self, mut put: impl FnMut(Option<Token>, Option<Vec<u8>>)) {
         for token in mem::take(&mut self.touched) {
             put(Some(token), self.rows.get(&token).map(Row::encode));
@@ -278,7 +282,8 @@ impl Semaphores {
         }
     }
 
-    /// Removes a row and returns its name. The name's queue stays until `grant`.
+    /// Removes a row and returns its name. The name's queue remains, even if empty, until the next
+    /// call of `grant`.
     fn remove(&mut self, token: Token) -> Bytes {
         let row = self.rows.remove(&token).expect("only rows are removed");
         self.ends.remove(&(row.ends, token));
@@ -302,8 +307,9 @@ impl Semaphores {
         row.name
     }
 
-    /// Extends a holder by its lease duration, or a waiter by `PLACE`. It never shortens a row,
-    /// because a delayed command could then leave two holders.
+    /// Extends a holder's row by its lease duration, or a waiter's row by `PLACE`. A row is never
+    /// shortened, because a delayed command could then end a lease on which its holder still
+    /// relies.
     fn renew(&mut self, token: Token, now: u64) -> Option<&Row> {
         let row = self.rows.get_mut(&token)?;
         let ends = now.saturating_add(if row.is_held { row.lease } else { PLACE_NANOS });
@@ -352,8 +358,8 @@ impl Semaphores {
         if is_free { Entered::Held { token, ends } } else { Entered::Queued(token) }
     }
 
-    /// Handles a repeated acquire, as after a lost or slow response, with the holder's existing
-    /// row.
+    /// Handles an acquire by a holder that already has a row, such as a retry after a lost or slow
+    /// response.
     fn enter_again(&mut self, token: Token, asked: &Row, waits: bool, now: u64) -> Entered {
         let row = self.rows.get_mut(&token).expect("a queue names rows");
         if row.want == Want::Shared && asked.want == Want::Exclusive {
@@ -374,8 +380,8 @@ impl Semaphores {
         }
     }
 
-    /// Removes a call from its holder's row. Returns true if it was the last, in which case the row
-    /// must be released.
+    /// Removes a call id from a holder's row. Returns true if that was the row's last call id, in
+    /// which case the row must be released.
     fn withdraw(&mut self, name: &[u8], holder: &[u8], call: u64) -> bool {
         let token = self.queues.get(name).and_then(|queue| queue.holders.get(holder));
         let Some(&token) = token else { return false };

@@ -1,4 +1,4 @@
-//! A power cut between any two batches, and a store that fails.
+//! Tests of recovery from a power cut between any two batches, and of store failures.
 
 use alloc::rc::Rc;
 use core::cell::{Cell, RefCell};
@@ -15,7 +15,7 @@ use crate::store::{StoreError, SyncNumber, View, WriteBatch};
 struct Disk {
     now: MemoryStore,
     journal: Rc<RefCell<Vec<Step>>>,
-    /// How many more writes and syncs succeed.
+    /// The number of further writes and syncs that succeed; `None` if none fails.
     good_for: Option<usize>,
     /// Whether the store accepts batches that are not whole.
     lazy: bool,
@@ -122,7 +122,7 @@ proptest! {
             apply_in_portions(&mut sender.worker, core::slice::from_ref(one), &[2]);
             digests.push(sender.state().digest);
         }
-        // All chunks of the sender's state at `at`.
+        // Build the chunks of a snapshot of the state after the first `at` entries.
         let mut from = Shard::new();
         apply_in_portions(&mut from.worker, &history.entries[..at], &[2]);
         let chunks = chunks(&mut from.worker, 1);
@@ -307,7 +307,8 @@ fn many_groups_and_tasks_are_one_batch() {
     let [Step::Sync, Step::Write(batch)] = &journal[..] else {
         panic!("one batch");
     };
-    // Two pointers, the put, and for each group its session and its meta, once.
+    // The batch has two pointers, the put, and one session and one `Meta` for each of the two
+    // groups.
     assert_eq!(batch.writes.len(), 2 + 1 + 2 * 2);
 }
 

@@ -6,10 +6,11 @@ use super::*;
 use crate::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
 use crate::shard::ttl::Life;
 
-/// More keys than two entries can remove. Each removes 1,000 before its commands and 1,000 after.
+/// More keys than two entries can remove. An entry removes 1,000 keys before its commands and 1,000
+/// after them.
 const KEYS: u64 = 5000;
 
-/// All keys have just expired, and the first entry since then has been applied.
+/// Returns a shard whose keys have all just expired, and which has applied one entry since then.
 fn expiring(version: u8) -> Shard {
     let mut shard = Shard { version, ..Shard::with_limits(&Limits::default()) };
     let put = |n| {
@@ -91,7 +92,8 @@ fn scans_and_counts_wait_for_the_removal() {
     assert_eq!((page.items.len(), info.keys), (0, 0));
 }
 
-/// Older members apply commands to the key as if it were there, so a get must not hide it.
+/// Before entry version 6, a get of an expired key waits for the key's removal. Commands of those
+/// versions treat the key as present, so a get must not report it as absent.
 #[test]
 fn before_format_6_a_get_waits_for_the_removal() {
     let mut shard = expiring(5);

@@ -1,4 +1,5 @@
-//! Golden bytes. A change here means that members of two releases cannot share a cluster.
+//! Golden bytes of a shard's encodings. If one of them changes, members of two releases cannot
+//! share a cluster.
 
 use super::*;
 use crate::ids::Epoch;
@@ -102,7 +103,7 @@ fn sessions_are_frozen() {
     assert_eq!(Session::decode(&[1, 0, 0, 0]), None, "something behind it");
 }
 
-/// The digest of a fixed history, which replicas of all releases must compute.
+/// Replicas of all releases must compute the same digest for this fixed sequence of entries.
 #[test]
 fn digests_are_frozen() {
     let mut shard = Shard::with_session();
@@ -111,7 +112,7 @@ fn digests_are_frozen() {
     assert_eq!(shard.state().digest, 16_013_814_664_777_777_678);
 }
 
-/// The encodings that entry version 2 added.
+/// The encodings that entry version 2 added must not change.
 #[test]
 fn version_2_is_frozen() {
     use crate::ids::Token;

@@ -152,7 +152,7 @@ fn install(id: u64, chunk: u64, data: &Bytes, last: bool) -> StoreTask {
     StoreTask::Install { group: GROUP, id: SnapshotId(id), chunk, data, last }
 }
 
-/// All chunks of a snapshot of the group.
+/// Returns all chunks of a snapshot of the group.
 fn chunks<S: Store>(worker: &mut Worker<S>, id: u64) -> Vec<Bytes> {
     let mut chunks = Vec::new();
     loop {
@@ -174,7 +174,7 @@ fn small_limits() -> Limits {
 struct Shard {
     worker: Worker<MemoryStore>,
     last: u64,
-    /// The version of its entries.
+    /// The entry version of the entries that the test applies.
     version: u8,
 }
 
@@ -217,7 +217,7 @@ impl Shard {
         }
     }
 
-    /// One command of session 1.
+    /// Applies an entry with one command of session 1, and returns the command's outcome.
     fn command(&mut self, seq: u64, command: &Command<Bytes>) -> ItemOutcome {
         self.apply(0, vec![item(1, seq, 1, command)]).remove(0)
     }

@@ -1,4 +1,5 @@
-//! Random histories, checked against a reference model with any batching and on any replica.
+//! Random sequences of entries, checked against a reference model. The results must not depend on
+//! batching or on the replica.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -128,8 +129,8 @@ impl Twin {
 #[derive(Clone, Debug)]
 enum Op {
     Open,
-    /// The session, the offset from the expected seq, the number of replies still wanted, and the
-    /// command.
+    /// A command. The fields are its session, the offset of its `seq` from the expected one, the
+    /// number of earlier replies that the client has not acknowledged, and the command itself.
     Command(u64, i64, u64, Command<Bytes>),
     /// Ends the entry, and advances shard time by this amount.
     Cut(u64),
@@ -167,7 +168,7 @@ fn any_op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// A history, with the model's outcomes and its data after each entry.
+/// A sequence of entries, with the reference model's outcomes and data after each entry.
 pub(super) struct History {
     pub(super) entries: Vec<Entry>,
     pub(super) outcomes: Vec<Vec<ItemOutcome>>,
@@ -215,7 +216,7 @@ fn history(ops: &[Op]) -> History {
     history
 }
 
-/// Everything in partition `p`, by scans.
+/// Scans partition `p` and returns all its keys, with their values and revisions.
 pub(super) fn contents<S: Store>(worker: &mut Worker<S>) -> Vec<(Bytes, Bytes, Revision)> {
     let mut items = Vec::new();
     let mut query = scan_of("", None, false, 100, 1);
@@ -237,7 +238,8 @@ pub(super) fn contents<S: Store>(worker: &mut Worker<S>) -> Vec<(Bytes, Bytes, R
     }
 }
 
-/// Applies entries in batches. A task ends where `cuts` has 1 or 2, and a run where it has 2.
+/// Applies entries in batches, as `cuts` directs. The value 1 ends the current `Apply` task, and
+/// the value 2 also ends the current call of `Worker::run`.
 pub(super) fn apply_in_portions<S: Store>(
     worker: &mut Worker<S>,
     entries: &[Entry],

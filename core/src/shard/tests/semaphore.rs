@@ -54,7 +54,7 @@ impl Shard {
         let item = item(self.session, self.seq, self.seq, command);
         match self.entry(vec![item]).remove(0) {
             ItemOutcome::Done(outcome) => outcome,
-            // The session was idle for a minute.
+            // The session has expired after a minute without commands, so open a new one.
             ItemOutcome::Expired => {
                 let [ItemOutcome::Opened(session)] = self.entry(vec![open()])[..] else {
                     panic!("no session")
@@ -469,7 +469,8 @@ fn text(number: u8) -> String {
     String::from(char::from(b'a' + number))
 }
 
-/// Each withdrawal is applied after a restart, from the stored row.
+/// Withdrawing a row's last call releases the row, unless the row had more than 16 calls. Each
+/// withdrawal is applied after a restart, so it uses the stored row.
 #[test]
 fn a_row_is_withdrawn_with_its_last_call_unless_it_has_too_many() {
     for (calls, is_withdrawn) in [(1, true), (16, true), (17, false)] {

@@ -1,4 +1,4 @@
-//! No run of the worker examines more than one step's worth of store entries, however long a read
+//! A call of `Worker::run` examines a bounded number of keys and tombstones, however long a read
 //! is.
 
 use alloc::format;

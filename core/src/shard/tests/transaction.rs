@@ -142,7 +142,8 @@ fn reads_share_their_locks_and_changes_do_not() {
     }
 }
 
-/// The changes are in the same entry, so the store does not have them yet.
+/// A put or a delete within a scanned range makes `ExpectRange` fail, unless the range ends up as
+/// it was. The changes are in the same entry as the check, so the store does not have them yet.
 #[test]
 fn each_change_of_a_range_is_a_conflict() {
     for (mut commands, expected) in [

@@ -109,7 +109,8 @@ fn revisions(shard: &mut Shard, id: u64, after: Option<u64>) -> Result<Vec<u64>,
     }
 }
 
-/// Each change is larger than the history, and the watch is between two queries.
+/// An open watch receives every change of its range, although each change exceeds the history's
+/// size limit and is applied between two of the watch's queries.
 #[test]
 fn an_open_watch_gets_every_large_write_and_outlasts_those_of_other_ranges() {
     let mut shard = Shard::with_limits(&Limits { history_bytes: 1 << 10, ..Limits::default() });
@@ -188,7 +189,8 @@ fn a_watch_keeps_its_position_when_others_begin_there() {
     }
 }
 
-/// The ranges have lost their watches and collect changes until the member's limit is reached.
+/// The backlogs of closed watches grow until they reach `watch_bytes`. They are then freed, and an
+/// open watch still receives its changes.
 #[test]
 fn the_backlogs_of_ranges_without_watches_are_freed() {
     let limits = Limits { history_bytes: 100, watch_bytes: 20 << 10, ..Limits::default() };

@@ -85,7 +85,8 @@ impl<V: View> Applier<'_, V> {
         id
     }
 
-    /// Applies the retention policies that are due. An idle topic needs no further entries.
+    /// Applies the retention policies that are due. A topic is scheduled again only if a remaining
+    /// record will become removable by age, so an idle topic causes no further entries.
     pub(in crate::shard) fn collect_due(&mut self) -> Result<(), Stop> {
         let now = self.state.meta.stamp;
         for _ in 0..COLLECTIONS_MAX {
@@ -135,7 +136,8 @@ impl<V: View> Applier<'_, V> {
 }
 
 impl Topics {
-    /// Advances the topic's early procs after the records `first..end` were appended.
+    /// After the records `first..end` were appended, advances the procs whose starting offset the
+    /// topic had not reached (see `Proc::is_early`).
     fn move_early_procs(&mut self, topic: &[u8], first: LogId, end: u64) {
         let begin = Bytes::from(key::name(topic, &[]));
         let early = self.early.range(begin.clone()..).take_while(|both| both.starts_with(&begin));
@@ -150,7 +152,8 @@ impl Topics {
 /// The maximum number of topics whose retention one entry applies. Each needs a search in the
 /// store.
 const COLLECTIONS_MAX: usize = 64;
-/// An event is emitted if a topic is this number of milliseconds ahead of its leader's clock.
+/// An event is emitted if a topic's timestamps are at least this number of milliseconds ahead of
+/// the leader's wall clock.
 const AHEAD_MS: u64 = 60_000;
-/// Nanoseconds between two such events of a shard.
+/// The minimum interval in nanoseconds between two `AHEAD_MS` events of a shard.
 const AHEAD_EVENT_INTERVAL: u64 = 600_000_000_000;

@@ -30,11 +30,11 @@ pub(super) struct Mark {
     pub(super) id: LogId,
     /// The shard time at which the record was appended.
     pub(super) stamp: u64,
-    /// The total size of all earlier bodies, including removed ones.
+    /// The total size in bytes of the bodies of all earlier records, including removed ones.
     pub(super) before: u64,
 }
 
-/// The start of a block. The bodies follow it.
+/// The header of a block. The bodies of the records follow it.
 #[derive(Serialize, Deserialize)]
 struct Header {
     first: Mark,
@@ -71,8 +71,8 @@ impl<V: View> Blocks<'_, V> {
         }
     }
 
-    /// Finds the first record in `within` that satisfies `is_late`. All later records must satisfy
-    /// it too.
+    /// Finds the first record with a `seq` in `within` that satisfies `is_late`. The predicate must
+    /// be monotonic: if a record satisfies it, all later records do.
     pub(super) fn search(
         &mut self,
         mut within: Range<u64>,
@@ -115,8 +115,9 @@ impl<V: View> Blocks<'_, V> {
         Ok(found.map_or(kept.end, |mark| mark.id.seq))
     }
 
-    /// Reads records from one end of `wanted`: at least one, and as many as fit in `bytes_max`.
-    /// None of them may be a pending write.
+    /// Reads records from the start of `wanted`, or from its end if `reverse` is set. Returns as
+    /// many as fit in `bytes_max`, but at least one. All wanted records must already be in the
+    /// store, not in `pending`.
     pub(super) fn read(
         &mut self,
         mut wanted: Range<u64>,
@@ -158,7 +159,7 @@ impl<V: View> Blocks<'_, V> {
             found = decode(stored);
             false
         })?;
-        // Pending blocks come after all that are in the store.
+        // Pending blocks hold later records than all blocks in the store.
         let found = found.or_else(|| decode(self.pending.first_written(&from, &to)?));
         found.filter(|header| header.seqs().contains(&seq)).ok_or_else(|| self.damaged(seq))
     }
@@ -213,5 +214,6 @@ pub(in crate::shard) fn moved_block(stored: &[u8], moved: impl Fn(u64) -> u64) -
     Some([&encode(&header)[..], bodies].concat())
 }
 
-/// The size of a block, which bounds the bytes copied to read one small record.
+/// The maximum size of a block in bytes, unless it holds a single larger record. It bounds the
+/// bytes copied to read one small record.
 const BLOCK_BYTES: usize = 32 << 10;

@@ -1,5 +1,9 @@
 //! The commands of topics and procs, as encoded in the Raft log and on the wire. Frozen since entry
 //! version 4; add variants only at the end. Times are nanoseconds of shard time.
+//!
+//! A *proc* is a durable consumer of a topic. A caller *claims* the proc's next records, processes
+//! them, and *acks* the claim. The records of a failed claim are delivered again. A *subscription*
+//! is a temporary proc that expires unless it is renewed.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -9,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use super::id::{ClaimId, LogId, Offset};
 use crate::bounded;
 
-/// A write to one topic outside a transaction. It waits while a prepared participant has locked the
-/// topic's end.
+/// A write to one topic outside a transaction. It waits while a prepared transaction holds the lock
+/// on the topic's end, which appends take.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound(deserialize = "B: Deserialize<'de>"))]
 pub enum TopicCommand<B> {
@@ -20,14 +24,15 @@ pub enum TopicCommand<B> {
         #[serde(deserialize_with = "bounded::list::<LOGS_MAX, _, _>")]
         bodies: Vec<B>,
     },
-    /// Removes records once. Answered with `Collected`.
+    /// Removes excess records now, without changing the retention policy. Answered with
+    /// `Collected`.
     Collect(Excess),
     /// Sets or clears the retention policy. Answered with `Done`.
     Retain(Option<Retention>),
 }
 
-/// Selects the records to remove: those that exceed any of these limits, unless a proc still needs
-/// them.
+/// Limits that select records to remove. A record that exceeds any of them is removed, unless a
+/// proc still needs it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Excess {
     /// Removes records of at least this age.
@@ -59,16 +64,18 @@ pub enum TopicOp<B> {
         #[serde(deserialize_with = "bounded::list::<LOGS_MAX, _, _>")]
         bodies: Vec<B>,
     },
-    /// Changes nothing, but requires that no prepared append holds the topic's end.
+    /// Changes nothing. It takes a read lock on the topic's end, so it conflicts with a prepared
+    /// append.
     ReadEnd,
     /// Changes a proc of the topic.
     Proc {
-        /// The proc.
+        /// The name of the proc.
         name: B,
         /// The change.
         op: ProcOp<B>,
     },
-    /// Maps the name of a proc to the topic. This operation goes to the name's shard.
+    /// Maps the name of a proc to the topic. This operation runs in the shard that the proc's name
+    /// hashes to.
     Register(B),
     /// Removes the mapping that `Register` added.
     Unregister(B),
@@ -81,7 +88,7 @@ pub enum ProcOp<B> {
     Create {
         /// The starting position.
         offset: Offset,
-        /// The rules for its claims.
+        /// The rules for the proc's claims.
         rules: ProcRules<B>,
         /// Whether an existing proc adopts these rules.
         updates: bool,
@@ -94,7 +101,8 @@ pub enum ProcOp<B> {
     Resume,
     /// Renews the lease of a subscription.
     Keep,
-    /// Claims offered records. The proc must be enabled, and its next claim must have this id.
+    /// Claims the records that a query offered. The proc must be enabled, and `id` must be the id
+    /// of its next claim.
     Claim {
         /// The id from the offer.
         id: ClaimId,
@@ -102,11 +110,12 @@ pub enum ProcOp<B> {
         count: u32,
         /// A random id that the caller generates, for use in `Return`.
         holder: u64,
-        /// The timeout from the offer, on which the holder relies.
+        /// The claim's timeout. It is copied from the offer, because the caller relies on that
+        /// value even if the proc's rules have changed.
         timeout: Option<u64>,
     },
-    /// Claims one record and acks it at once. The same transaction appends it to the dead-letter
-    /// topic.
+    /// Claims the next record and acks it at once. The same transaction appends the record to the
+    /// dead-letter topic.
     Bury(ClaimId),
     /// Marks the claim's records as processed. The claim must be open.
     Ack(ClaimId),
@@ -116,7 +125,8 @@ pub enum ProcOp<B> {
     Return {
         /// The claim.
         id: ClaimId,
-        /// Set by a caller that does not know whether the claim is its own.
+        /// If set, the claim is returned only if this is the `holder` of its `Claim`. A caller sets
+        /// it when it does not know whether its own `Claim` succeeded.
         holder: Option<u64>,
     },
 }
@@ -139,8 +149,8 @@ pub enum OnMaxReclaims<B> {
     Disable,
     /// The records are redelivered indefinitely.
     Continue,
-    /// The failing record moves to this dead-letter topic. To identify it, the records of a failed
-    /// claim are redelivered one at a time.
+    /// The failing record moves to this dead-letter topic. To identify that record, the records of
+    /// a failed claim are redelivered one at a time.
     DeadLetter(B),
 }
 
@@ -170,8 +180,8 @@ pub enum TopicError {
     Disabled,
     /// The claim has ended.
     Fenced,
-    /// The claim was already acked. A proc remembers this until a later claim has failed and 64
-    /// more have been issued. After that the error is `Fenced`.
+    /// The claim was already acked. The proc forgets this once a later claim has ended without an
+    /// ack and 64 further claims have been issued. The error is then `Fenced`.
     Acked,
     /// The proc never issued this claim.
     NoClaim,
@@ -212,9 +222,10 @@ impl core::error::Error for TopicError {}
 
 /// The maximum number of records in one append, claim or page.
 pub const LOGS_MAX: usize = 65_536;
-/// The maximum number of `Append`s in one transaction, whose outcome has an id for each.
+/// The maximum number of `Append`s in one transaction. The transaction's outcome carries an id for
+/// each.
 pub const APPENDS_MAX: usize = 256;
-/// The minimum claim timeout and the minimum retention interval.
+/// The minimum claim timeout and the minimum retention interval, in nanoseconds.
 pub const PERIOD_MIN: u64 = 100_000_000;
-/// How long a subscription lasts without `Keep`.
+/// The time in nanoseconds after which a subscription expires unless `Keep` renews it.
 pub const SUBSCRIPTION_LEASE: u64 = 60_000_000_000;

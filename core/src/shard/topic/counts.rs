@@ -13,7 +13,7 @@ pub struct ProcCounts {
     pub procs: u32,
     /// The number of disabled procs.
     pub disabled: u32,
-    /// The records that are not acked, summed over the procs.
+    /// The number of records that are not acked, summed over the procs.
     pub lag: u64,
     /// The largest lag of one proc.
     pub lag_max: u64,
@@ -22,9 +22,9 @@ pub struct ProcCounts {
 /// The counts of one shard, by topic, so that an apply counts only the topics that it has changed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tally {
-    /// The topics that have procs.
+    /// The counts of each topic that has procs.
     topics: BTreeMap<Bytes, ProcCounts>,
-    /// The same topics by `lag_max`.
+    /// The same topics, ordered by `lag_max`.
     by_lag: BTreeSet<(u64, Bytes)>,
     procs: u32,
     disabled: u32,
@@ -45,7 +45,8 @@ impl ProcCounts {
 }
 
 impl Topics {
-    /// The counts after an apply. It must be called before `changed` is taken.
+    /// Updates and returns the shard's counts after an apply. It must be called before the worker
+    /// takes `changed`.
     pub(in crate::shard) fn count_procs(&mut self) -> ProcCounts {
         let is_first = self.tally.is_none();
         let mut tally = self.tally.take().unwrap_or_default();

@@ -25,11 +25,11 @@ pub struct LogId {
 /// A position in a topic. It need not match an existing record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Position {
-    /// `{ms}-{seq}`.
+    /// The record with this id. The text form is `{ms}-{seq}`.
     Id(LogId),
-    /// `{ms}`: all records of that millisecond.
+    /// All records with this timestamp in milliseconds. The text form is `{ms}`.
     Ms(u64),
-    /// `:{seq}`.
+    /// The record with this sequence number. The text form is `:{seq}`.
     Seq(u64),
 }
 
@@ -59,7 +59,7 @@ pub struct ClaimId {
 pub struct ClaimToken {
     /// The topic.
     pub topic: Bytes,
-    /// The proc.
+    /// The name of the proc.
     pub name: Bytes,
     /// The claim.
     pub id: ClaimId,

@@ -1,7 +1,8 @@
 //! The replicated state of topics and their procs (durable consumers) in one shard.
 //! `docs/internals/topics.md` describes the protocol.
 //!
-//! 1. The store has every record from a head's `first` up to its `next`. Earlier ones are garbage.
+//! 1. The store has every record of a topic from `Head::first` up to, but excluding, `Head::next`.
+//!    Earlier records are garbage that awaits deletion.
 //! 2. No proc's `next` is below its topic's `first`.
 //! 3. A proc's `next` advances only on an ack, or past records that its offset excludes.
 //! 4. The claim of a proc does not time out while a prepared participant has the proc locked.
@@ -55,41 +56,47 @@ use super::state::COUNTER_MAX;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Topics {
     heads: Records<TOPIC, HEAD, Bytes, Head>,
-    /// Keyed by topic and name, joined by [`key::name`].
+    /// The procs, keyed by topic name and proc name, joined by [`key::name`]. Variables call such a
+    /// key `both`.
     procs: Records<TOPIC, PROC, Bytes, Proc>,
     /// The topic of each registered proc name.
     names: Records<TOPIC, NAME, Bytes, Bytes>,
-    /// Topics ordered by their next retention run, and procs by their next timeout.
+    /// The topics, ordered by their next retention run. `procs_due` likewise orders the procs by
+    /// their next timeout.
     heads_due: BTreeSet<(u64, Bytes)>,
     procs_due: BTreeSet<(u64, Bytes)>,
-    /// Procs whose offset is a time that their topic has not reached.
+    /// The procs whose starting offset is a timestamp or id that their topic has not reached.
     early: BTreeSet<Bytes>,
-    /// Taken by the worker: topics whose records or procs changed, and ranges of records to delete.
+    /// The topics whose records or procs changed. `garbage` holds the ranges of records to delete.
+    /// The worker takes both after an apply.
     pub(super) changed: BTreeSet<Bytes>,
     pub(super) garbage: Vec<(Bytes, Range<u64>)>,
-    /// Taken by the worker: a topic whose `ms` is ahead of the leader's clock, and by how much.
+    /// A topic whose `ms` is ahead of the leader's wall clock, and the difference in milliseconds.
+    /// The worker takes it after an apply.
     pub(super) ahead: Option<(Bytes, u64)>,
     /// The shard time before which `ahead` is not reported again.
     quiet_until: u64,
-    /// `None` until the first apply after a start or a snapshot.
+    /// The proc statistics; `None` until the first apply after a start or a snapshot installation.
     tally: Option<Tally>,
 }
 
-/// The metadata of one topic. Before the first record, it exists only while the topic has procs or
-/// a retention policy.
+/// The metadata of one topic. A topic that has never had a record has a head only while it has
+/// procs or a retention policy.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Head {
-    /// The `seq` of the first retained record; `next` is that of the next record to be appended.
+    /// The `seq` of the first retained record. `next` is the `seq` of the next record to be
+    /// appended.
     first: u64,
     next: u64,
-    /// The total size of the bodies before `first`; `bytes` is that before `next`.
+    /// The total size of the bodies of all removed records. `bytes` is the total size of all bodies
+    /// ever appended.
     removed_bytes: u64,
     bytes: u64,
     /// The `ms` of the last record.
     ms: u64,
     procs_made: u64,
     retention: Option<Retention>,
-    /// When the retention policy is next applied.
+    /// The shard time at which the retention policy is next applied.
     due: Option<u64>,
 }
 

@@ -17,8 +17,9 @@ use crate::shard::key;
 use crate::shard::transaction::command::Op;
 use crate::store::View;
 
-/// Returns the lock name of an operation. Like that of a lease, it starts with an empty partition
-/// name. The next byte is a letter, which no token starts with.
+/// Returns the name of the lock that an operation takes. The name starts with a zero byte (an empty
+/// partition name), so it differs from the lock name of every key. The second byte is a letter, so
+/// it also differs from the lock name of every lease, where that byte is the top byte of a token.
 pub(in crate::shard) fn lock_of(topic: &[u8], op: &TopicOp<&[u8]>) -> Vec<u8> {
     match op {
         TopicOp::Append { .. } | TopicOp::ReadEnd => end_lock(topic),
@@ -65,8 +66,8 @@ impl Topics {
         })
     }
 
-    /// Assigns a timestamp to each `Append` of a participant, and returns the id that the first
-    /// record of each will have.
+    /// Gives each `Append` in `ops` the timestamp `wall_ms`, unless it has one. Returns the id that
+    /// the first record of each `Append` will have.
     pub(in crate::shard) fn place(&self, ops: &mut [Op<&[u8]>], wall_ms: u64) -> Vec<LogId> {
         let (mut ends, mut ids) = (BTreeMap::new(), Vec::new());
         for op in ops {

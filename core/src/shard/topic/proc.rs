@@ -18,19 +18,19 @@ pub(in crate::shard) struct Proc {
     pub(super) is_disabled: bool,
     /// The `seq` of the first record that is not acked.
     pub(super) next: u64,
-    /// Whether the offset is a time after which no record has been appended yet.
+    /// Whether the starting offset is a timestamp or id that no record of the topic has passed yet.
     pub(super) is_early: bool,
     /// The number of the last claim.
     claims: u64,
     /// Bit n is set if claim `claims - n` was acked.
     acked: u64,
-    /// The last unacked claim before the 64 that `acked` covers.
+    /// The number of the newest unacked claim that is older than the 64 claims that `acked` covers.
     unacked: u64,
     claim: Option<Claim>,
     pub(super) reclaims: u32,
     /// Records before this `seq` are delivered one at a time, to identify the one that fails.
     suspect_until: u64,
-    /// When a subscription expires.
+    /// The shard time at which a subscription expires; `None` for any other proc.
     lease: Option<u64>,
     created_ms: u64,
     claimed_ms: Option<u64>,
@@ -44,7 +44,7 @@ struct Claim {
     ends: Option<u64>,
 }
 
-/// The two clocks of an entry.
+/// The shard time and the leader's wall clock of an entry.
 #[derive(Clone, Copy)]
 pub(super) struct Clocks {
     pub(super) stamp: u64,
@@ -65,7 +65,8 @@ impl Proc {
         Self { number, offset, rules, lease, created_ms, ..Self::default() }
     }
 
-    /// Returns why the proc has nothing to offer, if so. `end` is the topic's next `seq`.
+    /// Returns the reason why the proc cannot offer records, or `None` if it can. `end` is the
+    /// topic's next `seq`.
     pub(super) fn idle(&self, end: u64) -> Option<Idle> {
         if self.is_disabled {
             return Some(Idle::Disabled);
@@ -141,7 +142,8 @@ impl Proc {
         self.claim.and_then(|claim| claim.ends).into_iter().chain(self.lease).min()
     }
 
-    /// Handles the expiry that `due` announced. Returns `None` if the subscription has ended.
+    /// Fails the open claim once the time that `due` returned has come. Returns `None` if the proc
+    /// is a subscription whose lease has ended.
     pub(super) fn time_out(mut self, now: u64) -> Option<Self> {
         self.fail();
         self.lease.is_none_or(|ends| ends > now).then_some(self)
@@ -163,7 +165,8 @@ impl Proc {
         self.lease.is_none().then_some(self)
     }
 
-    /// Advances an early proc past the new records in `first..end` that are not after its offset.
+    /// Advances a proc with `is_early` set past the new records in `first..end` that its starting
+    /// offset excludes.
     pub(super) fn pass_over(&mut self, first: LogId, end: u64) {
         self.next =
             (first.seq..end).find(|&seq| self.offset.takes(LogId { seq, ..first })).unwrap_or(end);

@@ -19,16 +19,17 @@ use crate::bounded;
 pub enum TopicQuery {
     /// One page of a range. Answered with `Logs`.
     Range {
-        /// The older end.
+        /// The bound on the side of older records.
         from: Bound<Position>,
-        /// The newer end.
+        /// The bound on the side of newer records.
         to: Bound<Position>,
         /// Whether to return the newest record first.
         reverse: bool,
         /// The maximum number of records on the page. A replica may return fewer.
         limit: u32,
     },
-    /// Waits for the record `from`, even if the topic does not exist yet. Answered with `Logs`.
+    /// Reads records starting at `from`. Waits until that record is appended, even if the topic
+    /// does not exist yet. Answered with `Logs`.
     Tail {
         /// The `seq` of the first record to return.
         from: u64,
@@ -39,16 +40,17 @@ pub enum TopicQuery {
     Info,
     /// The next records of a proc. Answered with `Offer` or `Idle`.
     Next {
-        /// The proc.
+        /// The name of the proc.
         name: Bytes,
         /// The maximum number of records.
         count: u32,
-        /// If set, the query waits while the response would be this value.
+        /// If set, the query is a long poll, which waits for as long as the response would be
+        /// `Idle` with this reason.
         known: Option<Idle>,
     },
     /// The state of a proc. Answered with `Proc`.
     Proc {
-        /// The proc.
+        /// The name of the proc.
         name: Bytes,
         /// Whether the query waits until [`ProcInfo::is_done`].
         waits: bool,
@@ -56,13 +58,13 @@ pub enum TopicQuery {
     /// Finds the topic of a proc, whose name is passed in place of the topic. Answered with
     /// `Found`.
     Find,
-    /// Lists the shard's topics after the named one, whose name may be empty. Answered with
-    /// `Topics`.
+    /// Lists the shard's topics whose names sort after the topic named in the query. An empty name
+    /// starts at the first topic. Answered with `Topics`.
     Topics,
     /// Lists the shard's procs that follow the proc `after` of the named topic. Answered with
     /// `Procs`.
     Procs {
-        /// The last proc received; empty to start at the topic's first proc.
+        /// The name of the last proc received; empty to start at the topic's first proc.
         after: Bytes,
     },
 }
@@ -158,7 +160,7 @@ pub struct ProcInfo {
     pub name: Bytes,
     /// The starting position.
     pub offset: Offset,
-    /// The rules for its claims.
+    /// The rules for the proc's claims.
     pub rules: ProcRules<Bytes>,
     /// Whether delivery is disabled.
     pub is_disabled: bool,
@@ -172,9 +174,9 @@ pub struct ProcInfo {
     pub reclaims: u32,
     /// When the proc was created, in milliseconds since 1970.
     pub created_ms: u64,
-    /// When records were last claimed.
+    /// When records were last claimed, in milliseconds since 1970.
     pub claimed_ms: Option<u64>,
-    /// When records were last acked.
+    /// When records were last acked, in milliseconds since 1970.
     pub acked_ms: Option<u64>,
 }
 

@@ -66,7 +66,8 @@ pub(in crate::shard) fn answer(
     })
 }
 
-/// Returns the locks that may hide a committed change which the response must include.
+/// Returns the names of the locks that a query must wait for. The holder of such a lock may have
+/// committed a change that the response must include.
 pub(in crate::shard) fn locks_of(
     topics: &Topics,
     topic: &[u8],

@@ -1,4 +1,5 @@
-//! Applies the steps of transactions, and checks plain writes against their locks.
+//! Applies the steps of transactions, and checks plain writes (writes outside a transaction)
+//! against the locks.
 
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -27,8 +28,8 @@ pub(in crate::shard) enum LockCheck {
     Free,
     /// The write keeps its sequence number, and is resent when the lock is released.
     Waits,
-    /// The participant that holds the lock is stuck. The write fails, so that later writes of its
-    /// session can proceed.
+    /// The participant that holds the lock has been prepared for at least `STUCK`. The write fails,
+    /// so that later writes of its session can proceed.
     Fails,
 }
 
@@ -86,8 +87,8 @@ impl<V: View> Applier<'_, V> {
         {
             ids = self.state.topics.place(ops, self.wall_ms);
         }
-        // Store the participant with its records' timestamps, so that they later get the ids
-        // returned now.
+        // Store the `Prepare` with the timestamps that `place` assigned, so that on commit its
+        // records get the ids that are returned now.
         let is_placed = !ids.is_empty() && matches!(command, TransactionCommand::Prepare { .. });
         let placed = is_placed.then(|| records::encode(&Command::Transaction(command.clone())));
         let outcome = self.step(command, session, placed.as_deref().unwrap_or(encoded))?;
@@ -209,8 +210,9 @@ impl<V: View> Applier<'_, V> {
     ) -> Result<TransactionOutcome, Stop> {
         let transactions = &self.state.transactions;
         let is_barred = transactions.aborted.get(&session).is_some_and(|&upto| txn.number <= upto);
-        // In another session, a `Decide` could follow an inquiry that found the original session
-        // expired and so barred nothing.
+        // A `Decide` must arrive in the session that its id names. An inquiry that finds that
+        // session expired records no abort, so a `Decide` in another session could commit a
+        // transaction that was reported as aborted.
         if is_barred || txn.session != session || txn.group != self.state.meta.group {
             return Ok(TransactionOutcome::Aborted);
         }
@@ -287,7 +289,7 @@ impl<V: View> Applier<'_, V> {
         Ok(None)
     }
 
-    /// Whether a range has exactly `keys` keys, none of them later than `latest`.
+    /// Whether a range has exactly `keys` keys, none with a revision greater than `latest`.
     fn is_unchanged(&mut self, span: &Span, keys: u32, latest: Revision) -> Result<bool, Stop> {
         let full = |name: &[u8]| [&self.state.prefix[..], &[key::DATA], name].concat();
         let (mut found, mut is_old, mut problem) = (0, true, None);
@@ -296,7 +298,7 @@ impl<V: View> Applier<'_, V> {
                 Some((revision, _)) => is_old &= revision <= latest,
                 None => problem = Some(damaged(full)),
             }
-            // A get may have reported the key as absent.
+            // An expired key counts as a change, because a get may have reported it as absent.
             is_old &= !(self.has_hidden_keys && self.state.is_expired(&full[key::PREFIX + 1..]));
             found += 1;
             is_old && found <= keys
@@ -360,9 +362,9 @@ impl Transactions {
         lock_check
     }
 
-    /// Whether a lock conflicts with any claim of a participant. A key that it would write and that
-    /// has only read locks rejects new readers for a while, because overlapping readers could
-    /// starve the writer.
+    /// Whether an existing lock conflicts with any of the locks in `claims`. If only read locks
+    /// block a write, the key is added to `wanted_keys` and rejects new readers for a while.
+    /// Overlapping readers could otherwise starve the writer.
     fn meet_locks(&mut self, claims: &[Claim], now: u64) -> bool {
         let is_locked = claims.iter().any(|claim| self.meets_lock(claim));
         if !is_locked && self.wanted_keys.is_empty() {
@@ -407,7 +409,7 @@ impl Transactions {
     }
 }
 
-/// The keys that a plain write may change.
+/// Returns the lock names of the keys, or the topic end, that a plain write may change.
 fn written_by(command: &Command<&[u8]>) -> Vec<Name> {
     match command {
         Command::Put { partition, key, .. }
@@ -430,7 +432,8 @@ fn cut(name: &[u8]) -> &[u8] {
     name.get(..RESERVED_BYTES).unwrap_or(name)
 }
 
-/// Nanoseconds for which a wanted key rejects readers. It is longer than a caller's backoff.
+/// The time in nanoseconds for which a key in `wanted_keys` rejects new readers. It is longer than
+/// a caller's backoff.
 const WANTED: u64 = 250_000_000;
 /// The maximum number of prepared participants in a group, and likewise of decisions.
 const OPEN_MAX: usize = 65_536;

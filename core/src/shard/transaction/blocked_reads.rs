@@ -1,9 +1,10 @@
 //! Reads blocked by a key that a prepared participant writes. The transaction may already have
 //! committed, so the value in the store may be stale.
 //!
-//! 1. A get waits only for that participant. Any later one was prepared after the get began, so the
-//!    value under its lock was current at some point during the call.
-//! 2. A scan waits until its whole range is free of such locks. Keys read at different times could
+//! 1. A get waits only for the participant that first blocked it. Any later participant was
+//!    prepared after the get began, so the value under that participant's lock was current at some
+//!    point during the get.
+//! 2. A scan waits until its whole range is free of write locks. Keys read at different times could
 //!    show one transaction and miss an earlier one.
 //! 3. A query about a topic or a proc waits for the participants that were prepared before it
 //!    arrived.
@@ -65,8 +66,8 @@ impl LockedReads {
         free.map(|(_, read)| read).collect()
     }
 
-    /// Takes the reads of a group that are no longer blocked. Scans that have waited long request a
-    /// reservation.
+    /// Takes the reads of a group that are no longer blocked. For a scan that has waited at least
+    /// `SCAN_PATIENCE`, requests a reservation, which keeps new writers out of its partition.
     pub(in crate::shard) fn take_free(&mut self, state: &mut State) -> Vec<Read> {
         let (group, now) = (state.meta.group, state.meta.stamp);
         let is_free = |_: &(GroupId, ReadId), locked: &mut Locked| {
@@ -111,8 +112,10 @@ impl Locked {
     }
 }
 
-/// A scan or a count reads a snapshot, which does not mark expired keys, so it waits if its range
-/// has any key with a TTL. A get waits only in formats that do not let it hide the key.
+/// Whether a query could return an expired key that is not yet removed. A scan or a count reads a
+/// snapshot, which does not mark expired keys. While any expired key remains, such a query
+/// therefore waits if its range has a key with a TTL or an ephemeral key. A get waits only before
+/// entry version 6; from that version on it reports an expired key as absent.
 fn may_show_expired(query: &Query, state: &State) -> bool {
     if !state.is_expiring() {
         return false;
@@ -152,8 +155,8 @@ fn writer(query: &Query, state: &State) -> Option<TxnId> {
     locks.writers(&span(scan)?).next().map(|(_, txn)| txn)
 }
 
-/// Whether a stuck participant blocks a scan. A reservation would then delay other callers without
-/// helping the scan.
+/// Whether a participant that has been prepared for at least `STUCK` blocks a scan. A reservation
+/// would then delay other callers without helping the scan.
 fn is_stuck(scan: &Scan, state: &State) -> bool {
     let (transactions, now) = (&state.transactions, state.meta.stamp);
     span(scan).is_some_and(|span| {

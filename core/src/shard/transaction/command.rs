@@ -1,5 +1,9 @@
 //! The steps of transactions, as encoded in the Raft log and on the wire. Frozen since entry
 //! version 3. Times are nanoseconds of shard time.
+//!
+//! A *participant* is the part of a transaction that falls in one shard. In a multi-shard
+//! transaction, one shard is the *deciding shard*, which records the commit. All other shards
+//! prepare first.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -30,13 +34,13 @@ pub enum Op<B> {
     ExpectRange {
         /// The partition.
         partition: B,
-        /// First key (inclusive).
+        /// The first key of the range (inclusive).
         from: B,
-        /// End (exclusive); `None`: unbounded.
+        /// The end of the range (exclusive); `None` if the range is unbounded.
         to: Option<B>,
         /// The number of keys that the scan returned.
         keys: u32,
-        /// The greatest revision among them.
+        /// The greatest revision among the keys that the scan returned.
         revision: Revision,
     },
     /// Sets a key.
@@ -45,7 +49,7 @@ pub enum Op<B> {
         partition: B,
         /// The key.
         key: B,
-        /// Its new value.
+        /// The new value.
         value: B,
     },
     /// Removes a key.
@@ -55,11 +59,12 @@ pub enum Op<B> {
         /// The key.
         key: B,
     },
-    /// Releases a permit, a lock or leadership. It is also a condition: the holder must hold it.
+    /// Releases a permit, a lock or leadership. The operation is also a condition, which fails
+    /// unless `holder` holds the lease with this token.
     Release {
         /// The semaphore, lock or election.
         name: B,
-        /// Its holder.
+        /// The holder of the lease.
         holder: B,
         /// The holder's token.
         token: Token,
@@ -107,7 +112,7 @@ impl<B: AsRef<[u8]>> Op<B> {
         }
     }
 
-    /// Returns the total size of its names, keys and values in bytes.
+    /// Returns the total size of the operation's names, keys and values in bytes.
     #[must_use]
     pub fn weight(&self) -> usize {
         let (name, key) = self.subject();
@@ -135,7 +140,7 @@ impl<B: AsRef<[u8]>> Op<B> {
 pub struct TxnId {
     /// The deciding shard.
     pub group: GroupId,
-    /// The caller's session in that shard.
+    /// The caller's session in the deciding shard.
     pub session: SessionId,
     /// Increases with each attempt that the caller starts.
     pub number: u64,
@@ -150,20 +155,22 @@ impl fmt::Display for TxnId {
 /// One step of a transaction in one shard. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TransactionCommand<B> {
-    /// A whole transaction within one shard. Answered with `Committed`, `Conflict` or `Locked`.
+    /// A whole transaction within one shard. Answered with `Committed`, `Conflict`, `Locked` or
+    /// `Refused`.
     Transact {
-        /// Its operations.
+        /// The transaction's operations.
         #[serde(deserialize_with = "bounded::list::<OPS_MAX, _, _>")]
         ops: Vec<Op<B>>,
     },
     /// Proves that the shard can commit entries. Answered with `Here`.
     Probe,
-    /// Checks a participant's conditions and locks its keys. Answered with `Prepared`, `Conflict`
-    /// or `Locked`.
+    /// Checks a participant's conditions and locks its keys. Answered with `Prepared`, `Conflict`,
+    /// `Locked` or `Refused`.
     Prepare {
         /// The transaction.
         txn: TxnId,
-        /// How long the shard waits for the decision before it inquires.
+        /// How long the shard waits for the decision before it sends `Inquire` to the deciding
+        /// shard.
         patience: u64,
         /// The operations in this shard.
         #[serde(deserialize_with = "bounded::list::<OPS_MAX, _, _>")]
@@ -174,7 +181,7 @@ pub enum TransactionCommand<B> {
     Decide {
         /// The transaction.
         txn: TxnId,
-        /// The other shards. All have prepared.
+        /// The transaction's other shards, all of which have prepared.
         #[serde(deserialize_with = "bounded::list::<OPS_MAX, _, _>")]
         others: Vec<GroupId>,
         /// The operations in this shard.
@@ -220,10 +227,12 @@ pub enum TransactionOutcome {
     Prepared,
     /// A condition does not hold. Nothing changed.
     Conflict {
-        /// The index of the first such operation in the participant.
+        /// The index, among the participant's operations, of the first condition that does not
+        /// hold.
         op: u32,
     },
-    /// A lock or a reservation conflicts, or the shard has reached a limit. Nothing changed.
+    /// A lock or a reservation conflicts, a backup is blocking transactions, or the shard has
+    /// reached a limit. Nothing changed.
     Locked,
     /// This attempt has not committed and never will.
     Aborted,
@@ -260,7 +269,7 @@ pub struct OpenTransactions {
 pub struct InDoubt {
     /// The transaction. Its id names the shard that decides.
     pub txn: TxnId,
-    /// Nanoseconds since it was prepared, as of the shard's last entry.
+    /// The nanoseconds since the participant was prepared, as of the shard's last entry.
     pub age: u64,
 }
 
@@ -281,12 +290,12 @@ pub struct LockedKey {
 pub const OPS_MAX: usize = 4096;
 /// The maximum total number of keys in the ranges that a transaction reads.
 pub const RANGE_KEYS_MAX: usize = 4096;
-/// The maximum number of participants, and of keys, that one shard reports.
+/// The maximum number of participants, and of locked keys, in one `OpenTransactions`.
 pub const SHOWN_MAX: usize = 16;
 /// The maximum `patience` of a `Prepare`.
 pub const PATIENCE_MAX: u64 = 10_000_000_000;
 /// The age at which a prepared participant counts as stuck: plain writes to its keys then fail at
 /// once.
 pub const STUCK: u64 = 4_000_000_000;
-/// The maximum duration of a partition's reservation, and the duration of a key's.
+/// The maximum duration of a partition's reservation. A key's reservation always has this duration.
 pub const RESERVED_MAX: u64 = 1_000_000_000;

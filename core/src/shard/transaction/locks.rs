@@ -19,7 +19,7 @@ pub(in crate::shard) struct Locks {
     ranges: BTreeSet<(Span, TxnId)>,
 }
 
-/// Keys of one partition, from one name (inclusive) to another (exclusive).
+/// A key range within one partition, from `from` (inclusive) to `to` (exclusive).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(in crate::shard) struct Span {
     pub(in crate::shard) from: Name,
@@ -103,8 +103,8 @@ pub(super) fn lease(token: Token) -> Name {
     key::name(&[], &token.0.to_be_bytes())
 }
 
-/// Whether a transaction may use this partition name. Every such name has an upper bound in key
-/// order, because UTF-8 has no byte 0xff.
+/// Whether a transaction may use this partition name. The name must be UTF-8, which has no byte
+/// 0xff, so `key::after` can always compute the end of the partition's range.
 pub(in crate::shard) fn is_name(name: &[u8]) -> bool {
     (1..=key::NAME_MAX).contains(&name.len()) && str::from_utf8(name).is_ok()
 }

@@ -6,11 +6,12 @@
 //!    resolved.
 //! 2. Only `Resolve` ends a participant. A timeout only makes the shard inquire about the decision.
 //! 3. A transaction has committed if and only if its decision was recorded. The record stays until
-//!    all participants are resolved, so an inquiry that finds no record proves that it has not
-//!    committed.
-//! 4. After such an inquiry the transaction can never commit: its number, or its whole session, is
-//!    barred.
-//! 5. Outcomes depend only on stored records. Reminders and counters are local to each replica.
+//!    all participants are resolved, so an inquiry that finds no record proves that the transaction
+//!    has not committed.
+//! 4. After such an inquiry the transaction can never commit. Either the inquiry records the
+//!    transaction's number as aborted, or the transaction's session has already expired.
+//! 5. Outcomes depend only on stored records. The schedule of resolver tasks (`reminders`) and the
+//!    counters are local to each replica.
 
 pub(super) mod blocked_reads;
 pub mod command;
@@ -43,8 +44,8 @@ use crate::ids::{GroupId, SessionId, Token};
 pub(super) struct Transactions {
     parts: Records<PART, TxnId, Part>,
     decisions: Records<DECISION, TxnId, Decision>,
-    /// For each session, the greatest number that an inquiry has aborted. No attempt up to that
-    /// number can commit.
+    /// For each session, the greatest `TxnId::number` that an inquiry has aborted. No attempt up to
+    /// that number can commit.
     aborted: Records<ABORTED, SessionId, u64>,
     /// Keys that a plain write waits for, with the time until which they reject prepares.
     reserved_keys: Records<RESERVED_KEY, Name, u64>,
@@ -72,7 +73,7 @@ pub(super) struct Transactions {
 pub struct TransactionNews {
     /// The resolver tasks that are due.
     pub chores: Vec<Chore>,
-    /// Whether a lock that had blocked a command was released.
+    /// Whether a participant that had blocked a command released its locks.
     pub freed: bool,
     /// Statistics for metrics.
     pub counts: TransactionCounts,
@@ -83,7 +84,8 @@ pub struct TransactionNews {
 pub struct TransactionCounts {
     /// The number of participants that wait for their decision.
     pub prepared: u32,
-    /// Nanoseconds for which the oldest of them has waited, as of the shard's last entry.
+    /// The nanoseconds for which the oldest prepared participant has waited, as of the shard's last
+    /// entry.
     pub oldest: u64,
     /// The number of decisions kept for other shards.
     pub decided: u32,
@@ -100,18 +102,19 @@ pub enum Chore {
     Deliver {
         /// The transaction, which has committed.
         txn: TxnId,
-        /// Its other shards.
+        /// The transaction's other shards.
         others: Vec<GroupId>,
     },
     /// The leader asks for the decision on a participant whose `patience` has elapsed.
     Inquire {
         /// The transaction.
         txn: TxnId,
-        /// Whether twice the `patience` has elapsed. Followers then inquire too, since the leader's
-        /// link may be broken.
+        /// Whether twice the `patience` has elapsed. Followers then inquire too, since the leader
+        /// may be unable to reach the deciding shard.
         is_late: bool,
     },
-    /// A replica with a starved scan reserves the partition.
+    /// A replica on which locks have starved a scan reserves the partition, which keeps new writers
+    /// out.
     Reserve {
         /// The partition.
         partition: Bytes,
@@ -189,7 +192,7 @@ impl Transactions {
         self.reserved_partitions.remove_if(|&until| until <= now);
     }
 
-    /// Drops the barred numbers of expired sessions, which can no longer commit anything.
+    /// Drops the `aborted` records of expired sessions, which can no longer commit anything.
     pub(super) fn on_sessions_gone(&mut self, sessions: &[SessionId]) {
         for session in sessions {
             self.aborted.remove(session);
@@ -213,7 +216,8 @@ impl Transactions {
         }
     }
 
-    /// Takes the news since the last call, including the resolver tasks that are due.
+    /// Takes the effects accumulated since the last call, including the resolver tasks that are
+    /// due.
     pub(super) fn take_news(&mut self, now: u64) -> TransactionNews {
         while let Some(&(at, txn)) = self.due.first()
             && at <= now

@@ -20,13 +20,13 @@ pub(super) type Records<const KIND: u8, K, V> = records::Records<{ key::TRANSACT
 /// A prepared participant.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(in crate::shard) struct Part {
-    /// When it was prepared.
+    /// The shard time at which the participant was prepared.
     pub(super) since: u64,
-    /// Its `Prepare` command, encoded as in the Raft log.
+    /// The participant's `Prepare` command, encoded as in the Raft log.
     pub(super) command: Bytes,
 }
 
-/// A transaction that has committed.
+/// The record, in the deciding shard, of a transaction that has committed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(in crate::shard) struct Decision {
     /// The shards to which the decision must be delivered.

@@ -47,9 +47,9 @@ impl Clone for Worker<MemoryStore> {
     }
 }
 
-/// The store's contents also represent the in-memory state (invariant 1). The index and digest are
-/// excluded: no command reads them, and they would keep different event orders from reaching the
-/// same state.
+/// Hashes the store's contents, which also represent the in-memory state (invariant 1 in
+/// `worker.rs`). The index and digest are excluded: no command reads them, and they would keep
+/// different event orders from reaching the same state.
 impl Hash for Worker<MemoryStore> {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.locked.hash(hasher);

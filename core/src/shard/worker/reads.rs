@@ -1,12 +1,12 @@
-//! The worker's read path. A read passes these checks in order, and may wait at each:
+//! The worker's read path. A read is checked for these conditions in order, and may wait at each:
 //!
-//! | check | it waits for | kept in |
+//! | condition | the read waits for | kept in |
 //! |---|---|---|
 //! | a topic has nothing to report | records, or a change of its proc | `waits.rs` |
 //! | a prepared transaction writes the data | the lock | `shard/transaction/blocked_reads.rs` |
-//! | it would return expired keys | their removal | `shard/transaction/blocked_reads.rs` |
+//! | expired keys are in its range | their removal | `shard/transaction/blocked_reads.rs` |
 //! | the response budget of its peer is used up | the connection | `admission.rs` |
-//! | it is too long for one step | the next step | `read.rs` |
+//! | the read is too long for one step | the next step | `read.rs` |
 //! | a watch or a semaphore has nothing to report | a change | `watches.rs`, `waits.rs` |
 
 use alloc::vec::Vec;
@@ -210,7 +210,8 @@ impl<S: Store> Worker<S> {
         Ok(())
     }
 
-    /// Keeps the backlogs of all groups within `watch_bytes`, after those of one may have grown.
+    /// Keeps the backlogs of all groups within `watch_bytes`. Call it whenever the backlogs of
+    /// `group` may have grown.
     fn bound_backlogs(&mut self, group: GroupId) {
         match self.watches.get(&group) {
             Some(watches) if watches.is_empty() => return drop(self.watches.remove(&group)),
@@ -229,9 +230,9 @@ impl<S: Store> Worker<S> {
         }
     }
 
-    /// Trims a group's history. The newest revision is kept even if it is too large, so that a
-    /// watch can start just before it. Only the last `OVERSIZED_MAX` groups with such a revision
-    /// get this exception.
+    /// Trims a group's history. The newest revision is kept even if it exceeds the size limit, so
+    /// that a watch can start just before it. Only the `OVERSIZED_MAX` groups that most recently
+    /// had such a revision get this exception.
     fn bound_history(&mut self, group: GroupId) {
         let state = state_of(&mut self.groups, group);
         state.history.forget(&self.memory, state.meta.stamp, Some(state.meta.revision));

@@ -32,7 +32,7 @@ use crate::wire::message::{
 };
 use crate::wire::request::{Ask, Fault, Kind, Large, Part, Response, StreamOf, Target, Way};
 
-/// Numbers of every length on the wire.
+/// Generates numbers of every encoded length.
 fn number() -> impl Strategy<Value = u64> {
     (any::<u64>(), 0..64_u32).prop_map(|(number, shift)| number >> shift)
 }
@@ -459,7 +459,8 @@ fn comparisons() -> impl Strategy<Value = Message> {
     ]
 }
 
-/// Boxed: a strategy that holds all of these by value does not fit on a test's stack.
+/// Generates messages of the request protocol. The strategy is boxed, because by value it would not
+/// fit on a test's stack.
 fn requests() -> BoxedStrategy<Message> {
     let way = || prop_oneof![Just(Way::Up), Just(Way::Down), Just(Way::Both)];
     let headers = || vec((text(), data()), 0..3);

@@ -1,4 +1,4 @@
-//! The format is frozen: another release must read these bytes, and this one must write them.
+//! Golden bytes of the frozen wire format. Every release must write and read exactly these bytes.
 
 mod backup;
 mod requests;
@@ -559,7 +559,7 @@ fn every_message_round_trips_through_its_golden_bytes() {
     }
 }
 
-/// Fails for a new variant, whose tag is valid but has no golden bytes.
+/// Every message variant has golden bytes. The test fails if a variant is added without them.
 #[test]
 fn every_variant_has_golden_bytes() {
     let unknown = Err(postcard::Error::SerdeDeCustom);
@@ -594,7 +594,8 @@ fn a_frame_of_messages_has_its_bytes() {
     assert_eq!(super::drain(&mut decoder), Ok(vec![Message::Ping, busy, open]));
 }
 
-/// The heads of the chunks of a message of 70,000 bytes, and the CRC of what follows them.
+/// The frames of large messages match their golden bytes. Only the first 26 bytes of each frame are
+/// compared; they include the CRC, which covers the rest.
 #[test]
 fn chunks_have_their_bytes() {
     let heads = |message: &Message| -> Vec<String> {

@@ -81,7 +81,7 @@ proptest! {
         let _ = decode_frame(&bytes, &mut Assembler::new(), &mut out);
     }
 
-    /// Any body of either kind, with a valid CRC.
+    /// A frame of either kind with an arbitrary body and a valid CRC causes at worst an error.
     #[test]
     fn any_body_with_a_good_checksum_is_harmless(
         bodies in any_vec((0..2_u8, 0..4_u16, any_vec(any::<u8>(), 0..600)), 1..6),
@@ -101,7 +101,8 @@ proptest! {
         feed_and_bound(trusting(), &stream, &[77]);
     }
 
-    /// Real frames with some bytes changed, their CRC repaired or not.
+    /// A valid frame with some bytes changed causes at worst an error, whether or not its CRC is
+    /// recomputed.
     #[test]
     fn changed_frames_are_harmless(
         messages in any_vec(message_of_any_size(), 1..5),
@@ -147,7 +148,7 @@ proptest! {
     }
 }
 
-/// Four bytes declare a length of 4 GiB.
+/// A header that declares a body of 4 GiB is refused before any of the body arrives.
 #[test]
 fn a_length_of_4_gib_is_refused_at_the_header() {
     let mut head = forge(VERSION, MESSAGES, 0, &[]);
@@ -162,7 +163,8 @@ fn a_length_of_4_gib_is_refused_at_the_header() {
     }
 }
 
-/// A thousand such connections cost only a thousand headers.
+/// A connection that sends only a header uses little memory, whatever body length the header
+/// declares.
 #[test]
 fn a_header_and_then_silence_costs_a_header() {
     let frame = forge(VERSION, MESSAGES, 0, &[0; STRANGER_BYTES_MAX - HEADER_BYTES]);
@@ -175,7 +177,8 @@ fn a_header_and_then_silence_costs_a_header() {
     assert!(decoder.held_bytes() <= 2 * STRANGER_BYTES_MAX);
 }
 
-/// A first chunk declares the maximum length, or more.
+/// A first chunk that declares the maximum message length uses memory only for its own bytes. A
+/// chunk that declares more is refused.
 #[test]
 fn a_chunk_is_held_at_its_own_size() {
     let claim = |total: usize| {
@@ -197,12 +200,14 @@ fn a_chunk_is_held_at_its_own_size() {
     assert_eq!(dialled, too_long(WELCOME_BYTES_MAX));
 }
 
-/// A list of no-op entries, in the shortest encoding.
+/// A list with more elements than its bound is refused. The test uses no-op entries, which have the
+/// shortest encoding.
 #[test]
 fn lists_over_their_bound_are_refused() {
     let append = |count: usize| {
-        // Raft, group, from, to, term; Append, prev_index, prev_term, commit; the count; index,
-        // term, Noop.
+        // The bytes are the tag `Raft`, group, from and to, term, the tag `Append`, `prev_index`,
+        // `prev_term` and commit. The count follows, and then each entry as index, term and the tag
+        // `Noop`.
         let mut body = vec![4, 1, 1, 1, 1, 4, 0, 0, 0];
         body.extend(postcard::to_allocvec(&count).unwrap());
         body.resize(body.len() + 3 * count, 0);
@@ -229,7 +234,7 @@ fn lists_over_their_bound_are_refused() {
     assert_eq!(whole(&append(ENTRIES_MAX)), Ok(1));
     assert_eq!(whole(&append(ENTRIES_MAX + 1)), Err(malformed(postcard::Error::SerdeDeCustom)));
 
-    // Heartbeats that declare more elements than the frame has bytes.
+    // This list of heartbeats declares more elements than the frame has bytes.
     let mut body = vec![5];
     body.extend(postcard::to_allocvec(&GROUPS_MAX).unwrap());
     body.resize(1000, 0);
@@ -237,8 +242,8 @@ fn lists_over_their_bound_are_refused() {
     refused(&frame, &malformed(postcard::Error::SerdeDeCustom));
 }
 
-/// Each list is followed by zeros, which decode as minimal elements and the remainder of the
-/// message.
+/// The lists in topic messages are refused above their bounds. Each list's length is followed by
+/// zeros, which decode as minimal elements and as the remainder of the message.
 #[test]
 fn lists_about_topics_over_their_bound_are_refused() {
     let lists: [(&[u8], usize); 5] = [
@@ -258,8 +263,8 @@ fn lists_about_topics_over_their_bound_are_refused() {
     }
 }
 
-/// Checks the figures in the module documentation: the size of an element in memory, and its ratio
-/// to the shortest encoding.
+/// Checks the figures in the documentation of `wire`: the size of a list element in memory, and the
+/// ratio of that size to the element's shortest encoding.
 #[test]
 fn elements_are_small_against_their_encoding() {
     fn check<T>(least: usize) {
@@ -370,7 +375,7 @@ fn a_stranger_may_send_small_whole_messages_only() {
     let chunk = forge(VERSION, CHUNK, LAST, &[0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 17]);
     assert_eq!(decode(Decoder::accepted(), &chunk), Err(WireError::ChunkTooEarly));
 
-    // The limits are lifted between two messages, although both arrived at once.
+    // `authenticated` lifts the limits between two messages, although both arrived at once.
     let mut decoder = Decoder::accepted();
     decoder.feed(&[small, larger].concat());
     assert!(decoder.next().unwrap().is_some());

@@ -26,7 +26,8 @@ fn an_urgent_message_goes_between_two_chunks() {
     assert_eq!(back, [Message::Ping, bulk(1, 3 * FRAME_BYTES_MAX)]);
 }
 
-/// A message that is framed alone makes the same bytes, and overtakes nothing.
+/// `frame_alone` produces the same bytes as `push` and `frame`, and never overtakes a queued
+/// message.
 #[test]
 fn a_message_is_framed_alone_if_nothing_waits_and_it_fits() {
     let (fits, other) = (bulk(1, 40_000), bulk(2, 10));

@@ -35,7 +35,7 @@ fn frames_of(messages: &[Message]) -> Vec<Vec<u8>> {
     frames(&mut encoder)
 }
 
-/// A decoder with full limits.
+/// Returns a decoder with the limits of an authenticated peer.
 fn trusting() -> Decoder {
     let mut decoder = Decoder::accepted();
     decoder.authenticated();
@@ -56,7 +56,7 @@ fn decode(mut decoder: Decoder, bytes: &[u8]) -> Result<Vec<Message>, WireError>
     drain(&mut decoder)
 }
 
-/// A frame with any content and a good CRC.
+/// Builds a frame with arbitrary header fields and body, and a valid CRC.
 fn forge(version: u8, kind: u8, flags: u16, body: &[u8]) -> Vec<u8> {
     let mut frame = vec![0; HEADER_BYTES];
     let len = u32::try_from(body.len()).unwrap();

@@ -51,7 +51,7 @@ proptest! {
         prop_assert_eq!(by_lane(&back), by_lane(&messages));
     }
 
-    /// Frames are taken while more messages are pushed.
+    /// Each lane keeps its order when frames are taken while further messages are pushed.
     #[test]
     fn any_interleaving_of_pushes_and_frames_keeps_the_order_of_each_lane(
         messages in vec((message_of_any_size(), 0..3_usize), 1..20),
@@ -73,7 +73,8 @@ proptest! {
         prop_assert_eq!(by_lane(&back), by_lane(&messages));
     }
 
-    /// With standalone frames that are duplicated but not lost, every message arrives.
+    /// Every message arrives once when frames are decoded one by one, even if every chunk is
+    /// duplicated.
     #[test]
     fn any_messages_survive_as_single_frames(
         messages in vec(message_of_any_size(), 1..10),
@@ -106,7 +107,8 @@ fn messages_round_the_size_of_a_frame_survive() {
 
 #[test]
 fn the_longest_message_survives_and_a_longer_one_is_refused_without_a_trace() {
-    // Group, session, first, count, seq take a byte each, the tag too, the length four.
+    // The overhead is 10 bytes: one each for the tag, group, session, `first`, count and `seq`, and
+    // four for the length.
     let longest = bulk(1, MESSAGE_BYTES_MAX - 10);
     let mut encoder = Encoder::new();
     encoder.push(&longest).unwrap();

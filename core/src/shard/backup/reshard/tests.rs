@@ -1,5 +1,5 @@
-//! Resharding of constructed pieces. The simulator compares whole resharded clusters with its
-//! reference model.
+//! Tests of resharding with pieces that the tests construct. The simulator also compares whole
+//! resharded clusters with its reference model.
 
 use alloc::string::{String, ToString};
 use alloc::vec;
@@ -29,7 +29,8 @@ fn partitions() -> impl Iterator<Item = String> {
     (0..200).map(|number| format!("p{number}"))
 }
 
-/// Four shards with different clocks and counters. Each partition has a key with 7 s left.
+/// Returns a backup of four shards with different clocks and counters. Each partition has a key
+/// with 7 s of its TTL left.
 fn backup() -> Vec<Piece> {
     let shard = |(shard, seconds, revision, token): (u32, u64, u64, u64)| {
         let (mut meta, stamp) =
@@ -45,7 +46,7 @@ fn backup() -> Vec<Piece> {
         }
         piece(shard, stamp, pairs)
     };
-    // The last shard has the clock of one that was resharded before.
+    // The last shard's time is as large as that of a shard that was resharded before.
     [(1, 0, 5, 2), (2, 9_000, 90, 1), (3, 50, 3, 40), (4, 2_000_000_000, 1, 0)].map(shard).into()
 }
 

@@ -94,7 +94,7 @@ fn outcomes_are_frozen() {
     }
 }
 
-/// A history that leaves a record of each kind.
+/// Returns a shard whose entries have left one stored record of each kind.
 fn history() -> Bench {
     let mut bench = Bench::new();
     bench.commit(&["aaa", "bb"]);

@@ -6,7 +6,9 @@ use crate::shard::topic::command::ProcOp::*;
 const PREPARED: Outcome = Outcome::Transaction(TransactionOutcome::Prepared);
 const LOCKED: Outcome = Outcome::Transaction(TransactionOutcome::Locked);
 
-/// The output may be committed already, so a second holder would commit it twice.
+/// A claim with a prepared ack cannot end until the transaction is resolved. The transaction may
+/// already have committed its output, and a second consumer of the same records would commit that
+/// output again.
 #[test]
 fn a_prepared_ack_pins_its_claim_until_the_decision() {
     for (commits, body, reclaims) in [(true, "b", 0), (false, "a", 1)] {
@@ -41,7 +43,8 @@ fn an_ack_after_the_timeout_is_not_prepared() {
     assert_eq!(bodies(&bench.claim(1).logs), ["a"]);
 }
 
-/// The transaction may already be acknowledged, so a later append must follow its records.
+/// A prepared append locks the end of its topic, and its records keep their ids. The transaction
+/// may already be acknowledged, so a later append must follow its records.
 #[test]
 fn prepared_records_lock_the_end_of_their_topic_and_keep_their_ids() {
     for commits in [true, false] {

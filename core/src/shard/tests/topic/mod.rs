@@ -30,7 +30,7 @@ struct Bench {
     /// Whether each entry is also applied to a copy built from a snapshot, which must reach the
     /// same digest.
     has_twin: bool,
-    /// The news of the last entry.
+    /// The `News` that the last entry produced.
     news: News,
     woken: Vec<TopicAnswer>,
 }
@@ -60,7 +60,8 @@ impl Bench {
         let twin = (self.has_twin && index > 1).then(|| copy_of(&mut self.worker));
         let mut done = run(&mut self.worker, [task.clone()]);
         if let Some(mut twin) = twin {
-            // The copy counts all procs, and the worker only those of changed topics.
+            // The copy counts all procs afresh, while the worker recounts only those of changed
+            // topics. The results must agree.
             assert_eq!(counts_in(&run(&mut twin, [task])), counts_in(&done));
             assert_eq!(standing(&twin), standing(&self.worker));
         }
@@ -165,7 +166,7 @@ fn counts_in(done: &[StoreDone]) -> ProcCounts {
     news.procs
 }
 
-/// The digest, and the time of the next tick.
+/// Returns the digest, and the shard time of the next expiry or timeout.
 fn standing(worker: &Worker<MemoryStore>) -> (u64, Option<u64>) {
     (worker.states()[0].digest, worker.state(GROUP).unwrap().due())
 }
@@ -204,7 +205,8 @@ fn ask_topic<S: Store>(worker: &mut Worker<S>, topic: &str, query: TopicQuery) -
 
 type Bounds = (Bound<Position>, Bound<Position>);
 
-/// All pages of a range. A topic that does not exist has no records.
+/// Reads all pages of a range and returns their records. A topic that does not exist has no
+/// records.
 fn range_of(
     worker: &mut Worker<MemoryStore>,
     topic: &str,

@@ -1,5 +1,5 @@
-//! Random histories, checked against a plain list of records and against replicas with other
-//! batching, restarts and snapshots.
+//! Random sequences of topic operations. The results are checked against a plain list of records,
+//! and against replicas that batch differently, restart or install snapshots.
 
 use alloc::collections::BTreeMap;
 use core::cmp::Ordering;
@@ -12,14 +12,16 @@ use super::*;
 
 #[derive(Clone, Debug)]
 enum Act {
-    /// The lengths of the bodies.
+    /// Appends records whose bodies have these lengths.
     Commit(Vec<usize>),
-    /// Seconds that pass, and the wall clock after them.
+    /// Advances shard time by a number of seconds, and sets the wall clock to a number of
+    /// milliseconds.
     Clocks(u64, u64),
     Collect(Excess),
     Range(Bounds, bool, u32),
     Create(&'static str, Offset),
-    /// A claim of this count, and whether it is acked or times out.
+    /// Claims up to this number of records from the named proc. The claim is acked if the flag is
+    /// set, and times out otherwise.
     Consume(&'static str, u32, bool),
     Destroy(&'static str),
     /// Gives the neighbouring topic a record, and a retention policy with this age.
@@ -147,7 +149,7 @@ impl Model {
     }
 }
 
-/// Whether a record is on this side of a bound.
+/// Whether a record is on the given side of a bound.
 fn lies(log: &Log, side: Ordering, bound: Bound<Position>) -> bool {
     let order = |position| match position {
         Position::Id(id) => (log.id.ms, log.id.seq).cmp(&(id.ms, id.seq)),

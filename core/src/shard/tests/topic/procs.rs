@@ -1,4 +1,4 @@
-//! Claims, and all ways in which they end.
+//! Tests of the claims of procs, and of each way in which a claim can end.
 
 use super::*;
 use crate::shard::topic::command::ProcOp::*;

@@ -13,7 +13,7 @@ struct Disk {
     whole: MemoryStore,
     batches: usize,
     batches_max: Option<usize>,
-    /// Whether the store wants only every third batch to be whole.
+    /// Whether the store requests a whole batch only for every third batch.
     is_lazy: bool,
     /// The number of gets, scans and scanned keys.
     reads: Cell<usize>,
@@ -119,8 +119,8 @@ fn removed_records_are_deleted_in_steps_even_after_a_restart_or_snapshot() {
     }
 }
 
-/// Each commit has an ack, and several blocks in two topics. The test lets the store run out of
-/// space at each batch in turn.
+/// A transaction survives entirely or not at all when the store runs out of space. Each transaction
+/// has an ack and several blocks in two topics. The test makes each batch fail in turn.
 #[test]
 fn a_full_store_leaves_all_of_a_commit_or_nothing() {
     let mut bench = Bench::with_proc(ProcRules::default());
@@ -164,8 +164,8 @@ fn a_missing_block_halts_the_member_and_is_never_skipped() {
     assert!(problem.contains("missing or damaged"), "{problem}");
 }
 
-/// Every bit flip and every truncation of the topics in a snapshot is either refused or yields a
-/// state that can be loaded. That state may halt its member later, but nothing panics.
+/// Every bit flip and every truncation of the topic data in a snapshot is either refused or yields
+/// a state that can be loaded. That state may halt its member later, but nothing panics.
 #[test]
 fn a_damaged_snapshot_is_refused_or_harmless() {
     let mut bench = Bench::with_proc(rules(OnMaxReclaims::DeadLetter(bytes("dead"))));

@@ -40,7 +40,7 @@ fn idle() -> impl Strategy<Value = Idle> {
     select(&[Idle::Nothing, Idle::Disabled][..])
 }
 
-/// Values for the plain fields of a record.
+/// Random values from which the strategies fill the scalar fields of a message.
 type Fields = (Bytes, [u64; 3], [Option<u64>; 3], u32, bool);
 
 fn fields() -> BoxedStrategy<Fields> {
