@@ -11,7 +11,7 @@ pub enum Refused {
     Full {
         /// The resource that is full.
         what: &'static str,
-        /// Its value.
+        /// The capacity of that resource.
         limit: u64,
     },
     /// An argument exceeds its size limit.

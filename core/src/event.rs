@@ -33,8 +33,9 @@ pub enum Event {
         found: Vec<String>,
         /// The expected number of initial members.
         expect: u16,
-        /// Set if all members have agreed, but the named member, which alone knows whether the
-        /// cluster was created, is not connected.
+        /// The name of the member that proposed the cluster, if this member has accepted the
+        /// proposal and the proposer is not connected. Only the proposer knows whether the cluster
+        /// was created.
         missing: Option<String>,
     },
     /// A connection to a peer is established.
@@ -103,8 +104,8 @@ pub enum Event {
         /// The new registry table.
         table: Box<Table>,
     },
-    /// The replication factor differs from the one that this node knew. At startup a node knows the
-    /// factor that the cluster was created with.
+    /// The replication factor has changed. At startup a node assumes the factor that the cluster
+    /// was created with, so a restarted node also emits this event for an earlier change.
     ReplicationChanged {
         /// The new number of replicas per shard.
         replicas: u32,
@@ -150,20 +151,22 @@ pub enum Event {
         /// The difference, in milliseconds.
         ms: u64,
     },
-    /// A processor, a subscription or `available` of this node has skipped a disabled proc. The
-    /// proc delivers no records until it is resumed. Emitted once each time the proc is disabled.
+    /// A claim of this node has skipped a disabled proc (durable consumer). Processors,
+    /// subscriptions and `available` make such claims. The proc delivers no records until it is
+    /// resumed. Emitted once each time the proc is disabled.
     ProcDisabled {
         /// Its topic.
         topic: String,
         /// The proc. The name of a subscription begins with `~`.
         name: String,
     },
-    /// A claim of this node gave an offset for a proc that was created with a different one. An
-    /// offset applies only to a new proc, so the proc keeps its position.
+    /// A claim of this node specified a starting offset, but the proc already exists and was
+    /// created with a different one. An offset applies only to a new proc, so the proc keeps its
+    /// position.
     OffsetIgnored {
         /// The proc.
         name: String,
-        /// The offset that the claim gave.
+        /// The offset that the claim specified.
         offset: Offset,
     },
     /// This node has renewed one of its leases automatically. Emitted every few seconds, and needed
@@ -180,16 +183,16 @@ pub enum Event {
     /// affected shards.
     #[doc(alias = "AcknowledgedWriteLost")]
     PromiseLost {
-        /// The loss. Its numbers refer to the first shard.
+        /// The loss. Its details describe the first shard in `groups`.
         loss: Loss,
         /// The affected shards.
         groups: Vec<GroupId>,
     },
     /// A peer sent a message that violates the protocol. The message was dropped and counted.
     PeerFault {
-        /// The peer, if the connection had one.
+        /// The peer, if it is known.
         member: Option<MemberId>,
-        /// The remote address, if the world rather than core detected the fault.
+        /// The remote address. Set only if the I/O layer (the world) detected the fault.
         address: Option<String>,
         /// A description of the violation.
         what: &'static str,
@@ -203,14 +206,14 @@ pub struct Peer {
     pub id: MemberId,
     /// Its name.
     pub name: String,
-    /// Its state according to this node. Without gossip about the member, it is alive while it is
-    /// connected.
+    /// Its state according to this node. If the failure detector has no information about the
+    /// member, the member counts as alive while it is connected.
     pub state: State,
     /// The application-defined tags that the member announced. Empty if none have been received.
     pub tags: Vec<(String, String)>,
 }
 
-/// A change in a member's state. Joins alternate with failures or departures. Intermediate states
+/// A change in a member's state. `Joined` alternates with `Failed` or `Left`. Intermediate states
 /// between two turns of the node are not reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum MemberChange {
@@ -251,8 +254,8 @@ pub enum Halt {
     /// A peer knows this member from another data directory. This directory is empty, and the old
     /// one is lost.
     Wiped,
-    /// A peer is connected to a later start of this same member. One of the two data directories is
-    /// a copy.
+    /// A peer is connected to another running instance of this member. One of the two data
+    /// directories is a copy.
     Twin,
     /// A peer with this cluster's name belongs to another cluster.
     OtherCluster {

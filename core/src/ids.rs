@@ -69,7 +69,8 @@ id! {
     /// One start of a member on its data directory. The upper 32 bits count the starts. The lower
     /// 32 bits are random, which distinguishes two histories that reached the same count.
     Boot(u64), "b";
-    /// Identifies the installation of a group's state that the keys in the store belong to.
+    /// The generation of a group's state in the store. Installing a snapshot starts a new
+    /// generation.
     Epoch(u32), "e";
     /// A query to the store, numbered by core.
     ReadId(u64), "read-";
@@ -98,7 +99,7 @@ impl Boot {
         u32::try_from(self.0 & 0xffff_ffff).expect("32 bits")
     }
 
-    /// The next start.
+    /// The next start. Its random part is the lower 32 bits of `drawn`.
     #[must_use]
     pub fn following(self, drawn: u64) -> Self {
         Self(((self.count() + 1) << 32) | (drawn & 0xffff_ffff))
@@ -109,9 +110,9 @@ impl Boot {
     ///
     /// `earlier` holds the random numbers of the peer's previous starts, oldest first. A counter
     /// alone is not enough: a data directory restored from a copy keeps counting, and soon passes
-    /// the count of the start that it lost. If `seen` is older than `earlier` reaches, the peer is
-    /// trusted. Otherwise a member that restarted many times while a peer was down could never
-    /// connect to that peer again.
+    /// the count of the start that it lost. If `seen` is older than every start in `earlier`, the
+    /// peer is trusted. Otherwise a member that restarted many times while a peer was down could
+    /// never connect to that peer again.
     #[must_use]
     pub fn is_rolled_back_from(self, seen: Self, earlier: &[u32]) -> bool {
         if self.count() <= seen.count() {

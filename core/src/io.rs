@@ -149,7 +149,7 @@ pub enum Output {
     Request(Effect),
     /// A notification for the application or the operator.
     Event(Event),
-    /// Stop this member. It must not continue from its current on-disk state.
+    /// Stop this member. The reason describes the cause and the remedy.
     Halt(Halt),
 }
 

@@ -8,9 +8,9 @@
 //!
 //! A call must need at least the permission of every message that it causes.
 //!
-//! A read-only client may propose nothing, not even a transaction without changes. A command names
-//! its session, and a step names its transaction, so a reader that could propose could corrupt the
-//! writes of other clients.
+//! A read-only client may propose nothing, not even a transaction without changes. A proposal can
+//! name any session or transaction, so a client that could propose could corrupt the writes of
+//! other clients.
 
 use core::fmt;
 
@@ -28,7 +28,8 @@ pub enum Right {
     Read,
     /// Change data, hold locks, and send requests to handlers.
     Write,
-    /// Administer the cluster. Members have this permission, as does every node without keys.
+    /// Administer the cluster. Members have this permission, as does every node that runs without
+    /// certificates.
     Admin,
 }
 
@@ -88,7 +89,7 @@ impl Right {
             )
             | Action::Transaction(TransactionAction::Open { .. })
             | Action::Topic(TopicAction::Ask { .. }) => Self::Read,
-            // These end only what other calls of this node have begun.
+            // These only cancel this node's own calls, or release its own leases and claims.
             Action::Semaphore(SemaphoreAction::ReleaseAll | SemaphoreAction::Cancel(_))
             | Action::Topic(TopicAction::Cancel(_) | TopicAction::Close) => Self::Read,
             Action::Put { .. }
@@ -202,7 +203,8 @@ impl Right {
         }
     }
 
-    /// Reads only the variant's number, which postcard encodes as a `u32`.
+    /// The permission that an encoded command needs. Decodes only the variant's number, which
+    /// postcard encodes as a `u32`.
     fn of_command(encoded: &[u8]) -> Self {
         match postcard::take_from_bytes::<u32>(encoded) {
             Ok((..BACKUP_VARIANT, _)) => Self::Write,
@@ -232,5 +234,6 @@ impl fmt::Display for Denied {
 
 impl core::error::Error for Denied {}
 
-/// The number of `Command::Backup` on the wire. A writer may propose all commands before it.
+/// The variant number of `Command::Backup` on the wire. The write permission covers all lower
+/// numbers.
 const BACKUP_VARIANT: u32 = 9;

@@ -1,10 +1,11 @@
 //! Bootstrap by peer discovery: how members that know only their expected number find each other
 //! and create a cluster exactly once.
 //!
-//! Each member is configured with the number of initial members and with `join` addresses. Its id
-//! derives from its data directory's birth, like that of any joining member. A member that finds an
-//! existing cluster joins it. Otherwise the expected number of members create one by two-phase
-//! commit:
+//! Each member is configured with the number of initial members and with `join` addresses. Like
+//! that of any joining member, its id derives from its *birth*, the random number generated when
+//! its data directory was created. A member that finds an existing cluster joins it. Otherwise the
+//! expected number of members agree on a *genesis*, the initial configuration of a new cluster, by
+//! two-phase commit:
 //!
 //! 1. Connected members exchange their addresses, the members that they found at their `join`
 //!    addresses (their *seeds*), and the genesis that they hold. A set of members is *closed* if it
@@ -29,9 +30,9 @@
 //!    never announces both, even across crashes, because each follows from its durable state.
 //! 2. **No cluster is created while an expected member is missing**, because all must first hold
 //!    the genesis.
-//! 3. **A second set creates no second cluster** if `join` addresses lead from one set to the
-//!    other. Both sets would be closed, so they would share the seeds, and a member that finds a
-//!    cluster joins it. Two sets with no `join` address in each other form two clusters with the
+//! 3. **Two sets of members do not create two clusters** if `join` addresses lead from one set to
+//!    the other. Both sets would have to be closed, so they would share a seed, which guarantee 1
+//!    rules out. If neither set has a `join` address in the other, they form two clusters with the
 //!    same name, which cannot be prevented.
 //!
 //! The protocol has no timeouts: each member repeats its state on every tick. Lost data directories
@@ -42,19 +43,19 @@
 //! - If the *proposer's* directory is lost before it announces a decision, the others cannot know
 //!   whether the cluster exists. They keep the genesis and report the missing member. The operator
 //!   must empty their directories, which hold no other acknowledged data yet.
-//! - A member that returns on a *copy* of its directory may have forgotten its genesis or its
-//!   decision. Each holder therefore persists the starts in which it saw the listed members, and
-//!   refuses a member that lacks them.
+//! - A member that restarts on an old *copy* of its directory may have forgotten its genesis or its
+//!   decision. Each holder therefore persists the start (`Boot`) in which it saw each listed
+//!   member, and refuses a member whose history does not include that start.
 //!
 //! # Limits
 //!
-//! - Only the seeds prevent a second cluster. If all their data directories are lost and no other
-//!   member of the cluster is running, a new set cannot learn of the cluster. Give every member the
-//!   same `join` list of all initial members.
-//! - A host name stands for all members that answer at its addresses (`node/names.rs`). If there
-//!   are more than expected, the closed set is larger too. An address that hides several members,
-//!   such as a load balancer's, stands for only one of them, so closed sets then need not share a
-//!   member.
+//! - Only the seeds prevent a second cluster. If the data directories of all seeds are lost and no
+//!   other member of the cluster is running, new members cannot learn of the cluster. Give every
+//!   member the same `join` list of all initial members.
+//! - A host name in `join` stands for all members that answer at its addresses (`node/names.rs`).
+//!   If more members answer than expected, all of them become initial members. An address that
+//!   hides several members, such as a load balancer's, stands for only one of them, so two closed
+//!   sets may then be disjoint.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -272,8 +273,8 @@ impl Discovery {
             return Step::Wait;
         }
         let may_leave = |held: &Genesis| {
-            // This member may abort its own undecided proposal. A proposal whose proposer is in
-            // another cluster is void.
+            // This member may drop its held genesis if it is the proposer, or if the proposer is
+            // the peer, which then belongs to another cluster and has thus aborted.
             held.cluster == genesis.cluster || [self.own.id, from].contains(&held.proposer())
         };
         if self.held.as_ref().is_none_or(may_leave) { Step::Found(genesis) } else { Step::Wait }
@@ -442,8 +443,8 @@ impl Discovery {
             }
             let names: BTreeSet<Option<&str>> =
                 next.iter().map(|id| free.get(id).map(|(name, _)| *name)).collect();
-            // A member that is not free has no name here, which rejects the set. So do two members
-            // with the same name.
+            // Skip a set that is too large, has duplicate names, or includes a member that is not
+            // in `free` (its name is `None`).
             if next.len() <= most && names.len() == next.len() && !names.contains(&None) {
                 chosen = next;
             }

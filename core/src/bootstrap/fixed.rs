@@ -2,8 +2,9 @@
 //!
 //! 1. A new data directory generates a random number, its *birth*. The birth is durable before the
 //!    member sends anything.
-//! 2. An initial member that knows all births persists the genesis, whose cluster id is a hash of
-//!    those births. Only when the genesis is durable does the member announce that it *holds* it.
+//! 2. An initial member that knows all births persists the *genesis*, the cluster's initial
+//!    configuration, whose cluster id is a hash of those births. Only when the genesis is durable
+//!    does the member announce that it *holds* it.
 //! 3. Once all initial members have announced that they hold the same genesis, the cluster exists.
 //!    The member persists that fact and starts its replicas.
 //!
@@ -102,8 +103,9 @@ impl Bootstrap {
         }
         if self.genesis.is_none() && self.births.len() == members.len() {
             let cluster = cluster_id(name, self.births.iter().map(|(&m, &b)| (m, b)));
-            // An initial member was wiped. If it created its own genesis, it would be refused as a
-            // member of another cluster, and would never learn the real cause.
+            // A peer holds a genesis with different births, so an initial member was wiped. If this
+            // member created its own genesis, it would be refused as a member of another cluster,
+            // and would never learn the real cause.
             if self.named.values().flatten().any(|&theirs| theirs != cluster) {
                 return Step::Wait;
             }

@@ -183,7 +183,7 @@ pub enum SemaphoreAction {
     /// Acquires a permit, a lock or leadership. Returns `Reply::Held`, or `Reply::Semaphore` with
     /// `Taken` if none became free in time.
     Acquire {
-        /// The holder. A call that repeats the name gets the same lease.
+        /// The name of the holder. A second call with the same holder gets the same lease.
         holder: Bytes,
         /// The kind of lease to acquire.
         want: Want,
@@ -260,7 +260,7 @@ pub enum BackupAction {
     Step(BackupStep),
     /// Reads the next part of the snapshot. Returns `Reply::Pairs`.
     Read {
-        /// The last key suffix that the caller has received.
+        /// The last key that the caller has received, without the shard's key prefix.
         after: Bytes,
     },
 }
@@ -340,8 +340,8 @@ pub enum Reply {
         /// The value and its revision, or `None` if the key does not exist.
         found: Option<(Bytes, Revision)>,
         /// The staleness bound: the read sees every write that was acknowledged longer ago than
-        /// this. `None` if the replica has not reached its leader since it started, or if an
-        /// in-doubt transaction writes the key.
+        /// this. `None` if the replica has not reached its leader since it started, or if a
+        /// prepared but undecided transaction writes the key.
         age: Option<Duration>,
     },
     /// One page of a scan.
@@ -415,7 +415,7 @@ pub enum Reply {
     Claimed(Option<Box<Claimed>>),
     /// Part of a backup's snapshot.
     Pairs {
-        /// Key suffixes with their values.
+        /// The encoded keys, without the shard's key prefix, and their values.
         pairs: Bytes,
         /// Whether more pairs follow.
         more: bool,
@@ -485,8 +485,8 @@ impl fmt::Display for Failure {
 impl core::error::Error for Failure {}
 
 impl Action {
-    /// The entry version that this action needs. In a cluster at an older version, some members
-    /// could not decode it.
+    /// The lowest version of the Raft entry format that supports this action. In a cluster at an
+    /// older version, some members could not decode the action.
     #[must_use]
     pub(crate) fn since(&self) -> u8 {
         match self {
@@ -573,8 +573,8 @@ impl Action {
         )
     }
 
-    /// Whether the action releases a resource that the node would otherwise hold indefinitely. Such
-    /// calls have reserved capacity.
+    /// Whether the action releases a resource that the node would otherwise hold indefinitely. The
+    /// node accepts such calls even when `limits.calls` is reached, up to twice that limit.
     #[must_use]
     pub fn frees(&self) -> bool {
         matches!(

@@ -25,8 +25,8 @@ pub enum TopicAction {
         /// For list queries, the shard to list if it is not the topic's shard.
         shard: Option<GroupId>,
     },
-    /// Changes a proc. Returns `Reply::Committed`. The node renews a subscription that it has
-    /// created until it destroys that subscription.
+    /// Changes a proc. Returns `Reply::Committed`. If the call creates a subscription, the node
+    /// keeps renewing the subscription until another call destroys it.
     Proc {
         /// The proc.
         name: Bytes,
@@ -42,12 +42,12 @@ pub enum TopicAction {
     /// Ends the node's `Claim` calls and subscriptions before it closes. Returns `Reply::Committed`
     /// once the claims that reached no caller have been released, or at the deadline.
     Close,
-    /// Like `Claim`, but the given options also apply to existing procs. The node stores the
-    /// options before its first claim with them.
+    /// Like `Claim`, but the options in `given` also apply to existing procs. The node writes the
+    /// options to each proc before it first claims from that proc.
     ClaimWith {
         /// The claim.
         wish: ClaimWish,
-        /// The options for each of its procs, in the same order.
+        /// The options for each proc in `wish.procs`, in the same order.
         given: Vec<GivenOptions>,
     },
 }
@@ -98,7 +98,7 @@ pub struct Claimed {
     pub token: ClaimToken,
     /// The records, in order. There is at least one.
     pub logs: Vec<Log>,
-    /// The number of consecutive claims that failed before this one.
+    /// The number of consecutive earlier claims of the proc that failed.
     pub reclaims: u32,
     /// The claim does not time out before this time. `None` means that it never times out.
     pub until: Option<Instant>,

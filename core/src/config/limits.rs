@@ -3,7 +3,7 @@
 //! A limit is listed only if nodes may use different values: it must not affect the result of
 //! applying an entry, and every value in its range must produce messages that every release
 //! decodes. The limits on keys and names are not listed. Their defaults are the maximum that a
-//! shard stores, and a lower limit would hide stored keys.
+//! shard stores, and a lower limit would make existing keys unreadable.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -26,7 +26,7 @@ pub struct Limit {
     pub max: u64,
     /// The nodes on which it has an effect.
     pub scope: Scope,
-    /// Each `what` of a [`Refused`](crate::io::Refused) that this limit causes.
+    /// The `what` strings of the [`Refused`](crate::io::Refused) errors that this limit causes.
     refusals: &'static [&'static str],
     read: fn(&Limits, &Timers) -> u64,
     write: fn(&mut Limits, &mut Timers, u64),
@@ -171,17 +171,18 @@ macro_rules! table {
     };
 }
 
-/// Lets a row of the table name the struct that has its field.
+/// Lets a row of `LIMITS` select `limits` or `timers` by name.
 struct Parts<L, T> {
     limits: L,
     timers: T,
 }
 
-/// Every limit that can be set by name. The typed declarations of the packages and the table in
-/// `docs/reference/configuration.md` are tested against this list.
+/// Every limit that can be set by name. Tests compare this list with the type declarations of the
+/// Node.js and Python packages, and with the table in `docs/reference/configuration.md`.
 pub static LIMITS: &[Limit] = table! {
     limits.value_bytes: Bytes, KIB, PAYLOAD_MAX, Caller, ["value", "body"];
-    // A page of a watch ends with a whole batch, and a peer decodes at most 65,536 changes.
+    // A watch response never splits a batch, and a peer decodes at most 65,536 changes per
+    // response.
     limits.batch_ops: Count, 1, 32_768, Caller, ["batch (operations)"];
     limits.batch_bytes: Bytes, KIB, PAYLOAD_MAX, Caller,
         ["batch", "transaction", "commit", "compare-and-set (both values)"];
@@ -214,7 +215,7 @@ const _: () = assert!(MEMBERS_MAX == 1024, "the highest value of `members`");
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
-/// Leaves room for keys and headers in a message of 16 MiB.
+/// The largest payload. It leaves room for keys and headers in a message of 16 MiB.
 const PAYLOAD_MAX: u64 = 12 * MIB;
 const MEMORY_MAX: u64 = 64 * GIB;
 const COUNT_MAX: u64 = 1 << 24;

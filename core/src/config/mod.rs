@@ -24,7 +24,8 @@ pub struct Config {
     /// The name of the cluster, 1 to 255 bytes. Nodes with different cluster names reject each
     /// other.
     pub cluster: String,
-    /// This member's name, 1 to 255 bytes. It must be one of `members`, except on a client.
+    /// This node's name, 1 to 255 bytes. On a member with a non-empty `members` list, it must be in
+    /// that list.
     pub name: String,
     /// Whether this node is a client. A client connects, routes and makes calls, but owns no keys
     /// and stores no data.
@@ -54,8 +55,8 @@ pub struct Config {
     /// Application-defined tags that are gossiped to the other members. Keys must be sorted and
     /// unique. The limit is 32 tags, and about 480 bytes including the member's name.
     pub tags: Vec<(String, String)>,
-    /// The number of shards, fixed when the cluster is created. 0, the default, means the existing
-    /// cluster's number, or [`SHARDS_DEFAULT`] for a new cluster.
+    /// The number of shards, fixed when the cluster is created. The default, 0, adopts the number
+    /// of an existing cluster, and means [`SHARDS_DEFAULT`] for a new cluster.
     pub shards: u32,
     /// The replication factor of a new cluster: the maximum number of replicas per shard.
     pub replication: u32,
@@ -87,7 +88,8 @@ pub struct Timers {
     /// The time after which a call without a response is sent again.
     pub retry: Duration,
     /// A session that has been idle for half of this time is not reused, because its group may have
-    /// expired it. Groups expire sessions after 60 s of shard time, regardless of this value.
+    /// expired it. Groups expire sessions after 60 s on the shard's replicated clock, regardless of
+    /// this value.
     pub session_ttl: Duration,
     /// The idle time after which a scan's snapshot is closed.
     pub cursor_ttl: Duration,
@@ -252,18 +254,19 @@ pub struct Limits {
     pub log_bytes: u64,
     /// Bytes of change history that a replica keeps for watches, per group.
     pub history_bytes: usize,
-    /// How long a replica keeps that history, in shard time.
+    /// How long a replica keeps the change history, measured on the shard's replicated clock.
     pub history_time: Duration,
     /// Maximum bytes of unfetched changes that a member keeps for open watches, over all groups.
-    /// Beyond it, the watches that are furthest behind depend on the history alone.
+    /// Beyond this limit, the watches that are furthest behind can read only the changes that are
+    /// still in the history.
     pub watch_bytes: usize,
     /// The size of one snapshot chunk.
     pub chunk_bytes: usize,
     /// The rate limit, in bytes per second, for the snapshots that a member sends to moving
     /// replicas, over all groups that it leads. It is eight times higher while the member serves no
     /// calls. The limit leaves CPU, disk and network capacity for calls, and determines how long a
-    /// move takes. Snapshots for voters, and snapshots that the Raft log would outrun, are exempt.
-    /// At least 4 KiB.
+    /// move takes. It does not apply to a snapshot for a voter, or when the Raft log grows too fast
+    /// for a throttled transfer to catch up. At least 4 KiB.
     pub transfer_bytes: u64,
     /// Maximum number of scan snapshots open on this member.
     pub cursors: usize,
@@ -273,8 +276,8 @@ pub struct Limits {
     /// Maximum bytes of read responses queued on one connection. Further reads from that peer wait
     /// before they reach the store. One response of any size always fits.
     pub response_bytes: usize,
-    /// Maximum number of connections with an incomplete handshake. The same limit applies to
-    /// members that are connected but not registered.
+    /// Maximum number of connections with an incomplete handshake. The same limit applies
+    /// separately to members that are connected but not registered.
     pub strangers: usize,
     /// Maximum number of clients connected to this member.
     pub clients: usize,
@@ -427,8 +430,8 @@ mod tests {
         assert_eq!(Detector::paced(Duration::from_secs(1), None), Detector::default());
     }
 
-    /// The failure detector must accept all settings that pass validation here, because it starts
-    /// only when the member is up, which is too late to refuse them.
+    /// The failure detector must accept all settings that pass `Detector::check`. It starts only
+    /// when the member is up, which is too late to reject a configuration.
     #[test]
     fn membership_accepts_every_valid_detector() {
         let (ms, hour) = (Duration::from_millis, Duration::from_secs(3600));

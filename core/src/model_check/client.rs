@@ -1,4 +1,5 @@
-//! A node that calls groups: the real router, under a program. Its turn follows `Node::settle`.
+//! A model of a calling node: a `Program` on top of the real router. Its turn mirrors
+//! `Node::settle`.
 
 use alloc::vec::Vec;
 use core::hash::Hash;
@@ -13,7 +14,8 @@ use crate::router::{Reach, Router};
 use crate::time::Instant;
 use crate::wire::message::Message;
 
-/// The code above a router: the node's part of a state machine, and the application.
+/// The code on top of a router: the caller's side of a protocol, together with the application that
+/// uses it.
 pub(super) trait Program: Clone + Hash {
     /// Handles the reply to a call to the router.
     fn on_answer(&mut self, now: Instant, request: RequestId, result: Result<Reply, Failure>);
@@ -91,7 +93,7 @@ impl<P: Program> Actor for Client<P> {
     }
 }
 
-/// Each group is one member, which can always be reached.
+/// A `Reach` in which each group has one replica, which is always connected.
 struct Leaders;
 
 impl Reach for Leaders {

@@ -27,15 +27,16 @@ pub(super) struct Cluster<P> {
     /// The live clients.
     pub(super) clients: Vec<Host<Client<P>>>,
     pub(super) groups: Vec<Host<Group>>,
-    /// Sorted by hash, so that the order of sending does not distinguish states.
+    /// The messages in flight, sorted by hash so that the order of sending does not distinguish
+    /// states.
     network: Vec<Hashed<Envelope>>,
     budget: Budget,
     crashes: Hashed<&'static [Crash]>,
 }
 
 impl<P: Program> Cluster<P> {
-    /// Creates a client for each program, and groups numbered from 1. `rates` are the clock speeds
-    /// in percent, the clients' first. Each remaining rate adds one group.
+    /// Creates a client for each program, and groups numbered from 1. `rates` holds clock speeds in
+    /// percent: first one for each client, then one for each group to create.
     pub(super) fn new(
         programs: &[P],
         rates: &[u64],
@@ -189,7 +190,7 @@ impl<P: Program> Cluster<P> {
     }
 }
 
-/// The member that stands for all leaders of a group.
+/// The member id that represents a group's leader, whichever replica that is.
 pub(super) fn leader_of(group: GroupId) -> MemberId {
     MemberId(group.0.into())
 }
@@ -198,9 +199,9 @@ pub(super) fn leader_of(group: GroupId) -> MemberId {
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct Budget {
     pub(super) crashes: u8,
-    /// Messages that are lost or repeated.
+    /// The number of messages that may be lost or duplicated.
     pub(super) messages: u8,
-    /// Time jumps while messages are in flight.
+    /// The number of time jumps that may occur while messages are in flight.
     pub(super) delays: u8,
 }
 
@@ -211,8 +212,9 @@ pub(super) enum Crash {
     Death,
     /// A client pauses while its clock runs. Its incoming messages are queued.
     Pause(Duration),
-    /// A group loses its leader's memory, and all its messages until the election ends. Clients
-    /// detect the broken connection immediately or never.
+    /// A group's leader fails. The group loses its volatile state, and all messages until the
+    /// election ends. Clients detect the broken connection immediately if `is_noticed` is set, and
+    /// otherwise never.
     Leader { election: Duration, is_noticed: bool },
 }
 
@@ -235,11 +237,12 @@ pub(super) struct Envelope {
     pub(super) message: Message,
 }
 
-/// A client or a group. A turn is a function of its hash, the time and the input.
+/// A client or a group. The result of a turn must depend only on the actor's hashed state, the time
+/// and the input, because turns are cached.
 pub(super) trait Actor: Clone + Hash {
     fn turn(&mut self, now: Instant, input: &Input, send: &mut Vec<(MemberId, Message)>);
 
-    /// When it wants [`Input::Timer`], by its own clock.
+    /// When the actor next needs [`Input::Timer`], by its own clock.
     fn deadline(&self) -> Option<Instant>;
 }
 
@@ -255,10 +258,10 @@ pub(super) enum Input {
 pub(super) struct Host<A> {
     pub(super) actor: Hashed<A>,
     id: MemberId,
-    /// The speed of its clock, in percent.
+    /// The speed of the actor's clock, in percent.
     rate: u64,
     due: Option<Time>,
-    /// The end of its pause or election.
+    /// When the actor's pause or election ends.
     wakes: Option<Time>,
 }
 
@@ -268,7 +271,7 @@ impl<A: Actor> Host<A> {
         Self { actor: Hashed::new(actor), id, rate, due, wakes: None }
     }
 
-    /// The reading of its clock.
+    /// The reading of the actor's clock at true time `now`.
     pub(super) fn clock(&self, now: Time) -> Instant {
         Instant(now.0 * self.rate)
     }
@@ -315,7 +318,8 @@ struct Turn<A> {
     sent: Vec<Hashed<Envelope>>,
 }
 
-/// True time, in units of 100 ns. Multiplied by a rate in percent, it is a clock's nanoseconds.
+/// True time, in units of 100 ns. Multiplying it by a clock's rate in percent gives that clock's
+/// reading in nanoseconds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Time(u64);
 
@@ -333,7 +337,7 @@ impl fmt::Debug for Time {
 
 /// The id of the first client. Leaders have lower ones.
 const CLIENT_FIRST: u64 = 101;
-/// Every path is quiescent by this time.
+/// The time by which every path must be quiescent.
 const HORIZON: Duration = Duration::from_secs(60);
 /// Maximum number of cached turns, for clients and for groups.
 const TURNS_MAX: usize = 1 << 13;

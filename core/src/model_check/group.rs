@@ -1,8 +1,10 @@
-//! A group modelled as one correct Raft log over the real shard. Raft has its own model check.
+//! A model of a group: the real shard state machine on one ideal Raft log. Raft has its own model
+//! check.
 //!
-//! A proposal is one entry, which is committed and applied when it arrives. Stamps and ticks follow
-//! `crate::node::replica`, but a tick occurs at its exact time rather than with the next heartbeat.
-//! Each group's wall clock is fixed at the group's number.
+//! A proposal is one entry, which is committed and applied when it arrives. Timestamps and ticks
+//! (empty entries that advance shard time) work as in `crate::node::replica`, except that a tick
+//! occurs at its exact time rather than with the next heartbeat. Each group's wall clock is a
+//! constant, equal to the group's number.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -31,7 +33,7 @@ pub(super) struct Group {
     pub(super) pending_queries: BTreeMap<ReadId, PendingQuery>,
     /// Responses to writes that hit a lock. They are sent when a lock is released.
     blocked: Sends,
-    /// The leader as a caller of groups.
+    /// The leader in its role as a caller, which sends resolver tasks to the groups.
     member: Client<ResolverTasks>,
     news: News,
     /// Shard time of the last entry.
@@ -99,7 +101,8 @@ impl Group {
                 }
             }
             Message::Ask { call, group, query, linearizable: _ } => {
-                // A counter would distinguish states by queries that completed long ago.
+                // Reuse the ids of completed queries. A counter would make otherwise equal states
+                // differ.
                 let last = self.pending_queries.keys().next_back();
                 let read = last.map_or(ReadId(0), |last| last.next());
                 let until = now + WATCH_WAIT;
@@ -125,7 +128,8 @@ impl Group {
         }
     }
 
-    /// A new leader has only the store's state. Its shard time continues from the last entry.
+    /// Simulates a leader change. The new leader has only the store's state, and its shard time
+    /// continues from the last entry.
     fn become_leader(&mut self, now: Instant, send: &mut Sends) {
         self.worker = load(self.worker.store().clone());
         self.pending_queries.clear();

@@ -1,5 +1,5 @@
-//! Values that states share, and their hashes. An event changes few parts of a state, so only
-//! those are copied and hashed again.
+//! Immutable values that search states share, with cached hashes. An event changes few parts of a
+//! state, so only those are copied and hashed again.
 
 use alloc::rc::Rc;
 use alloc::vec::Vec;

@@ -12,12 +12,12 @@
 //! | `transaction` | the same for two transactions over two groups |
 //! | `topic` | the same for commits, claims and the names of procs |
 //!
-//! To check another state machine, implement a [`Program`] and a [`Oracle`], and call [`search`].
+//! To check another state machine, implement a [`Program`] and an [`Oracle`], and call [`search`].
 //!
 //! The search is depth-first, with no limit on depth or states, so it is complete if it returns.
-//! Every path must become quiescent: a cycle is a failure, and so is an event after the horizon. A
-//! failure is a panic in a checker or in core, and prints the events that led to it.
-//! `sim/EXPLORED.md` has the counts and the limits.
+//! Every path must become quiescent: a cycle is a failure, and so is an event after 60 s of
+//! simulated time. A failure is a panic in an oracle or in core, and prints the events that led to
+//! it. `sim/EXPLORED.md` has the state counts and the bounds.
 
 extern crate std;
 
@@ -39,16 +39,18 @@ use client::Program;
 use cluster::{Cluster, Event, Time, Turns};
 use hashed::hash_of;
 
-/// Checks the invariants. Its memory of the path is part of the state.
+/// Checks the invariants. Any history that an oracle keeps is hashed as part of the search state.
 trait Oracle<P>: Clone + Hash {
-    /// Panics if the state after an event is wrong. Records the situations that the state reaches.
+    /// Panics if the state after an event violates an invariant. Adds the coverage points that the
+    /// state reaches to `situations`.
     fn on_state(&mut self, cluster: &Cluster<P>, situations: &mut Situations);
 
-    /// Panics if something is left undone in a state without messages and timers.
+    /// Panics if work remains unfinished in a quiescent state, which has no messages and no timers.
     fn on_idle(&self, cluster: &Cluster<P>);
 }
 
-/// The names of the situations reached. They show that the bounds cover the intended cases.
+/// The names of the coverage points that a search has reached. They show that the bounds include
+/// the intended cases.
 type Situations = BTreeSet<&'static str>;
 
 /// The statistics of a complete search.
@@ -71,7 +73,7 @@ fn search<P: Program>(starts: &[Cluster<P>], oracle: &impl Oracle<P>) -> Counts 
     counts
 }
 
-/// The search from one start.
+/// The search from one initial state.
 struct Search<'a, P: Program> {
     start: &'a Cluster<P>,
     seen: BTreeSet<u128>,

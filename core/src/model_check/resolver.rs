@@ -42,7 +42,8 @@ impl Program for ResolverTasks {
     fn check(&self, _: Instant) {}
 }
 
-/// Assigns an id to a call. A counter would distinguish states by calls that completed long ago.
+/// Assigns an id to a call, reusing the ids of completed calls. A counter would make otherwise
+/// equal states differ.
 pub(super) fn note_call<T>(asked: &mut BTreeMap<RequestId, T>, what: T) -> RequestId {
     let request = asked.keys().next_back().map_or(RequestId::internal(0), |last| last.next());
     asked.insert(request, what);

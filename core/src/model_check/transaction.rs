@@ -1,8 +1,8 @@
 //! Two clients commit one transaction each over two groups. Each test is one configuration.
 //!
-//! Both groups have a key `k`, and each transaction also writes its own name in both. The checker
-//! applies a transaction to a plain map in the state in which its name appears in the deciding
-//! group. In every state, each key that a get could read must match that map.
+//! Both groups have a key `k`, and each transaction also writes a key with its own name in both.
+//! When that key appears in the deciding group, the oracle applies the transaction to a serial
+//! reference model. In every state, each key that is not locked must match the model.
 //!
 //! `RING_SEARCH=all` widens the bounds to those of `sim/EXPLORED.md`.
 
@@ -27,27 +27,29 @@ use crate::shard::transaction::command::Op;
 use crate::time::Instant;
 use crate::transaction::coordinator::{CallPurpose, Coordinator, Step};
 
-/// Both have read both keys, and write both: at most one may commit.
+/// Both transactions have read both keys and write both, so at most one may commit.
 #[test]
 fn lost_update() {
     let both = [FIRST, DECIDING];
     explore([(&both, &both), (&both, &both)], &[CONFLICT, UNKNOWN, IN_DOUBT]);
 }
 
-/// Each has read the key that the other writes: at most one may commit.
+/// Each transaction has read the key that the other writes, so at most one may commit.
 #[test]
 fn write_skew() {
     explore([(&[FIRST], &[DECIDING]), (&[DECIDING], &[FIRST])], &[CONFLICT, IN_DOUBT]);
 }
 
-/// Both write both keys without reading them: both groups must see the writes in the same order.
+/// Both transactions write both keys without reading them. Both groups must apply the writes in the
+/// same order.
 #[test]
 fn blind_writes() {
     let both = [FIRST, DECIDING];
     explore([(&[], &both), (&[], &both)], &[BOTH, LOCKED, IN_DOUBT]);
 }
 
-/// Searches a configuration, which gives the groups in which each transaction reads and writes `k`.
+/// Searches a configuration. For each transaction, `plans` lists the groups in which it reads `k`
+/// and those in which it writes `k`.
 fn explore(plans: [(&[GroupId], &[GroupId]); 2], expected: &[&str]) {
     let ops = [0, 1].map(|who| ops_of(NAMES[who], plans[who]));
     let callers = [0, 1].map(|who| Caller::new(who, &ops[who]));
@@ -121,8 +123,8 @@ impl Program for Caller {
         is_busy
     }
 
-    /// The first caller wakes late, at whole seconds. Its dozens of attempts on the lock of a dead
-    /// rival would multiply the states without adding coverage.
+    /// Rounds the first caller's timers up to whole seconds. Otherwise its dozens of retries on the
+    /// lock of a crashed coordinator would multiply the states without adding coverage.
     fn deadline(&self) -> Option<Instant> {
         let grain = if self.who == 0 { 1_000_000_000 } else { 1 };
         self.coordinator.deadline().map(|at| Instant(at.0.next_multiple_of(grain)))
@@ -138,7 +140,7 @@ impl Program for Caller {
 #[derive(Clone, Hash)]
 struct Serial {
     ops: Hashed<[Ops; 2]>,
-    /// Those that have committed, in order, with their revisions in the deciding group.
+    /// The committed transactions, in order, with their revisions in the deciding group.
     commits: Vec<(usize, Revision)>,
     /// Whether each caller has learned that its transaction did not commit.
     denied: [bool; 2],
@@ -222,8 +224,8 @@ const FIRST: GroupId = GroupId(1);
 const DECIDING: GroupId = GroupId(2);
 const PARTITION: &str = "p";
 const NAMES: [&str; 2] = ["a", "b"];
-/// The first caller outlasts every fault. The second has time for a few attempts after a lock
-/// conflict.
+/// The callers' deadlines. The first outlasts every fault. The second allows only a few attempts
+/// after a lock conflict.
 const DEADLINES: [Duration; 2] = [Duration::from_secs(10), Duration::from_millis(2)];
 const CRASHES: &[Crash] = &[
     Crash::Death,

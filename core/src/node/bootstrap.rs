@@ -36,8 +36,8 @@ pub(super) struct DiscoveryState {
     reported: Option<Progress>,
 }
 
-/// Starts peer discovery for a member without a cluster that is configured to bootstrap one, or may
-/// already have agreed to a proposal.
+/// Starts peer discovery for a member that has no cluster yet. Returns `None` unless `expect` is
+/// configured or an earlier start persisted a proposed genesis.
 pub(super) fn begin(
     config: &Config,
     recovered: &Recovered,
@@ -106,7 +106,8 @@ impl Node {
         if let Some(discovery) = &mut self.discovery {
             discovery.on_found_at(&address, peer);
         }
-        // For a resolved name this replaces the one member that answered.
+        // If the address is a host name that has been resolved, the seeds become all members behind
+        // the name, not only the one that answered.
         self.note_member_at(&address, peer);
     }
 
@@ -154,9 +155,10 @@ impl Node {
         match step {
             Step::Wait => return,
             Step::Hold(genesis) => {
-                // From now on the acknowledgements of these members count, above all the
-                // proposer's, so their starts are tracked. For a disconnected member, track the
-                // start in its next handshake, not that of an earlier node with the same name.
+                // From now on this member relies on the durable state of the listed members, above
+                // all the proposer's, so it records their starts to detect a rollback. For a
+                // disconnected member, forget any earlier start, and record the one in its next
+                // handshake.
                 for founder in &genesis.members {
                     if let Some(conn) = self.links.conn_of(founder.id) {
                         self.boots.insert(founder.id, self.links.boot_of(conn));
@@ -174,7 +176,8 @@ impl Node {
         self.discovery_state.asked_at = Some(self.log.next_seq());
     }
 
-    /// Ends peer discovery because the cluster exists. This member is an initial member, or joins.
+    /// Ends peer discovery because the cluster exists. This member starts its replicas if the
+    /// genesis lists it, and otherwise joins the cluster.
     fn belong(&mut self, now: Instant, genesis: Genesis) {
         self.discovery = None;
         self.discovery_state.asked_at = None;
@@ -212,7 +215,8 @@ impl Node {
     }
 }
 
-/// Whether an address is valid in [`crate::registry`]. An empty address means that none is known.
+/// Whether [`crate::registry`] accepts this address. An empty address is valid, and means that none
+/// is known.
 pub(super) fn is_address(address: &str) -> bool {
     address.len() <= TEXT_MAX && !address.contains(char::is_control)
 }

@@ -176,7 +176,7 @@ pub(super) fn within(what: &'static str, len: usize, limit: usize) -> Result<usi
     Ok(len)
 }
 
-/// Checks every length of a call; returns the bytes it holds.
+/// Validates a call's arguments against the limits, and returns the call's size in bytes.
 fn check_call(call: &Call, limits: &Limits) -> Result<usize, Refused> {
     let key = |key: &Bytes| within("key", key.len(), limits.key_bytes);
     let value = |value: &Bytes| within("value", value.len(), limits.value_bytes);

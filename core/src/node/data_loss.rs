@@ -12,7 +12,7 @@ use crate::raft::{Loss, Raft};
 use crate::registry::genesis::Genesis;
 use crate::time::Instant;
 
-/// Detected losses that are not yet reported, and those that have been.
+/// The losses that await reporting, and the losses that were reported recently.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Losses {
     noticed: BTreeMap<Cause, Noticed>,
@@ -27,7 +27,7 @@ pub(super) struct Losses {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Cause {
     End(MemberId),
-    /// See [`Node::waits`].
+    /// The shard cannot elect a leader without this member; see [`Node::waits`].
     Waits(MemberId),
     /// Reported per shard, because an operator must inspect each one.
     Forgotten(GroupId),
@@ -58,7 +58,8 @@ const REJECTED_TIMEOUTS_MAX: u32 = 10;
 const LEADERLESS: u32 = 10;
 
 impl Node {
-    /// Handles a lost link to a member, which may restart with fewer entries than it acknowledged.
+    /// Notifies the groups that this node leads that the link to a member was lost. The member may
+    /// restart with fewer entries than it acknowledged.
     pub(super) fn suspect_peer_data_loss(&mut self, now: Instant, member: MemberId) {
         if member.is_client() {
             return;
@@ -69,7 +70,8 @@ impl Node {
         self.with_led_groups(now, |raft| raft.on_peer_lost(member));
     }
 
-    /// Handles a lost link to a member. The groups that it leads may start an election early.
+    /// Notifies all groups that the link to a member was lost. The groups that the member leads may
+    /// start an election early.
     pub(super) fn lose_leader(&mut self, now: Instant, member: MemberId) {
         if member.is_client() {
             return;
@@ -111,21 +113,22 @@ impl Node {
         }
     }
 
-    /// Whether it no longer matters if this member's disk lost writes that an earlier start
-    /// acknowledged. See rule 4 of [`crate::raft`].
+    /// Whether every replica on this member is safe even if the disk lost writes that an earlier
+    /// start acknowledged. See rule 4 of [`crate::raft`].
     #[must_use]
     pub fn is_sure_of_its_log(&self, now: Instant) -> bool {
         self.groups.values().all(|group| group.raft.is_cast_off() || group.raft.is_sure(now))
     }
 
     /// Handles a peer's report that it is connected to another start of this member. Returns true
-    /// once such reports have persisted. Until then the other start may be about to exit.
+    /// once such reports have continued for `REJECTED_TIMEOUTS_MAX` election timeouts. Until then
+    /// the other start may be about to exit.
     ///
-    /// Only the dialled address is known, not the identity of the responder. A copy of this member
-    /// that runs on a dead member's machine would send the same report. A report from a member that
-    /// gossip does not consider alive is therefore ignored while this node is connected to others.
-    /// Reports before bootstrap are ignored too, because two members may have been given the same
-    /// name by mistake.
+    /// `by` is only the member expected at the dialled address; the responder is not identified. A
+    /// copy of this member that runs at a dead member's address would send the same report. A
+    /// report is therefore ignored if gossip does not consider `by` alive and this node is
+    /// connected to other members. Reports before bootstrap are ignored too, because two members
+    /// may have been given the same name by mistake.
     pub(super) fn is_rejected_for_too_long(&mut self, now: Instant, by: Option<MemberId>) -> bool {
         let Some(by) = by.filter(|by| *by != self.me) else { return false };
         let is_gone = self.alive.gossip().is_some()
@@ -152,8 +155,8 @@ impl Node {
         }
     }
 
-    /// Whether this shard cannot elect a leader: a quorum of its voters is connected, yet it has
-    /// none. An isolated replica cannot conclude that.
+    /// Whether this shard has no leader although a quorum of its voters is connected. Without such
+    /// a quorum, the cause may simply be that this replica is isolated.
     fn waits(&self, id: GroupId) -> bool {
         self.groups.get(&id).is_some_and(|group| {
             let membership = group.raft.membership();

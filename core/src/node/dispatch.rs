@@ -15,8 +15,9 @@ impl Node {
     pub(super) fn on_message(&mut self, now: Instant, conn: ConnId, message: Message) {
         self.links.on_heard(now, conn, &message);
         match self.links.member_of(conn) {
-            // The accepting side completes the handshake when it sends `Welcome`. The dialler
-            // validates the peer only on receiving that, so it can still refuse.
+            // The accepting side considers the handshake complete when it sends `Welcome`. The
+            // dialler validates the peer only when it receives the `Welcome`, so a `Refuse` can
+            // still follow.
             Some(from) if let Message::Refuse(reason) = message => {
                 if from.is_client() {
                     self.peer_fault(Some(from), "a client refused its member");
@@ -38,8 +39,8 @@ impl Node {
                     self.outputs.0.push(Output::Disconnect { conn });
                 }
             }
-            // `Version` directly follows the `Welcome` and is not repeated. A member without
-            // replicas has no other way to learn the version.
+            // Accept `Version` on a pending connection: it directly follows the `Welcome` and is
+            // not repeated, and a member without replicas has no other way to learn the version.
             None if let Message::Version(version) = message
                 && self.links.pending_peer(conn).is_some_and(|peer| !peer.is_client()) =>
             {
@@ -52,7 +53,8 @@ impl Node {
         }
     }
 
-    /// The protocol violation, if `from` is not allowed to send this message.
+    /// Returns a description of the protocol violation if `from` is not allowed to send this
+    /// message.
     fn breach(&self, from: MemberId, message: &Message) -> Option<&'static str> {
         let of_member = matches!(
             message,
@@ -96,7 +98,8 @@ impl Node {
             return;
         }
         match message {
-            // Duplicate or late, because the handshake is complete.
+            // A handshake message is a duplicate or late here, because the handshake is complete.
+            // `on_heard` has already counted a `Pong`.
             Message::Hello(_) | Message::Welcome(_) | Message::Refuse(_) | Message::Pong => {}
             // `on_request_message` handles these, because they need their connection.
             Message::Request { .. }

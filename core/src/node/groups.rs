@@ -27,7 +27,7 @@ use crate::wire::message::{BeatOf, Message};
 const APPLYING_MAX: usize = 8;
 /// Approximate bytes of entries in one apply task.
 const APPLY_BYTES: usize = 1 << 20;
-/// Beyond this number, the acknowledgements that wait for one WAL batch are deduplicated.
+/// Acknowledgements that wait for the same WAL batch are deduplicated once there are this many.
 const HELD_MAX: usize = 256;
 /// Maximum number of leadership transfers to preferred members that start together.
 const HAND_OVERS: usize = 4;
@@ -56,8 +56,8 @@ impl Node {
         for id in genesis.all_groups() {
             let membership = layout.membership(id);
             if let Some(replica) = membership.on_member(self.me) {
-                // This goes in the batch that records the bootstrap, because a replica that is
-                // absent from the WAL counts as dropped.
+                // Write this WAL record in the same batch as the bootstrap, because a replica that
+                // is absent from the WAL counts as dropped.
                 self.records.push(Record::Replica { group: id, replica: replica.id });
                 self.add_new_group(now, id, replica.id, &layout);
             }
@@ -305,7 +305,8 @@ impl Node {
         let version = self.version_for(id);
         let clocks = Now { instant: now, wall_ms: self.wall_ms };
         let proposes = self.groups.get(&id).is_some_and(|group| {
-            // A round whose first entry is refused would delay the other groups needlessly.
+            // Check `may_propose` first: starting a round with a proposal that Raft refuses would
+            // delay the other groups needlessly.
             let entry = (id, group.raft.log().last_index().next());
             group.raft.may_propose().is_ok() && self.rounds.admit(now, entry, group.staged())
         });
@@ -420,7 +421,7 @@ impl Node {
         self.outputs.0.push(Output::Store(StoreTask::Persist));
     }
 
-    /// Bytes of entries in memory at which the Raft logs are compacted.
+    /// The total size of the in-memory Raft logs, in bytes, above which they are compacted.
     pub(super) fn log_memory_max(&self) -> usize {
         usize::try_from(self.config.limits.log_bytes / 4).unwrap_or(usize::MAX)
     }
@@ -452,7 +453,7 @@ impl Node {
                 let compacts = target > group.raft.log().cut_index();
                 if pins {
                     // Rewrite the remaining entries at the end of the WAL, so that an idle group
-                    // pins no segment.
+                    // does not prevent the deletion of an old segment.
                     group.raft.rewrite(target, fx);
                 }
                 if compacts || pins {

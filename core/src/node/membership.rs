@@ -16,9 +16,9 @@
 //! heard from yet), the member is alive while its link is connected. Clients, and nodes without a
 //! datagram address, use links alone.
 //!
-//! When a gossiping node loses the link to a member that it knows only by that link, it waits for
-//! the minimum suspicion timeout. The reason is that two members that dial each other close one
-//! connection once the other is up, and one side sees the close first.
+//! If a gossiping node loses the link to such a member, the member stays alive for a grace period
+//! of the minimum suspicion timeout. The reason is that two members that dial each other close one
+//! connection once the other is up, and one side may see the close first.
 //!
 //! Members with equal tables and views agree on the set of live members. No guarantee that needs a
 //! majority depends on this set. It determines only where requests go and which events the
@@ -30,9 +30,10 @@
 //! counter, which is durable before this node sends anything ([`Incarnation::before_start`]), so
 //! incarnations need no WAL record.
 //!
-//! A peer can accuse an incarnation of a later start only if this data directory was rolled back
-//! after that start. The node does not refute such an accusation. Peers that saw the later start
-//! refuse the handshake, which halts this node. Until then they correctly consider it dead.
+//! A peer can suspect, or declare dead, an incarnation from a later start than the current one only
+//! if this data directory was rolled back. The node does not refute such an accusation. Peers that
+//! saw the later start refuse the handshake, which halts this node. Until then they correctly
+//! consider it dead.
 //!
 //! # Faults
 //!
@@ -42,8 +43,8 @@
 //! - Links down, datagrams delivered: no change. Members are alive as long as they respond.
 //! - Datagrams lost, links up: a response on the link counts as proof of life. A suspect learns of
 //!   the suspicion over the link, and refutes it.
-//! - Stale table: a member that is missing from it does not count yet. A removed member that it
-//!   still lists counts while that member is present.
+//! - Stale registry table: a member that is missing from the table is not alive yet. A removed
+//!   member that the table still lists is alive while it is present.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -76,9 +77,11 @@ pub(super) struct Alive {
     version: u64,
     /// The other registered members, as last reported to the application.
     peers: BTreeMap<MemberId, Known>,
-    /// The inputs of the last computation: the table's version, and whether the cluster existed.
+    /// The inputs from which `members` was last computed: the registry table's version, and whether
+    /// the cluster existed.
     follows: (u64, bool),
-    /// The failure detector or a link has changed since the last computation.
+    /// Whether `members` must be recomputed, because the failure detector's view or a link has
+    /// changed.
     is_due: bool,
     /// This member has announced its departure.
     is_leaving: bool,
@@ -97,7 +100,8 @@ pub(super) struct Alive {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Known {
     peer: Peer,
-    /// The start that its incarnation belongs to. `None` if the member is known only by its link.
+    /// The start counter in the member's incarnation. `None` if the member is known only by its
+    /// link.
     life: Option<u64>,
 }
 
@@ -134,8 +138,8 @@ impl Alive {
         }
     }
 
-    /// The failure detector's view of a member. `None` if the member is unknown, or was only named
-    /// in an accusation.
+    /// A member's state and start counter according to the failure detector. `None` if the member
+    /// is unknown, or is known only from another member's suspicion.
     fn opinion(&self, id: MemberId) -> Option<(State, u64)> {
         let gossip = self.gossip.as_ref()?;
         let (incarnation, state) = gossip.thought(id)?;
@@ -232,8 +236,8 @@ impl Node {
             }
             let mut effects = Effects::default();
             gossip.flush(&mut effects);
-            // The detector asks to persist an incarnation only to outbid a later start. See
-            // "Incarnations" above.
+            // The detector asks to persist an incarnation only to refute an accusation against a
+            // later start, which the node must not do. See "Incarnations" above.
             effects.persist.clear();
             self.carry_out_gossip(now, effects);
         }
@@ -387,7 +391,8 @@ impl Node {
         }
     }
 
-    /// The state of a member to report, or `None` if there is nothing new.
+    /// The current state of a member, or `None` if it has no gossip state or link and was not last
+    /// reported as present.
     fn known(&self, id: MemberId, name: String, before: Option<&Known>) -> Option<Known> {
         let (state, life) = match self.alive.opinion(id) {
             Some((state, life)) => (state, Some(life)),

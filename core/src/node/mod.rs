@@ -1,4 +1,13 @@
-//! A member or client: `Node` connects all protocol state machines.
+//! A member or client: `Node` connects all protocol state machines. Its files use these terms:
+//!
+//! - *Turn*: a batch of inputs, followed by one call of `flush`.
+//! - *Tick*: the periodic work that runs once per heartbeat interval.
+//! - *Link*: the one connection to a peer that has passed the handshake and is in use.
+//! - *Start*: one run of a member on its data directory, identified by a `Boot`.
+//! - *Birth*: the random number that identifies a data directory.
+//! - *Genesis*: the initial configuration of the cluster, on which its initial members agreed.
+//! - *Table*: the registry's list of members and of the replicas assigned to them.
+//! - *Shard time*: a shard's replicated clock, which the leader stamps on each entry.
 //!
 //! | file | what it does |
 //! |---|---|
@@ -129,7 +138,7 @@ pub struct Node {
     config: Config,
     me: MemberId,
     boot: Boot,
-    /// The random numbers of the previous starts.
+    /// The random parts of this member's previous `Boot` values, oldest first.
     earlier: Vec<u32>,
     birth: u64,
     started: Instant,
@@ -208,7 +217,7 @@ pub struct Node {
     /// records it.
     drops: VecDeque<(LogSeq, GroupId)>,
     departure: Departure,
-    /// Why the registry refused this member's last request to leave.
+    /// The reason why this member's last request to leave was refused.
     stays: Option<ChangeRefused>,
     /// `Event::Up` has been emitted. Tracked for members that join.
     is_up: bool,
@@ -228,7 +237,7 @@ pub struct Node {
     consumer: Consumer,
     subscriptions: Subscriptions,
     versions: Versions,
-    /// The wall-clock time of the last turn. It is used only in entries.
+    /// The wall-clock time of the last turn. It is used only to stamp Raft entries.
     wall_ms: u64,
 }
 
@@ -247,7 +256,8 @@ enum Purpose {
     ReadTable,
     /// The registry controller writes a table.
     WriteTable,
-    /// This call of the application reads the number of replicas.
+    /// A read of the registry on behalf of this application call, which reads or sets the
+    /// replication factor.
     Replication(RequestId),
     /// An operation on a lease.
     Lease(CallPurpose),
@@ -255,7 +265,7 @@ enum Purpose {
     Transaction(coordinator::CallPurpose),
     /// A resolver task that one of this node's replicas has requested.
     Chore(resolver::CallPurpose),
-    /// A step towards a claim.
+    /// A query or a transaction that serves a claim on topic records.
     Claim(consumer::CallPurpose),
     /// The renewal or the end of a subscription.
     Subscription,
@@ -287,7 +297,8 @@ enum Departure {
     Leaves {
         /// Leave even if unreachable members must be declared dead for it.
         force: bool,
-        /// The time since which a majority of the registry's voters has been unreachable.
+        /// The time since which this member has lacked connections to a majority of the registry's
+        /// voters.
         unheard: Option<Instant>,
     },
     /// The member holds no replicas and has emitted `Event::Left`. It does not register again.
@@ -304,13 +315,13 @@ struct Persist {
     under_way: bool,
     /// The Raft logs were compacted in this turn.
     settling: bool,
-    /// The size of the WAL after the last compaction, including the entries rewritten for it. The
-    /// next compaction waits until the WAL has grown by one more segment. If the size were measured
-    /// before compaction, the rewrite alone would trigger the next compaction, endlessly.
+    /// The size of the WAL after the last compaction, including the entries that the compaction
+    /// rewrote. The next compaction waits until the WAL has grown by one more segment. If the
+    /// rewritten entries counted as growth, each compaction would trigger the next.
     log_bytes: u64,
     /// Bytes of entries in memory, over all groups.
     memory_bytes: usize,
-    /// The value of `memory_bytes` when the last sync was requested.
+    /// The bytes of entries that remained in memory after the last compaction.
     memory_mark: usize,
     compaction: wal::WalCompaction,
 }
@@ -496,8 +507,8 @@ impl PartialEq for Pending {
 
 impl Eq for Pending {}
 
-/// Nodes are compared between turns, when the outputs are drained, so their contents are not
-/// hashed.
+/// Hashes only the number of outputs. Nodes are compared between turns, when the outputs have been
+/// drained.
 impl core::hash::Hash for Pending {
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
         self.0.len().hash(state);

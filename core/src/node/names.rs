@@ -5,10 +5,10 @@
 //! unknown addresses are probed, so that a second cluster behind the name is refused and reported.
 //! An entry of `join` that the world never resolves stands for the one member that answers there.
 //!
-//! A name is *covered*, and no longer delays the bootstrap, when each address was tried and more
-//! than half of them have answered. Two members that resolve the name to the same addresses then
-//! reach a common member, even if the network is split. Two exceptions allow for hosts with
-//! addresses at which nothing listens:
+//! A name is *covered*, and no longer delays the bootstrap, when each of its addresses was tried
+//! and more than half of them have answered. Two members that resolve the name to the same
+//! addresses then reach a common member, even if the network is split. Two exceptions allow for
+//! hosts that have addresses at which no member listens:
 //!
 //! 1. Only IPv4 addresses are counted, or only IPv6 addresses if no IPv4 address answers.
 //! 2. If `join` has at least `expect` entries, and at least two, one answer covers a name.
@@ -41,7 +41,8 @@ impl Node {
     /// world that resolves a name must also call this before the first turn, with no addresses.
     /// Only members with `expect` use it.
     ///
-    /// Returns the addresses that do not answer, if there are too many of them to bootstrap.
+    /// If the name still delays the bootstrap, returns the addresses that were tried and did not
+    /// answer. Otherwise returns an empty list.
     pub fn on_resolved(&mut self, now: Now, name: &str, found: &[SocketAddr]) -> Vec<SocketAddr> {
         let is_joined = self.config.join.iter().any(|entry| entry == name);
         if self.halted || self.config.expect.is_none() || !is_joined || name == self.config.address
@@ -53,7 +54,8 @@ impl Node {
             self.probe_unknown(now.instant, &addresses);
             return Vec::new();
         }
-        // A resolver may fail, or return another subset each time.
+        // Keep the earlier addresses if the lookup failed, and those of connected members in any
+        // case, because a DNS resolver may return a different subset each time.
         let before = self.discovery_state.names.addresses.remove(name).unwrap_or_default();
         let stays = |address: &SocketAddr| found.is_empty() || self.is_reached_at(*address);
         addresses.extend(before.into_iter().filter(stays));
@@ -78,8 +80,8 @@ impl Node {
         self.follow_names();
     }
 
-    /// Handles a failed dial. An unused address of a name causes no event, because the name itself
-    /// is dialled too.
+    /// Handles a failed dial. A failure at one resolved address of a host name emits no event,
+    /// because the name itself is dialled too.
     pub(super) fn on_connect_failed(&mut self, now: Instant, dial: Dial) {
         let seeds = &self.discovery_state.names.seeds;
         let is_of_name = |event: &Event| {
@@ -91,7 +93,8 @@ impl Node {
         self.follow_names();
     }
 
-    /// Gives peer discovery the members behind each name, and drops the seeds that are done.
+    /// Passes the members behind each name to peer discovery, and stops dialling the resolved
+    /// addresses that are no longer needed.
     pub(super) fn follow_names(&mut self) {
         let names = &self.discovery_state.names;
         let behind = names.addresses.iter().map(|(name, all)| (name.clone(), self.behind(all)));
@@ -145,7 +148,8 @@ impl Node {
         }
         let mut found = core::mem::take(&mut self.discovery_state.names.found);
         found.retain(|_, peer| self.is_reached(*peer));
-        // A second connection would replace the one in use.
+        // Skip the addresses of connected members, because a second connection would replace the
+        // one in use.
         let gossip = self.alive.gossip();
         let profiles = self.links.connected().filter_map(|member| gossip?.profile(member));
         let known: BTreeSet<SocketAddr> = profiles.map(|profile| profile.datagram).collect();

@@ -142,13 +142,14 @@ impl Node {
                 if !self.passes_duplicate_check(now, conn, peer.member, peer.boot) {
                     return;
                 }
-                // The client reconnects later, when the cluster exists.
+                // Disconnect a client that arrives before the cluster exists. It reconnects later.
                 if peer.member.is_client() && !self.may_send_genesis() {
                     self.links.drop_conn(now, conn);
                     self.outputs.0.push(Output::Disconnect { conn });
                     return;
                 }
-                // A member without a cluster has no use for a link that does not provide a genesis.
+                // A joining member without a cluster closes a connection that provides no genesis,
+                // unless the connection serves peer discovery.
                 let is_unborn = self.me.is_joiner() && self.genesis.is_none();
                 let is_discovering = self.discovery.is_some()
                     && (peer.agreement != 0 || peer.cluster.is_some())
@@ -169,8 +170,8 @@ impl Node {
                 let is_listed =
                     self.table.as_ref().is_some_and(|table| table.member(peer.member).is_some());
                 if !peer.member.is_client() {
-                    // Record registered members too. One may be removed while the link is up, and
-                    // then register again.
+                    // Record the identity even of a registered member, because it may be removed
+                    // while the link is up and then register again.
                     let (name, birth, boot) = (peer.name.clone(), peer.birth, peer.boot);
                     let connected_peer = ConnectedPeer { name, birth, boot, version };
                     self.connected_peers.insert(peer.member, connected_peer);
@@ -209,8 +210,8 @@ impl Node {
                     }
                     None
                 };
-                // Also wait for a start that another connection introduced and that is not durable
-                // yet. A client has no start to persist.
+                // Wait until all recorded starts are durable, because an earlier connection may
+                // have recorded this peer's start. A client has no start to persist.
                 let is_client = peer.member.is_client();
                 let seq = if is_client { self.log.stored() } else { self.boots_at };
                 self.links.hold(conn, (peer.member, peer.boot, version), seq, answer);
@@ -316,8 +317,8 @@ impl Node {
         let met_itself = reason == Refusal::Itself;
         if met_itself && !by_us {
             self.note_found_at(conn, self.me);
-            // A host name may resolve to this node now and to another later. Keep dialling it until
-            // a table supplies other addresses.
+            // This node has dialled itself. The address may be a host name that later resolves to
+            // another member, so keep dialling it until a registry table supplies other addresses.
             if self.table.is_some() {
                 self.links.on_dialled_itself(conn);
             }
@@ -351,8 +352,9 @@ impl Node {
                 | Refusal::Itself => {}
             }
         }
-        // All members may share one address list, so dialling itself is not reported unless another
-        // member should be at that address. A member that this one replaces does not count.
+        // All members may share one address list, so a node that dials itself normally reports
+        // nothing. It does report the refusal if another member is expected at that address, unless
+        // this node is that member's replacement.
         let is_other = |name: &String| !is_called(name, &self.config.name);
         let is_anothers =
             peer.filter(|peer| *peer != self.me).is_some_and(|peer| match &self.table {
@@ -405,7 +407,7 @@ impl Node {
         for founder in &genesis.members {
             let named = (founder.name.clone(), founder.address.clone());
             self.members.insert(founder.id, named);
-            // A node with another data directory may have used the same id.
+            // Compare births, because a node with another data directory may have used the same id.
             let connected_peer = self
                 .connected_peers
                 .get(&founder.id)

@@ -4,9 +4,9 @@ use core::time::Duration;
 
 use crate::time::Instant;
 
-/// A token bucket that is charged afterwards. A piece of any size may be sent while the bucket has
-/// no debt, and its size is then repaid at the configured rate. Pieces are thus sent one at a time,
-/// and the average stays within the rate.
+/// A token bucket that is charged after each send. A chunk of any size may be sent while the bucket
+/// has no debt, and its size is then repaid at the configured rate. Chunks are thus sent one at a
+/// time, and the average stays within the rate.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Budget {
     bytes_per_second: u64,
@@ -23,17 +23,17 @@ impl Budget {
         Self { bytes_per_second: bytes_per_second.max(1), free_at: Instant(0) }
     }
 
-    /// Whether a piece may be sent now.
+    /// Whether a chunk may be sent now.
     pub(crate) fn is_free(&self, now: Instant) -> bool {
         self.free_at <= now
     }
 
-    /// When the next piece may be sent.
+    /// When the next chunk may be sent.
     pub(crate) fn free_at(&self) -> Instant {
         self.free_at
     }
 
-    /// Charges a piece of `bytes` bytes.
+    /// Charges the budget for a chunk of `bytes` bytes.
     pub(crate) fn spend(&mut self, now: Instant, bytes: usize) {
         let bytes = u128::try_from(bytes).unwrap_or(u128::MAX);
         let nanos = bytes * 1_000_000_000 / u128::from(self.bytes_per_second);
@@ -50,7 +50,7 @@ mod tests {
         Instant(0) + Duration::from_millis(millis)
     }
 
-    /// Pieces of any size are sent at the configured rate, and idle time earns little credit.
+    /// Chunks of any size are sent at the configured rate, and idle time earns little credit.
     #[test]
     fn the_mean_keeps_to_the_rate() {
         let mut budget = Budget::new(1 << 20);

@@ -171,13 +171,15 @@ impl Node {
             let result = Err(AskError::NoLeader);
             self.send(read.asker, Message::Answer { call: read.call, result });
         }
-        // The caller repeats the query, which makes a replica confirm again that it is up to date.
+        // End the queries that have waited `WATCH_WAIT` for a change. The caller repeats its query,
+        // which makes a replica confirm again that it is up to date.
         self.close_waits(|read| now.since(read.since) >= WATCH_WAIT);
     }
 
-    /// Answers the queries that wait for a change with the present state. Call it before a clean
-    /// shutdown, and run turns while [`Node::is_ending_waits`]. Watches then know the shard's last
-    /// revision, and can resume at a restarted replica, whose history begins there.
+    /// Answers all queries that wait for a change, using the current state. Call this before a
+    /// clean shutdown, and keep running turns while [`Node::is_ending_waits`] is true. Each watch
+    /// then knows the shard's last revision, and can resume at a restarted replica, whose change
+    /// history begins at that revision.
     pub fn end_waits(&mut self) {
         if !self.halted {
             self.close_waits(|_| true);
@@ -203,7 +205,7 @@ impl Node {
         }
     }
 
-    /// A read waits for a transaction's lock.
+    /// Handles the store's report that a read waits for a transaction's lock.
     pub(super) fn on_read_locked(&mut self, now: Instant, read: ReadId) {
         let Some(pending) = self.reads.get_mut(read) else { return };
         (pending.is_locked, pending.is_deferred, pending.since) = (true, false, now);
@@ -212,8 +214,8 @@ impl Node {
         }
     }
 
-    /// Redirects a caller whose query waits for an entry to the leader. A follower may learn of the
-    /// entry a full heartbeat later.
+    /// Redirects a caller to the leader, because its query waits for a future entry. A follower may
+    /// learn that the entry has committed a full heartbeat interval later than the leader.
     fn name_leader(&mut self, asker: MemberId, call: u64, group: GroupId) {
         let leader = self.groups.get(&group).and_then(|group| group.raft.leader());
         if let Some(leader) = leader.map(|leader| leader.member).filter(|&at| at != self.me)
@@ -223,9 +225,10 @@ impl Node {
         }
     }
 
-    /// Times out the reads that wait for a lock. After two heartbeats a local read returns the
-    /// value from before the lock. Any other read later fails with `Busy` and its router retries
-    /// it, so that a stuck participant does not tie up read capacity.
+    /// Times out the reads that wait for a lock. After two heartbeat intervals, a local read
+    /// returns the value from before the lock. After a further `retry` interval, any other read
+    /// fails with `Busy` and its router retries it, so that a stuck transaction does not use up the
+    /// limit on reads.
     pub(super) fn time_out_locked_reads(&mut self, now: Instant) {
         let short = self.config.timers.heartbeat * 2;
         let long = short + self.config.timers.retry;
@@ -249,7 +252,8 @@ impl Node {
         }
     }
 
-    /// The store has answered a query of a scan.
+    /// Extends a scan's idle timeout after the store has returned a page, or forgets the scan after
+    /// its last page.
     pub(super) fn on_page_done(
         &mut self,
         now: Instant,
@@ -257,7 +261,8 @@ impl Node {
         cursor: CursorId,
         answer: &Answer,
     ) {
-        // After `NoCursor` the store may still have the scan: the query was a repeated one.
+        // Keep the entry after `NoCursor`: the query may have been a duplicate, and the store may
+        // still have the scan.
         let Answer::Page(page) = answer else { return };
         if page.more {
             let until = now + self.config.timers.cursor_idle(page.items.len());
@@ -296,28 +301,30 @@ pub(super) struct PendingRead {
     pub(super) call: u64,
     pub(super) group: GroupId,
     pub(super) since: Instant,
-    /// The scan that it begins or continues.
+    /// The scan that the read begins or continues.
     pub(super) cursor: Option<CursorId>,
-    /// Whether it waits for changes.
+    /// Whether the read counts against the limit for reads that wait for changes.
     pub(super) is_watch: bool,
-    /// Whether the store lets it wait for a change.
+    /// Whether the read may still wait in the store for a change.
     pub(super) waits: bool,
-    /// Whether it is a local read.
+    /// Whether this is a local read, which may return stale data.
     pub(super) is_local: bool,
-    /// Whether the store lets it wait for a transaction's lock.
+    /// Whether the read waits in the store for a transaction's lock.
     pub(super) is_locked: bool,
-    /// Whether it waits in the store for its budget, or takes several steps.
+    /// Whether the store has deferred the read, because the response budget is used up or the read
+    /// takes several steps.
     pub(super) is_deferred: bool,
-    /// When it was deferred, or its caller last repeated it.
+    /// When the store last deferred the read, or the caller last repeated it.
     pub(super) repeated: Instant,
-    /// For a local read: all writes acknowledged before this time reached the store before the read
-    /// did.
+    /// The staleness bound of a local read: it sees all writes that were acknowledged before this
+    /// time.
     pub(super) known: Option<Instant>,
     pub(super) stage: ReadStage,
 }
 
 impl PendingRead {
-    /// Whether the read is in the store, and waits for neither a change nor a lock.
+    /// Whether the store is working on the read, as opposed to holding it until a change occurs or
+    /// a lock is released.
     fn is_running(&self) -> bool {
         self.is_deferred || (self.stage == ReadStage::Stored && !self.is_watch && !self.is_locked)
     }

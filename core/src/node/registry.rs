@@ -35,8 +35,8 @@ const PARTITION: &[u8] = b"directory";
 const KEY: &[u8] = b"table";
 
 impl Node {
-    /// Runs on each tick. Repeats the requests that the table does not reflect yet, and advances
-    /// the membership changes of the groups that this member leads.
+    /// Runs on each tick. Repeats this member's requests to the registry that the table does not
+    /// reflect yet, and advances the membership changes of the groups that this member leads.
     pub(super) fn registry_tick(&mut self, now: Instant) {
         if self.config.client {
             return;
@@ -59,9 +59,9 @@ impl Node {
         }
     }
 
-    /// Forgets members that are neither registered nor connected. Otherwise a peer that keeps
-    /// returning with a new data directory would fill memory and the WAL checkpoints. No
-    /// acknowledgement of such a member counts.
+    /// Forgets the identities and starts of members that are neither registered nor connected.
+    /// Otherwise a peer that keeps returning with a new data directory would fill memory and the
+    /// WAL checkpoints. This is safe because no group relies on such a member's acknowledgements.
     fn forget_connected_peers(&mut self) {
         let (links, table, former) = (&self.links, &self.table, &self.former);
         let is_listed = |id: MemberId| table.as_ref().is_some_and(|t| t.member(id).is_some());
@@ -223,8 +223,8 @@ impl Node {
         } else if let Message::Settled { group, order } = message {
             self.on_change(from, Change::Settle { group, order });
         } else if let Message::ChangeRefused(reason) = message {
-            // Only these reasons respond to a leave; any other refers to an earlier request. A
-            // leave that has since been forced ignores `NoMajority`.
+            // Only `LastMember` and `NoMajority` refuse a request to leave; other reasons refer to
+            // an earlier request. If the leave has since been forced, `NoMajority` is ignored.
             let is_answer = match self.departure {
                 Departure::Leaves { force, .. } => {
                     reason == ChangeRefused::LastMember
@@ -249,7 +249,8 @@ impl Node {
             self.controller.ask(change);
             self.registry_due = true;
         } else if matches!(change, Change::Settle { .. }) {
-            // The sender repeats it to the next leader.
+            // This node is not the registry's leader. The sender repeats the message on its next
+            // tick.
         } else {
             // The sender may have a stale table. Comparing versions lets it find the current
             // leader.
@@ -258,9 +259,10 @@ impl Node {
     }
 
     /// Handles a peer's table. The sender must be an initial member, or be registered in the
-    /// current table or in the new one. The last case is needed because a new member, or one that
-    /// was down while all others were replaced, knows no current member. An unregistered sender is
-    /// rejected (see [`Node::on_table_version`]), because its table could name any members.
+    /// current table or in the new one. The last case lets this node catch up if it knows no
+    /// current member, because it is new or was down while all others were replaced. A table from
+    /// any other sender is rejected, because it could name arbitrary members. Such nodes never send
+    /// one; see [`Node::on_table_version`].
     fn on_table(&mut self, now: Instant, from: MemberId, table: Table) {
         // A member that lost its genesis in a crash may receive a table before it has the genesis
         // again.
@@ -366,8 +368,8 @@ impl Node {
     fn take_members(&mut self, now: Instant, before: Option<&Table>) {
         let table = self.table.clone().expect("just taken");
         for member in before.iter().flat_map(|table| &table.members) {
-            // Keep dialling removed initial members. Where this side dials, they could not
-            // otherwise register again or learn of their removal. The genesis has their details.
+            // Keep dialling removed initial members, whose addresses are in the genesis. One that
+            // waits to be dialled could otherwise neither register again nor learn of its removal.
             if table.member(member.id).is_none() && !self.is_initial_member(member.id) {
                 self.members.remove(&member.id);
                 self.links.readdress(now, member.id, None);
@@ -402,8 +404,9 @@ impl Node {
         }
     }
 
-    /// Persists a member's start. This is needed as soon as the member can be assigned replicas, or
-    /// bootstraps a cluster with this member.
+    /// Persists the start in which a member was last seen, so that a later rollback of its disk is
+    /// detected. This is needed as soon as the member can be assigned replicas, or bootstraps a
+    /// cluster with this member.
     pub(super) fn note_boot(&mut self, member: MemberId) {
         if let Some(&boot) = self.boots.get(&member) {
             self.records.push(Record::PeerBoot { member, boot });
@@ -443,9 +446,9 @@ impl Node {
         }
     }
 
-    /// Drops a replica whose acknowledgements are no longer needed. Its state is deleted only after
-    /// the WAL durably records the drop, because a compacted Raft log without state is
-    /// inconsistent.
+    /// Drops a replica that its group no longer needs. The store deletes the replica's state only
+    /// after the WAL durably records the drop. Otherwise a crash could leave a compacted Raft log
+    /// without its state.
     pub(super) fn drop_replica(&mut self, id: GroupId) {
         let Some(mut group) = self.groups.remove(&id) else { return };
         self.deadlines.remove(&(group.raft.deadline(), id));
@@ -458,8 +461,8 @@ impl Node {
         for held in self.held.values_mut() {
             held.retain(|(_, message)| !matches!(message, Message::Raft(raft) if raft.group == id));
         }
-        // Discard even the replica's unconditional messages, because the drop comes first in this
-        // turn's batch.
+        // Also discard the replica's messages that did not wait for the WAL, because they would be
+        // sent after the WAL batch that records the drop.
         self.outputs.0.retain(|output| {
             !matches!(output, Output::Send { message: Message::Raft(raft), .. } if raft.group == id)
         });
@@ -511,8 +514,8 @@ impl Node {
     ///
     /// An earlier registration request may still be in flight, or may have succeeded without this
     /// member's knowledge. The member therefore sends `Leave`, and repeats it whenever it finds
-    /// itself registered. It takes no replicas in that state, so if it has exited by then, the
-    /// cluster later declares it dead and loses no data.
+    /// itself registered. A member that has left accepts no replicas. If it exits while still
+    /// registered, the cluster later declares it dead and loses no data.
     fn note_departure(&mut self) {
         let is_gone = self.table.as_ref().is_some_and(|table| table.member(self.me).is_none());
         let holds = !self.groups.is_empty() || !self.dropping.is_empty();
@@ -533,7 +536,8 @@ impl Node {
         }
     }
 
-    /// Advances the ordered membership changes of the groups that this member leads.
+    /// Advances the membership changes that the registry has ordered for the groups that this
+    /// member leads, and reports those that are complete.
     fn follow_orders(&mut self, now: Instant) {
         let span = self.config.timers.election_max / 2;
         for group in self.groups.values_mut() {
@@ -636,9 +640,9 @@ impl Node {
         }
     }
 
-    /// Whether a request to leave should fail because no majority of the registry's voters has been
-    /// connected for longer than an election takes. Otherwise the member would leave unexpectedly,
-    /// much later, when the voters return.
+    /// Whether this member has lacked connections to a majority of the registry's voters for two
+    /// election timeouts. A request to leave then fails. If the request stayed pending, the member
+    /// would leave unexpectedly, much later, when the voters return.
     fn is_unheard(&mut self, now: Instant) -> bool {
         let id = GroupId::DIRECTORY;
         let assigned = self.table.as_ref().and_then(|table| table.group(id));
@@ -662,8 +666,8 @@ impl Node {
         named.map(|(_, address)| address.clone()).or_else(known).unwrap_or_default()
     }
 
-    /// Builds a member's registration from its handshake. Returns `None` if the data is not valid
-    /// in the table, which every node receives.
+    /// Builds a member's registration from its handshake. Returns `None` if the member is unknown,
+    /// or if its name or address is not valid in the registry table.
     pub(super) fn registration(
         &mut self,
         id: MemberId,
@@ -677,7 +681,7 @@ impl Node {
         let (name, birth) = connected_peer.or_else(|| {
             let listed = self.table.as_ref().and_then(|table| table.member(id));
             let listed = listed.map(|listed| (listed.name.clone(), listed.birth));
-            // An initial member that was removed while it was down.
+            // Fall back to the genesis, for an initial member that was removed while it was down.
             listed.or_else(|| {
                 let mut founders = self.genesis.as_ref()?.members.iter();
                 let founder = founders.find(|founder| founder.id == id)?;

@@ -1,13 +1,13 @@
 //! The replication factor: the calls that read and set it, and its propagation to other nodes.
 //!
-//! 1. A call reads the registry's value. A call that sets the factor then sends the registry
-//!    controller a request with the next serial number. It repeats the request until it sees that
-//!    serial or a later one.
-//! 2. If the serial was used for another factor, the request can never apply, and the call sends a
-//!    new one.
-//! 3. If the call sees a later serial first, it succeeds. That setting was requested while this
-//!    call ran, so it is ordered after this call. Sending a new request could apply this call
-//!    twice.
+//! 1. Every call first reads the current setting, which has a serial number, from the registry. A
+//!    call that sets the factor then sends the registry controller a request with the next serial
+//!    number. It repeats the request until it sees a setting with that serial or a later one.
+//! 2. If another call has used the serial for a different factor, the request can never apply, and
+//!    the call sends a new request.
+//! 3. If the call sees a later serial without having seen its own, it succeeds. The later setting
+//!    was requested while this call ran, so this call can be ordered just before it. A new request
+//!    could apply this call twice.
 //!
 //! # Limits
 //!
@@ -28,7 +28,7 @@ use crate::registry::Replication;
 use crate::time::Instant;
 use crate::wire::message::Message;
 
-/// This node's view of the replication factor, and its pending calls about it.
+/// This node's view of the replication factor, and the pending calls that read or set it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Replicating {
     /// The newest setting that this node has received.
@@ -128,7 +128,8 @@ impl Node {
         if !requested.is_sound() {
             return self.peer_fault(Some(from), UNSOUND);
         }
-        // An older member could not decode the value that the registry controller would store.
+        // Ignore the request in a cluster at an older version, where some members could not decode
+        // the stored setting.
         if self.versions.cluster >= SINCE {
             self.controller.request_replication(requested);
             self.registry_due = true;

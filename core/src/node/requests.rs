@@ -88,8 +88,8 @@ impl Node {
     }
 
     /// Responds to an incoming request. Returns true if the response and its streams are being
-    /// sent. Returns false if the result is an error or was turned into one, or if the caller no
-    /// longer waits.
+    /// sent. Returns false if `result` is an error, if the response was rejected and replaced by an
+    /// error, or if the caller no longer waits.
     pub fn respond(&mut self, handle: HandleId, result: Result<Response, Fault>) -> bool {
         self.requests.respond(handle, result)
     }

@@ -1,14 +1,15 @@
 //! Flow control for read responses, and deduplication of repeated queries.
 //!
-//! The store's worker keeps the budgets (`shard/admission.rs`). When it needs confirmation that
-//! responses were sent, the node relays the request to the world, and the confirmation back.
+//! The store's worker limits the bytes of unsent responses to each peer (`shard/admission.rs`). To
+//! learn that responses have left a connection's queue, it asks the node for a confirmation. The
+//! node relays that request to the world, and the confirmation back to the worker.
 //!
-//! A caller that gets no response within `retry` repeats its query at the next replica. A replica
-//! that has deferred the query, or is sending a large response to it, sends [`AskError::Pending`],
-//! and the caller then repeats the query there. That replica does not run the query again. It
-//! repeats `Pending` only while its store or the connection makes progress, so callers move away
-//! from a stuck replica. Callers before version 6 do not know `Pending`, and for them each replica
-//! runs the query once.
+//! A caller that gets no response within `timers.retry` normally repeats its query at the next
+//! replica. A replica that has deferred the query, or is sending a large response, prevents this by
+//! sending [`AskError::Pending`]. The caller then repeats the query at the same replica, which does
+//! not run it again. The replica repeats `Pending` only while its store or the connection makes
+//! progress, so callers move away from a stuck replica. Callers older than protocol version 6 do
+//! not support `Pending`; each replica that they try runs the query once.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -33,14 +34,15 @@ pub(super) struct Responses {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Outgoing {
-    /// The connection whose confirmation is awaited, and the calls that it covers.
+    /// The connection for which `Input::Sent` is awaited, and the calls whose responses that input
+    /// will confirm.
     awaited: Option<(ConnId, BTreeSet<u64>)>,
     /// Calls that were answered after that confirmation was requested.
     later: BTreeSet<u64>,
 }
 
 impl Node {
-    /// The store has answered a read.
+    /// Sends the store's answer to a read to the caller.
     pub(super) fn on_read_done(&mut self, now: Instant, id: ReadId, answer: Answer) {
         let Some(read) = self.reads.remove(id) else { return };
         let (asker, call) = (read.asker, read.call);
@@ -79,7 +81,8 @@ impl Node {
         }
     }
 
-    /// The store has more steps to take. They queue behind the tasks that have arrived meanwhile.
+    /// Schedules the next step of the store's unfinished work, behind the tasks that have arrived
+    /// meanwhile.
     pub(super) fn on_store_unfinished(&mut self, now: Instant) {
         self.responses.progress = Some(now);
         self.outputs.0.push(Output::Store(StoreTask::Step));
@@ -143,7 +146,8 @@ impl Node {
         for peer in self.responses.by_peer.iter().filter_map(is_closed).collect::<Vec<_>>() {
             self.confirm_sent(peer);
         }
-        // The store awaits no confirmation for responses that it does not charge.
+        // Forget responses for which the store has requested no confirmation, because it does not
+        // count them against a budget.
         self.responses.by_peer.retain(|_, outgoing| outgoing.awaited.is_some());
         self.reads.note_all_running();
         let retry = self.config.timers.retry;

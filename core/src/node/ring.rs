@@ -1,8 +1,8 @@
 //! The hash ring in the node, which maps each key to its owner among the live members.
 //!
 //! Computing a placement takes a few milliseconds, so it is done lazily. If the application watches
-//! the ring ([`Config::watch_ring`]) or tracks a key, that is at the end of a turn. Otherwise it is
-//! at the next lookup.
+//! the ring ([`Config::watch_ring`]) or tracks a key, the placement is recomputed at the end of the
+//! turn. Otherwise it is recomputed at the next lookup.
 //!
 //! [`Config::watch_ring`]: crate::Config::watch_ring
 
@@ -21,7 +21,7 @@ use crate::ring::{Place, RingView, TrackError, TrackId};
 pub enum Awaited {
     /// The key leaves this member, which owns it.
     Leaving,
-    /// Like `Leaving`, and also each change of the next owner in line.
+    /// Like `Leaving`, but also reports each change of the member that would own the key next.
     LeavingOrNext,
     /// The key moves to this member, which does not own it yet.
     Coming,

@@ -1,13 +1,14 @@
 //! Group commit across shards: under load, all leaders on a member create their entries together,
 //! in *rounds*.
 //!
-//! Commands from many clients arrive one or two at a time. An entry for each would cost a socket
-//! write per follower, a response, and a share of three syncs. A round therefore admits a few
-//! commands as they arrive, and later commands wait until its first entry is committed. They then
-//! form the next round, with one entry per group, one write per follower and one WAL batch.
+//! Commands from many clients arrive one or two at a time. A separate entry for each would cost a
+//! socket write and a response per follower, and part of a WAL sync on every replica. A round
+//! therefore admits a few commands as they arrive, and later commands wait until the round's first
+//! entry is committed. They then form the next round, with one entry per group, one socket write
+//! per follower and one WAL batch.
 //!
-//! Followers on the member also wait before they hand committed entries to the store. The store
-//! then works once per round for all groups.
+//! This member's follower replicas also wait for the end of the round before they hand committed
+//! entries to the store. The store then runs once per round for all groups.
 //!
 //! A round delays a command by at most [`WAIT_MAX`]. That bounds the cost that a group without a
 //! majority, or a high network latency, imposes on other commands.
@@ -19,7 +20,7 @@ use super::group_set::GroupSet;
 use crate::ids::{GroupId, LogIndex};
 use crate::time::Instant;
 
-/// The number of commands that fill a round. Fewer concurrent callers never wait for each other.
+/// The number of commands that fill a round. With fewer concurrent callers, no command waits.
 const COMMANDS: usize = 4;
 /// An entry of at least this size never waits for a round.
 const ENTRY_BYTES: usize = 32 << 10;
@@ -28,7 +29,8 @@ const WAIT_MAX: Duration = Duration::from_millis(5);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Rounds {
     running: Option<Round>,
-    /// Set at the start of a turn, so that all commands of one turn are treated alike.
+    /// Whether the running round is full. Computed at the start of a turn, so that all commands of
+    /// one turn are treated alike.
     is_full: bool,
     /// Groups that wait for the next round.
     waiting: GroupSet,
@@ -72,7 +74,7 @@ impl Rounds {
         true
     }
 
-    /// Whether the round is full. The group then waits for its end.
+    /// Whether the round is full. If so, registers `group` to be resumed when the round ends.
     pub(super) fn holds(&mut self, group: GroupId) -> bool {
         if self.is_full {
             self.waiting.insert(group);
@@ -93,7 +95,7 @@ mod tests {
     const FIRST: (GroupId, LogIndex) = (GroupId(1), LogIndex(5));
     const OTHER: (GroupId, LogIndex) = (GroupId(2), LogIndex(9));
 
-    /// A full round, behind which `OTHER` waits.
+    /// Builds a full round, with the group of `OTHER` waiting for its end.
     fn full() -> Rounds {
         let mut rounds = Rounds::default();
         for _ in 0..COMMANDS {

@@ -1,14 +1,16 @@
 //! The number of shards, and how initial members that configure none agree on one.
 //!
-//! A handshake carries the number only inside a hash. An initial member without a configured number
-//! offers [`SHARDS_DEFAULT`]. One of release 0.1.0 offers [`SHARDS_0_1`], which its genesis then
-//! keeps. An initial member with neither a number nor a genesis therefore adapts:
+//! A handshake carries the number only inside a hash, so a peer's number can be tested but not
+//! read. An initial member without a configured number offers [`SHARDS_DEFAULT`]. A member of
+//! release 0.1.0 offers [`SHARDS_0_1`] instead, and a genesis that it has stored keeps that number.
+//! An initial member with neither a configured number nor a genesis therefore adapts:
 //!
 //! 1. It adopts the 0.1.0 default from a peer whose `Hello` or `Welcome` uses it.
-//! 2. A refusal names no number, so the next `Hello` to that peer offers the 0.1.0 default. Only a
-//!    second refusal halts the member.
-//! 3. When it adopts the number, it closes its other connections. The cluster id does not cover the
-//!    number, so initial members may confirm a genesis only over links that agreed on it.
+//! 2. A refusal does not state the peer's number, so the next `Hello` to that peer offers the 0.1.0
+//!    default. Only a second refusal halts the member.
+//! 3. When it adopts the 0.1.0 default, it closes its other connections. The cluster id does not
+//!    depend on the number, so initial members may confirm a genesis only over links whose
+//!    handshake agreed on that number.
 
 use super::Node;
 use crate::bootstrap::discovery::Discovery;
@@ -57,9 +59,10 @@ impl Node {
         if is_second { SHARDS_0_1 } else { self.shards() }
     }
 
-    /// Inspects a handshake before it is validated (rules 1 and 3).
+    /// Adopts the 0.1.0 default if a peer's handshake uses it (rules 1 and 3). Runs before the
+    /// handshake is validated.
     pub(super) fn adopt_shards(&mut self, now: Instant, conn: ConnId, message: &Message) {
-        // A client needs only read permission, so it must not influence the number.
+        // Ignore clients: one with only read permission must not influence the number.
         let theirs = if let Message::Hello(hello) = message
             && !hello.who.member.is_client()
         {

@@ -9,10 +9,10 @@
 //! only loosen the bound. None of this state is durable: after a restart the staleness is unknown
 //! until the leader responds again.
 //!
-//! A local read reports the age of the last confirmed request. If that is old and there is a
-//! leader, the read waits briefly for a newer one. Without a leader it returns immediately. Every
-//! replica also requests a read index periodically, so that an isolated replica can still report a
-//! bound.
+//! A local read reports the age of the last confirmed request as its staleness bound. If that age
+//! exceeds the election timeout and there is a leader, the read waits briefly for a newer
+//! confirmation. Without a leader it returns immediately. Every replica also requests a read index
+//! periodically, so that an isolated replica can still report a bound.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -39,7 +39,8 @@ pub(crate) struct Freshness {
 struct ReadIndexRequest {
     read: ReadId,
     at: Instant,
-    /// The read index from the response, until it has been handed to the store.
+    /// The read index from the response. The request is confirmed once the entries up to that index
+    /// have been handed to the store.
     index: Option<LogIndex>,
 }
 

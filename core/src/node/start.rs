@@ -210,9 +210,9 @@ impl Node {
                 self.introduce(now, founder.address);
             }
         }
-        // The first batch opens a segment and holds this start's counter. The node sends nothing
-        // until it is durable. Its checkpoint describes the recovered WAL. Any newer state in the
-        // store follows in separate WAL records.
+        // The first WAL batch opens a segment and holds this start's counter. The node sends
+        // nothing until that batch is durable. The segment's checkpoint describes the groups as
+        // recovered from the WAL. If the store has newer state, separate WAL records follow for it.
         let mut checkpoint = self.checkpoint();
         checkpoint.groups = self.recovered_groups(&recovered);
         self.log.open_segment(checkpoint);
@@ -278,9 +278,9 @@ fn listed(
     listed.map(|member| (member.id, (member.name.clone(), member.address.clone())))
 }
 
-/// Returns this node's id and the members that it knows at startup. An initial member is identified
-/// by its birth number in the genesis; a member with any other data directory joined later. Initial
-/// members that bootstrapped by discovery have the same kind of id as members that joined.
+/// Returns this node's id and the members that it knows at startup. A member of a fixed `members`
+/// list is numbered by the position of its name in the sorted list. A member that joins, or that
+/// bootstraps by peer discovery, derives its id from `birth`.
 fn initial_identity(
     config: &Config,
     recovered: &Recovered,
@@ -363,8 +363,8 @@ fn check_identity(config: &Config, recovered: &Recovered, me: MemberId) -> Resul
         let problem = format!("the cluster was created with {} shards", genesis.shards);
         return wrong("shards", problem);
     }
-    // After bootstrap the replication factor may have been changed, even while this member was
-    // down.
+    // Compare the replication factor only before bootstrap completes. Afterwards it may have been
+    // changed, even while this member was down.
     if genesis.replication != config.replication && !recovered.founded {
         let problem = format!("the cluster was created with replication {}", genesis.replication);
         return wrong("replication", problem);

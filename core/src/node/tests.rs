@@ -53,7 +53,7 @@ struct Member {
     effects: Vec<crate::request::Effect>,
     /// While set, appended batches are not stored.
     disk_stalls: bool,
-    /// Its wall clock, which stands still.
+    /// The member's wall clock, which advances only if a test sets it.
     wall_ms: u64,
 }
 
@@ -85,7 +85,7 @@ struct Net {
     dials: BTreeMap<String, u64>,
     /// Members that are cut off from all others.
     isolated: BTreeSet<usize>,
-    /// Members that reach only each other.
+    /// The members on the other side of a network split. They reach only each other.
     aside: BTreeSet<usize>,
     /// Members that cannot connect, but whose datagrams are delivered.
     unlinked: BTreeSet<usize>,
@@ -93,11 +93,12 @@ struct Net {
     no_datagrams: bool,
     /// Members that present themselves as an older release.
     old: BTreeSet<usize>,
-    /// The version of those members, if it is not 1.
+    /// The protocol version of the members in `old`. `None` means 1.
     old_version: Option<u16>,
     /// Selects the messages to drop.
     loses: Option<fn(&Message) -> bool>,
-    /// While set, connections confirm nothing as sent. Holds the pending confirmations.
+    /// While this is `Some`, the network withholds `Input::Sent` and collects the pending
+    /// confirmations here.
     unconfirmed: Option<Vec<(usize, ConnId)>>,
     /// Bytes of all responses to reads so far.
     response_bytes: usize,

@@ -63,8 +63,8 @@ impl Node {
         self.resolver.drive(now);
         let (steps, chores) = (self.coordinator.take_steps(), self.resolver.take_steps());
         let is_busy = !steps.is_empty() || !chores.is_empty();
-        // Resolver tasks go first, because they release locks that this node's next transaction
-        // would hit.
+        // Resolver tasks go first, because they release locks that would block this node's next
+        // transaction.
         for resolver::Step { group, command, what } in chores {
             if !(1..=self.shards()).contains(&group.0) {
                 self.peer_fault(None, "a transaction that names a shard which does not exist");

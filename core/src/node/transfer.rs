@@ -11,16 +11,17 @@
 //!
 //! Two kinds of snapshot neither wait nor are charged:
 //!
-//! 1. A snapshot whose Raft log fills half of the memory allowed. If the log is compacted before
-//!    the snapshot arrives, the transfer is wasted, and a budget that is too small for the load
-//!    would repeat it forever.
+//! 1. A snapshot of a group whose Raft log fills half of the memory allowed. If the log is
+//!    compacted past the snapshot before the snapshot arrives, the transfer must start again. With
+//!    a budget that is too small for the load, that would repeat forever.
 //! 2. A snapshot for a voter. Its group may be unable to commit until it has arrived.
 //!
 //! Raft log replication is not rate limited. The entries that a learner needs after its snapshot
 //! are kept ([`Raft::needed_index`](crate::raft::Raft::needed_index)) and sent as fast as it
 //! accepts them. If they waited, the learner could fall behind the compaction point again.
 //!
-//! The store reads one chunk at a time, so a call never waits there behind more than one.
+//! The store reads one chunk at a time, so a call never waits in the store's queue behind more than
+//! one chunk.
 //!
 //! Each sender applies only its own budget, and a receiver requests chunks from each sender as fast
 //! as its store allows. A receiver can have as many senders as there are concurrent membership
@@ -48,8 +49,8 @@ pub(super) struct Transfers {
     waiting: VecDeque<(SnapshotId, GroupId)>,
     /// Chunks to read, at most one per snapshot.
     chunks: BTreeMap<SnapshotId, u64>,
-    /// Set while the store reads a chunk, to whether that chunk is charged. The store always
-    /// responds, even if the snapshot has ended.
+    /// `Some` while the store reads a chunk. The flag is true if that chunk is charged to the
+    /// budget. The store always responds, even if the snapshot has ended.
     reading: Option<bool>,
     budget: Budget,
     /// When a group that this member leads last received a call.
@@ -60,8 +61,8 @@ pub(super) struct Transfers {
 const CALLED: Duration = Duration::from_millis(100);
 /// The rate multiplier for an idle member.
 const IDLE_RATE_FACTOR: usize = 8;
-/// Maximum number of snapshots sent concurrently. The store keeps 16 open, and beyond that they
-/// would evict each other.
+/// Maximum number of snapshots sent concurrently. It is below the store's limit of 16 open
+/// snapshots, beyond which they would evict each other.
 const SENDING_MAX: usize = 8;
 
 impl Transfers {
@@ -134,7 +135,7 @@ impl Transfers {
         }
     }
 
-    /// The store has read a chunk.
+    /// Charges the budget for the chunk that the store has read, unless the chunk is exempt.
     pub(super) fn on_loaded(&mut self, now: Instant, bytes: usize) {
         if self.reading.take() == Some(true) {
             self.spend(now, bytes);
@@ -230,8 +231,8 @@ mod tests {
         assert_eq!(transfers.next_chunk(paid, no_group), Some((SnapshotId(7), GroupId(1), 1)));
     }
 
-    /// The oldest snapshot goes first, unless another one's Raft log is too large. That one never
-    /// waits.
+    /// The oldest snapshot goes first, unless another snapshot's Raft log is too large. Such a
+    /// snapshot never waits and is not charged.
     #[test]
     fn a_snapshot_that_its_log_outruns_does_not_wait() {
         let mut transfers = Transfers::new(1000);

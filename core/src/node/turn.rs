@@ -69,7 +69,8 @@ impl Node {
         } else {
             self.router.expire(now, &mut self.outputs.0);
             if !self.halted {
-                // Their steps wait in the router, and time out at their deadlines.
+                // The node may not send yet. Pass the steps of leases, claims and transactions to
+                // the router anyway, so that they time out at their deadlines.
                 self.on_own_answers(now);
                 while self.drive_topics(now) | self.drive_transactions(now) {}
                 self.drive_leases(now);
@@ -185,8 +186,8 @@ impl Node {
         panic!("the node talks to itself for ever");
     }
 
-    /// Passes this turn's records to the WAL. A full segment is followed by a new one immediately,
-    /// while the replicas' state matches exactly the records written.
+    /// Passes this turn's WAL records to the WAL. If that fills the segment, the next one is opened
+    /// immediately, because its checkpoint must describe exactly the records written so far.
     fn seal(&mut self) {
         for record in self.records.drain(..) {
             self.log.push(record);
@@ -281,7 +282,7 @@ impl Node {
     }
 
     /// Ensures that every known member is dialled. Of two members, the one with the lower id dials
-    /// first. The other dials after a delay, because the first may not know it or its address.
+    /// first. The other also dials, after a delay, in case the first does not know its address.
     ///
     /// A client dials every member in the registry.
     pub(super) fn keep_links(&mut self, now: Instant) {

@@ -1,19 +1,19 @@
 //! The cluster version, which is the entry format that all members understand, and its upgrade.
 //!
-//! 1. The registry's leader makes the decision. When all members that are registered or hold
-//!    replicas are connected and support a greater version, it writes an entry of that version in
-//!    its group.
-//! 2. A member that applies an entry of a version adopts it as the cluster version, and sends it to
-//!    all its peers. From then on every leader writes entries of that version, and members reject
-//!    peers that do not support it. Older clients are still admitted.
+//! 1. The registry's leader decides on the upgrade. It waits until every member that is registered
+//!    or holds replicas is connected and supports a greater version. It then writes an entry of
+//!    that version in the registry's group.
+//! 2. A member that applies an entry of a greater version adopts it as the cluster version, and
+//!    sends it to all its peers. From then on every leader writes entries of that version, and
+//!    members reject peers that do not support it. Older clients are still admitted.
 //! 3. Versions never decrease along a Raft log (`Group::on_lead`), so a restarted member learns the
 //!    version from its own store.
-//! 4. A new cluster starts with the version that its initial members showed in their handshakes,
-//!    so a majority serves every call even if one of them stops right after the bootstrap.
+//! 4. A new cluster starts with the greatest version that all initial members showed in their
+//!    handshakes. It thus needs no upgrade, which one stopped member could block.
 //!
-//! Without a single decision, a dead member could make the first new kind of call fail long after
-//! an upgrade. And if only some members rejected old ones, a shard could lose its majority
-//! unnoticed.
+//! The decision is made once for the whole cluster, for two reasons. If each call checked the
+//! members' versions, one dead member could make a new kind of call fail long after an upgrade. If
+//! only some members rejected older ones, a shard could lose its majority unnoticed.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -69,7 +69,8 @@ impl Node {
         self.versions.next = all.map(|member| self.version_of(member)).min().unwrap_or(1);
     }
 
-    /// Rule 4. This member is about to store the genesis, so no other member has joined yet.
+    /// Adopts the version that all initial members support (rule 4). This member is about to store
+    /// the genesis, so no other member has joined yet.
     pub(super) fn learn_initial_version(&mut self, now: Instant, genesis: &Genesis) {
         let others = genesis.members.iter().filter(|founder| founder.id != self.me);
         let spoken = others.map(|other| {
@@ -118,7 +119,8 @@ impl Node {
         self.route_early(now);
     }
 
-    /// Routes the waiting calls for which the cluster's version and shards are known by now.
+    /// Routes the waiting calls that the cluster version now supports, once the number of shards is
+    /// known.
     pub(super) fn route_early(&mut self, now: Instant) {
         if !self.knows_shards() {
             return;

@@ -146,7 +146,7 @@ impl<'a> View<'a> {
         self.0.persist.compaction.is_running()
     }
 
-    /// The transactions that are open in this member's replicas.
+    /// Counters of the transactions in this member's replicas.
     #[must_use]
     pub fn transactions(&self) -> TransactionCounts {
         let counts = self.0.groups.values().map(|group| group.news.transactions.counts);
@@ -158,7 +158,7 @@ impl<'a> View<'a> {
         })
     }
 
-    /// The procs of the shards that this member leads.
+    /// Counters of the procs (durable consumers) in the shards that this member leads.
     #[must_use]
     pub fn procs(&self) -> ProcCounts {
         let led = self.0.groups.values().filter(|group| group.raft.is_leader());

@@ -43,7 +43,9 @@ impl Node {
         wal.is_wanted |= is_due && !self.config.client;
     }
 
-    /// Step 1. It waits for any sync in progress, because that sync may not cover enough.
+    /// Starts a requested compaction (step 1). If a store sync is in progress, the compaction waits
+    /// for it and then requests its own, because the earlier sync may miss recently applied
+    /// entries.
     pub(super) fn begin_wal_compaction(&mut self) {
         let wal = &mut self.persist.compaction;
         wal.left_bytes = wal.left_bytes.min(self.log.bytes());
@@ -54,7 +56,8 @@ impl Node {
         }
     }
 
-    /// After step 2.
+    /// Notes which WAL batch completes the compaction, after the Raft logs have been compacted
+    /// (step 2).
     pub(super) fn on_wal_compacted(&mut self) {
         let wal = &mut self.persist.compaction;
         if core::mem::take(&mut wal.is_syncing) {
@@ -64,7 +67,7 @@ impl Node {
         }
     }
 
-    /// After step 3.
+    /// Ends the compaction if its last WAL batch is durable (step 3).
     pub(super) fn end_wal_compaction(&mut self) {
         let wal = &mut self.persist.compaction;
         if wal.ends_at.take_if(|at| *at <= self.log.stored()).is_some() {

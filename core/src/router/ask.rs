@@ -22,11 +22,12 @@ pub(super) struct Ask {
     pub(super) what: What,
     pub(super) turn: usize,
     pub(super) target: Option<MemberId>,
-    /// The next target that the last one suggested: the leader, or itself.
+    /// The member to try next, as suggested by the last target. That target suggests the leader, or
+    /// itself if the query is pending there.
     pub(super) hint: Option<MemberId>,
     pub(super) begun: Instant,
     pub(super) due: Instant,
-    /// How often a replica has answered a watch with `Compacted`.
+    /// The number of `Compacted` responses that a watch has received.
     pub(super) compacted: usize,
 }
 
@@ -149,7 +150,8 @@ impl Router {
             What::Query { group, query, linearizable } => {
                 let hint = ask.hint.take();
                 if hint.is_some_and(|leader| !reach.is_connected(leader)) {
-                    // The replica that gave the hint still holds the query.
+                    // The suggested member is not connected. Keep waiting, because the replica that
+                    // suggested it still holds the query.
                     ask.due = now + wait;
                     self.ask_due.insert((ask.due, id));
                     return;
@@ -301,7 +303,7 @@ impl Router {
     }
 
     /// Handles the response to a local read. `age` is the staleness bound when the response was
-    /// sent, and the whole time since the query began is added to it.
+    /// sent. The transit time is unknown, so the reply adds the whole time since the query began.
     pub(crate) fn on_local_answer(
         &mut self,
         now: Instant,

@@ -1,11 +1,12 @@
 //! Paces large writes.
 //!
-//! Each route has about [`ROUTE_BYTES`] in flight. More would only wait in the shard's Raft log,
-//! ahead of lease renewals, or be refused by the leader and sent again.
+//! Each route has at most about [`ROUTE_BYTES`] in flight. Further bytes would only wait in the
+//! shard's Raft log, where they delay lease renewals, or be refused by the leader and sent again.
 //!
-//! A connection drops large writes beyond 80 MiB, and they must then be repeated. Up to its default
-//! value, `calls_bytes` itself bounds the bytes in flight. With a higher value, further writes wait
-//! in their route's queue until earlier ones complete.
+//! A connection drops large writes once 80 MiB are queued, and they must then be resent. With
+//! `limits.calls_bytes` at or below its default of 64 MiB, that cannot happen. With a higher value,
+//! all routes also share a limit on the bytes in flight, and further writes wait in their route's
+//! queue.
 
 use super::Router;
 use super::route::Lane;
@@ -23,21 +24,24 @@ impl Router {
         if lane.never_waits { room.max(STEP_BYTES) } else { room }
     }
 
-    /// The room that the other routes leave, if `calls_bytes` is above the default.
+    /// The bytes that remain of the limit that all routes share. The limit applies only if
+    /// `limits.calls_bytes` is above its default.
     fn shared_room(&self, lane: Lane) -> usize {
         if self.calls_bytes_max <= UNPACED_BYTES || self.calls_bytes <= SHARED_BYTES {
             return usize::MAX;
         }
         let writes = self.routes.values().flat_map(|route| route.window.values());
         let in_flight: usize = writes.map(|write| write.command.len()).sum();
-        // Busy routes leave half of the room to those with nothing in flight.
+        // Routes with writes in flight may use only half of the limit. The other half is reserved
+        // for idle routes.
         let is_busy = self.routes.get(&lane).is_some_and(|route| !route.window.is_empty());
         let most = if is_busy { SHARED_BYTES } else { 2 * SHARED_BYTES };
         most.saturating_sub(in_flight)
     }
 }
 
-/// Larger than the default maximum value size, so that two such values can be in flight together.
+/// The bytes in flight at which a route sends no further command. This exceeds the default maximum
+/// value size, so that two such values can be in flight together.
 const ROUTE_BYTES: usize = 9 << 20;
 const UNPACED_BYTES: usize = 64 << 20;
 const SHARED_BYTES: usize = 16 << 20;

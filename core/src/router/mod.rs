@@ -7,11 +7,13 @@
 //! a response. Three rules make this correct:
 //!
 //! 1. A number is never reused, except that a [`Command::Skip`] takes the number of a call that
-//!    timed out. Only the one of the two that comes first in the Raft log is applied.
-//! 2. A retry never opens a session. When the group has expired a session, every unanswered command
-//!    sent in it has an unknown outcome. Only unsent commands move to a new session.
-//! 3. `first` never passes an unanswered number, so that the group keeps every reply that may still
-//!    be requested.
+//!    timed out. The shard applies either the original command or the skip, whichever comes first
+//!    in the Raft log.
+//! 2. A command that has been sent is never retried in another session. When the group has expired
+//!    a session, every unanswered command sent in it has an unknown outcome. Only unsent commands
+//!    move to a new session.
+//! 3. Each proposal carries `first`, the session's lowest unanswered number. The group keeps the
+//!    replies from that number on, because they may still be requested.
 //!
 //! | file | what it is |
 //! |---|---|
@@ -219,7 +221,7 @@ impl Router {
         }
     }
 
-    /// When `drive` must next be called. Assumes that `flush` has just called it.
+    /// When `drive` must next be called. Valid only after `Node::flush` has called `drive`.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let call = self.expires();
         let ask = self.ask_due.first().map(|&(at, _)| at);

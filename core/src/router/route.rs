@@ -61,7 +61,7 @@ pub(super) struct Route {
     pub(super) pause_until: Instant,
     /// When the unanswered commands are resent.
     pub(super) retry_at: Instant,
-    /// When commands were last sent while none was unanswered.
+    /// When the route last began to wait for responses, after having none outstanding.
     awaited_since: Instant,
     /// When the group last answered.
     pub(super) used: Instant,
@@ -87,7 +87,7 @@ pub(super) struct Write {
 
 /// Approximate bytes of commands per message. A longer command gets its own message.
 const PROPOSE_BYTES: usize = 1 << 20;
-/// Commands of at least this size postpone the retry, by `LARGE_TIME` for each multiple of it.
+/// Each multiple of this size in a large command postpones the retry by `LARGE_TIME`.
 const LARGE_BYTES: usize = 256 << 10;
 const LARGE_TIME: Duration = Duration::from_millis(32);
 
@@ -291,8 +291,9 @@ impl Router {
 
     /// Backs off because the leader has no room for proposals.
     pub(crate) fn on_busy(&mut self, now: Instant, from: MemberId, group: GroupId) {
-        // Retry the lane of steps first. Otherwise a write that waits for a lock could repeatedly
-        // take the leader's remaining room from the step that releases the lock.
+        // Retry the `never_waits` lane first. Otherwise a write that waits for a lock could
+        // repeatedly fill the leader's proposal buffer and keep out the step that releases the
+        // lock.
         let mut pause = PAUSE;
         for route in self.routes_to_change(group).rev() {
             if route.target == Some(from) && route.awaits() {
@@ -430,7 +431,8 @@ fn reply_of(outcome: Outcome) -> Result<Reply, Failure> {
         Outcome::Transaction(outcome) => Ok(Reply::Step(outcome)),
         Outcome::Topic(outcome) => Ok(Reply::Topic(outcome)),
         Outcome::Placed { wall_ms, ids } => Ok(Reply::Placed { wall_ms, ids }),
-        // No skip is sent while the caller waits, so the shard itself has skipped the command.
+        // The router sends no skip while the caller still waits, so the shard has skipped the
+        // command because a key stayed locked.
         Outcome::Skipped => Err(Failure::Locked),
     }
 }

@@ -1,10 +1,11 @@
 //! The leases that this node holds or waits for: permits, locks, leadership, and the leases of its
 //! ephemeral keys.
 //!
-//! An acquire that finds nothing free takes a place in the replicated queue, and the shard responds
-//! immediately. This state machine then waits for the grant with a query. It renews queue places
-//! and leases with one command per group, and computes locally how long each lease is guaranteed.
-//! Crashes and lost messages are handled as follows:
+//! The shard stores one *row* for each holder or waiter. An acquire that finds no free permit takes
+//! a place in the replicated queue, and the shard responds immediately. This state machine then
+//! waits for the grant with a query. It renews queue places and leases with one command per group,
+//! and computes locally how long each lease is guaranteed. Crashes and lost messages are handled as
+//! follows:
 //!
 //! 1. A lease is counted from the time at which its last confirmed command was sent, never from the
 //!    response ([`countable`]). This node therefore stops using the lease before the shard grants
@@ -53,7 +54,8 @@ pub(crate) struct Leases {
     undoing: BTreeMap<u64, (GroupId, SemaphoreCommand<Bytes>)>,
     /// The call that waits for `undoing` to be empty, and its deadline.
     releasing: Option<(RequestId, Instant)>,
-    /// Releases whose caller's deadline is earlier than that of their command.
+    /// Release calls whose deadline is less than `RELEASE_MIN` away, by deadline. The call then
+    /// times out, but its command is still retried.
     hurried: BTreeSet<(Instant, RequestId)>,
     /// The leases that pending transactions release.
     transacted: BTreeSet<(RequestId, u64)>,
@@ -110,7 +112,7 @@ struct Lease {
     acquire_request: AcquireRequest,
     /// The call that waits for the lease.
     request: Option<RequestId>,
-    /// The call by which it can be cancelled, also after the reply.
+    /// The id of the acquire call, by which the lease can be cancelled even after the reply.
     origin: Option<RequestId>,
     /// Whether an earlier command of this call may have created a row.
     may_have_row: bool,
@@ -118,8 +120,8 @@ struct Lease {
     until: Instant,
     /// The deadline for the shard's response.
     deadline: Instant,
-    /// When the last confirmed or pending command was sent. `at` is the shard time at which it was
-    /// applied.
+    /// When the last confirmed or pending command was sent. `at` is the shard time at which the
+    /// last confirmed command was applied.
     sent: Instant,
     at: u64,
     stage: Stage,
@@ -183,7 +185,8 @@ impl Leases {
     ) -> u64 {
         let id = self.next;
         self.next += 1;
-        // A generated name that is passed in again belongs to two calls.
+        // If another call already uses this generated holder name, a release by name is not a safe
+        // undo.
         if acquire_request.undo == Undo::Release
             && !self.generated.insert(acquire_request.holder.clone())
         {
@@ -268,7 +271,8 @@ impl Leases {
         };
         let command = Command::Semaphore(SemaphoreCommand::Release { name, holder, token });
         let mut what = CallPurpose::Release(request);
-        // A release that timed out early would leave the waiters blocked until the lease expires.
+        // Retry the command for at least `RELEASE_MIN`. A release that timed out early would leave
+        // the waiters blocked until the lease expires.
         if deadline < now + RELEASE_MIN {
             self.hurried.insert((deadline, request));
             what = CallPurpose::HurriedRelease(deadline, request);
@@ -282,7 +286,8 @@ impl Leases {
             Lease { acquire_request: AcquireRequest { undo: Undo::LeaveQueue, .. }, .. } => {
                 self.end(id, taken)
             }
-            // The release may time out, and the acquire must leave nothing even then.
+            // Undo the pending acquire as well, so that it leaves no row even if the release times
+            // out.
             Lease { .. } => self.abort(now, id, taken),
         }
     }
@@ -376,14 +381,16 @@ impl Leases {
                 self.keep_from(group, self.all[&id].sent + PLACE / 3);
                 self.await_turn(now, id);
             }
-            // A transaction is releasing the holder's previous lease.
+            // `Taken` before the wait is over means that a transaction is releasing the holder's
+            // previous lease. Retry shortly.
             Ok(Reply::Semaphore(SemaphoreOutcome::Taken)) if now + KEEP_MIN < lease.until => {
                 self.look_at(id, Some(now + KEEP_MIN));
             }
             Err(Failure::Deadline | Failure::OutcomeUnknown) if lease.may_have_row => {
                 self.abort(now, id, Err(Failure::Deadline));
             }
-            // A transaction that has locked the row of an earlier attempt may still abort.
+            // Undo the row that an earlier attempt may have created. A transaction may have locked
+            // that row to release it, but can still abort.
             Ok(_) if lease.may_have_row && lease.acquire_request.undo != Undo::LeaveQueue => {
                 self.abort(now, id, result);
             }
@@ -593,7 +600,8 @@ impl Leases {
         let keeping = self.keeping.get_mut(&group).expect("its time has come");
         keeping.under_way = Some((now, tokens.clone()));
         let command = Command::Semaphore(SemaphoreCommand::Keep { tokens });
-        // A late renewal has little value, because the next one counts from a later time.
+        // Time out after one renewal interval, because a newer renewal then extends the leases
+        // further than this one would.
         let deadline = now + every.max(KEEP_MIN);
         self.steps.push(Step::Write { group, command, deadline, what: CallPurpose::Keep(group) });
     }
@@ -745,6 +753,6 @@ const CHECKED: usize = 64;
 const LIFE: u64 = PLACE.as_secs() * 1_000_000_000;
 /// The minimum interval between retries of a renewal.
 const KEEP_MIN: Duration = Duration::from_millis(50);
-/// An automatically renewed lease is reported as lost a tenth of its duration before it expires,
-/// but at most this much earlier.
+/// The maximum safety margin. An automatically renewed lease is reported as lost a tenth of its
+/// duration before it expires, but by no more than this margin.
 const MARGIN_MAX: Duration = Duration::from_secs(1);

@@ -7,8 +7,9 @@
 //! 2. It repeats the call, which times out. The node releases the row.
 //! 3. Another holder gets the permit while the first still relies on it.
 //!
-//! The same happens if the failed call comes first and its release arrives late. [`Undo`] lists
-//! what is safe instead. An undo follows its acquire in the same session, so it cannot overtake it.
+//! The same happens if the failed call comes first and its release arrives late. [`Undo`] lists the
+//! safe alternatives. An undo is sent in the same session as its acquire, so it cannot overtake the
+//! acquire.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -26,18 +27,19 @@ use crate::time::{Instant, nanos};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Undo {
     /// The shard records this random id of the call, and removes a row once all its calls are
-    /// withdrawn. Needs format 6.
+    /// withdrawn. Needs cluster version 6.
     Withdraw(u64),
     /// The holder's name belongs to this call alone, so a release by name is safe.
     Release,
-    /// An acquire that does not wait can remove a queue place. A grant cannot be removed, so the
-    /// caller gets an unknown outcome.
+    /// The fallback: a second acquire that does not wait removes the queue place. A grant cannot be
+    /// removed this way, so the caller gets an unknown outcome.
     LeaveQueue,
 }
 
 impl Undo {
-    /// The undo for a cluster below format 6. The runtime and both packages generate the names of
-    /// the holders that they renew: the node's name, a slash, and random hexadecimal digits.
+    /// Chooses the undo for a cluster below version 6. `Release` is safe for a generated holder
+    /// name, which the runtime and the Node.js and Python packages use for leases that they renew.
+    /// Such a name is the node's name, a slash, and random hexadecimal digits.
     pub(crate) fn without_call_ids(node: &str, holder: &[u8], keep: bool) -> Self {
         let random = holder.strip_prefix(node.as_bytes()).and_then(|rest| rest.strip_prefix(b"/"));
         let digits = random.and_then(|random| random.get(..8));
@@ -80,7 +82,7 @@ impl Leases {
         self.ask(now, id, deadline);
     }
 
-    /// Ends a call without a lease, and undoes what it may have done in the shard.
+    /// Ends an acquire without a lease, and removes any row that it may have created in the shard.
     pub(super) fn abort(&mut self, now: Instant, id: u64, result: Result<Reply, Failure>) {
         let lease = &self.all[&id];
         let is_unknown = lease.acquire_request.undo == Undo::LeaveQueue
@@ -132,7 +134,8 @@ impl Leases {
             let Lease { group, acquire_request, stage, .. } = &self.all[&id];
             let closed = Failure::Closed { maybe: acquire_request.undo == Undo::LeaveQueue };
             match *stage {
-                // A holder that renews by itself may continue in another process.
+                // Keep a lease that the application renews itself, because its holder may continue
+                // in another process.
                 Stage::Held(..) if !acquire_request.keep => {}
                 Stage::Held(token, _) => {
                     let (name, holder) =
@@ -172,7 +175,8 @@ fn undo_command(lease: &Lease) -> Option<SemaphoreCommand<Bytes>> {
     }
 }
 
-/// Leaving a queue is not repeated: a place that is not renewed expires within seconds.
+/// Whether an undo is retried after a timeout. Leaving a queue is not, because a place that is not
+/// renewed expires within seconds.
 fn is_repeatable(command: &SemaphoreCommand<Bytes>) -> bool {
     !matches!(command, SemaphoreCommand::Acquire(_))
 }

@@ -1,14 +1,15 @@
 //! The caller's side of procs (durable consumers): polls for topic records, waits for them, and
-//! claims them. `docs/internals/topics.md` describes the protocol.
+//! claims them. A poll returns an *offer*, which is the proc's next unclaimed records.
+//! `docs/internals/topics.md` describes the protocol.
 //!
-//! None of this state is durable. If this node dies, its claims time out.
+//! None of this state is durable. If this node dies, its claims time out. Invariants:
 //!
 //! 1. A call claims only records that it has already fetched, and has at most one claim in flight.
 //! 2. A claim that reaches no caller is released.
 //! 3. A call returns no records only if each proc had none to offer at some point during the call.
 //! 4. The node has one waiting query per idle proc, regardless of the number of calls.
 //! 5. Except for the release of a claim, no step outlives its call by more than `STEP_TIME`.
-//! 6. A call never skips a disabled proc that the node has not reported.
+//! 6. A call skips a disabled proc only after the node has reported it with `Event::ProcDisabled`.
 
 mod options;
 
@@ -82,7 +83,8 @@ pub(crate) enum CallPurpose {
     Watch(ProcKey),
     /// Creates a proc, stores its options, or dead-letters a record. The call then polls again.
     Repair(Place),
-    /// Claims an offer. `is_fresh` is set if the offer was requested during the call.
+    /// Claims an offer. `is_fresh` is set if this call's own poll returned the offer, rather than a
+    /// waiting query that may predate the call.
     Claim {
         place: Place,
         proc: ProcKey,
@@ -112,7 +114,7 @@ struct Claiming {
     missed: BTreeMap<usize, ClaimId>,
     /// The reply to the caller if the claim in flight succeeds.
     taking: Option<Box<Claimed>>,
-    /// How long that claim may block the call from trying its other procs.
+    /// The timeout of that claim, during which the call tries no other proc.
     patience: Duration,
     due: Option<Instant>,
 }
@@ -134,7 +136,8 @@ impl Consumer {
         given: Vec<GivenOptions>,
     ) {
         let given = self.given_of(&wish.procs, given);
-        // Procs that were recently empty, or may be unreachable, go last.
+        // Serve the least recently served proc first. Procs that were recently empty, or may be
+        // unreachable, go last.
         wish.procs.sort_by_cached_key(|source| {
             let proc = key(source);
             (
@@ -198,7 +201,8 @@ impl Consumer {
         match what {
             CallPurpose::Look(place, proc) => {
                 self.on_heard(&proc);
-                // The waiting query should have reported this offer, so it may have been lost.
+                // If the poll found an offer, a waiting query for this proc should have returned it
+                // too. Treat that query as lost.
                 let is_overtaken = matches!(&result,
                     Ok(Reply::TopicAnswer(answer)) if matches!(**answer, TopicAnswer::Offer(_)));
                 self.on_looked(now, place, result);
@@ -408,12 +412,14 @@ impl Consumer {
             return self.look_again(now, place);
         };
         let Offer { id, mut logs, reclaims, timeout, dead_letter } = offer;
-        // Unless the proc was recreated, another caller took the missed claim.
+        // Unless the proc was recreated, another caller took the missed offer, so the proc had
+        // nothing to offer at that moment (invariant 3).
         if call.missed.remove(&place.1).is_some_and(|missed| missed.proc == id.proc) {
             call.unseen.remove(&place.1);
         }
         let proc = key(&call.wish.procs[place.1]);
-        // The holder relies on its own timeout, even if another node has stored a different one.
+        // Use the timeout that this call specified, even if another node has stored a different
+        // one, because the caller relies on it.
         let given = call.given.get(&proc).and_then(|given| given.options.reclaim_timeout);
         let timeout = given.unwrap_or(timeout);
         if let Some(topic) = dead_letter {
@@ -511,7 +517,7 @@ fn offer_in(reply: Reply) -> Option<Offer> {
     Some(offer).filter(|offer| !offer.logs.is_empty())
 }
 
-/// Whether the answer to `TopicQuery::Next` shows that the proc is active or gone.
+/// Whether the response to `TopicQuery::Next` shows that the proc is active or no longer exists.
 fn ends_disabling(result: &Result<Reply, Failure>) -> bool {
     let Ok(Reply::TopicAnswer(answer)) = result else {
         return refusal_in(result) == Some(TopicError::NoProc);
@@ -525,7 +531,9 @@ pub(super) fn refusal_in(result: &Result<Reply, Failure>) -> Option<TopicError> 
 
 /// How long an unresponsive proc delays a call's poll of the next proc.
 const LOOK_PATIENCE: Duration = Duration::from_millis(50);
-/// How long a first claim without a response delays a call's other procs.
+/// The initial timeout of a claim in a call with several procs. The call then tries its other
+/// procs.
 const CLAIM_PATIENCE: Duration = Duration::from_secs(2);
-/// Maximum number of procs in each table that outlives the calls.
+/// Maximum number of procs in each of `served`, `disabled` and `applied`. A full collection is
+/// cleared.
 const REMEMBERED_MAX: usize = 65_536;

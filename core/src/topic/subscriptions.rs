@@ -61,6 +61,6 @@ impl Subscriptions {
     }
 }
 
-/// Equal to the time for which the router retries a renewal, so that one is always in flight during
-/// an outage.
+/// The renewal interval. It equals the time for which the router retries a renewal, so that a
+/// renewal is always in flight during an outage.
 const RENEW_EVERY: Duration = Duration::from_nanos(SUBSCRIPTION_LEASE / 6);

@@ -1,9 +1,10 @@
-//! The two-phase-commit coordinator, which runs on the caller's node. It prepares the participants,
-//! requests the decision, and retries after a lock conflict. `docs/internals/transactions.md`
+//! The two-phase-commit coordinator, which runs on the caller's node. It prepares all participants
+//! but one, and then sends `Decide` to the remaining one, the *deciding shard*, whose Raft log
+//! records the outcome. After a lock conflict it retries. `docs/internals/transactions.md`
 //! describes the protocol.
 //!
-//! No coordinator state is durable. If this node dies, the prepared participants inquire about the
-//! outcome themselves.
+//! No coordinator state is durable. If this node dies, the prepared participants ask the deciding
+//! shard for the outcome. Invariants:
 //!
 //! 1. `Decide` is sent once per attempt, and only when all other participants are prepared.
 //! 2. The coordinator aborts an attempt only if its `Decide` was never sent, or was refused.
@@ -68,7 +69,7 @@ pub(crate) enum CallPurpose {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Running {
     deadline: Instant,
-    /// The participants. The last one decides, and the others are sorted by shard.
+    /// The participants. The last one is the deciding shard, and the others are sorted by shard.
     parts: Vec<Part>,
     stage: Stage,
     /// When the current attempt began.
@@ -77,8 +78,8 @@ struct Running {
     locked: u32,
     slow: u32,
     due: Option<Instant>,
-    /// The timestamp of all topic records of the current attempt, from the clock of the first shard
-    /// that placed any.
+    /// The timestamp of all topic records of the current attempt, from the wall clock of the first
+    /// shard that assigned record ids.
     ms: Option<u64>,
 }
 
@@ -118,7 +119,8 @@ struct Contact {
     heard: Option<(SessionId, Instant)>,
     /// Whether the shard has failed to respond to a step.
     is_silent: bool,
-    /// When the pending probe was sent. `waiting` holds the transactions that wait for it.
+    /// When the pending probe was sent. A probe is an empty command that tests whether the shard
+    /// responds. `waiting` holds the transactions that wait for it.
     probed: Option<Instant>,
     waiting: BTreeSet<RequestId>,
 }
@@ -200,7 +202,7 @@ impl Coordinator {
                 }
             }
             CallPurpose::Decide(request) => self.on_decided(now, request, result),
-            // If the abort was lost, the participant inquires.
+            // No retry is needed: if the abort was lost, the participant asks the deciding shard.
             CallPurpose::Abort => {}
         }
     }
@@ -288,8 +290,8 @@ impl Coordinator {
             }
             awaits_time |= needs_time;
             is_prepared &= part.progress == Progress::Prepared;
-            // After a lock conflict, prepare the shards in order, so that one of two competing
-            // transactions gets all its locks.
+            // After a lock conflict, prepare the shards one at a time in shard order, so that one
+            // of two competing transactions gets all its locks.
             if !is_prepared && running.locked > 0 {
                 break;
             }
@@ -422,7 +424,7 @@ impl Coordinator {
         }
     }
 
-    /// Aborts and retries an attempt that timed out or lost a session.
+    /// Aborts and retries an attempt that timed out, or that a shard reported as aborted.
     fn on_slow(&mut self, now: Instant, request: RequestId) {
         let running = self.all.get_mut(&request).expect("it is under way");
         running.slow += 1;
@@ -439,8 +441,8 @@ impl Coordinator {
         let running = &self.all[&request];
         let longest = PAUSE_MIN * (1 << running.locked.min(DOUBLINGS_MAX));
         let next = now + self.rng.duration(PAUSE_MIN, longest);
-        // An attempt that the deadline interrupts could turn a definite failure into an unknown
-        // outcome.
+        // Fail now if the next attempt may not finish in time. An attempt that the deadline
+        // interrupts could turn a definite failure into an unknown outcome.
         if next + (now.since(running.begun) * 2).min(LATELY) >= running.deadline {
             return self.end(request, Err(Failure::Locked));
         }
@@ -495,8 +497,8 @@ impl Running {
         if ids.is_empty() { Reply::Committed } else { Reply::Appended(ids.into_values().collect()) }
     }
 
-    /// The timeout of the current attempt. It is longer if the transaction is large, prepares in
-    /// order, or has timed out before.
+    /// The timeout of the current attempt. It is longer if the transaction is large, prepares its
+    /// shards one at a time, or has timed out before.
     fn patience(&self) -> Duration {
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
         let bytes: usize = self.parts.iter().flat_map(|part| &part.ops).map(Op::weight).sum();
@@ -510,8 +512,8 @@ impl Running {
 }
 
 impl Part {
-    /// The participant's priority for deciding. The one with the highest priority decides, and is
-    /// therefore never prepared.
+    /// The participant's priority for becoming the deciding shard, which is never prepared. The
+    /// operations that suffer most from being prepared rank highest.
     fn need_to_decide(&self) -> (bool, bool, bool) {
         let has = |is_it: fn(&Op<Bytes>) -> bool| self.ops.iter().any(is_it);
         (
@@ -519,7 +521,8 @@ impl Part {
             has(|op| matches!(op, Op::Release { .. })),
             // Prepared records block all other commits to their topic.
             has(Op::is_append),
-            // A proc protects records from removal only once it has been created.
+            // A proc (durable consumer) whose creation is only prepared does not yet protect
+            // records from removal.
             has(|op| matches!(op, Op::Topic { op: TopicOp::Proc { .. }, .. })),
         )
     }
@@ -567,6 +570,7 @@ const LATELY: Duration = Duration::from_millis(200);
 const SESSION_KNOWN: Duration = Duration::from_secs(20);
 /// How long the router retries a step that no caller waits for.
 pub(crate) const STEP_TIME: Duration = Duration::from_secs(10);
-/// The minimum backoff after a lock conflict. The maximum doubles with each attempt, up to 128 ms.
+/// The minimum backoff after a lock conflict. The backoff is random, and its upper bound doubles
+/// with each attempt, up to 128 ms.
 const PAUSE_MIN: Duration = Duration::from_micros(500);
 const DOUBLINGS_MAX: u32 = 8;

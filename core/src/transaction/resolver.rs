@@ -1,9 +1,13 @@
-//! The resolver, which runs the transaction tasks ([`Chore`]s) that this member's replicas request.
+//! The resolver, which completes transactions on behalf of this member's replicas. It runs the
+//! tasks ([`Chore`]s) that they request: delivering a commit to the other participants, asking the
+//! deciding shard for an outcome, and reserving a partition for a scan that locks have starved.
 //!
 //! No resolver state is durable. A failed step is dropped, and its shard requests the task again.
+//! Invariants:
 //!
 //! 1. A participant is resolved only by an outcome that the deciding shard has applied.
-//! 2. A decision is forgotten only after each of its shards has applied the `Resolve`.
+//! 2. The deciding shard forgets a decision only after every other participant has applied the
+//!    `Resolve`.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -22,7 +26,8 @@ use crate::time::Instant;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Resolver {
     deliveries: BTreeMap<TxnId, Delivery>,
-    /// The participants whose outcome is being looked up, by shard and transaction.
+    /// The prepared participants for which an `Inquire` or its `Resolve` is in flight, by shard and
+    /// transaction.
     inquiries: BTreeSet<(GroupId, TxnId)>,
     /// The shards with a pending reservation request.
     reserving: BTreeSet<GroupId>,

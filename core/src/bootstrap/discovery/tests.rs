@@ -19,7 +19,8 @@ fn founder(birth: u64) -> Founder {
     Founder { id, name: format!("m{birth}"), address: format!("a{birth}"), birth }
 }
 
-/// A member that has found the member at each of its `join` addresses.
+/// Builds the discovery state of a member that has already found a member at each of its `join`
+/// addresses.
 fn discovery(birth: u64, founders: usize, join: &[u64]) -> Discovery {
     let addresses: Vec<String> = join.iter().map(|birth| format!("a{birth}")).collect();
     let mut made =
@@ -36,13 +37,13 @@ fn connect(one: &mut Discovery, birth: u64) -> MemberId {
     id
 }
 
-/// The state message of a member with these seeds.
+/// Builds the state message of a member whose seeds have the births in `told`.
 fn report(birth: u64, told: &[u64], holds: Option<ClusterId>) -> Gather {
     let told = told.iter().map(|&birth| founder(birth).id).collect();
     Gather { address: founder(birth).address, told, is_complete: true, holds, ..Gather::default() }
 }
 
-/// The proposer in a set of two, after it has proposed.
+/// Builds the proposer of a two-member cluster, with its proposal already durable.
 fn proposer() -> (Discovery, Genesis) {
     let mut one = discovery(1, 2, &[2]);
     let two = connect(&mut one, 2);
@@ -209,7 +210,8 @@ struct Durable {
     founded: bool,
 }
 
-/// Members that randomly tick, exchange messages, crash, and lose their links and disks.
+/// A model in which members randomly tick, exchange messages, crash, and lose their links and
+/// disks.
 struct Model {
     rng: Rng,
     expect: usize,
@@ -265,8 +267,9 @@ impl Model {
         self.restart(place);
     }
 
-    /// Empties a data directory, which makes it a new member. Skips a member whose decision others
-    /// await.
+    /// Empties a member's data directory, which makes it a new member. Does nothing if the protocol
+    /// does not tolerate the loss: the member has an undecided proposal, or a closed set would
+    /// forget the cluster.
     fn wipe(&mut self, place: usize) {
         let id = self.members[place].own.id;
         let waits = |member: &Member| {
@@ -380,7 +383,8 @@ impl Model {
         assert_eq!(genesis.members.len(), self.expect);
         for founder in &genesis.members {
             let found = self.members.iter().find(|member| member.own == *founder);
-            // A member that lost its disk held the genesis, and never released it.
+            // A member that is not found has lost its disk. It held the genesis before that, and
+            // never released it.
             let held = found.map(|member| &member.durable.held);
             assert!(held.is_none_or(|held| held.as_ref() == Some(genesis)), "{founder:?}");
         }
@@ -395,7 +399,7 @@ impl Model {
         }
     }
 
-    /// The oldest write becomes durable.
+    /// Makes a member's oldest pending write durable. Returns false if there is none.
     fn write(&mut self, place: usize) -> bool {
         let Some(write) = self.members[place].writes.pop_front() else { return false };
         if let Durable { held: Some(genesis), founded: true } = &write {
@@ -406,7 +410,8 @@ impl Model {
         true
     }
 
-    /// Whether every closed set would still include a member that knows the cluster, if it exists.
+    /// Whether, without this member, every closed set still includes a member that knows the
+    /// cluster. True if no cluster exists yet.
     fn is_remembered_without(&self, place: usize) -> bool {
         let knows = |at: usize| at != place && self.members[at].durable.founded;
         let remembers = |at: usize| {
@@ -441,7 +446,8 @@ impl Model {
         }
     }
 
-    /// Without faults, all members belong to one cluster within a bounded time.
+    /// Runs without faults, and asserts that all members belong to one cluster within a bounded
+    /// time.
     #[track_caller]
     fn settle(&mut self) {
         let count = self.members.len();
@@ -486,7 +492,7 @@ fn there_is_one_cluster_whatever_happens() {
             2 => (3, alloc::vec![alloc::vec![0]; 6]),
             // Each member's seed is the next member.
             3 => (4, alloc::vec![alloc::vec![1], alloc::vec![2], alloc::vec![3], alloc::vec![0]]),
-            // Five members that expect three, all with the same two seeds.
+            // There are five members, each of which expects three and has the same two seeds.
             _ => (3, alloc::vec![alloc::vec![0, 1]; 5]),
         };
         let mut model = Model::start(seed, expect, joins);

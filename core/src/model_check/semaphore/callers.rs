@@ -22,11 +22,11 @@ use crate::time::Instant;
 pub(super) struct Callers {
     pub(super) all: Vec<Caller>,
     leases: Leases,
-    /// The calls that callers are yet to make.
+    /// The scheduled calls, each with its time and the index of its caller.
     agenda: BTreeSet<(Instant, usize, Call)>,
-    /// Their pending calls, with the deadlines.
+    /// The pending calls, each with its deadline and the index of its caller.
     calls: BTreeMap<RequestId, (Instant, usize, Call)>,
-    /// Unanswered calls of `leases` to the router.
+    /// The unanswered calls that `leases` has made to the router.
     asked: BTreeMap<RequestId, CallPurpose>,
     has_failed_release: bool,
 }
@@ -132,7 +132,8 @@ impl Callers {
         }
     }
 
-    /// A counter would distinguish states by calls that completed long ago.
+    /// Assigns an id to a call, reusing the ids of completed calls. A counter would make otherwise
+    /// equal states differ.
     fn own_call(&mut self, what: CallPurpose) -> RequestId {
         let last = self.asked.keys().next_back();
         let request = last.map_or(RequestId::internal(0), |last| last.next());

@@ -22,21 +22,22 @@ use crate::shard::semaphore::command::Want;
 use callers::Callers;
 use oracle::{EXPIRY, HAND_OVER, LOSS, Rows, TWO_HOLDERS, TWO_WAITERS, VAIN_GRANT};
 
-/// Both hold a lock beyond its first renewal.
+/// Two callers take an exclusive lock in turn, and each holds it beyond its first renewal.
 #[test]
 fn exclusive() {
     let kept = |holder| Plan { hold: Some(ms(400)), ..plan(holder) };
     explore([&[kept("a")], &[kept("b")]], &CRASHES, &[HAND_OVER]);
 }
 
-/// One lease expires, and its holder releases it too late. The other is renewed automatically.
+/// One holder does not renew its lease, and releases it after it has expired. The other holder's
+/// lease is renewed automatically.
 #[test]
 fn unkept() {
     let unkept = Plan { keep: false, lease: ms(700), hold: Some(ms(800)), ..plan("a") };
     explore([&[unkept], &[plan("b")]], &CRASHES, &[HAND_OVER, EXPIRY]);
 }
 
-/// A leader renews by itself, once, and never resigns.
+/// The winner of an election renews its lease once by an explicit call, and never resigns.
 #[test]
 fn renewed() {
     let lead = |holder| Plan { want: Want::Lead, ..plan(holder) };
@@ -52,7 +53,7 @@ fn impatient() {
     explore([&[permit("a")], &[impatient]], &CRASHES, &[HAND_OVER, VAIN_GRANT]);
 }
 
-/// A second reader comes while a writer waits or holds.
+/// A second reader arrives while a writer waits for the lock or holds it.
 #[test]
 fn shared() {
     let reader = |holder, start| Plan { want: Want::Shared, start, ..plan(holder) };
@@ -85,7 +86,7 @@ fn a_clock_beyond_the_bound_is_noticed() {
     search(&[start], &Rows::default());
 }
 
-/// Searches a configuration, which must reach the `expected` situations.
+/// Searches a configuration, and asserts that the search reaches the `expected` coverage points.
 fn explore(plans: [&[Plan]; 2], faults: &Faults, expected: &[&str]) {
     let programs = plans.map(Callers::new);
     let run = |clocks: &[[u64; 3]], budget| {
@@ -120,7 +121,7 @@ fn explore(plans: [&[Plan]; 2], faults: &Faults, expected: &[&str]) {
 /// The faults of a configuration.
 struct Faults {
     crashes: &'static [Crash],
-    /// The budget of each test run.
+    /// The fault budget when `RING_SEARCH` is not set.
     quick: Budget,
     /// The budgets with delays, for `RING_SEARCH=all`.
     delayed: &'static [Budget],
@@ -135,20 +136,22 @@ const fn budget(crashes: u8, messages: u8, delays: u8) -> Budget {
 struct Plan {
     holder: &'static str,
     want: Want,
-    /// When it acquires.
+    /// When the caller starts its acquire.
     start: Duration,
     wait: Duration,
-    /// The time for each call, beyond `wait`.
+    /// The timeout of each call. An acquire has `wait` in addition.
     timeout: Duration,
     lease: Duration,
     keep: bool,
-    /// The time from the grant to its own renewal, and the lease that it then asks for.
+    /// The time from the grant to the caller's explicit renewal, and the lease duration that the
+    /// renewal requests.
     renew: Option<(Duration, Duration)>,
-    /// The time from the grant to its release.
+    /// The time from the grant to the release. `None` means that the caller never releases.
     hold: Option<Duration>,
 }
 
-/// A caller with a long wait that briefly holds an automatically renewed lock.
+/// The default plan: wait a long time for an exclusive lock, hold it briefly with automatic
+/// renewal, and release it.
 fn plan(holder: &'static str) -> Plan {
     Plan {
         holder,
@@ -190,8 +193,9 @@ const PAUSES: Faults = Faults {
     quick: budget(1, 0, 0),
     delayed: &[],
 };
-/// The bounds of drift, in percent.
+/// The slowest and the fastest clock rate that leases allow for, in percent.
 const SLOW: u64 = 99;
 const FAST: u64 = 101;
-/// The rates of two clients and the group. The first setting is the worst for a holder.
+/// The combinations of clock rates for the two clients and the group. The first is the worst case
+/// for a holder.
 const CLOCKS: [[u64; 3]; 3] = [[SLOW, SLOW, FAST], [SLOW, FAST, FAST], [FAST, SLOW, SLOW]];

@@ -12,7 +12,7 @@ use crate::model_check::{Oracle, Situations};
 use crate::shard::command::Query;
 use crate::shard::semaphore::command::{Holder, SemaphoreQuery, Want};
 
-/// The shard's rows before the last event.
+/// The holders and waiters that the shard had before the last event.
 #[derive(Clone, Default, Hash)]
 pub(super) struct Rows {
     held: Vec<Token>,
@@ -66,8 +66,8 @@ impl Rows {
     }
 }
 
-/// Checks that the callers that rely on a lease, each by its own clock, are mutually compatible and
-/// have rows.
+/// Checks the callers whose lease is still valid by their own clock: they must not exceed the
+/// permits, and the shard must list each of them as a holder.
 fn check_holders(cluster: &Cluster<Callers>, holders: &[Holder], situations: &mut Situations) {
     let mut counting = Vec::new();
     for host in &cluster.clients {
@@ -92,7 +92,8 @@ fn check_holders(cluster: &Cluster<Callers>, holders: &[Holder], situations: &mu
     situations.extend((counting.len() > 1).then_some(TWO_HOLDERS));
 }
 
-/// A caller that has left is a holder only while its release is unanswered.
+/// Checks that the shard lists a caller that has released or timed out as a holder only while its
+/// release is unconfirmed.
 fn check_leavers(cluster: &Cluster<Callers>, holders: &[Holder], situations: &mut Situations) {
     for callers in cluster.clients.iter().map(|host| &host.actor.program) {
         for caller in &callers.all {

@@ -1,4 +1,5 @@
-//! A script of calls over the real `Consumer` and `Coordinator`, joined as in `node/topic.rs`.
+//! A scripted caller on top of the real `Consumer` and `Coordinator`, which are connected as in
+//! `node/topic.rs`.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -20,18 +21,19 @@ use crate::time::Instant;
 use crate::topic::consumer::{self, Consumer};
 use crate::transaction::coordinator::{self, Coordinator};
 
-/// One line of a script. Each begins when the one before has ended.
+/// One step of a script. Each step begins when the previous one has ended.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) enum Act {
-    /// Claims one record of `in`, with this wait. Without a claim the script ends.
+    /// Claims one record of topic `in`, waiting at most this long. If there is none, the script
+    /// ends.
     Claim(Duration),
-    /// Acks the claim, and commits the caller's name to `out`.
+    /// Acks the claim and appends the caller's name to topic `out`, in one transaction.
     Ack,
     Sleep(Duration),
-    /// Commits this body to both topics, or to `in` alone.
+    /// Appends this body to both topics in one transaction. `Plain` appends it to `in` alone.
     Both(&'static str),
     Plain(&'static str),
-    /// Creates or destroys the proc of this topic.
+    /// Creates the proc on this topic. `Destroy` removes it.
     Create(&'static str),
     Destroy(&'static str),
 }
@@ -40,9 +42,9 @@ pub(super) enum Act {
 pub(super) struct Caller {
     pub(super) name: &'static str,
     pub(super) script: &'static [Act],
-    /// The replies to the completed lines.
+    /// The replies to the completed steps.
     pub(super) replies: Vec<Reply>,
-    /// When the next line begins.
+    /// When the next step begins.
     wakes: Option<Instant>,
     consumer: Consumer,
     coordinator: Coordinator,
@@ -83,7 +85,7 @@ impl Caller {
         })
     }
 
-    /// Whether it has sent its ack.
+    /// Whether the caller has sent its ack, or has finished its script.
     pub(super) fn is_acking(&self) -> bool {
         self.wakes.is_none() && matches!(self.script.get(self.replies.len()), Some(Act::Ack) | None)
     }
@@ -188,7 +190,7 @@ impl Program for Caller {
         is_busy
     }
 
-    /// Attempts are retried only at whole seconds, as in the search of transactions.
+    /// Rounds retries of transactions up to whole seconds, which limits the number of states.
     fn deadline(&self) -> Option<Instant> {
         let again = self.coordinator.deadline().map(|at| Instant(at.0.next_multiple_of(SECOND)));
         [again, self.consumer.deadline(), self.wakes].into_iter().flatten().min()

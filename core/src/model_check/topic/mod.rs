@@ -1,7 +1,7 @@
 //! Two clients use topics and a proc in two groups. Each test is one configuration.
 //!
-//! Topic `in` lives in the first group. Topic `out` and the name of proc `p` live in the second.
-//! `RING_SEARCH=all` widens the bounds to those of `sim/EXPLORED.md`.
+//! Topic `in` is stored in the first group. Topic `out` and the name of proc `p` are stored in the
+//! second. `RING_SEARCH=all` widens the bounds to those of `sim/EXPLORED.md`.
 
 mod caller;
 mod oracle;
@@ -23,15 +23,16 @@ use crate::shard::topic::id::Offset;
 use crate::shard::transaction::command::{Op, TransactionCommand};
 use crate::topic::consumer::ops_of;
 
-/// Both clients claim the only record, and ack it with an output in the other group. One does not
-/// wait.
+/// Both clients try to claim the only record, and to ack it together with an output record in the
+/// other group. Only one of them waits for a record.
 #[test]
 fn two_consumers() {
     let scripts: Scripts = [&[Act::Claim(PATIENT), Act::Ack], &[Act::Claim(ZERO), Act::Ack]];
     explore(&with_log(), scripts, &[PINNED, SECOND_CLAIM, FENCED, NOTHING]);
 }
 
-/// The first holder acks at the moment of its timeout, while the second takes over.
+/// The first client acks just as its claim times out, while the second waits to claim the same
+/// record.
 #[test]
 fn late_ack() {
     let late = &[Act::Claim(ZERO), Act::Sleep(TIMEOUT), Act::Ack];
@@ -39,7 +40,8 @@ fn late_ack() {
     explore(&with_log(), [late, second], &[PINNED, SECOND_CLAIM, FENCED]);
 }
 
-/// One commits to both topics and then to `in` alone, perhaps before its first commit is resolved.
+/// One client appends to both topics and then to `in` alone, possibly before its first commit is
+/// resolved. The other client appends to both topics.
 #[test]
 fn two_committers() {
     explore(&[], [&[Act::Both("a"), Act::Plain("b")], &[Act::Both("c")]], &[UNRESOLVED, BETWEEN]);
@@ -60,7 +62,7 @@ fn one_name_for_two_topics() {
 
 type Scripts = [&'static [Act]; 2];
 
-/// Searches a configuration that begins after these operations.
+/// Applies the operations in `before`, and then searches the configuration.
 fn explore(before: &[Op<Bytes>], scripts: Scripts, expected: &[&str]) {
     let callers = [0, 1].map(|who| Caller::new(who, scripts[who]));
     let budget = |crashes, messages| Budget { crashes, messages, delays: 0 };
@@ -103,7 +105,7 @@ fn append(topic: &'static str, body: Bytes) -> Op<Bytes> {
     Op::Topic { topic: topic.into(), op: TopicOp::Append { ms: None, bodies: Vec::from([body]) } }
 }
 
-/// The group of a topic or a name.
+/// The group that stores a topic or a proc's name.
 fn home(name: &[u8]) -> GroupId {
     GroupId(if name == IN.as_bytes() { 1 } else { 2 })
 }
@@ -115,7 +117,8 @@ const ZERO: Duration = Duration::ZERO;
 /// When the scripts begin. All sessions are open by then, and no probe is due yet.
 const START: Duration = Duration::from_millis(200);
 const MOMENT: Duration = Duration::from_millis(100);
-/// Shorter than the router's retry, so one lost message outlasts a claim.
+/// The claim timeout. It is shorter than the router's retry interval, so one lost message lets a
+/// claim expire.
 const TIMEOUT: Duration = Duration::from_millis(400);
 /// A wait that outlasts every fault.
 const PATIENT: Duration = Duration::from_secs(14);

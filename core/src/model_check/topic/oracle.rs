@@ -22,7 +22,8 @@ pub(super) struct Rules {
     is_destroyed: bool,
 }
 
-/// A group's state of its topic, and whether a query for it would wait for a lock.
+/// The state of one group's topic, proc and proc name, and whether a query for each would wait for
+/// a lock.
 #[derive(Clone, Hash)]
 struct Shown {
     /// The hash of the group.
@@ -58,7 +59,7 @@ impl Oracle<Caller> for Rules {
 }
 
 impl Rules {
-    /// Reads a group if it has changed.
+    /// Returns a group's state, which is read again only if the group has changed.
     fn look(&mut self, cluster: &Cluster<Caller>, place: usize) -> Hashed<Shown> {
         let (group, topic) = (&cluster.groups[place].actor, [IN, OUT][place]);
         let before = self.shown[place].as_ref();
@@ -158,7 +159,8 @@ impl Shown {
     }
 }
 
-/// The bodies `a` and `c` go to both topics, and `b` to one.
+/// Checks that the two-topic commits, with bodies `a` and `c`, are atomic and have the same order
+/// in both topics. Body `b` goes to `in` alone.
 fn check_records(input: &Shown, output: &Shown, situations: &mut Situations) {
     let [here, there] = [input, output].map(|shown| ["a", "c"].map(|body| shown.id_of(body)));
     let is_whole = here.map(|id| id.is_some()) == there.map(|id| id.is_some());

@@ -12,13 +12,14 @@ use crate::wire::message::{Identity, Refusal};
 pub(crate) struct Admission<'a> {
     /// This node's identity.
     pub(crate) me: &'a Identity,
-    /// The known members by id, each with its name and, once agreed, its birth.
+    /// The known members by id, each with its name and, once agreed, its birth (the random id of
+    /// its data directory).
     pub(crate) members: &'a BTreeMap<MemberId, (String, Option<u64>)>,
     /// The start in which each member was last admitted.
     pub(crate) boots: &'a BTreeMap<MemberId, Boot>,
     /// The members that are no longer registered.
     pub(crate) former: &'a BTreeSet<MemberId>,
-    /// The version of the cluster's entries.
+    /// The cluster's version of the Raft entry format.
     pub(crate) version: u16,
     /// A proposed genesis that this node holds. Its members may already have created the cluster.
     pub(crate) held: Option<&'a Genesis>,
@@ -66,13 +67,14 @@ impl Admission<'_> {
             return Err(Refusal::Agreement);
         }
         let Some((name, birth)) = self.members.get(&peer.member) else {
-            // Refuse a former member on a copy of its data directory, which lacks its later writes.
-            // The same applies to the acknowledgements of a member of the held genesis.
+            // Refuse a former member that runs on an old copy of its data directory, which lacks
+            // its later writes. Refuse a member of the held genesis likewise, because it may have
+            // forgotten that it accepted the genesis.
             if self.former.contains(&peer.member) || self.is_held(peer.member) {
                 self.check_start(peer)?;
             }
-            // An unregistered member may connect once the cluster exists. A joining member trusts
-            // any member that it finds.
+            // Admit an unregistered member once the cluster exists. If this node is itself a
+            // joining member, it admits any member.
             let may_join = joins(peer.member) && self.me.cluster.is_some();
             return match may_join || joins(self.me.member) {
                 true if is_full => Err(Refusal::Full),
@@ -80,7 +82,8 @@ impl Admission<'_> {
                 false => Err(Refusal::Stranger),
             };
         };
-        // A member whose name was taken over is still admitted, because its replicas may be needed.
+        // `is_called` also admits a member whose name has passed to a replacement, because its
+        // replicas may still be needed.
         if !is_called(name, &peer.name) {
             return Err(Refusal::Stranger);
         }

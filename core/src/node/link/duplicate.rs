@@ -3,9 +3,9 @@
 //!
 //! A cloned machine, or a copy of a data directory that runs beside the original, presents itself
 //! as the member's next start. If it were admitted, it would replace the original with older state.
-//! A process that dies closes its connections, so a real restart finds no rival. After a power
-//! failure the old connection is silent. It is pinged once and closed an election timeout later,
-//! and the new start is admitted at its next dial.
+//! A process that dies closes its connections, so a real restart finds no existing link. After a
+//! power failure the old connection stays open but silent. This node pings it once and closes it an
+//! election timeout later, and then admits the new start at its next dial.
 //!
 //! Only the pong to that ping proves liveness. Any other message may come from a dead start,
 //! delayed for seconds by the network.

@@ -6,10 +6,10 @@
 //! the peer's start counter is durable on this member. Otherwise, after a crash, this member could
 //! admit a peer whose disk was rolled back.
 //!
-//! Each registered member is a *target*, which is dialled at its registered address while it is
-//! registered. A configured address is a *seed*. A seed is dialled while it may lead to a
-//! disconnected member for which the registry has no better address. A member that answers at one
-//! address never displaces the target of another member.
+//! Each registered member is a *target*, which is dialled at its registered address. A configured
+//! address is a *seed*. A seed is dialled only while it may lead to a disconnected member for which
+//! the registry has no working address. If one member answers at another member's address, the node
+//! keeps dialling that address for the expected member.
 
 mod admission;
 mod duplicate;
@@ -59,8 +59,8 @@ struct Conn {
     stage: Stage,
     /// When the last message arrived.
     heard: Instant,
-    /// Set when another start of the peer caused a liveness ping: its time, and the number of pings
-    /// sent up to and including it.
+    /// The pending liveness check, if another start of the peer has connected: the time of the
+    /// ping, and the value of `pings` that includes it.
     asked: Option<(Instant, u64)>,
     /// The number of pings sent. `pongs` counts the responses, which arrive in order.
     pings: u64,
@@ -101,7 +101,7 @@ struct Target {
     found: Option<MemberId>,
     state: TargetState,
     backoff: Duration,
-    /// The earliest time at which a lost link is again redialled without backoff.
+    /// The earliest time at which a lost link may be redialled immediately, without backoff.
     next_quick_dial: Instant,
     /// The number of consecutive dials that failed to connect.
     failures: u32,
@@ -109,7 +109,7 @@ struct Target {
     fruitless: u32,
     /// Whether the target's link was lost and has not been redialled since.
     was_lost: bool,
-    /// The process that listens there has refused this node with [`Refusal::Agreement`].
+    /// Whether the process at the address has refused this node with [`Refusal::Agreement`].
     has_disagreed: bool,
 }
 
@@ -133,8 +133,8 @@ impl Target {
     }
 }
 
-/// After this number of consecutive dials without a link, a member is also dialled at the seeds
-/// where it was found before.
+/// After this number of consecutive dials of its registered address without a link, a member is
+/// also dialled at the seeds where it was found before.
 const FRUITLESS: u32 = 3;
 
 /// A link is closed after this number of idle periods without a message.
@@ -229,8 +229,8 @@ impl Links {
         self.next_target += 1;
     }
 
-    /// Whether a dial would reach no new member. A second connection would only replace the one in
-    /// use.
+    /// Whether a dial is unnecessary because it would reach no new member. A second connection to a
+    /// member would only replace the one in use.
     fn is_needless(&self, number: u64, target: &Target) -> bool {
         let is_up = |peer: Option<MemberId>| peer.is_some_and(|peer| self.up.contains_key(&peer));
         if is_up(target.member) || is_up(target.found) {
@@ -580,9 +580,9 @@ impl Links {
     /// Makes a connection the link to a peer, unless a preferred one exists. Returns the connection
     /// to close, which is either the previous link or this one.
     ///
-    /// Of two connections between the same starts, the one that the lower id dialled is kept. If
-    /// each side kept its newer connection, the two could choose differently and close both,
-    /// repeatedly.
+    /// If two members dial each other, both keep the connection that the member with the lower id
+    /// dialled. If each side kept its newer connection, the two could choose differently and close
+    /// both, repeatedly.
     pub(crate) fn set_up(&mut self, me: MemberId, conn: ConnId, peer: MemberId) -> Option<ConnId> {
         let dialled = |conn: &Conn| if conn.target.is_some() { me } else { peer };
         let before = self.up.get(&peer).and_then(|before| self.conns.get(before));
@@ -629,7 +629,7 @@ impl Links {
         if peer.is_client() {
             self.clients -= 1;
         }
-        // A newer connection of the same peer stays.
+        // The link is lost only if no newer connection of the peer has replaced this one.
         if self.up.get(&peer) == Some(&conn) {
             self.up.remove(&peer);
             for target in self.targets.values_mut() {
@@ -640,7 +640,8 @@ impl Links {
                     continue;
                 }
                 target.was_lost = true;
-                // The side that dialled redials, even if the lost connection came from a seed.
+                // If this node dialled the lost connection, even through a seed, it redials the
+                // peer's targets after at most their backoff.
                 if state.target.is_some()
                     && let TargetState::Idle { dial_at } = &mut target.state
                 {

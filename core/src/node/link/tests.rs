@@ -1,4 +1,4 @@
-//! The choice of addresses to dial.
+//! Tests of which addresses a node dials.
 
 use super::*;
 use crate::ids::ClusterId;
@@ -39,7 +39,8 @@ fn dialled(links: &mut Links, now: Instant) -> Vec<String> {
     connects(links, now).into_iter().map(|(_, address)| address).collect()
 }
 
-/// Answers a dial as this member and brings the link up. Returns the connection that it replaced.
+/// Completes a dial as if member `who` had answered, and brings the link up. Returns the surplus
+/// connection, if there is one.
 fn answered(
     links: &mut Links,
     now: Instant,
@@ -65,7 +66,8 @@ fn dial_itself(links: &mut Links, now: Instant, conn: ConnId) {
     links.drop_conn(now, conn);
 }
 
-/// This node's own address is still dialled while it is registered for another member.
+/// A seed that leads to this node itself is dropped. The same address is still dialled while it is
+/// registered for another member.
 #[test]
 fn the_own_address_may_later_belong_to_another_member() {
     let mut links = Links::new(Timers::default(), 8, 8);
@@ -184,8 +186,8 @@ fn a_member_is_dialled_at_its_registered_address_then_at_its_seed() {
     assert_eq!(addresses, ["a", "seed"]);
 }
 
-/// One name resolves to several members. The member found there does not stop any of them from
-/// being dialled.
+/// One host name resolves to several members. Finding one member at that name does not stop any
+/// member from being dialled at its registered address.
 #[test]
 fn a_name_shared_by_several_members_displaces_none() {
     let mut links = Links::new(Timers::default(), 8, 8);
@@ -226,8 +228,8 @@ fn an_unknown_address_does_not_replace_a_known_one() {
     assert_eq!(dialled(&mut links, now), [""; 0], "it is being dialled there");
 }
 
-/// A member with its own address answers at another member's address. It is not dialled again,
-/// despite new tables, until it moves or disconnects.
+/// Member `here` also answers at the registered address of member `gone`. That address is not
+/// dialled again, even after new registry tables, until `here` moves or disconnects.
 #[test]
 fn a_member_at_another_members_address_is_not_redialled() {
     for moves in [false, true] {
@@ -273,7 +275,8 @@ fn a_dial_under_way_does_not_outlive_its_address() {
     assert!(matches!(out[..], [Output::Disconnect { conn: ConnId(1) }]), "{out:?}");
 }
 
-/// A member is removed while its link seems up, and another member takes its address.
+/// A member's link still seems up when another member takes its address. The address is dialled
+/// once the first member is removed.
 #[test]
 fn a_reused_address_is_dialled_once_its_old_member_is_removed() {
     let mut links = Links::new(Timers::default(), 8, 8);
@@ -289,8 +292,9 @@ fn a_reused_address_is_dialled_once_its_old_member_is_removed() {
     assert_eq!(dialled(&mut links, now), ["a"]);
 }
 
-/// Two seeds lead to a member that has moved. The stale one, which the registry still lists, does
-/// not block the other, even if it accepts connections and stays silent.
+/// Two seeds led to a member that has since moved. The stale seed, which is also the member's
+/// registered address, does not prevent dials of the other, even if it accepts connections and
+/// stays silent.
 #[test]
 fn a_dead_seed_does_not_block_another() {
     for answers in [false, true] {

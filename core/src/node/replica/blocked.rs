@@ -1,8 +1,8 @@
 //! Sessions whose next write is blocked by a transaction's lock.
 //!
-//! The outcome of such a write is a gap at its own sequence number, and a router immediately
-//! resends the commands after a gap. The leader therefore withholds that response until a retry can
-//! succeed.
+//! The shard reports such a write as `ItemOutcome::Gap` at the write's own sequence number. A
+//! router that receives a gap immediately resends all commands from that number on. To avoid a busy
+//! loop, the leader withholds the response until a lock is released or `HOLD` has passed.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -51,7 +51,8 @@ impl Blocked {
         is_gap
     }
 
-    /// Responds to the writes that have timed out, or to all if a lock was `freed`.
+    /// Sends the withheld responses that have reached their time limit. If `freed` is set, a lock
+    /// was released, and all of them are sent.
     pub(crate) fn let_go(
         &mut self,
         now: Instant,

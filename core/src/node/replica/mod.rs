@@ -27,20 +27,22 @@ use crate::wire::message::{GroupStatus, Message};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Group {
     pub(crate) raft: Raft,
-    /// The last WAL batch with a record of this replica. Its acknowledgements wait for that batch.
+    /// The last WAL batch that contains a WAL record of this replica. The replica's
+    /// acknowledgements wait until that batch is durable.
     pub(crate) last_record: LogSeq,
     /// The last index that the store has applied.
     pub(crate) applied: LogIndex,
     /// The number of outstanding apply tasks.
     pub(crate) applying: usize,
-    /// The version of the entries that it writes as leader. It is at least that of every entry in
-    /// its Raft log.
+    /// The format version of the entries that this replica writes as leader. It is at least that of
+    /// every entry in the Raft log.
     version: u8,
-    /// The store's latest report.
+    /// The store's report from the last apply task, such as the next expiry time and the
+    /// transaction counts.
     pub(crate) news: News,
-    /// Greatest shard time in the store.
+    /// The greatest shard time among the applied entries.
     pub(crate) stamp: u64,
-    /// Hash over the applied history, as the store says.
+    /// The hash of the applied history, as last reported by the store.
     pub(crate) digest: u64,
     /// The last index that the store holds durably.
     pub(crate) persisted: LogIndex,
@@ -73,7 +75,7 @@ struct Trail {
     /// The commit index at `since`.
     newer: LogIndex,
     since: Instant,
-    /// The previous sample, taken at least one span earlier.
+    /// The previous sample, taken at least one sampling interval before `since`.
     older: Option<LogIndex>,
 }
 
@@ -138,7 +140,8 @@ impl Group {
         }
     }
 
-    /// Samples the commit index on a leader, for `has_caught_up`. Runs on each tick.
+    /// Samples the commit index on a leader at intervals of `span`, for `has_caught_up`. Runs on
+    /// each tick.
     pub(crate) fn note_commit(&mut self, now: Instant, span: Duration) {
         if !self.raft.is_leader() {
             self.trail = None;
@@ -155,11 +158,13 @@ impl Group {
         }
     }
 
-    /// Whether this replica leads and `replica` has caught up. That is the case if it has all
-    /// committed entries. It also suffices to have the current membership entry and all entries
-    /// committed one to two spans ago ([`note_commit`](Self::note_commit)), because under steady
-    /// load every follower is a round trip behind. A follower that is one span behind recovers in
-    /// about one span. The rounds in Ongaro's dissertation, section 4.2.1, measure the same.
+    /// Whether this replica leads and `replica` has caught up.
+    ///
+    /// Under steady load every follower is a round trip behind, so `replica` need not have all
+    /// committed entries. It must have the current membership entry, and the entries that were
+    /// committed one to two sampling intervals ago ([`note_commit`](Self::note_commit)). A follower
+    /// that is one interval behind needs about one more to catch up. The catch-up rounds in section
+    /// 4.2.1 of Ongaro's dissertation use the same criterion.
     pub(crate) fn has_caught_up(&self, replica: ReplicaId) -> bool {
         let older = self.trail.filter(|trail| trail.term == self.raft.term());
         let older = older.and_then(|trail| trail.older);
@@ -227,7 +232,7 @@ impl Group {
         !self.staged.is_empty() || !self.proposed.is_empty()
     }
 
-    /// Notes that the Raft log continues from a state with entries of this version.
+    /// Raises the version of future entries to that of an installed snapshot.
     pub(crate) fn note_version(&mut self, version: u8) {
         self.version = self.version.max(version);
     }
@@ -237,8 +242,9 @@ impl Group {
     /// in one batch. `version` is the cluster version.
     ///
     /// A lease or a key expires with the first entry after its expiry time. A new leader's clock
-    /// continues from the last entry, so entries are also written during long leases. A leader
-    /// change then extends the remaining time by at most a tenth, or by 1 s.
+    /// continues from the last entry, so the time since that entry is lost in a leader change. The
+    /// leader therefore also writes entries during a long lease, which limits the loss to a tenth
+    /// of the remaining time or 1 s, whichever is greater.
     pub(crate) fn wants_tick(&self, now: Instant, version: u8) -> bool {
         if !self.raft.is_leader() || self.is_busy() {
             return false;
@@ -259,7 +265,7 @@ impl Group {
             && self.proposed.iter().all(|proposed| !proposed.waiters.is_empty())
     }
 
-    /// Writes an entry without commands, of at least this version.
+    /// Writes an entry without commands, with a format version of at least `version`.
     pub(crate) fn tick(&mut self, now: Instant, version: u8, fx: &mut Effects) {
         self.version = self.version.max(version);
         let payload: Payload<Bytes> =
@@ -351,8 +357,9 @@ impl Group {
         members
     }
 
-    /// Whether there are committed entries to apply that no local call waits for. A Raft log of
-    /// `bytes_max` must not wait, because a lagging follower with such a log accepts no entries.
+    /// Whether this follower may delay applying its committed entries, because no read waits for
+    /// them. It must not delay once its Raft log has reached `bytes_max`, because a lagging
+    /// follower with a log of that size accepts no more entries.
     pub(crate) fn may_apply_later(&self, bytes_max: usize) -> bool {
         !self.raft.is_leader()
             && self.raft.handed() < self.raft.commit()

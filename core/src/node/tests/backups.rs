@@ -27,7 +27,7 @@ impl Backup {
         Self { at, taker, asked: BTreeMap::new(), file: Vec::new() }
     }
 
-    /// One turn of all nodes. Time passes only when nothing else happens.
+    /// Runs one turn of the backup and of all nodes. Time advances only if the nodes are idle.
     fn turn(&mut self, cluster: &mut Cluster) {
         let (now, member) = (cluster.now, &mut cluster.members[self.at]);
         for (request, result) in member.replies.extract_if(.., |id, _| self.asked.contains_key(id))
@@ -78,7 +78,7 @@ fn pins_shard_4(message: &Message) -> bool {
 }
 
 impl Cluster {
-    /// A step in shard 1.
+    /// Runs one step of a backup in shard 1, and returns its outcome.
     fn backup_step(&mut self, id: u64, step: BackupStep) -> TransactionOutcome {
         let action = Action::Backup { shard: GroupId(1), id, action: BackupAction::Step(step) };
         let request = self.submit(CALLER, "", action);
@@ -95,7 +95,8 @@ impl Cluster {
     }
 }
 
-/// The last shard is pinned half a second after the others.
+/// A backup contains all of a concurrent transaction or none of it, even though dropped messages
+/// delay the last shard's snapshot by half a second.
 #[test]
 fn a_transaction_that_begins_at_any_turn_is_in_the_backup_whole_or_not_at_all() {
     let mut seen = BTreeSet::new();

@@ -40,7 +40,7 @@ fn three_members_bootstrap_one_cluster_and_any_serves_calls() {
     assert_eq!(again, Reply::Compared { swapped: false, revision: Revision(2) });
 }
 
-/// Leaderships go to the members that the placement prefers.
+/// Each group is eventually led by the member that the placement prefers.
 #[test]
 fn leaderships_spread() {
     let mut cluster = Cluster::start(3);
@@ -97,7 +97,7 @@ fn a_timeout_reports_whether_the_write_was_sent() {
 }
 
 /// A member on an empty data directory is refused by the peers that know it, and halts, whichever
-/// side dialled. Covers mutation R21.
+/// side dialled. This test detects mutation R21 in `sim/planted`.
 #[test]
 fn a_wiped_member_halts() {
     for i in 0..3 {
@@ -156,7 +156,8 @@ fn unobserved_restarts_do_not_hide_a_rollback() {
     }
 }
 
-/// A start counts once it is durable on the peer, whichever connection introduced it.
+/// A link to a restarted peer comes up only once the peer's new start is durable, even if an
+/// earlier connection recorded that start.
 #[test]
 fn a_second_connection_waits_for_the_start_too() {
     let mut cluster = Cluster::start(3);
@@ -216,7 +217,7 @@ fn strangers_are_refused_with_the_reason() {
             Hello { version_min: 7, version_max: 9, ..hello(good.clone()) },
             Refusal::Version { min: 6, max: 6 },
         ),
-        // It would not understand what the others write.
+        // A member that supports only version 5 could not decode the entries that the others write.
         (Hello { version_max: 5, ..hello(good.clone()) }, Refusal::Version { min: 6, max: 6 }),
         (
             with(&|who| who.cluster_name = "other".to_string()),
@@ -294,7 +295,8 @@ fn a_flood_of_large_values_is_sent_in_parts() {
     }
 }
 
-/// Two values that are each allowed, but together exceed a message, are refused immediately.
+/// A compare-and-set is refused immediately if its two values are each allowed but together exceed
+/// a message.
 #[test]
 fn a_comparison_of_large_values_is_refused() {
     let mut cluster = Cluster::start(1);
@@ -349,7 +351,7 @@ fn a_response_to_an_earlier_run_is_ignored() {
     assert_eq!(value, "value of y");
 }
 
-/// Only a peer that a member dialled or knows can halt it with a refusal.
+/// A refusal on an inbound connection without a handshake does not halt a member.
 #[test]
 fn a_refusal_from_an_unknown_peer_does_not_halt() {
     use crate::wire::message::Refusal;
@@ -426,8 +428,8 @@ fn a_silent_link_is_broken_off() {
     cluster.call(0, put("k", "v")).unwrap();
 }
 
-/// A configuration that fits no message or registry table is refused at startup, with the field's
-/// name.
+/// A configuration whose limits, names or addresses would not fit in a message or the registry
+/// table is refused, with the field's name.
 #[test]
 fn configurations_that_cannot_be_used_are_refused() {
     let check = |change: &dyn Fn(&mut Config)| {

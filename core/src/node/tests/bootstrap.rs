@@ -77,7 +77,7 @@ impl Cluster {
 }
 
 impl Cluster {
-    /// Runs one turn of every member, and wakes all after `time`.
+    /// Runs one turn of every member, then advances the clock by `time` and wakes all members.
     fn step(&mut self, time: Duration) {
         self.turn();
         self.now.instant = self.now.instant + time;
@@ -203,7 +203,7 @@ fn a_member_passes_on_the_genesis_only_once_it_is_durable() {
     let mut cluster = expecting(3, &[0, 1, 2]);
     cluster.run(SECOND * 5);
     let joiner = cluster.join("m3");
-    // It dials when its birth is durable.
+    // The joining member starts dialling once its first WAL batch is durable.
     cluster.until(|cluster| cluster.net.dials.contains_key("nobody"));
     cluster.until(|cluster| cluster.members[joiner].appended.is_empty());
     cluster.members[joiner].disk_stalls = true;
@@ -220,7 +220,8 @@ fn a_member_passes_on_the_genesis_only_once_it_is_durable() {
     }
 }
 
-/// Later members join the cluster, including one that lost its disk and a whole second set.
+/// Later members join the existing cluster, even if they are numerous enough to bootstrap their
+/// own. So does a member that lost its disk.
 #[test]
 fn later_members_join() {
     let mut cluster = expecting(2, &[0, 1, 2]);
@@ -268,7 +269,8 @@ fn a_crash_at_any_moment_only_delays_bootstrap() {
     }
 }
 
-/// Initial members restart with the same identity, even without `expect`.
+/// An initial member keeps its id after a restart, even without `join` addresses. A restart with a
+/// `members` list is refused.
 #[test]
 fn initial_members_restart() {
     let mut cluster = expecting(3, &[0, 1, 2]);
@@ -288,8 +290,8 @@ fn initial_members_restart() {
     assert!(matches!(&refused, StartError::Config(e) if e.field == "members"), "{refused}");
 }
 
-/// Two members with different bootstrap settings halt with the reason. A member that only joins
-/// waits.
+/// If two members expect different numbers of initial members, at least one halts. A member that
+/// only joins keeps waiting.
 #[test]
 fn all_must_expect_the_same() {
     let mut cluster = expecting(3, &[0, 1, 2]);
@@ -328,7 +330,8 @@ fn expectations_that_cannot_be_met_are_refused() {
     }
 }
 
-/// Invalid discovery messages are dropped, and irrelevant ones get no response.
+/// Discovery messages with invalid addresses are dropped, and the number of addresses learned from
+/// peers is limited.
 #[test]
 fn introductions_are_bounded() {
     let mut cluster = expecting(2, &[0, 1]);

@@ -27,7 +27,7 @@ impl Cluster {
     }
 }
 
-/// A machine is cloned. The connected, responsive original stays, and only the copy is affected.
+/// A machine is cloned. The original keeps its links, and the copy is refused and halts.
 #[test]
 fn a_copy_beside_its_original_is_turned_away_and_halts() {
     for original in 0..3 {
@@ -93,7 +93,8 @@ fn late_messages_of_a_dead_start_do_not_block_the_next() {
     assert!(is_in(&cluster, 0) && is_in(&cluster, 2));
 }
 
-/// Occasional refusals, while the original exits or long ago, do not halt a member.
+/// Refusals as a duplicate halt a member only if they continue for ten election timeouts and come
+/// from another member.
 #[test]
 fn only_persistent_rejection_halts_a_member() {
     let mut cluster = Cluster::start(3);
@@ -109,8 +110,9 @@ fn only_persistent_rejection_halts_a_member() {
     assert!(!node.is_rejected_for_too_long(at(100), Some(me)));
 }
 
-/// A copy of this member answers on a dead member's machine. That does not halt a member that is
-/// connected to others. Nor does a duplicate before bootstrap, which may be a naming mistake.
+/// A copy of this member answers at a dead member's address. Its refusals do not halt a member that
+/// is connected to others. Refusals before bootstrap halt no member either, because the duplicate
+/// may be a naming mistake.
 #[test]
 fn a_copy_at_a_dead_members_address_does_not_halt_the_original() {
     let mut cluster = Cluster::start(3);
@@ -127,14 +129,14 @@ fn a_copy_at_a_dead_members_address_does_not_halt_the_original() {
     assert!(!refused_for_long(&mut cluster, dead));
     let lives = cluster.members[2].node.me;
     assert!(refused_for_long(&mut cluster, lives));
-    // A copy that no peer admits has no connection.
+    // A node without any connection may itself be the copy, so the refusals now count.
     cluster.net.cut = true;
     cluster.run(Duration::from_secs(5));
     assert!(refused_for_long(&mut cluster, dead));
 }
 
-/// Refusals that name no other member are ignored, because a copy at a seed also refuses its
-/// original.
+/// A refusal as a duplicate is ignored if the sender is not known to be another member, because a
+/// copy at a seed address also refuses its original.
 #[test]
 fn the_refusal_of_its_own_copy_halts_no_original() {
     let mut cluster = Cluster::start(3);
@@ -147,7 +149,7 @@ fn the_refusal_of_its_own_copy_halts_no_original() {
     assert!(!node.halted);
 }
 
-/// One event for all shards, once for each start of the member.
+/// A member's lost log tail causes one event for all shards, once for each start of that member.
 #[test]
 fn a_lost_log_tail_is_reported_once() {
     let mut cluster = Cluster::start(3);
@@ -178,8 +180,8 @@ fn a_lost_log_tail_is_reported_once() {
     assert_eq!(reported(&mut cluster).len(), 1, "its next start has lost something, too");
 }
 
-/// A replica that lacks the last writes reports the awaited member once no leader can be elected.
-/// It does not report during an election, or while it is isolated.
+/// A replica that lacks the last committed entries reports the member that has them, once no leader
+/// can be elected. It reports nothing while there is a leader, or while it is isolated.
 #[test]
 fn the_awaited_member_is_reported_when_no_leader_can_be_elected() {
     let mut cluster = Cluster::start(3);
@@ -198,7 +200,8 @@ fn the_awaited_member_is_reported_when_no_leader_can_be_elected() {
     };
     assert!(!reported(&mut cluster), "there are leaders");
 
-    // The third does not take part: the two that are connected cannot elect.
+    // Isolate one member and quarantine another's replicas, so that a quorum is connected but
+    // cannot elect a leader.
     cluster.net.isolated.insert(1);
     let now = cluster.now.instant;
     let node = &mut cluster.members[2].node;
@@ -214,8 +217,8 @@ fn the_awaited_member_is_reported_when_no_leader_can_be_elected() {
     assert!(!reported(&mut cluster), "it cannot know");
 }
 
-/// One member's disk still has entries that the group has lost. The other replicas serve that
-/// member's reads.
+/// A member's replicas are quarantined because they have entries that their groups have lost. The
+/// other members' replicas serve that member's reads.
 #[test]
 fn a_quarantined_replica_serves_no_reads() {
     let mut cluster = Cluster::start(3);

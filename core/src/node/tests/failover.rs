@@ -3,8 +3,8 @@
 use super::*;
 use crate::ids::Term;
 
-/// A cluster whose client has written, with the indexes of the client and of its partition's
-/// leader.
+/// Starts a cluster in which a client has written a key. Also returns the indexes of the client and
+/// of the leader of the key's shard.
 fn written() -> (Cluster, usize, usize) {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(2));
@@ -36,7 +36,8 @@ fn calls_go_on_soon_after_the_end_of_a_leader() {
     }
 }
 
-/// The follower that notices first lacks an entry, so only the other one can be elected.
+/// The follower that first notices the leader's failure lacks an entry. The other follower must be
+/// elected, and without delay.
 #[test]
 fn the_longer_log_is_elected_soon_whichever_is_first_in_turn() {
     for offset in [1, 2] {

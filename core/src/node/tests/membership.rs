@@ -19,7 +19,7 @@ impl Cluster {
         self.members[member].node.view().me()
     }
 
-    /// The changes of `of` that a member has reported since the last call.
+    /// Takes the changes of member `of` that `member` has reported since the last call.
     fn reported(&mut self, member: usize, of: MemberId) -> Vec<MemberChange> {
         let mut reported = Vec::new();
         self.members[member].events.retain(|event| match event {
@@ -37,7 +37,8 @@ impl Cluster {
         view.gossip().unwrap().thought(of).expect("known by then").0
     }
 
-    /// A bootstrapped cluster. Members whose entry in `gossips` is false have no datagram address.
+    /// Starts a cluster in which the members whose entry in `gossips` is false have no datagram
+    /// address.
     fn some_gossip(gossips: &[bool]) -> Self {
         let mut cluster = Self::start(gossips.len());
         let names: Vec<String> = (0..gossips.len()).map(|i| alloc::format!("m{i}")).collect();
@@ -181,7 +182,8 @@ fn who_joins_and_leaves_is_told() {
     }
 }
 
-/// A clean shutdown is seen without a timeout, and so is the restart.
+/// The other members learn of a clean shutdown, and of the following restart, without waiting for a
+/// timeout.
 #[test]
 fn a_clean_shutdown_is_announced() {
     let mut cluster = Cluster::start(3);
@@ -255,7 +257,7 @@ fn a_former_member_does_not_count() {
     let mut cluster = Cluster::start(4);
     cluster.run(SECOND * 30);
     let gone = cluster.me(3);
-    // It cannot be connected to, but its datagrams are delivered.
+    // The member accepts no connections, but its datagrams are delivered.
     cluster.net.unlinked.insert(3);
     cluster.run(SECOND * 400);
     assert_eq!(cluster.members[0].node.view().directory().unwrap().member(gone), None);
@@ -279,7 +281,7 @@ fn gossip_outlives_links() {
 }
 
 /// If datagrams are blocked, responses on links prove liveness. No responsive member is suspected,
-/// and a member that is silent on both fails.
+/// and a member whose links are silent too is declared dead.
 #[test]
 fn links_vouch_where_datagrams_do_not_pass() {
     let mut cluster = Cluster::start(3);
@@ -295,7 +297,7 @@ fn links_vouch_where_datagrams_do_not_pass() {
             assert_eq!(cluster.reported(member, other), []);
         }
     }
-    // After a brief absence it learns of the suspicion and refutes it.
+    // After a brief isolation, the member learns of the suspicion over its links and refutes it.
     cluster.net.isolated.insert(2);
     cluster.run(SECOND * 4);
     cluster.net.isolated.clear();
@@ -333,7 +335,8 @@ fn links_decide_for_members_that_do_not_gossip() {
     assert_eq!(cluster.reported(0, MemberId(3)), [MemberChange::Joined]);
 }
 
-/// A member known only by its link survives a brief disconnection, for as long as a suspect would.
+/// A member that is known only by its link stays alive during a disconnection, until the minimum
+/// suspicion timeout has passed.
 #[test]
 fn a_brief_disconnection_is_not_a_failure() {
     let mut cluster = Cluster::some_gossip(&[true, true, false]);

@@ -7,7 +7,7 @@ use crate::wire::message::Refusal;
 const NAME: &str = "service";
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The address of the member at this place; nothing listens at those of unused places.
+/// The address of the member at this index. If there is no such member, nothing listens there.
 fn at(place: usize) -> SocketAddr {
     datagram_address(place)
 }
@@ -16,7 +16,8 @@ fn all(places: impl IntoIterator<Item = usize>) -> Vec<SocketAddr> {
     places.into_iter().map(at).collect()
 }
 
-/// Members that expect three and join these names, which have not resolved yet.
+/// Starts members that expect three initial members and have these host names, not yet resolved, in
+/// `join`.
 fn joining(count: usize, names: &[&str]) -> Cluster {
     let mut cluster = Cluster::start(0);
     for place in 0..count {
@@ -40,7 +41,8 @@ fn joining(count: usize, names: &[&str]) -> Cluster {
 }
 
 impl Cluster {
-    /// Resolves a name on these members. Returns the addresses that delay the last one.
+    /// Reports a lookup result to the members in `places`. Returns the unresponsive addresses that
+    /// delay the bootstrap of the last of them.
     fn resolve(
         &mut self,
         places: core::ops::Range<usize>,
@@ -82,7 +84,8 @@ fn all_members_behind_a_name_bootstrap_one_cluster() {
     }
 }
 
-/// The name itself is dialled too, and reaches its first address.
+/// The host name itself is dialled too, and reaches the first member. That answer alone does not
+/// allow a bootstrap before the name is resolved.
 #[test]
 fn the_member_that_answers_first_does_not_stand_for_the_name() {
     let mut cluster = joining(3, &["alias0"]);
@@ -107,7 +110,7 @@ fn neither_half_of_a_split_network_bootstraps() {
     assert!(matches!(cluster.clusters()[..], [Some(_)]), "{:?}", cluster.clusters());
 }
 
-/// The second set reaches a member that the first set needs.
+/// Two sets of members get lookup results that share one member, and form only one cluster.
 #[test]
 fn lookups_that_overlap_give_one_cluster() {
     let mut cluster = joining(6, &[NAME]);
@@ -153,13 +156,14 @@ fn stale_addresses_count_until_a_lookup_lacks_them() {
     cluster.resolve(0..3, NAME, &[]);
     cluster.run(SECOND * 3);
     assert_eq!(cluster.clusters(), [None], "a failed lookup changes nothing");
-    // Members that have answered stay behind the name.
+    // Members that have answered still count for the name, although this lookup omits them.
     cluster.resolve(0..3, NAME, &all([3]));
     cluster.run(SECOND * 3);
     cluster.assert_bootstrapped_by(3);
 }
 
-/// Disjoint lookups cannot be detected before bootstrap, but they are afterwards.
+/// Two sets of members with disjoint lookup results bootstrap two clusters. A later lookup that
+/// returns all addresses detects this.
 #[test]
 fn a_second_cluster_behind_the_name_is_reported() {
     let mut cluster = joining(6, &[NAME]);

@@ -9,7 +9,7 @@ use crate::raft::message::Membership;
 use crate::registry::{Change, ChangeRefused, Registration, Standing, Table};
 
 impl Cluster {
-    /// A member that joins through the first one.
+    /// Starts a member that joins through the first member, and returns its index.
     pub(super) fn join(&mut self, name: &str) -> usize {
         let place = self.members.len();
         let member = self.joiner(place, name, 1_000);
@@ -17,7 +17,7 @@ impl Cluster {
         place
     }
 
-    /// A member that joins from an empty disk, at the address of this index.
+    /// Builds a joining member with an empty disk, at the address of this index.
     fn joiner(&self, place: usize, name: &str, seed: u64) -> Member {
         let config = joining(place, name);
         let (worker, store) = Worker::new(MemoryStore::new(), &config.limits).unwrap();
@@ -234,8 +234,8 @@ fn a_member_that_is_away_is_replaced_and_may_return() {
     cluster.assert_reads(1, "new");
 }
 
-/// Without a substitute, a member that is down keeps its vote, because two of three are no worse
-/// than two of two.
+/// A member that is down keeps its vote if no other member can replace it. Removing it would gain
+/// nothing, because a group of two also needs two votes.
 #[test]
 fn a_member_that_is_away_without_a_substitute_stays() {
     let mut cluster = Cluster::alone();
@@ -316,7 +316,7 @@ fn a_member_registered_after_it_left_leaves_again() {
         cluster.run(Duration::from_millis(10));
         was_registered |= cluster.table(0).member(id).is_some();
         assert!(cluster.members[late].node.groups.is_empty());
-        // Nor does it consider itself the owner of any key.
+        // The member does not consider itself the owner of any key either.
         let ring = cluster.members[late].node.ring();
         assert!((0..100_u8).all(|key| ring.owner(&[key]) != Some(id)));
     }
@@ -342,7 +342,7 @@ fn a_member_that_was_never_registered_leaves() {
     cluster.run(Duration::from_millis(200));
     assert!(has_left(&cluster));
 
-    // Its name is free meanwhile, and it is not registered after all.
+    // The name becomes free, but the member that has left does not register under it.
     cluster.net.isolated.insert(1);
     cluster.run(Duration::from_secs(40));
     assert_eq!(cluster.table(0).member(cluster.id(twin)), None);
@@ -364,7 +364,7 @@ fn a_pending_registration_is_withdrawn() {
     while !joins(&cluster) {
         cluster.run(Duration::from_millis(10));
     }
-    // The registry's leader commits it only when another disk has it.
+    // Stall the followers' disks, so that the registry's leader cannot commit the registration.
     let leader = cluster.leaders(GroupId::DIRECTORY)[0];
     for member in (0..3).filter(|&member| member != leader) {
         cluster.members[member].disk_stalls = true;
@@ -387,8 +387,8 @@ fn a_pending_registration_is_withdrawn() {
 }
 
 impl Cluster {
-    /// Asserts that the third member has left while the second was down. The first continues alone
-    /// with all data, and the second catches up when it returns.
+    /// Asserts that the third member has left while the second was down, that the first continues
+    /// alone with all data, and that the second catches up when it returns.
     fn assert_the_third_has_left(&mut self) {
         assert!(self.members[2].events.contains(&Event::Left));
         self.net.isolated.insert(2);
@@ -480,14 +480,14 @@ fn a_leave_before_the_first_table_times_out() {
     assert!(cluster.members[0].node.view().directory().is_none());
     cluster.net.isolated.extend([1, 2]);
     cluster.members[0].node.leave(true);
-    // The lost links are noticed first.
+    // Allow time to detect the lost links, and then for the leave to time out.
     cluster.run(Duration::from_secs(8));
     let refused = Event::ChangeRefused { reason: ChangeRefused::NoMajority };
     assert!(cluster.members[0].events.contains(&refused));
 }
 
-/// A member that joins during a network split is registered immediately on the majority side, and
-/// only after the split on the minority side. It never creates another cluster.
+/// A member that joins during a network split is registered immediately if it is on the majority
+/// side, and otherwise only after the split has healed. It never creates another cluster.
 #[test]
 fn a_member_joins_during_a_split() {
     for aside in [BTreeSet::from([0, 3]), BTreeSet::from([2])] {
@@ -544,7 +544,8 @@ fn an_initial_member_that_was_replaced_returns() {
     }
 }
 
-/// The notification that an initial member has left may be lost with its connection.
+/// An initial member that is isolated just before its leave completes learns of the completion when
+/// it reconnects.
 #[test]
 fn an_initial_member_that_left_learns_of_it_later() {
     for gone in [0, 3] {
@@ -553,7 +554,7 @@ fn an_initial_member_that_left_learns_of_it_later() {
         cluster.members[gone].node.leave(false);
         let has_left = |cluster: &Cluster| cluster.members[gone].events.contains(&Event::Left);
         let (id, other) = (cluster.id(gone), (gone + 1) % 4);
-        // Isolate it when the last order that removes one of its replicas is issued.
+        // Isolate the member as soon as the registry assigns it no more replicas.
         while cluster.table(other).groups.iter().any(|group| group.on_member(id).is_some()) {
             assert!(!has_left(&cluster));
             if !cluster.turn() {

@@ -5,7 +5,7 @@ use crate::call::KeyLife;
 
 const MIB: usize = 1 << 20;
 
-/// Three members with a value of 1 MiB, and the index of a client.
+/// Starts three members and a client, and writes a value of 1 MiB. Also returns the client's index.
 fn with_large_value() -> (Cluster, usize) {
     let mut cluster = Cluster::start(3);
     let client = cluster.client("m0", Config::default());

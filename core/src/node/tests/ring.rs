@@ -106,7 +106,7 @@ fn a_track_fires_once_when_its_key_leaves_or_arrives() {
     let reported = ring_events(&mut cluster, 2);
     assert!(!reported.iter().any(|event| matches!(event, RingEvent::Left { .. })), "{reported:?}");
 
-    // Now the first owner tracks the key.
+    // Member 0 owns the key during the split, and now tracks when the key leaves it.
     let again = cluster.members[0].node.track(key.as_bytes(), Awaited::Leaving).unwrap();
     cluster.net.isolated.clear();
     cluster.run(LOST);

@@ -1,4 +1,5 @@
-//! The effect of a full round on the follower replicas of the same member.
+//! Group commit: the effect of a full round (see `node/rounds.rs`) on the follower replicas of the
+//! same member.
 
 use super::*;
 use crate::ring::shard_of;
@@ -30,7 +31,7 @@ fn a_follower_applies_when_the_round_of_its_member_is_over() {
         cluster.submit(0, &busy, put("k", "w"));
     }
     cluster.settle();
-    // Its append notifies the followers that the previous put is committed.
+    // The append for this put notifies the followers that the previous put is committed.
     cluster.submit(1, &other, put("k", "w"));
     cluster.settle();
     assert_eq!([0, 2].map(|member| lag(&cluster, member, shard)), [1, 0]);

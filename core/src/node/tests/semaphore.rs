@@ -137,7 +137,8 @@ fn an_isolated_holder_stops_before_the_next_one_begins() {
     }
 
     assert!(lost_at.expect("it was told") < cluster.now.instant);
-    // The lease plus 1 s, and two election timeouts plus 1 s in case the leader was isolated.
+    // The bound is the lease plus 1 s, and another two election timeouts plus 1 s in case the
+    // isolated member was the leader.
     assert!(cluster.now.instant.since(begin) <= SECOND * 9);
 }
 

@@ -1,5 +1,5 @@
-//! Members without a configured number of shards. A 0.1.0 member's handshake behaves as if it had
-//! configured 64.
+//! Bootstrap of members without a configured number of shards. A member that is configured with 64
+//! shards stands in for release 0.1.0, whose handshake is the same.
 
 use super::*;
 use crate::ring::shard_of;
@@ -9,7 +9,7 @@ const WHILE: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug)]
 enum By {
     List,
-    /// All members dial the first, which has no seeds.
+    /// Peer discovery with `expect`. Every member's only seed is the first member.
     Number,
     Joining,
 }
@@ -23,7 +23,7 @@ impl Cluster {
         cluster
     }
 
-    /// Starts the next member, or an earlier one again.
+    /// Starts a new member at this index, or restarts the existing one.
     fn start_at(&mut self, place: usize, by: By, shards: u32, log: Recovered) {
         let (name, names) = (alloc::format!("m{place}"), ["m0", "m1", "m2"].map(String::from));
         let (address, join) = (name.clone(), names[..1].to_vec());
@@ -52,7 +52,8 @@ impl Cluster {
         }
     }
 
-    /// Asks a member for a partition's shard before it knows the cluster, which has `shards`.
+    /// Submits a call before the member knows the cluster, and asserts that the call reaches the
+    /// right shard of a cluster with `shards` shards.
     #[track_caller]
     fn assert_early_call(&mut self, place: usize, shards: u32) {
         let request = self.submit(place, "a", Action::Info);
@@ -98,7 +99,7 @@ fn a_bootstrap_that_the_first_release_began_is_finished() {
         let mut first = Cluster::founders(by, [64; 3]);
         first.assert_shards(64);
         let proposer = first.members[0].node.genesis.as_ref().unwrap().proposer();
-        // The crash left the genesis on the proposer's disk alone, or on all.
+        // A crash has left the genesis either on the proposer's disk alone or on all disks.
         for on_all in [false, true] {
             let mut cluster = Cluster::start(0);
             for place in 0..3 {

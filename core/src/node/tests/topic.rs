@@ -1,4 +1,4 @@
-//! Claims, subscriptions and commits, over members that fail and clocks that differ.
+//! Claims, subscriptions and commits of topics, with member failures and clock skew.
 
 use alloc::{format, vec};
 
@@ -15,12 +15,12 @@ use crate::shard::transaction::command::{Op, TransactionCommand};
 const ZERO: Duration = Duration::ZERO;
 const HOUR_MS: u64 = 3_600_000;
 
-/// The topic of this shard.
+/// The name of a topic that is stored in this shard.
 fn topic(shard: u32) -> String {
     format!("{{{}}}t", of(shard))
 }
 
-/// The proc of that topic. Its name is registered in shard 4.
+/// The name of the proc on this shard's topic. The name is registered in shard 4.
 fn proc(shard: u32) -> Bytes {
     format!("{{{}}}proc{shard}", of(4)).into()
 }
@@ -58,7 +58,8 @@ fn refused(error: TopicError) -> Reply {
 }
 
 impl Cluster {
-    /// Three members and a client. Shards 1 to 3 each have a proc and no records.
+    /// Starts three members and a client. Shards 1 to 3 each have a topic with a proc and no
+    /// records.
     fn with_procs() -> Self {
         let mut cluster = Self::with_caller();
         cluster.run(SECOND * 10);
@@ -107,7 +108,7 @@ impl Cluster {
         }
     }
 
-    /// A proc of the topic in shard 1.
+    /// Reads the state of a proc on the topic in shard 1.
     fn inspect(&mut self, name: Bytes) -> Option<ProcInfo> {
         let answer = self.ask_topic(1, TopicQuery::Proc { name, waits: false });
         if let TopicAnswer::Proc(info) = answer { Some(info) } else { None }
@@ -124,7 +125,7 @@ impl Cluster {
         self.logs_in(shard).into_iter().map(|log| log.body).collect()
     }
 
-    /// Whether shard 1 writes no entry for this time.
+    /// Whether shard 1, once it has settled, writes no entry during `time`.
     fn is_idle_for(&mut self, time: Duration) -> bool {
         let applied = |it: &Self| it.members[0].node.view().group(GroupId(1)).unwrap().applied();
         self.run(SECOND * 3);
@@ -134,8 +135,9 @@ impl Cluster {
     }
 }
 
-/// The caller is the leader, each follower and a client in turn. The longer wait outlasts a renewal
-/// of the query.
+/// A waiting claim writes no entries, and a commit completes it immediately. The test runs with
+/// each member and a client as the caller. The longer idle time is enough for the waiting query to
+/// be repeated.
 #[test]
 fn a_waiting_claim_writes_nothing_and_a_commit_wakes_it_at_once() {
     for (member, idle) in (0..=CALLER).flat_map(|member| [(member, MOMENT), (member, SECOND * 9)]) {
@@ -206,7 +208,8 @@ fn a_claim_stores_the_options_that_it_gives_once_and_keeps_the_others() {
     assert_eq!(claim(&mut cluster, &given), (Reply::Claimed(None), 3, None));
     assert_eq!(claim(&mut cluster, &timed), (Reply::Claimed(None), 3, minute));
 
-    // The node does not read the proc again, so it leaves another node's change alone.
+    // The caller's node does not read the proc again, so it does not overwrite another node's
+    // change.
     let other = ProcRules { max_reclaims: 7, reclaim_timeout: None, ..ProcRules::default() };
     cluster.on_topic(0, 1, create(proc(1), other.clone()));
     cluster.on_topic(0, 1, logs(&["a"]));
@@ -366,7 +369,8 @@ fn a_claim_is_released_after_an_outage_that_outlasts_the_session() {
     assert_eq!(cluster.claimed(SECOND * 15, 0, next).reclaims, 0);
 }
 
-/// The node is disconnected in the same turn in which its `Close` completes.
+/// A node that is disconnected as soon as its `Close` completes leaves no subscription, and no
+/// claim that did not reach its caller.
 #[test]
 fn a_close_after_each_turn_leaves_no_subscription_and_no_claim_without_a_caller() {
     for turns in 0..16 {

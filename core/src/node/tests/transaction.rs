@@ -29,7 +29,7 @@ fn expect(shard: u32, value: &'static str) -> Op<Bytes> {
     Op::Expect { partition: of(shard).into(), key: "k".into(), expect }
 }
 
-/// Whether a message carries such a step.
+/// Whether a message proposes a transaction step that matches `is_it`.
 pub(super) fn carries(message: &Message, is_it: fn(&TransactionCommand<&[u8]>) -> bool) -> bool {
     let Message::Propose { commands, .. } = message else { return false };
     commands.iter().any(|(_, command)| {
@@ -41,13 +41,14 @@ fn decides(message: &Message) -> bool {
     carries(message, |step| matches!(step, TransactionCommand::Decide { .. }))
 }
 
-/// Whether a message is Raft traffic of this shard. Without it the shard commits nothing.
+/// Whether a message is Raft traffic of this shard. If such messages are dropped, the shard commits
+/// nothing.
 pub(super) fn replicates<const SHARD: u32>(message: &Message) -> bool {
     matches!(message, Message::Raft(raft) if raft.group == GroupId(SHARD))
 }
 
 impl Cluster {
-    /// Three members and a client. Key `k` is "old" in each shard.
+    /// Starts three members and a client, and sets key `k` to "old" in each shard.
     pub(super) fn with_caller() -> Self {
         let mut cluster = Self::start(3);
         cluster.client("m0", Config { shards: 4, ..Config::default() });
@@ -57,7 +58,8 @@ impl Cluster {
         cluster
     }
 
-    /// The client has prepared "new" in shard 1, and its `Decide` does not reach shard 4.
+    /// Starts a cluster with an in-doubt transaction: the client has prepared "new" in shard 1, and
+    /// its `Decide` does not reach shard 4.
     pub(super) fn in_doubt() -> (Self, RequestId) {
         let mut cluster = Self::with_caller();
         cluster.net.loses = Some(decides);
@@ -90,7 +92,8 @@ impl Cluster {
         }
     }
 
-    /// The numbers of open participants and decisions, on the member that has the most.
+    /// The numbers of prepared participants and of stored decisions, on the reachable member that
+    /// has the most.
     fn open(&self) -> (u32, u32) {
         let up = (0..3).filter(|member| !self.net.isolated.contains(member));
         let counts = up.map(|member| self.members[member].node.view().transactions());
@@ -134,7 +137,8 @@ fn a_conflict_in_any_shard_names_its_operation_and_changes_nothing() {
     assert_eq!([1, 2, 3, 4].map(|shard| cluster.value_in(shard)), ["old"; 4]);
 }
 
-/// The caller, or one member, is lost or has a full disk after each turn of a commit.
+/// A commit stays atomic if the caller or one member is isolated, or has a full disk, after any
+/// turn.
 #[test]
 fn a_loss_at_each_step_leaves_all_or_nothing() {
     let mut seen = BTreeSet::new();
@@ -190,7 +194,8 @@ fn a_decision_without_an_answer_is_unknown_and_commits_once() {
     }
 }
 
-/// With a single session, the `Resolve` would be queued behind the put that waits for it.
+/// Writes wait for a lock in order, and do not delay the `Resolve` that releases it. If both shared
+/// a session, the `Resolve` would be queued behind the put that waits for it.
 #[test]
 fn writes_wait_for_a_lock_in_order_and_hold_up_no_resolve() {
     let (mut cluster, _) = Cluster::in_doubt();
@@ -317,7 +322,8 @@ fn a_lease_that_ends_before_the_decision_fences_the_changes_in_other_shards() {
     assert_eq!(cluster.value_in(4), "old");
 }
 
-/// With its old token, the holder would lose the lock to the `Resolve` without noticing.
+/// A holder that acquires again while its release is only prepared gets a new token. If it got the
+/// old one, the `Resolve` would release the lock without the holder's knowledge.
 #[test]
 fn a_holder_that_asks_again_before_its_release_is_resolved_gets_a_new_lease() {
     let mut cluster = Cluster::with_caller();

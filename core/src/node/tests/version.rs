@@ -23,7 +23,7 @@ fn new_calls_wait_for_the_last_older_member_and_older_ones_stay_out_then() {
         |cluster: &Cluster| cluster.members.iter().all(|member| member.node.versions.cluster == 1);
     assert!(older(&cluster));
 
-    // It is replaced by the new release.
+    // Upgrade the older member to the current release.
     cluster.net.old.clear();
     cluster.break_links(|from, to| from == 2 || to == 2);
     cluster.run(SECOND * 10);
@@ -60,7 +60,8 @@ fn a_call_waits_for_the_version_until_its_deadline() {
     assert_eq!(cluster.members[0].replies.get(&request), Some(&Err(Failure::Deadline)));
 }
 
-/// The accepting side sends the version while the dialler is still persisting that side's start.
+/// A member's `Version` message is accepted while its start is still being persisted and the link
+/// is not up yet. A client's is ignored.
 #[test]
 fn a_members_version_counts_before_its_link_is_up() {
     let mut cluster = Cluster::start(3);

@@ -48,8 +48,8 @@ fn a_watch_returns_a_change_at_once_and_ends_empty_without_one() {
     assert!(cluster.members[1].replies.contains_key(&written));
 }
 
-/// The replica is isolated while the query waits. Another replica takes over, and no change is
-/// missed.
+/// The leader is isolated just before a watch begins, and returns later. The watch misses no
+/// change.
 #[test]
 fn a_watch_outlives_the_replica_that_was_asked() {
     let mut cluster = Cluster::start(3);

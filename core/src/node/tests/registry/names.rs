@@ -64,8 +64,8 @@ fn an_initial_members_directory_has_one_name() {
     }
 }
 
-/// A member whose name was taken over is marked as lost under that name. Its old data directory is
-/// still recognised as its own.
+/// A member whose name has passed to a replacement is listed as "m1 (lost)". Its old data directory
+/// can still be started under the original name.
 #[test]
 fn a_name_that_was_taken_says_so() {
     let mut cluster = Cluster::alone();
@@ -90,9 +90,9 @@ fn a_name_that_was_taken_says_so() {
     assert_eq!(refusal(&cluster, joining(1, "m1"), log), None);
 }
 
-/// A member is down, and another takes its name, although there is no majority without the first.
-/// When the first returns, it helps to move its replicas to the others, and learns that its name is
-/// taken.
+/// One of two members is down, so the shards have no majority, and a new member takes its name.
+/// When the old member returns, it lets its replicas move to the others, and learns that its name
+/// is taken.
 #[test]
 fn a_replaced_member_returns_what_it_holds() {
     let mut cluster = Cluster::alone();
@@ -118,8 +118,8 @@ fn a_replaced_member_returns_what_it_holds() {
     assert!(cluster.members[1].events.contains(&refused));
 }
 
-/// A member on a new disk dials its predecessor's address, which is its own. That is reported only
-/// while a member of another name is registered there and not lost.
+/// A member on a new disk dials its predecessor's address, which is now its own. It reports
+/// reaching itself only while the predecessor has a different name and is not marked as lost.
 #[test]
 fn a_replacement_does_not_report_its_own_address() {
     for name in ["m2", "other"] {
@@ -128,7 +128,7 @@ fn a_replacement_does_not_report_its_own_address() {
         cluster.join("m2");
         cluster.run(Duration::from_secs(10));
         let mut member = cluster.joiner(2, name, 2_000);
-        // It takes over nothing, so its predecessor stays registered.
+        // With weight 0 the new member takes over no replicas, so its predecessor stays registered.
         member.node.config.weight = 0;
         let old = cluster.id(2);
         cluster.replace(2, member);

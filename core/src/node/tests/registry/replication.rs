@@ -7,7 +7,7 @@ use crate::registry::Replication;
 const SECOND: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// Five members with three replicas of each shard, and a key.
+    /// Starts five members with three replicas of each shard, and writes one key.
     fn of_five() -> Self {
         let mut cluster = Self::alone();
         for name in ["m1", "m2", "m3", "m4"] {
@@ -102,7 +102,8 @@ fn a_late_or_repeated_request_undoes_nothing() {
     assert_eq!(cluster.call(caller, set(1)), Err(Failure::OutcomeUnknown));
     cluster.net.loses = None;
 
-    // Setting the current factor again also invalidates the lost request.
+    // Setting the unchanged factor also uses up a serial number, which invalidates the lost
+    // request.
     cluster.set_replicas(caller, 3);
     cluster.wish_late(1, 1);
     cluster.set_replicas(caller, 5);
@@ -140,7 +141,8 @@ fn a_call_that_has_missed_its_outcome_is_not_applied_twice() {
     assert_eq!(cluster.heard(cluster.controller()), [5, 4]);
 }
 
-/// Two of the three members that are to keep a shard die just before the call.
+/// The factor is lowered from five to three just after two of a shard's three remaining members
+/// have failed. The change waits until they return or are declared lost.
 #[test]
 fn lowering_waits_for_members_that_are_away_until_they_are_back_or_lost() {
     for comes_back in [true, false] {

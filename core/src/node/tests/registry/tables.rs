@@ -3,8 +3,9 @@
 use super::*;
 use crate::wire::message::Refusal;
 
-/// A controller that was deposed and leads again must not take the reply to an earlier write for
-/// that of its current write. It would adopt a table that was never written.
+/// A registry controller that was deposed and leads again must not mistake the reply to an earlier
+/// write for the reply to its current write. Otherwise it would adopt a table that was never
+/// written.
 #[test]
 fn a_stale_reply_is_not_taken_for_the_current_write() {
     let mut cluster = Cluster::start(4);
@@ -44,7 +45,8 @@ fn a_stale_reply_is_not_taken_for_the_current_write() {
     assert!(seen, "what was written first was read, not replaced by what was not written");
 }
 
-/// A registered member that lost its genesis in a crash receives a table before the genesis.
+/// A registered member that lost its genesis in a crash ignores a table that arrives before the
+/// genesis.
 #[test]
 fn a_table_before_the_genesis_is_ignored() {
     let mut cluster = Cluster::alone();
@@ -69,7 +71,7 @@ fn a_table_before_the_genesis_is_ignored() {
     assert_eq!(cluster.table(place), cluster.table(0));
 }
 
-/// The name and address that a member presents are limited.
+/// A registration with an invalid name or an overlong address is rejected.
 #[test]
 fn names_and_addresses_are_bounded() {
     let mut cluster = Cluster::alone();
@@ -89,7 +91,8 @@ fn names_and_addresses_are_bounded() {
     assert!(cluster.members[0].node.view().peer_faults() > 0);
 }
 
-/// An unregistered member's latest start is the one that later handshakes are checked against.
+/// A member records the latest start of an unregistered peer, against which it checks later
+/// handshakes.
 #[test]
 fn the_latest_start_of_an_unregistered_member_counts() {
     let mut cluster = Cluster::alone();
@@ -299,7 +302,7 @@ fn a_batch_holds_one_table() {
     let node = &mut cluster.members[0].node;
     let (me, group) = (node.me, GroupId(1));
     let mut table = node.table.clone().unwrap();
-    // The replica of this member is replaced, twice.
+    // Each call returns a table that gives this member's replica a new id.
     let mut moves = |by: u64| {
         table.version += by;
         let assignment = &mut table.groups[1];
@@ -397,7 +400,8 @@ fn unregistered_members_are_bounded() {
 }
 
 /// A removed replica that returns with its old state gets no vote and deposes no leader. A new
-/// replica is accepted before the table that lists it arrives. Covers mutation R22.
+/// replica is accepted before the table that lists it arrives. This test detects mutation R22 in
+/// `sim/planted`.
 #[test]
 fn a_removed_replica_is_not_listened_to() {
     use crate::ids::ReplicaId;
@@ -422,7 +426,8 @@ fn a_removed_replica_is_not_listened_to() {
     let to = node.groups[&group].raft.id();
     let term = node.groups[&group].raft.term();
     let mut stands = |from: Replica, term| {
-        // The leader has been silent for long, so nothing else prevents a vote.
+        // Deliver the request long after the leader's last message, so that the leader's recent
+        // contact cannot be the reason for a refusal.
         let later = now + Duration::from_secs(60);
         let (last_index, last_term) = (crate::ids::LogIndex(1 << 40), term);
         let body = Body::Vote { last_index, last_term, transfer: true };

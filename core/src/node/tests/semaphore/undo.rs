@@ -1,4 +1,5 @@
-//! An acquire that fails leaves nothing behind, and takes nothing from other calls of its holder.
+//! A failed acquire leaves no holder or waiter in the shard, and does not release a lease that
+//! another call of the same holder has obtained.
 
 use super::*;
 use crate::call::Reply::Semaphore;
@@ -9,7 +10,7 @@ const GENERATED: &str = "client/0123abcd/7";
 const CLIENT: usize = 3;
 
 impl Cluster {
-    /// Three members and a client whose session is open, with this format in force.
+    /// Starts three members at cluster version `format`, and a client with an open session.
     fn with_format(format: u8) -> Self {
         let mut cluster = Self::start(3);
         cluster.net.old.insert(2);
@@ -23,7 +24,7 @@ impl Cluster {
         cluster
     }
 
-    /// An acquire with a lease of an hour and a deadline of 2 s.
+    /// Submits an acquire with a lease of one hour and a deadline of 2 s.
     fn enter(&mut self, member: usize, holder: &'static str, keep: bool) -> RequestId {
         let (holder, value, want) = (Bytes::from(holder), Bytes::new(), Want::Exclusive);
         let (lease, wait) = (SECOND * 3600, SECOND * 2);
@@ -75,7 +76,8 @@ impl Cluster {
     }
 }
 
-/// The error that an explicitly named holder gets when its response is lost.
+/// The error of an acquire whose response is lost, at this cluster version, if the holder's name
+/// was not generated.
 fn failure_in(format: u8) -> Result<Reply, Failure> {
     Err(if format < 6 { Failure::OutcomeUnknown } else { Failure::Deadline })
 }
@@ -125,7 +127,8 @@ fn a_late_undo_keeps_a_lease_that_was_renewed_by_its_token() {
     assert_eq!(cluster.rows(), (tokens, 0));
 }
 
-/// The longer outage also ends the client's session.
+/// An acquire that timed out is undone once the client reconnects, even if the outage was long
+/// enough for its session to expire.
 #[test]
 fn an_acquire_that_timed_out_is_undone_after_an_outage_of_any_length() {
     for (format, holder, keep) in [(6, "me", false), (6, GENERATED, true), (5, GENERATED, true)] {
@@ -152,7 +155,8 @@ fn a_waiter_that_misses_its_grant_does_not_keep_it() {
         cluster.release(1, "l", "first");
         let outcome = cluster.outcome(CLIENT, request);
         cluster.heal();
-        // Without call ids the grant stays, and the caller gets an unknown outcome.
+        // Before version 6 a grant cannot be withdrawn, so it stays and the caller gets an unknown
+        // outcome.
         let expected = if format < 6 { (Err(Failure::OutcomeUnknown), 1) } else { (TAKEN, 0) };
         assert_eq!((outcome, cluster.rows().0.len()), expected);
     }
