@@ -26,7 +26,7 @@ void queue_end(queue_t *queue) {
   if (*place) *place = queue->next;
 }
 
-/* The node has ended, and with it the operations in its other queues, whether drained or not. */
+/* Stops counting the pending operations in the queues of a node that has ended, drained or not. */
 void queue_forget(host_t *host, const node_t *node) {
   for (queue_t *queue = host->queues; queue; queue = queue->next) {
     if (queue->node != node) continue;
@@ -45,8 +45,8 @@ static void on_collected(napi_env env, void *arg, void *hint) {
   if (node) node_forget(node);
 }
 
-/* (the queue of a node, number) => one more for the same node; undefined: the system refuses it.
- * Without the first argument it belongs to no node. */
+/* (queue, number) => a new queue for the node of `queue`, or undefined if the system refuses it.
+ * Without the first argument, the new queue belongs to no node. */
 napi_value queue_open(napi_env env, napi_callback_info info) {
   size_t argc = 2;
   napi_value args[2], result;
@@ -103,7 +103,7 @@ size_t pack(napi_env env, const ring_event_t *event, unsigned char *to, napi_val
   return sizeof record + ((length + 7) & ~(size_t)7);
 }
 
-/* (queue, bodies) => how many records were written; EVENTS: there may be more. */
+/* (queue, bodies) => the number of records written. If it equals EVENTS, more may be waiting. */
 napi_value queue_drain(napi_env env, napi_callback_info info) {
   size_t argc = 2;
   napi_value args[2];

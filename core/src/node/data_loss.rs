@@ -58,7 +58,7 @@ const REJECTED_TIMEOUTS_MAX: u32 = 10;
 const LEADERLESS: u32 = 10;
 
 impl Node {
-    /// Notifies the groups that this node leads that the link to a member was lost. The member may
+    /// Reports the loss of the link to a member to each group that this node leads. The member may
     /// restart with fewer entries than it acknowledged.
     pub(super) fn suspect_peer_data_loss(&mut self, now: Instant, member: MemberId) {
         if member.is_client() {

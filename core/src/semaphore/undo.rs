@@ -31,8 +31,8 @@ pub(crate) enum Undo {
     Withdraw(u64),
     /// The holder's name belongs to this call alone, so a release by name is safe.
     Release,
-    /// The fallback: a second acquire that does not wait removes the queue place. A grant cannot be
-    /// removed this way, so the caller gets an unknown outcome.
+    /// The fallback: a second acquire, sent without a wait, removes the holder from the queue. A
+    /// grant cannot be removed this way, so the caller gets an unknown outcome.
     LeaveQueue,
 }
 

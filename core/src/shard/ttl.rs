@@ -157,7 +157,7 @@ impl Endings {
 }
 
 impl State {
-    /// Whether keys have expired that the last entry has not removed.
+    /// Whether any expired keys remain after the last applied entry.
     pub(super) fn is_expiring(&self) -> bool {
         self.endings.due().is_some_and(|due| due <= self.meta.stamp)
     }
@@ -200,7 +200,8 @@ impl<V: View> Applier<'_, V> {
         self.state.next_expired().is_some()
     }
 
-    /// Removes a key ahead of its turn if it has expired and a get may have reported it as absent.
+    /// Removes an expired key now, without waiting for `expire_keys`, if a get may have reported it
+    /// as absent.
     pub(super) fn expire_key(&mut self, name: &[u8]) {
         if self.has_hidden_keys && self.state.is_expired(name) {
             self.remove_expired(name);

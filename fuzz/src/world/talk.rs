@@ -106,7 +106,7 @@ impl Talk {
     pub fn say(&mut self, conn: ConnId, at: u64, part: &Part) {
         let place = self.places.entry(conn).or_default();
         if at < *place {
-            return; // the member takes no place twice
+            return; // the member ignores a repeated or overtaken part
         }
         *place = at.saturating_add(part.weight());
         match part {
@@ -125,8 +125,8 @@ impl Talk {
         self.begin(Side::Caller(request), 0, streams);
     }
 
-    /// The application responds to a request. `streams` is set if the result is a response and was
-    /// sent.
+    /// The application responds to a request. `streams` is the response's number of streams, or
+    /// `None` if the result was an error or was not sent.
     pub(super) fn on_responded(&mut self, handle: HandleId, streams: Option<usize>) {
         let first = self.handles.remove(&handle);
         match (first, streams) {

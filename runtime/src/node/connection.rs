@@ -55,8 +55,8 @@ pub(crate) struct Net {
     /// Permits for all accepted connections, and for those that have not completed the handshake.
     places: Arc<Semaphore>,
     strangers: Arc<Semaphore>,
-    /// Handshake permits within the descriptors reserved for members. Part of that reserve is left
-    /// for outgoing connections.
+    /// Permits for handshakes on the descriptors that are reserved for members. They cover half of
+    /// that reserve; the rest is left for outgoing connections.
     late_strangers: Arc<Semaphore>,
     dial_time: Duration,
     /// Unreachable addresses, each with the time of its first failed dial.
@@ -141,7 +141,8 @@ impl Net {
         });
     }
 
-    /// The users that may keep this socket's descriptor.
+    /// What this socket's descriptor may be used for: any connection, only a connection to a
+    /// member, or only files.
     fn room(&self, socket: &Socket) -> Room {
         let options = &self.shared.options;
         let room = socket.descriptor().map_or(Room::All, |at| Shares::now().room(at));
@@ -336,7 +337,8 @@ where
 }
 
 impl Shared {
-    /// Logs a failure that is retried immediately, at most once per minute.
+    /// Logs the failure of an operation that will be retried. Each kind of failure is logged at
+    /// most once per minute.
     pub(crate) fn cannot(&self, what: &'static str, error: &io::Error) {
         if let Some(before) = self.events.notice(NoticeSource::Member(None), what) {
             tracing::warn!(%error, before, "{what}");
@@ -387,7 +389,8 @@ impl Shared {
         let with_secret = self.options.secret.as_ref().and_then(|_| fault.with_secret());
         let (what, why) = with_secret.unwrap_or_else(|| (fault.what(), fault.to_string()));
         if peer.dialled {
-            // Recorded first: the next line wakes an opening client, which reads the record.
+            // Record the rejection first: `refused` wakes a client that waits in `open`, which then
+            // reads the rejection.
             let rejection = Rejection::of_fault(fault, why.clone());
             self.rejections.record(Instant::now(), &peer.address, rejection);
             self.events.refused(&format!("{}: {why}", peer.address));
@@ -500,8 +503,8 @@ fn is_client(message: &Message) -> bool {
     if let Message::Hello(hello) = message { hello.who.member.is_client() } else { false }
 }
 
-/// Sends the peer the reason for its rejection and closes the connection. Core never sees its
-/// message.
+/// Sends the peer the reason for its rejection and closes the connection. The rejected message
+/// never reaches core.
 async fn refuse(link: &Link, reason: Refusal) -> End {
     // A full queue ends the connection too.
     let _: Result<(), link::Overflow> = link.send(Message::Refuse(reason));

@@ -1,7 +1,8 @@
 //! Drives core. A turn passes the queued inputs to core and carries out its outputs.
 //!
-//! The inbox decides which thread runs a turn, and when ([`crate::shared::inbox`]). A foreign
-//! thread logs nothing: the core thread writes its log output later ([`crate::logger`]).
+//! The inbox decides which thread runs a turn, and when ([`crate::shared::inbox`]). A *foreign*
+//! thread is one whose log output does not reach this node's logger. The core thread writes the log
+//! output of its turns later ([`crate::logger`]).
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -215,8 +216,9 @@ impl Engine {
         }
     }
 
-    /// Accepts datagrams from the members that core has admitted. If the handshake alone did this,
-    /// a rejected duplicate of a member would silence the original by introducing a later start.
+    /// Starts accepting datagrams from the members that core has admitted. This must not happen at
+    /// the handshake: a duplicate of a member could announce a later start and then be rejected by
+    /// core, and the original's datagrams would be dropped.
     fn introduce_peers(&mut self) {
         self.unjudged.retain(|conn| {
             let Some(link) = self.world.links.get(conn) else { return false };

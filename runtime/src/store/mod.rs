@@ -16,7 +16,7 @@
 //! | `memtable`, `front` | writes in memory that are not frozen; the newest ones, not yet sorted |
 //! | `levels` | the read path: frozen maps, then tables; the merged scan |
 //! | `flusher` | the threads that flush frozen maps and merge tables |
-//! | `compactor`, `upkeep` | compaction scheduling on the merge thread; on the store thread |
+//! | `compactor`, `upkeep` | compaction scheduling on the merge and store threads, respectively |
 //! | `merge` | leveled merging |
 //! | `survey`, `sweep` | finding tables with dead entries; rewriting one without them |
 //! | `output` | new tables (the crate `lsm-tree`); value tables for large values |

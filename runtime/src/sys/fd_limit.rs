@@ -37,7 +37,7 @@ pub fn raise_descriptor_limit() -> io::Result<()> {
     raise(maximum).or_else(|_| raise(most)).map_err(io::Error::from)
 }
 
-/// The users that may keep a given descriptor number.
+/// What a given descriptor number may be used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Room {
     All,

@@ -77,7 +77,8 @@ struct Asked {
     due: Nanos,
     /// The lease that the call acquires, renews or releases; `None` for other calls.
     what: Option<Wish>,
-    /// The call changes state. A query, by contrast, may wait beyond its caller's timeout.
+    /// The call changes state, so it must not fail in a healthy cluster. A query may time out
+    /// there, because it can wait for a change.
     must_succeed: bool,
     is_cancelled: bool,
 }

@@ -468,7 +468,7 @@ async fn departed(cluster: &mut Cluster) -> Result<(), Failure> {
     if !one_leaves() {
         return Ok(());
     }
-    // The member may legitimately have to stay.
+    // A timeout is not a failure here: the registry may rightly refuse the departure.
     let end = sim.now() + nanos(CALLS_MAX);
     while one_leaves() && sim.now() < end {
         cluster.pass(sim.now() + 100_000_000).await.map_err(broken)?;

@@ -16,7 +16,7 @@ const { decodeValue, encodeKey, encodeValue } = require('./values.js');
  */
 
 /**
- * The methods use no `this`, so they also work on the callable form in a request.
+ * The methods do not use `this`, so they can be copied to the callable partition of a request.
  * @param {string} name
  * @param {Store} store
  */

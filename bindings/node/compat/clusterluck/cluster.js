@@ -55,7 +55,8 @@ class ClusterNode extends EventEmitter {
       } else if (!callback) {
         this.emit('error', error);
       } else {
-        // The old callback had no argument, so a program may not look at it.
+        // clusterluck passed no argument to this callback, so a program might ignore the error.
+        // Report it separately too.
         if (this.listenerCount('error') > 0) this.emit('error', error);
         else host.warn('start failed', error);
         callback(error);

@@ -1,7 +1,8 @@
 // @ts-check
 'use strict';
-// A thread of each worker process, which works also while a processor blocks the main thread. It
-// kills the process when the pipe to the parent ends, or when it is blocked past all its claims.
+// A watchdog thread in each worker process. It keeps running while a processor blocks the main
+// thread. It kills the process when the pipe to the parent closes, or when the main thread is still
+// blocked after all its claims have timed out.
 
 const { writeSync } = require('node:fs');
 const net = require('node:net');
@@ -26,7 +27,7 @@ class Watchdog {
   }
 
   /**
-   * @param {number} time milliseconds after which a timer ends the run, unless it blocks the thread
+   * @param {number} time the run's timeout in milliseconds; its timer cannot fire while it blocks
    * @returns {() => void} to be called once, when the run has ended
    */
   watch(time) {

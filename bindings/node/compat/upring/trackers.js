@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// `track` and `replica`: notifications, once each, that a key has left or arrived.
+// `track` and `replica`: each notifies once, when a key has left this node or has arrived at it.
 //
 // Owners are compared after each change of the ring, so a tracker outlives a reopened node.
 
@@ -61,7 +61,7 @@ class Trackers {
 
   /** The ring has changed. */
   check() {
-    // Copies, because callbacks track again.
+    // Iterate over copies, because a callback may add a tracker.
     for (const tracked of [...this.#tracked]) this.#checkOne(tracked);
     for (const awaited of [...this.#awaited]) {
       const hasArrived = this.#ring.isMine(this.#ring.slot(awaited.key));

@@ -126,8 +126,8 @@ fn after_an_end_that_was_not_clean_the_others_elect() {
     };
     let mut raft = restarted();
     assert!(!granted(&step(&mut raft, at(999), from(2, 5, asked_for_vote(2, 4)))));
-    // Replica 3 shows a longer log, so shorter logs get no vote until four election timeouts have
-    // passed.
+    // Replica 3's pre-vote reveals a longer log, so candidates with shorter logs get no vote until
+    // four election timeouts have passed.
     let better = Body::PreVote { last_index: LogIndex(4), last_term: Term(4) };
     step(&mut raft, at(999), from(3, 6, better));
     assert!(!granted(&step(&mut raft, at(3999), from(2, 6, asked_for_vote(3, 4)))));

@@ -251,8 +251,8 @@ impl<V: View> Applier<'_, V> {
         Ok(())
     }
 
-    /// Whether a claim reads an expired key whose removal waits for locks. Overlapping readers
-    /// could otherwise keep such a key alive forever.
+    /// Whether a claim reads an expired key whose removal waits for locks. Such a claim is
+    /// rejected, because overlapping readers could otherwise keep the key alive forever.
     fn reads_ended_key(&self, claim: &Claim) -> bool {
         let names = match claim {
             Claim::Write(_) => return false,

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | LOG | each record belongs to one commit, and appears once |
 //! | | a commit appears whole and in order, or not at all, as reported to its caller |
-//! | | its records have the reported ids, and one `ms` unless a topic had a later one |
+//! | | its records have the reported ids, and share one `ms` unless a topic was ahead of it |
 //! | | it follows all commits that were acknowledged before it began |
 //! | EFFECT | each record that a stage has consumed has one output, in order, or is a dead letter |
 //! | | the dead-letter topic has exactly the records that procs dead-lettered |
@@ -95,9 +95,9 @@ impl Oracle {
         let mut places = Places::new();
         let topics = self.all_topics().flat_map(|topics| &topics.logs);
         for (topic, logs) in topics.filter(|(topic, _)| *topic != dead_letters) {
-            // A restored cluster already has records at its first entry, which none of its calls
-            // appended. Skip them: its audits read each one, and the reference model checks it
-            // against the old entries.
+            // Skip the records that a restored cluster inherited, because none of its calls
+            // appended them. The cluster's audits read each of them, and the reference model checks
+            // them against the old cluster's entries.
             let inherited = self.topics_of(topic).at(1).kept(topic).end;
             for (log, _) in logs.iter().filter(|(log, _)| log.id.seq >= inherited) {
                 if let Some(first) = places.insert((topic, &log.body), log.id) {

@@ -308,7 +308,8 @@ class Observer(Pages):
         if told.kind != ELECTED:
             self._end()
             raise error_of(told.status, told.data)
-        # The data was split at the token, which `drain` takes for the length of a key.
+        # `drain` splits the data at offset `a`, which is usually the length of a key. Here `a` is
+        # the fencing token, so join the two parts again.
         return Leader(told.head + told.data, told.a) if told.a else None
 
 
