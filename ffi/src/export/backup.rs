@@ -39,7 +39,7 @@ pub unsafe extern "C" fn ring_backup_start(
         let (queue, job) = unsafe { (cq::queue(cq)?, raw::read(job, "ring_backup_t")?) };
         // SAFETY: the caller's handle and views.
         let begun = Job::start(queue, job.tag, unsafe { read(n, &job)? })?;
-        // SAFETY: the caller's place, or NULL.
+        // SAFETY: the caller's out pointer, or NULL.
         unsafe { raw::offer(id, begun) };
         Ok(())
     };
@@ -59,11 +59,11 @@ pub unsafe extern "C" fn ring_backup_cancel(cq: *mut ring_cq_t, id: ring_id_t) -
 }
 
 /// # Safety
-/// `n` is as [`node`] asks, and every view in `job` as [`raw::bytes`] asks.
+/// `n` meets the requirements of [`node`], and every view in `job` those of [`raw::bytes`].
 unsafe fn read(n: *const ring_node_t, job: &ring_backup_t) -> Result<Work, Fault> {
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let handle = || unsafe { node(n) }.cloned();
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let text = |view, what| unsafe { raw::text(view, what) }.map(str::to_owned);
     let given = |view, what| text(view, what).map(|text| (!text.is_empty()).then_some(text));
     let first = || -> Result<NewMember, Fault> {
@@ -86,7 +86,7 @@ unsafe fn read(n: *const ring_node_t, job: &ring_backup_t) -> Result<Work, Fault
             Kind::RestorePartition(handle()?, into, PartitionRestore { from, replace })
         }
         RING_BACKUP_RECOVER => {
-            // SAFETY: the caller's.
+            // SAFETY: guaranteed by the caller.
             Kind::Recover(unsafe { read_texts(job.dirs, job.n_dirs, "dirs")? }, first()?)
         }
         unknown => return Err(Fault::invalid(format!("kind {unknown}: not known"))),

@@ -22,7 +22,7 @@ pub struct ring_cq_t {
     queue: Arc<Queue>,
 }
 
-/// The host's function and its argument.
+/// The host's `wake` callback and its argument.
 struct HostWake {
     wake: unsafe extern "C" fn(arg: *mut c_void),
     arg: *mut c_void,
@@ -35,8 +35,8 @@ unsafe impl Sync for HostWake {}
 
 impl HostWake {
     fn call(&self) {
-        // SAFETY: the host keeps both valid until ring_cq_free() has returned; `Queue` calls it no
-        // later.
+        // SAFETY: the host keeps the callback and its argument valid until ring_cq_free() has
+        // returned, and `Queue` never calls it after that.
         unsafe { (self.wake)(self.arg) };
     }
 }
@@ -86,7 +86,7 @@ pub unsafe extern "C" fn ring_cq_open(
             }
             let queue = Arc::new(Queue::new(wake).map_err(system)?);
             let handle = Box::into_raw(Box::new(ring_cq_t { queue }));
-            // SAFETY: checked above; the caller's place for a pointer.
+            // SAFETY: checked above; the caller's out pointer.
             unsafe { raw::write(out, handle, "out") }
         },
     )
@@ -198,7 +198,8 @@ pub unsafe extern "C" fn ring_events_release(ev: *mut ring_event_t, n: u32) {
             event.data = ring_bytes_t::lend(&[]);
             let owner = std::mem::replace(&mut event.owner, std::ptr::null_mut());
             if !owner.is_null() {
-                // SAFETY: `lend` created it, and it was not released, or it would be NULL.
+                // SAFETY: `lend` created the box. It has not been released, because releasing sets
+                // `owner` to NULL.
                 drop(unsafe { Box::from_raw(owner.cast::<Bytes>()) });
             }
         }
@@ -241,7 +242,8 @@ pub unsafe extern "C" fn ring_cq_drain_packed(
                     }
                     return Take::Full;
                 }
-                // SAFETY: the caller vouches for `cap` bytes at `buf`, and `size` are left of them.
+                // SAFETY: the caller vouches for `cap` bytes at `buf`, and at least `size` of them
+                // are unused.
                 unsafe { pack(event, buf.cast::<u8>().add(written)) };
                 written += size;
                 Take::Took

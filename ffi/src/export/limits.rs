@@ -37,7 +37,7 @@ pub unsafe extern "C" fn ring_limit_info(index: u32, out: *mut ring_limit_info_t
             highest: limit.max,
             default_value: limit.default_value(),
         };
-        // SAFETY: the caller's place for the description.
+        // SAFETY: the caller's out pointer.
         unsafe { raw::write(out, info, "out") }.map(|()| status::RING_OK)
     };
     guard::run_or(|fault| fault.code, describe)
@@ -53,9 +53,9 @@ pub(crate) unsafe fn read(
     options: &mut Options,
 ) -> Result<(), Fault> {
     let mut seen = Vec::new();
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     for given in unsafe { raw::array(first, len, GIVEN_MAX, "limits")? } {
-        // SAFETY: the caller's.
+        // SAFETY: guaranteed by the caller.
         let name = unsafe { raw::text(given.name, "limits: a name")? };
         let Some(limit) = Limit::named(name) else {
             let text = format!("limits: unknown name {name:?}; ring_limit_info() lists the names");

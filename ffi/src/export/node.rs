@@ -56,9 +56,9 @@ impl HostLog {
 
     fn write_line(&self, level: i32, line: &str) {
         if let Some(log) = self.log {
-            // SAFETY: the host keeps both valid until ring_node_free() or a failing
-            // ring_node_open() has returned; `Log` calls it no later. The view is valid during the
-            // call.
+            // SAFETY: the host keeps the callback and its argument valid until ring_node_free() or
+            // a failing ring_node_open() has returned, and `Log` never calls it after that. The
+            // view is valid during the call.
             unsafe { log(self.arg, level, ring_bytes_t::lend(line.as_bytes())) };
         }
     }
@@ -94,12 +94,12 @@ unsafe fn on_node(
     body: impl FnOnce(&Arc<Handle>) -> Result<(), Fault>,
 ) -> ring_status_t {
     let defect = |text: &str| {
-        // SAFETY: the caller's.
+        // SAFETY: guaranteed by the caller.
         if let Ok(handle) = unsafe { node(n) } {
             handle.defect(text);
         }
     };
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     guard::run(err, defect, || body(unsafe { node(n)? }))
 }
 
@@ -165,7 +165,7 @@ pub unsafe extern "C" fn ring_node_open(
             let _opening = unsafe { crate::export::transport::attach(o.transport, &mut options)? };
             let handle = Handle::open(options, keys_dir, timeout, events)?;
             let node = Box::into_raw(Box::new(ring_node_t { handle, log }));
-            // SAFETY: checked above; the caller's place for a pointer.
+            // SAFETY: checked above; the caller's out pointer.
             unsafe { raw::write(out, node, "out") }
         },
     )
@@ -184,7 +184,8 @@ pub unsafe extern "C" fn ring_node_cancel_open(events: *mut ring_cq_t) -> ring_s
         std::ptr::null_mut(),
         |_| {},
         || {
-            // SAFETY: the caller's handle. Cloned: the thread that opens may free it at once.
+            // SAFETY: the caller's handle. Cloned, because the opening thread may free the handle
+            // as soon as its open is cancelled.
             let queue = Arc::clone(unsafe { cq::queue(events)? });
             queue.cancels_opens.send_replace(true);
             Ok(())
@@ -255,7 +256,7 @@ pub unsafe extern "C" fn ring_submit(
     op: *const ring_op_t,
     id: *mut ring_id_t,
 ) -> ring_status_t {
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     unsafe { ring_submit_explained(n, cq, op, id, std::ptr::null_mut()) }
 }
 
@@ -278,7 +279,7 @@ pub unsafe extern "C" fn ring_submit_explained(
         // SAFETY: the caller's struct is readable for its `size`, and so are its views.
         let op = unsafe { Op::read(op)? };
         let begun = handle.submit(op, Target::Queue(queue))?;
-        // SAFETY: the caller's place, or NULL.
+        // SAFETY: the caller's out pointer, or NULL.
         unsafe { raw::offer(id, begun) };
         Ok(())
     };
@@ -371,7 +372,7 @@ pub unsafe extern "C" fn ring_stream_write(
     taken: *mut usize,
 ) -> ring_status_t {
     let write = |handle: &Arc<Handle>| {
-        // SAFETY: the caller's place, or NULL.
+        // SAFETY: the caller's out pointer, or NULL.
         unsafe { raw::offer(taken, 0) };
         if fin > 1 {
             return Err(Fault::invalid("fin: 0 or 1"));
@@ -431,7 +432,7 @@ pub unsafe extern "C" fn ring_stream_reset(
 /// Returns the options and the key directory.
 ///
 /// # Safety
-/// Every view in `o` is as [`raw::bytes`] asks.
+/// Every view in `o` meets the requirements of [`raw::bytes`].
 unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), Fault> {
     let unknown =
         o.flags & !(RING_CLIENT | RING_MEMORY | RING_INSECURE | RING_NO_GOSSIP | RING_HOLD);
@@ -443,7 +444,7 @@ unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), 
     }
     let expect = u16::try_from(o.expect)
         .map_err(|_| Fault::invalid(format!("expect: {}; at most 65,535", o.expect)))?;
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let text = |view, what| unsafe { raw::text(view, what) }.map(str::to_owned);
     let given = |text: String| Some(text).filter(|text| !text.is_empty());
     let defaults = Options::default();
@@ -477,7 +478,7 @@ unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), 
         name: given(text(o.name, "name")?).unwrap_or(defaults.name),
         cluster: given(text(o.cluster, "cluster")?).unwrap_or(defaults.cluster),
         client,
-        // SAFETY: the caller's.
+        // SAFETY: guaranteed by the caller.
         members: unsafe { read_members(o.members, o.n_members)? },
         // SAFETY: as above.
         join: unsafe { read_texts(o.join, o.n_join, "join")? },
@@ -509,12 +510,13 @@ unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), 
     Ok((options, keys_dir))
 }
 
-/// An empty secret is an error, not "none": it mostly comes from a variable that was not filled in.
+/// Reads the shared secret; a NULL view means none. An empty secret is an error, because it usually
+/// comes from an unset variable.
 ///
 /// # Safety
-/// The view is as [`raw::bytes`] asks.
+/// The view meets the requirements of [`raw::bytes`].
 unsafe fn read_secret(view: ring_bytes_t) -> Result<Option<Secret>, Fault> {
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let bytes = unsafe { raw::bytes(view, "secret")? };
     let secret = (!view.ptr.is_null()).then(|| Secret::new(bytes));
     Ok(secret.transpose().map_err(OpenError::Config)?)
@@ -539,9 +541,9 @@ pub(crate) unsafe fn read_texts(
     len: usize,
     what: &'static str,
 ) -> Result<Vec<String>, Fault> {
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let views = unsafe { raw::array(first, len, MEMBERS_MAX, what)? };
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     views.iter().map(|view| unsafe { raw::text(*view, what) }.map(str::to_owned)).collect()
 }
 
@@ -551,7 +553,7 @@ pub(crate) unsafe fn read_members(
     first: *const ring_bytes_t,
     len: usize,
 ) -> Result<Vec<(String, String)>, Fault> {
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let texts = unsafe { read_texts(first, len, "members")? };
     let pair = |text: String| match text.split_once('=') {
         Some((name, address)) => Ok((name.to_owned(), address.to_owned())),
@@ -563,10 +565,10 @@ pub(crate) unsafe fn read_members(
 /// # Safety
 /// The tags and the bytes they point to are readable.
 unsafe fn read_tags(first: *const ring_pair_t, len: usize) -> Result<Vec<(String, String)>, Fault> {
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let pairs = unsafe { raw::array(first, len, TAGS_MAX, "tags")? };
     let tag = |pair: &ring_pair_t| {
-        // SAFETY: the caller's.
+        // SAFETY: guaranteed by the caller.
         let (name, value) =
             unsafe { (raw::text(pair.name, "a tag's name")?, raw::text(pair.value, "a tag")?) };
         Ok((name.to_owned(), value.to_owned()))
@@ -574,9 +576,9 @@ unsafe fn read_tags(first: *const ring_pair_t, len: usize) -> Result<Vec<(String
     pairs.iter().map(tag).collect()
 }
 
-/// More tags are refused by core.
+/// A sanity bound on the length of `tags`. Core enforces the actual limit.
 const TAGS_MAX: usize = 4096;
-/// More members are refused by core.
+/// A sanity bound on the length of `members`, `join` and `dirs`.
 const MEMBERS_MAX: usize = 4096;
 
 /// An event that owns nothing.

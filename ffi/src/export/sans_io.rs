@@ -38,7 +38,8 @@ unsafe fn on_core(
     body: impl FnOnce(&mut ring_core_t) -> Result<(), Fault>,
 ) -> ring_status_t {
     let defect = |text: &str| {
-        // SAFETY: `body`'s use has ended; it panicked, so it got past the check for NULL.
+        // SAFETY: `body` no longer borrows the member. It panicked, so the pointer had passed the
+        // check for NULL.
         if let Some(core) = unsafe { c.as_mut() } {
             core.broken = Some(text.to_owned());
         }
@@ -80,7 +81,7 @@ pub unsafe extern "C" fn ring_core_open(
             };
             let machine = Machine::new(config, o.seed, o.now_ns)?;
             let core = Box::new(ring_core_t { machine, lent: Bytes::new(), broken: None });
-            // SAFETY: checked above; the caller's place for a pointer.
+            // SAFETY: checked above; the caller's out pointer.
             unsafe { raw::write(out, Box::into_raw(core), "out") }
         },
     )
@@ -127,7 +128,7 @@ pub unsafe extern "C" fn ring_core_submit(
         // SAFETY: the caller's struct is readable for its `size`, and so are its views.
         let op = unsafe { Op::read(op)? };
         let begun = core.machine.submit(now_ns, op)?;
-        // SAFETY: the caller's place, or NULL.
+        // SAFETY: the caller's out pointer, or NULL.
         unsafe { raw::offer(id, begun) };
         Ok(())
     };
@@ -188,7 +189,7 @@ pub unsafe extern "C" fn ring_core_next(
         }
         let size = u32::try_from(size_of::<ring_effect_t>()).unwrap_or(0);
         let (kind, peer, token) = (effect.kind, effect.peer, effect.token);
-        // SAFETY: the caller's place.
+        // SAFETY: the caller's out pointer.
         unsafe { raw::write(out, ring_effect_t { size, kind, peer, token, data, event }, "out") }
     };
     // SAFETY: the caller's handle.
@@ -230,17 +231,17 @@ pub unsafe extern "C" fn ring_core_free(c: *mut ring_core_t) {
 }
 
 /// # Safety
-/// Every view in `o` is as [`raw::bytes`] asks.
+/// Every view in `o` meets the requirements of [`raw::bytes`].
 unsafe fn read_config(o: &ring_core_options_t) -> Result<Config, Fault> {
     if o.flags & !RING_CLIENT != 0 {
         return Err(Fault::invalid("ring_core_options_t: unknown flags"));
     }
     let defaults = Config::default();
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let text = |view, what| unsafe { raw::text(view, what) }.map(str::to_owned);
     let given = |text: String| Some(text).filter(|text| !text.is_empty());
     let client = o.flags & RING_CLIENT != 0;
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let (members, join) =
         unsafe { (read_members(o.members, o.n_members)?, read_texts(o.join, o.n_join, "join")?) };
     let members = if client {

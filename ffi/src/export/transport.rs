@@ -1,4 +1,4 @@
-//! Exports: transports of the host.
+//! Exports: transports that the host provides.
 
 #![expect(unsafe_code, reason = "pointers of C")]
 
@@ -39,7 +39,7 @@ pub unsafe extern "C" fn ring_transport_open(
         raw::check_pointer(out, "out")?;
         let transport = Arc::new(HostTransport::new(queue, tag));
         let handle = Box::into_raw(Box::new(ring_transport_t { transport }));
-        // SAFETY: checked above; the caller's place for a pointer.
+        // SAFETY: checked above; the caller's out pointer.
         unsafe { raw::write(out, handle, "out") }
     };
     guard::run(err, |_| {}, open)
@@ -137,7 +137,7 @@ pub(crate) unsafe fn attach(
     if t.is_null() {
         return Ok(None);
     }
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     unsafe { transport(t)? }.attach(options).map(Some)
 }
 
@@ -154,7 +154,8 @@ unsafe fn transport<'a>(t: *const ring_transport_t) -> Result<&'a Arc<HostTransp
     Ok(transport)
 }
 
-/// Converts the host's text to one short line. The text may quote a peer, so it is never refused.
+/// Converts the host's text to one short line. Invalid text is repaired rather than refused,
+/// because it may quote a peer.
 fn log_text(bytes: &[u8], if_empty: &str) -> String {
     if bytes.is_empty() {
         return if_empty.to_owned();

@@ -15,7 +15,7 @@ pub struct ring_backup_t {
     pub tag: u64,
     /// RING_REPLACE or 0.
     pub flags: u32,
-    /// Replicas of each shard of the new cluster; 0: as in the old one.
+    /// The number of replicas of each shard of the new cluster; 0: as in the old cluster.
     pub replication: u32,
     /// The backup file. A pipe or a device is refused, because a wait for it could not be
     /// cancelled.
@@ -28,9 +28,9 @@ pub struct ring_backup_t {
     pub cluster: ring_bytes_t,
     /// The partition to restore the keys into.
     pub partition: ring_bytes_t,
-    /// Its name in the backup; empty: the same.
+    /// The name of the partition in the backup; empty: the same as `partition`.
     pub source: ring_bytes_t,
-    /// The surviving data directories. Their members must be stopped.
+    /// RING_BACKUP_RECOVER: the surviving data directories. Their members must be stopped.
     pub dirs: *const ring_bytes_t,
     /// The number of directories.
     pub n_dirs: usize,
@@ -56,13 +56,13 @@ pub const RING_BACKUP_LIST: u32 = 3;
 /// is the summary of the backup.
 pub const RING_BACKUP_RESTORE: u32 = 4;
 /// Writes the keys of `source` in `file` into `partition` of the node's cluster, with new
-/// revisions. DONE: `a` is their number. RING_OUTCOME_UNKNOWN: the job was interrupted, and some
-/// keys may have changed; repeat it with RING_REPLACE.
+/// revisions. DONE: `a` is the number of keys. RING_OUTCOME_UNKNOWN: the job was interrupted, and
+/// some keys may have changed; repeat it with RING_REPLACE.
 pub const RING_BACKUP_RESTORE_PARTITION: u32 = 5;
-/// As RING_BACKUP_RESTORE, from the newest state of each shard in `dirs`, which do not change.
-/// The number of shards stays the same.
-/// DONE: `data` is a JSON object: cluster, and the array shards (shard, source, index, last_ms,
-/// missing, dropped). `missing` is "nothing", "last_writes" or "all".
+/// Creates a new cluster like RING_BACKUP_RESTORE, but from the newest state of each shard in
+/// `dirs`. These directories are not modified, and the number of shards stays the same. DONE:
+/// `data` is a JSON object: cluster, and the array shards (shard, source, index, last_ms, missing,
+/// dropped). `missing` is "nothing", "last_writes" or "all".
 pub const RING_BACKUP_RECOVER: u32 = 6;
 
 /// RING_BACKUP_RESTORE_PARTITION: allows a non-empty partition. Keys that the backup lacks are

@@ -13,9 +13,9 @@ pub const RING_UNIT_NS: u32 = 3;
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct ring_limit_t {
-    /// Its name, such as "history_bytes". ring_limit_info() lists the names.
+    /// The limit's name, such as "history_bytes". ring_limit_info() lists the names.
     pub name: ring_bytes_t,
-    /// Its value, in the unit and the range of the limit. 0 does not stand for the default.
+    /// The value, in the limit's unit and within its range. 0 does not select the default.
     pub value: u64,
 }
 
@@ -23,16 +23,16 @@ pub struct ring_limit_t {
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct ring_limit_info_t {
-    /// Its name. The text is static, and not NUL-terminated.
+    /// The limit's name. The text is static, and not NUL-terminated.
     pub name: ring_bytes_t,
     /// RING_UNIT_COUNT, RING_UNIT_BYTES or RING_UNIT_NS.
     pub unit: u32,
-    /// 0.
+    /// Reserved; 0.
     pub reserved: u32,
     /// The lowest value allowed.
     pub lowest: u64,
     /// The highest value allowed.
     pub highest: u64,
-    /// Its value unless it is set.
+    /// The value that applies unless the host sets the limit.
     pub default_value: u64,
 }

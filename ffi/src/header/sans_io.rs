@@ -28,7 +28,7 @@ pub struct ring_core_options_t {
     pub replication: u32,
     /// The seed of all random choices. Use a different one for each member and each start.
     pub seed: u64,
-    /// The host's monotonic clock.
+    /// The current time on the host's monotonic clock, in nanoseconds.
     pub now_ns: u64,
 }
 
@@ -65,8 +65,8 @@ pub const RING_IN_STORED: u32 = 6;
 /// A WAL write failed; `data` gives the cause. The member halts.
 pub const RING_IN_STORE_FAILED: u32 = 7;
 /// The wall clock is at `token` milliseconds since 1970. The member advances it with the monotonic
-/// clock. Pass it after ring_core_open() and whenever the clock is set. Only record ids and the
-/// timestamps of procs use it; without this input they use the monotonic clock.
+/// clock. Pass this input after ring_core_open() and whenever the clock is set. Only record ids and
+/// the timestamps of procs use the wall clock; without this input they use the monotonic clock.
 pub const RING_IN_WALL_CLOCK: u32 = 8;
 
 /// An action that a sans-IO member requests from the host. Views are valid until the next call on
@@ -78,7 +78,7 @@ pub struct ring_effect_t {
     pub size: u32,
     /// One of RING_FX_*.
     pub kind: u32,
-    /// The connection.
+    /// The connection, or for RING_FX_STORE the WAL segment.
     pub peer: u64,
     /// Depends on `kind`.
     pub token: u64,

@@ -62,15 +62,20 @@ pub const RING_COMPACTED: ring_status_t = -19;
 /// the reader received.
 pub const RING_RESET: ring_status_t = -20;
 
-/// This kind of member never supports the operation. A sans-IO member (ring_core_t) does not send
-/// or handle requests, track keys or have metrics. For topics, it has no ranges, tails or
-/// subscriptions, and no operations that list, find or wait for procs or cover all topics. Nothing
-/// happened. For a backup: a later release wrote the file.
+/// This kind of member never supports the operation. Nothing happened. A sans-IO member
+/// (ring_core_t) does not support:
+///
+/// - sending or handling requests, tracking keys, and metrics;
+/// - ranges, tails and subscriptions of topics;
+/// - listing procs, inspecting a proc without naming its topic, and waiting for procs;
+/// - operations on all topics or all semaphores at once.
+///
+/// For a backup, this code means that a later release wrote the file.
 pub const RING_UNSUPPORTED: ring_status_t = -21;
 
 /// The wait for other holders timed out. The caller acquired nothing.
 pub const RING_TAKEN: ring_status_t = -22;
-/// The lease expired and another holder has been granted one since, or the claim has ended. Nothing
+/// The lease expired and another holder has since been granted one, or the claim has ended. Nothing
 /// happened.
 pub const RING_FENCED: ring_status_t = -23;
 /// The holder holds nothing: it has already released, or its lease expired. Nothing happened.

@@ -3,8 +3,8 @@
 use super::types::ring_bytes_t;
 
 /// A proc (durable consumer) and its options. Initialize it with ring_proc(). An option that is 0
-/// or empty is unset: a new proc and RING_OP_PROC_CREATE use the default, and RING_OP_CLAIM keeps
-/// an existing proc's value.
+/// or empty is unset and takes its default, except that RING_OP_CLAIM leaves that option of an
+/// existing proc unchanged.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct ring_proc_t {
@@ -15,9 +15,9 @@ pub struct ring_proc_t {
     /// The time after which an unacknowledged claim fails, at least 100 ms; 0: 10 s; negative:
     /// never.
     pub reclaim_timeout_ns: i64,
-    /// The name of its topic.
+    /// The name of the proc's topic.
     pub topic: ring_bytes_t,
-    /// Its own name, unique in the cluster.
+    /// The proc's name, unique in the cluster.
     pub name: ring_bytes_t,
     /// The start position of a new proc. Empty or ">": the first record. "$>": the next commit.
     /// "MS-SEQ", "MS", ":SEQ": after that position. An existing proc ignores it.
@@ -49,18 +49,20 @@ pub const RING_OP_TAIL: u16 = 31;
 /// size in bytes, `data` a JSON object: topic, length, bytes, last, retention. With an empty name,
 /// `data` is a JSON array of all topics.
 pub const RING_OP_TOPICS: u16 = 32;
-/// Removes the records of topic `partition` (empty: of all topics) that exceed RING_BY_AGE,
-/// RING_BY_BYTES or RING_BY_COUNT, unless a proc has yet to ack them. DONE: `a` is their number.
+/// Removes the records of topic `partition` (empty: of all topics) that exceed a limit selected by
+/// RING_BY_AGE, RING_BY_BYTES or RING_BY_COUNT. Records that a proc has yet to ack are kept. DONE:
+/// `a` is the number of records removed.
 pub const RING_OP_GC: u16 = 33;
-/// Sets the retention policy of topic `partition`: the cluster removes records as RING_OP_GC does,
-/// each within `wait_ns` (at least 100 ms; 0: 30 s). Without a limit, the policy is removed.
+/// Sets the retention policy of topic `partition`. The cluster then removes records as RING_OP_GC
+/// does, each within `wait_ns` of exceeding a limit (at least 100 ms; 0: 30 s). Without any
+/// RING_BY_* flag, the operation removes the policy.
 pub const RING_OP_RETAIN: u16 = 34;
-/// Creates the single proc in `procs`. An existing proc keeps its position and takes the other
-/// options. Errors: RING_NAME_TAKEN.
+/// Creates the single proc in `procs`. If the proc exists, it keeps its position, and its other
+/// options are replaced. Errors: RING_NAME_TAKEN.
 pub const RING_OP_PROC_CREATE: u16 = 35;
-/// Creates a subscription from the single proc in `procs`, whose name must be empty. It lasts until
-/// RING_OP_PROC_DESTROY or ring_node_close(), or for 1 minute after its node dies. DONE: `data` is
-/// its name, for use in claims.
+/// Creates a subscription from the single proc in `procs`, whose name must be empty. The
+/// subscription ends with RING_OP_PROC_DESTROY or ring_node_close(), or 1 minute after its node
+/// dies. DONE: `data` is its generated name, for use in claims.
 pub const RING_OP_SUBSCRIBE: u16 = 36;
 /// Claims up to `limit` records (0: 1) from one of `procs`, chosen round-robin. It waits up to
 /// `wait_ns` for records, and may take `timeout_ns` longer. Options that are set also apply to an
@@ -96,8 +98,8 @@ pub const RING_OP_PROC_DESTROY: u16 = 44;
 /// their number, `data` a JSON array of the objects of RING_OP_PROC_INSPECT.
 pub const RING_OP_PROCS: u16 = 45;
 /// Waits until each of `procs` (none: every proc) has acked the last record of its topic, is
-/// disabled or does not exist. Only their names are read. Without `timeout_ns` it waits
-/// indefinitely.
+/// disabled or does not exist. Only the `name` field of each proc is used. Without `timeout_ns` the
+/// wait is unlimited.
 pub const RING_OP_WAIT_FOR_PROCS: u16 = 46;
 
 /// In `more_flags`. RING_OP_RANGE: excludes the records at `key`.

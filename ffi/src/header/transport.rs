@@ -1,7 +1,7 @@
 //! The event kinds of a transport that the host provides.
 
-/// A transport's node requests a connection to the address in `data`. Complete `id` with
-/// ring_transport_connected() or ring_transport_failed().
+/// The node that uses this transport requests a connection to the address in `data`. Complete
+/// attempt `id` with ring_transport_connected() or ring_transport_failed().
 pub const RING_EV_CONNECT: u32 = 35;
 /// A transport's connection attempt `id` needs no response: it timed out after 5 s, or the node has
 /// stopped.

@@ -24,9 +24,9 @@ pub struct ring_bytes_t {
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct ring_pair_t {
-    /// UTF-8.
+    /// The name, in UTF-8.
     pub name: ring_bytes_t,
-    /// Any bytes; UTF-8 for a tag.
+    /// The value: any bytes, but UTF-8 for a tag.
     pub value: ring_bytes_t,
 }
 
@@ -34,17 +34,17 @@ pub struct ring_pair_t {
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct ring_stream_t {
-    /// UTF-8, 1 to 255 bytes.
+    /// The stream's name: UTF-8, 1 to 255 bytes.
     pub name: ring_bytes_t,
-    /// RING_UP, RING_DOWN, or both.
+    /// The stream's directions: RING_UP, RING_DOWN, or both.
     pub ways: u32,
     /// Must be 0.
     pub reserved: u32,
 }
 
-/// From the caller of a request to its handler.
+/// The stream direction from the caller of a request to its handler.
 pub const RING_UP: u32 = 1;
-/// From the handler of a request to its caller.
+/// The stream direction from the handler of a request to its caller.
 pub const RING_DOWN: u32 = 2;
 
 /// The cause of a failed call. The caller owns the struct and sets `size`; the library fills the
@@ -84,7 +84,7 @@ pub struct ring_cq_options_t {
 pub struct ring_event_t {
     /// The operation's tag; 0 for an event of a node.
     pub tag: u64,
-    /// The operation, or 0.
+    /// The id of the operation, request or stream, or 0.
     pub id: ring_id_t,
     /// One of RING_EV_*. Ignore unknown kinds.
     pub kind: u32,
@@ -128,10 +128,10 @@ pub const RING_EV_LEFT: u32 = 8;
 /// `data` is the member's name.
 pub const RING_EV_STATE: u32 = 9;
 /// A request arrived for a handler. `id` identifies it until the host responds with
-/// RING_OP_RESPOND, exactly once; `tag` is the handler's. `b` is the attempt number. 1 means that
-/// the request was not handled before. A higher number does not mean that it was: attempts on
-/// members that were not responsible or were overloaded also count. `data` holds fields
-/// (RING_FIELD_*), then the body from byte `a`.
+/// RING_OP_RESPOND, exactly once; `tag` is the handler's. `data` holds fields (RING_FIELD_*), then
+/// the body from byte `a`. `b` is the attempt number. At attempt 1 the request has certainly not
+/// been handled before. At a later attempt it may have been, but need not: an attempt also counts
+/// if it reached a member that was overloaded or not responsible.
 pub const RING_EV_REQUEST: u32 = 10;
 /// Bytes of stream `id` arrived in `data`, within the credit from ring_stream_credit(). `b` is 1 if
 /// no more follow: this direction ended cleanly or, with RING_RESET, was reset. A reset needs no
@@ -147,10 +147,10 @@ pub const RING_EV_GONE: u32 = 13;
 /// A watch is established: every change after revision `a` will be reported. This is the first
 /// event of each watch that does not fail at once.
 pub const RING_EV_WATCHING: u32 = 14;
-/// A watch: a key was set. `data` is the key and then its value, `a` the length of the key, `b` the
+/// A watched key was set. `data` is the key and then its value, `a` the length of the key, `b` the
 /// revision; the changes of one batch have one revision.
 pub const RING_EV_CHANGED: u32 = 15;
-/// A watch: a key was removed. `data` is the key, `a` its length, `b` the revision.
+/// A watched key was removed. `data` is the key, `a` its length, `b` the revision.
 pub const RING_EV_REMOVED: u32 = 16;
 /// For a key tracked with RING_NEXT: the owner's successor is now member `a`, and was `b` (0:
 /// none).
@@ -197,8 +197,9 @@ pub const RING_EV_LOST: u32 = 28;
 pub const RING_EV_LEASE_LOST: u32 = 29;
 /// RING_OP_OBSERVE: the current leader has token `a` (0: no leader) and publishes `data`.
 pub const RING_EV_ELECTED: u32 = 30;
-/// The ids of topic `data` are `a` milliseconds ahead of the clock of this member, which leads its
-/// shard. Their `ms` does not advance until the clock has caught up. Emitted every 10 minutes.
+/// The timestamps in the record ids of topic `data` are `a` milliseconds ahead of the clock of this
+/// member, which leads the topic's shard. The `ms` part of new ids does not advance until the clock
+/// has caught up. Emitted every 10 minutes.
 pub const RING_EV_TOPIC_AHEAD: u32 = 31;
 
 /// RING_HANDLER_ERROR: the response was larger than its node allows.
@@ -220,7 +221,7 @@ pub const RING_FIELD_HEADER: u32 = 4;
 /// A stream; ring_field_next() returns its name, local id and directions.
 pub const RING_FIELD_STREAM: u32 = 5;
 /// The cluster-wide id of a request, the same in every attempt. It is three uint64_t: the calling
-/// member, the number of that member's start, and its request number.
+/// member, its boot number, which differs for each start, and its request number.
 pub const RING_FIELD_REQUEST: u32 = 6;
 /// The time left until the caller's deadline when the event was created: a uint64_t, in
 /// nanoseconds.
@@ -307,7 +308,8 @@ pub struct ring_options_t {
     /// The address on which to serve Prometheus metrics, "host:port": `GET /metrics` over
     /// unencrypted HTTP. Empty: none. RING_OP_METRICS returns the same text.
     pub metrics: ring_bytes_t,
-    /// A member's replicas move to other members after it has been down for this long; 0: 5 min.
+    /// The time for which a member must be down before its replicas move to other members; 0: 5
+    /// min.
     pub replace_after_ns: i64,
     /// Gossip: the interval between probes, each of one other member, 10 ms to 1 hour; 0: 1 s. All
     /// gossip settings may differ between members.
@@ -348,9 +350,9 @@ pub struct ring_options_t {
     pub limits: *const crate::header::limits::ring_limit_t,
     /// The number of limits.
     pub n_limits: usize,
-    /// A secret that all members and clients share, in place of `keys_dir`: 1 to 4,096 bytes,
-    /// without a leading byte order mark and trailing CR and LF. A NULL `ptr` means none; any other
-    /// empty view is RING_INVALID.
+    /// A secret that all members and clients share, in place of `keys_dir`: 1 to 4,096 bytes. A
+    /// leading byte order mark and any trailing CR and LF are removed. A NULL `ptr` means none; any
+    /// other empty view is RING_INVALID.
     pub secret: ring_bytes_t,
     /// Carries all connections of this node: see TRANSPORTS above. NULL: the node's own sockets.
     pub transport: *mut crate::export::transport::ring_transport_t,
@@ -364,10 +366,11 @@ pub const RING_LOG_WARN: i32 = 2;
 pub const RING_LOG_INFO: i32 = 3;
 /// Details for diagnosis.
 pub const RING_LOG_DEBUG: i32 = 4;
-/// Everything.
+/// The most verbose level.
 pub const RING_LOG_TRACE: i32 = 5;
 
-/// A client: it joins, routes and calls, and owns nothing.
+/// Opens a client: a node that connects to the cluster and submits operations, but holds no data
+/// and owns no keys.
 pub const RING_CLIENT: u32 = 1;
 /// Keeps the data in memory; it is lost when the node stops.
 pub const RING_MEMORY: u32 = 2;
@@ -391,7 +394,7 @@ pub struct ring_change_t {
     pub reserved: u32,
     /// The key.
     pub key: ring_bytes_t,
-    /// Its new value.
+    /// The key's new value; ignored for RING_OP_DELETE.
     pub value: ring_bytes_t,
 }
 
@@ -415,7 +418,8 @@ pub struct ring_step_t {
     pub value: ring_bytes_t,
 }
 
-/// A condition: `key` has revision `expect` (0: it does not exist), or with RING_IF_VALUE `value`.
+/// A condition: `key` has revision `expect` (0: it does not exist). With RING_IF_VALUE: `key` has
+/// the value `value`.
 pub const RING_STEP_EXPECT: u16 = 1;
 /// A condition: a range is unchanged since a scan. It has `keys` keys, none with a revision above
 /// `expect`. `key`, `value` and RING_PREFIX define the range as for RING_OP_SCAN.
@@ -534,7 +538,8 @@ pub const RING_OP_BATCH: u16 = 5;
 /// Reads a range of keys from one snapshot: one RING_EV_ITEM for each key, then DONE, whose `a` is
 /// the snapshot's revision and `b` the number of keys. The next page of keys is requested when the
 /// previous one is drained, so a queue holds at most one page of a scan. RING_INTERRUPTED: `data`
-/// is the key to scan again from (with RING_REVERSE: to), or empty if no key was delivered.
+/// is the first key of a scan that continues this one (with RING_REVERSE: its end key), or empty if
+/// no key was delivered.
 pub const RING_OP_SCAN: u16 = 6;
 /// Returns a member's status. DONE: `data` is a JSON object, `a` the member.
 pub const RING_OP_STATUS: u16 = 7;
@@ -552,8 +557,9 @@ pub const RING_OP_MEMBERS: u16 = 9;
 /// the member has received the request, with `data` and `a` as for RING_OP_STATUS. The member has
 /// left when RING_OP_MEMBERS no longer lists it. The member itself emits RING_EV_LEFT or
 /// RING_EV_STAYS. It stays if no other member could hold the data, or if no majority would remain
-/// because other members are down. In the second case RING_FORCE makes it leave anyway: the members
-/// that are down are removed, and their data is also left with too few replicas, at worst one.
+/// because other members are down. In the second case RING_FORCE makes it leave anyway. The members
+/// that are down are then removed too, which leaves their shards with too few replicas, at worst
+/// one.
 pub const RING_OP_LEAVE: u16 = 10;
 /// Sends a request to the owner of `key`, with RING_TO_MEMBER to member `target`, or with
 /// RING_TO_LEADER to the leader of `partition`, where its data is. DONE has one of these statuses:
@@ -575,10 +581,10 @@ pub const RING_OP_REQUEST: u16 = 11;
 /// others. The requests of all handlers of one queue are delivered in arrival order, and the first
 /// attempts of one node's requests arrive in submission order.
 pub const RING_OP_HANDLE: u16 = 12;
-/// Responds to request `target`; with RING_ERROR, with an error. The request's incoming streams
-/// that have had no credit by then are reset; its other incoming streams and its outgoing streams
-/// outlive it. DONE comes when the response is being sent; RING_CANCELLED: the caller was no longer
-/// waiting. RING_MISUSE from ring_submit(): the host or the library has already responded.
+/// Responds to request `target`, with an error if RING_ERROR is set. Incoming streams of the
+/// request that have had no credit by then are reset; its other streams stay open. DONE comes when
+/// the response is being sent; RING_CANCELLED: the caller was no longer waiting. RING_MISUSE from
+/// ring_submit(): the host or the library has already responded.
 pub const RING_OP_RESPOND: u16 = 13;
 /// Watches a range of keys of `partition`. Reports every change exactly once, in commit order,
 /// through RING_EV_WATCHING, RING_EV_CHANGED and RING_EV_REMOVED. It starts now, or with RING_AFTER
@@ -636,7 +642,7 @@ pub const RING_OP_CREATE: u16 = 24;
 pub const RING_OP_DESTROY: u16 = 25;
 /// Returns the holders of a semaphore, lock or election. DONE: `a` is the number of holders, `b`
 /// the number of waiters, `data` a JSON object: name, kind, permits, active, waiting, holders. With
-/// an empty name, `data` is a JSON array of those with the most waiters.
+/// an empty name, `data` is a JSON array of such objects for the semaphores with the most waiters.
 pub const RING_OP_HOLDERS: u16 = 26;
 /// Reports the current leader of election `partition`, and every change, as RING_EV_ELECTED until
 /// it is cancelled.

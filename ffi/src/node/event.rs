@@ -38,8 +38,8 @@ pub(crate) fn failed(tag: u64, id: u64, fault: &Fault) -> Event {
 }
 
 impl Event {
-    /// Puts the call and its subject before the text of a failure. Other data stays: a handler's
-    /// own text, and the key at which a scan resumes.
+    /// Prefixes the message of a failure with the call and its subject. A handler's error message
+    /// and the key at which a scan resumes are left unchanged.
     pub(crate) fn name_failure(&mut self, operation: &Operation) {
         let has_text = !matches!(
             self.status,
@@ -84,7 +84,8 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
             Ok(data) => Event { a: status.member.0, data: data.into(), ..event },
             Err(e) => failed(tag, id, &Fault::new(status::RING_IO, e.to_string())),
         },
-        // Only code that has the clock can convert `until` to the time left.
+        // `b` is the lease's deadline here. Converting it to the time left requires the node's
+        // clock, which this function does not have.
         Ok(Reply::Held { token, until }) => Event { a: token.0, b: until.0, ..event },
         Ok(Reply::Semaphore(outcome)) => semaphore::done(event, &outcome),
         Ok(Reply::SemaphoreAnswer(answer)) => semaphore::found(event, &answer),
@@ -196,8 +197,8 @@ pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
         NodeEvent::Ring(RingEvent::Steal { from, slots }) => {
             Some(slots_of(RING_EV_STEAL, *from, slots))
         }
-        // The host learns these from RING_OP_TRACK, ring_node_open(), RING_OP_MEMBERS,
-        // RING_OP_OWNERS and RING_OP_REPLICATION.
+        // The host gets this information from RING_OP_TRACK, ring_node_open(), RING_OP_MEMBERS,
+        // RING_OP_OWNERS and RING_OP_REPLICATION instead.
         NodeEvent::Ring(
             RingEvent::Left { .. } | RingEvent::NextChanged { .. } | RingEvent::Came { .. },
         )
@@ -206,7 +207,7 @@ pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
         | NodeEvent::DirectoryChanged { .. }
         | NodeEvent::ReplicationChanged { .. }
         | NodeEvent::RingChanged { .. } => None,
-        // Only a warning in the log output.
+        // This event appears only as a warning in the log output.
         NodeEvent::OffsetIgnored { .. } => None,
     }
 }

@@ -1,9 +1,9 @@
 //! Passes a node's log output, line by line, to the host's callback.
 //!
 //! Invariants:
-//! 1. `free` is called once. No call of `write_line` is running then, and none follows.
-//! 2. In a child of fork() neither is called.
-//! 3. No lock is held while either runs, and a line logged inside a callback is dropped.
+//! 1. `free` is called once. No call of `write_line` is running at that time, and none follows.
+//! 2. Neither callback is called in a child of fork().
+//! 3. No lock is held while a callback runs, and a line logged inside a callback is dropped.
 //!
 //! A [`Log`] belongs to its node's handle and ends with it, even if parts of the node still run,
 //! such as a thread that hangs on a disk or an abandoned start. Their output is dropped.
@@ -71,9 +71,9 @@ impl Log {
                 )));
             }
         };
-        // Register a dummy subscriber first. While `tracing` has only one, a thread without it
-        // permanently disables each call site that it reaches first. The runtime does the same, but
-        // later.
+        // Register a dummy subscriber first. If `tracing` has only one subscriber, a thread that
+        // does not use it permanently disables every call site that this thread is the first to
+        // reach. The runtime applies the same workaround, but later.
         static SECOND: OnceLock<Dispatch> = OnceLock::new();
         let host = Arc::clone(&self.host);
         // `Dispatch::new` locks the process's list of subscribers.
@@ -116,8 +116,8 @@ impl Host {
         }
     }
 
-    /// Stops the output and waits for running calls. The caller is not inside one, because
-    /// callbacks cannot use the node.
+    /// Stops the output and waits for running callbacks to return. This cannot deadlock, because a
+    /// callback cannot free the node.
     fn end(&self) {
         let mut calls = lock(&self.calls);
         calls.ended = true;
@@ -182,8 +182,8 @@ fn line_of(event: &Event<'_>) -> String {
     text
 }
 
-/// A line under construction. It is bounded, and has no control characters, which could come from
-/// peers.
+/// A line under construction. Its length is bounded, and control characters are escaped, because
+/// the text may come from peers.
 struct Line {
     text: String,
     /// The maximum length in bytes, before the ellipsis.
@@ -249,7 +249,7 @@ impl Visit for Fields<'_> {
 
 const MESSAGE: &str = "message";
 const ELLIPSIS: char = '\u{2026}';
-/// The maximum length of a line.
+/// The maximum length of a line, in bytes.
 const LINE_BYTES: usize = 4096;
 
 #[cfg(test)]

@@ -60,7 +60,7 @@ pub(crate) struct Handle {
     pub(crate) closing: AtomicBool,
     /// Makes the closing thread stop waiting for operations in flight.
     hurry: AtomicBool,
-    /// The lock for threads that wait on `in_flight` or `hurry`.
+    /// The mutex for `changed`, on which the closing thread waits for `in_flight` or `hurry`.
     turn: Mutex<()>,
     changed: Condvar,
     pub(crate) pending: PendingOps,
@@ -69,7 +69,7 @@ pub(crate) struct Handle {
     audience: Option<Arc<Audience>>,
     /// The timeout of operations that set none.
     pub(crate) deadline: Duration,
-    /// The maximum number of requests in `own`.
+    /// The maximum number of outgoing requests and short tasks in `pending`.
     pub(crate) requests_max: usize,
     pub(crate) tracks_max: usize,
     closer: Mutex<Option<JoinHandle<()>>>,
@@ -80,7 +80,7 @@ pub(crate) struct Handle {
 /// The destination of a node's own events.
 struct Audience {
     queue: Arc<Queue>,
-    /// The final event, the node's halt, has been emitted.
+    /// Whether the node's halt event has been emitted. It is emitted at most once.
     is_halt_emitted: AtomicBool,
 }
 
@@ -145,8 +145,8 @@ impl Handle {
         }))
     }
 
-    /// Emits the halt of a stopped node. The event listener stopped with the node, possibly before
-    /// it received the cause.
+    /// Emits the halt event of a stopped node, if it halted. The event listener stopped with the
+    /// node, possibly before it received that event.
     fn emit_halt(&self) {
         if let (Some(audience), Some(reason)) = (&self.audience, self.node.halt()) {
             audience.emit(&NodeEvent::Halted { reason });
@@ -262,7 +262,7 @@ impl Handle {
     /// Halts the node for a bug in this layer. Later calls report the bug.
     pub(crate) fn defect(&self, text: &str) {
         self.node.halt_on_defect(text);
-        drop(lock(&self.turn)); // the closer is before its look, or waits
+        drop(lock(&self.turn)); // so that the closing thread cannot miss the wakeup
         self.changed.notify_all();
     }
 
@@ -275,8 +275,8 @@ impl Handle {
         }
     }
 
-    /// Wraps a task of this layer for a node's thread. If it panics, the node halts and the result
-    /// is `None`.
+    /// Wraps a future of this crate that will run on a node's thread. If it panics, the node halts
+    /// and the result is `None`.
     pub(crate) async fn task<T>(handle: Weak<Self>, task: impl Future<Output = T>) -> Option<T> {
         let mut task = Box::pin(task);
         poll_fn(move |cx| match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(cx))) {
@@ -293,7 +293,7 @@ impl Handle {
         .await
     }
 
-    /// Runs such a task on the node's own threads.
+    /// Runs a future on the node's own threads. A panic halts the node.
     pub(crate) fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
         let task = Self::task(Arc::downgrade(self), task);
         self.node.spawn(async {
@@ -301,7 +301,8 @@ impl Handle {
         });
     }
 
-    /// Converts `error` for the host, reporting a bug if one caused it.
+    /// Converts `error` for the host. If a bug or a halt caused the error, the result names that
+    /// cause.
     pub(crate) fn fault(&self, error: Error) -> Fault {
         let text = self.node.diagnostics().explain(&error);
         let fault = Fault::new(code_of(&error), text);
@@ -326,8 +327,8 @@ impl Handle {
         if let Some(what) = self.node.defect() {
             return Err(Fault::panicked(what));
         }
-        // Count first: if a concurrent close has missed this operation, the check below sees the
-        // close.
+        // Increment before checking `closing`, so that either a concurrent close sees this
+        // operation or the check sees the close.
         self.in_flight.fetch_add(1, Ordering::SeqCst);
         if self.closing.load(Ordering::SeqCst) {
             self.end_one();
@@ -339,7 +340,7 @@ impl Handle {
     pub(crate) fn end_one(&self) {
         let before = self.in_flight.fetch_sub(1, Ordering::SeqCst);
         if before == 1 && self.closing.load(Ordering::SeqCst) {
-            drop(lock(&self.turn)); // the closer is before its look, or waits
+            drop(lock(&self.turn)); // so that the closing thread cannot miss the wakeup
             self.changed.notify_all();
         }
     }
@@ -504,8 +505,8 @@ impl Handle {
     fn wait_for_flights(&self, timeout: Option<Duration>) {
         let until = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         let mut turn = lock(&self.turn);
-        // An operation hit by a panic may never be counted as ended; all others end with their
-        // node.
+        // Stop waiting after a panic, because the operation that it hit may never be counted as
+        // ended. The other operations end when the node stops.
         let is_awaited = || {
             self.in_flight.load(Ordering::SeqCst) > 0
                 && !self.hurry.load(Ordering::SeqCst)

@@ -1,10 +1,10 @@
-//! A node's pending work outside core's calls: this layer's operations, delivered requests, and
-//! stream ends.
+//! A node's pending work other than plain calls to core: operations that this crate implements,
+//! requests delivered to the host, and stream ends.
 //!
 //! Invariants:
 //! 1. Only the thread that removes an operation from `ops` emits its DONE, so each has exactly one.
 //! 2. A delivered request stays in `sessions` until it is answered, dropped or expired. The thread
-//!    that removes it decides which.
+//!    that removes it decides which of these happens.
 //! 3. Once the node has stopped, `end_pending` has emptied every table, and no event follows.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,11 +30,12 @@ use crate::queue::sink::{Sink, Target};
 use crate::queue::{Event, Queue, User};
 use crate::sys::sync::lock;
 
-/// The first id that this layer assigns; core's call ids never reach it. An id encodes its kind, so
-/// an id that was never assigned, or names another kind, is always recognized:
+/// The bit that marks the ids that this crate assigns; core's call ids never reach it. The lower
+/// bits encode the id's kind, so that an unassigned id, or one of the wrong kind, is always
+/// recognized. Streams take the ids directly after that of their operation or request.
 ///
-/// - Bits 0 to 6: 0, or a stream's index among the streams that follow an id.
-/// - Bits 7 to 13: the number of those streams.
+/// - Bits 0 to 6: the stream's index, counted from 1; 0 for the operation or request itself.
+/// - Bits 7 to 13: the number of streams of the operation or request.
 /// - Bit 14: set for a delivered request.
 /// - Bits 15 and up: a counter. Its 2^48 values last nine years at a million per second.
 pub(crate) const PENDING_BIT: u64 = 1 << 63;
@@ -77,9 +78,9 @@ impl Sessions {
 #[derive(Default)]
 struct Ops {
     all: BTreeMap<u64, Entry>,
-    /// The number of outgoing requests.
+    /// The number of outgoing requests and short tasks.
     requests: usize,
-    /// The number of operations that last until an event ends them.
+    /// The number of long-running operations: handlers, tracks, ranges, tails and waits for procs.
     lasting: usize,
 }
 
@@ -88,8 +89,8 @@ impl Ops {
         match op_kind {
             OpKind::Request(..) | OpKind::Task { .. } => Some(&mut self.requests),
             OpKind::Handle(_) | OpKind::Track(_) => Some(&mut self.lasting),
-            OpKind::Respond => None, // as many as there are requests handed out
-            OpKind::Hold(_) | OpKind::Claim(_) => None, // as many as core has calls
+            OpKind::Respond => None, // bounded by the number of delivered requests
+            OpKind::Hold(_) | OpKind::Claim(_) => None, // bounded by core's limit on calls
         }
     }
 }
@@ -113,10 +114,10 @@ pub(crate) enum OpKind {
     },
     /// Waits for a permit, a lock or a leadership.
     Hold(Arc<Waiting>),
-    /// Waits for a subscription or a claim. For a claim, it holds the call to abandon on
-    /// cancellation.
+    /// Waits for a subscription or a claim. A claim stores the id of its core call here, so that a
+    /// cancellation can abandon that call.
     Claim(Arc<OnceLock<RequestId>>),
-    /// Dropping the sender ends the task.
+    /// A long-running task, such as a track or a tail. Dropping the sender ends it.
     Track(#[expect(dead_code, reason = "it is only dropped")] oneshot::Sender<()>),
 }
 
@@ -142,7 +143,7 @@ impl PendingOps {
         self.new_ids(SESSION, streams)
     }
 
-    /// Assigns a stream id that follows no other id.
+    /// Assigns the id of a single stream that a response adds, independent of the operation's id.
     pub(crate) fn new_stream(&self) -> u64 {
         self.new_ids(0, 1) + 1
     }
@@ -168,7 +169,7 @@ impl PendingOps {
             && (id & !PENDING_BIT) >> NUMBER_SHIFT < self.given.load(Ordering::Relaxed)
     }
 
-    /// Fails with RING_AGAIN if `most` outgoing requests are in flight.
+    /// Fails with RING_AGAIN if `most` outgoing requests and short tasks are in flight.
     pub(crate) fn check_requests(&self, most: usize) -> Result<(), Fault> {
         check_room("the table of requests", lock(&self.ops).requests, most)
     }
@@ -278,7 +279,7 @@ impl Handle {
             OpKind::Claim(call) => Found::Claim(Arc::clone(call)),
         });
         match found {
-            // Its DONE follows once core knows the outcome.
+            // The request's DONE follows once core knows the outcome.
             Some(Found::Request(canceller)) => {
                 canceller.cancel();
                 true

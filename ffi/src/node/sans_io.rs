@@ -41,14 +41,14 @@ use crate::queue::Event;
 /// A member and its pending effects.
 pub(crate) struct Machine {
     node: Node,
-    /// `None` for a client.
+    /// Runs the store tasks; `None` for a client.
     worker: Option<Worker<MemoryStore>>,
     now: Instant,
-    /// Both clocks at the last RING_IN_WALL_CLOCK.
+    /// The monotonic and wall clocks at the last RING_IN_WALL_CLOCK.
     wall: Now,
     outbox: Outbox,
     desk: Desk,
-    /// There has been an input since the last turn.
+    /// Whether there has been an input since the last turn.
     dirty: bool,
     ops: BTreeMap<RequestId, Pending>,
     last_request: u64,
@@ -67,7 +67,7 @@ pub(crate) struct Effect {
 /// An operation in flight.
 struct Pending {
     tag: u64,
-    /// The operation's id: that of its first call.
+    /// The operation's id, which is the request id of its first core call.
     id: u64,
     operation: Operation,
     scan: Option<ScanOf>,
@@ -397,7 +397,7 @@ impl Machine {
     }
 
     fn on_reply(&mut self, request: RequestId, result: Result<Reply, Error>) {
-        // An unknown request is the release of a scan's snapshot.
+        // A reply without a pending operation belongs to the release of a scan's snapshot.
         let Some(Pending { tag, id, operation, scan, ending }) = self.ops.remove(&request) else {
             return;
         };
@@ -508,12 +508,12 @@ impl World for Desk {
     }
 
     fn await_sent(&mut self, conn: ConnId) {
-        // The host owns the queue: this turn hands it all frames.
+        // The host does the buffering, and this turn passes it all frames, so they count as sent.
         self.next.push(Input::Sent { conn });
     }
 
     fn datagram(&mut self, _to: SocketAddr, _bytes: Vec<u8>) {
-        // Only a member that was given an address for datagrams sends any, and none is given here.
+        // A sans-IO member has no UDP address, so core never sends a datagram.
     }
 
     fn append(&mut self, batch: Batch) {

@@ -91,10 +91,10 @@ pub(crate) enum What {
     Respond(Box<Reply>),
     Handle(HandlerSpec),
     Track(Bytes, Awaited),
-    /// An additional address to dial.
+    /// Adds an address to dial.
     Join(String),
     Metrics,
-    /// All handlers are registered.
+    /// Declares that all handlers are registered.
     Serve,
     #[cfg(feature = "test-ops")]
     Echo(Bytes),
@@ -210,7 +210,7 @@ impl Listed {
 }
 
 impl Op<'_> {
-    /// Its name for error messages.
+    /// The operation's name for error messages.
     pub(crate) fn operation(&self) -> Operation {
         match &self.what {
             What::Call(action) => Operation::of(self.partition, action),
@@ -251,7 +251,7 @@ impl Op<'_> {
     /// # Safety
     /// `op` meets the requirements of ring_submit().
     pub(crate) unsafe fn read<'a>(op: *const ring_op_t) -> Result<Op<'a>, Fault> {
-        // SAFETY: the caller's.
+        // SAFETY: guaranteed by the caller.
         let op = unsafe { raw::read(op, "ring_op_t")? };
         if op.reserved != 0 || op.reserved2 != 0 {
             return Err(Fault::invalid("reserved: 0"));
@@ -282,7 +282,7 @@ impl Op<'_> {
         let what = unsafe { read_what(&op)? };
         let mut timeout = nanos(op.timeout_ns);
         if let What::Pages(Paging::Watch(_) | Paging::Election(_)) = &what {
-            // An empty response takes half this time.
+            // While nothing changes, a replica responds only after half of this minimum.
             timeout = timeout.map(|timeout| timeout.max(WATCH_PAGE_MIN));
         }
         Ok(Op { tag: op.tag, partition, timeout, what })
@@ -300,9 +300,9 @@ pub(crate) fn nanos(ns: i64) -> Option<Duration> {
 }
 
 /// # Safety
-/// Every view in `op` is as [`raw::bytes`] asks.
+/// Every view in `op` meets the requirements of [`raw::bytes`].
 unsafe fn read_what(op: &ring_op_t) -> Result<What, Fault> {
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let copy =
         |view: ring_bytes_t, what| unsafe { raw::bytes(view, what) }.map(Bytes::copy_from_slice);
     let known = |flags: u16| check_flags(op, flags);
@@ -337,12 +337,12 @@ unsafe fn read_what(op: &ring_op_t) -> Result<What, Fault> {
         }
         RING_OP_BATCH => {
             known(0)?;
-            // SAFETY: the caller's.
+            // SAFETY: guaranteed by the caller.
             Action::Batch { changes: unsafe { read_changes(op)? } }
         }
-        // SAFETY: the caller's.
+        // SAFETY: guaranteed by the caller.
         RING_OP_TRANSACT => return known(0).and_then(|()| unsafe { transaction::read(op) }),
-        // SAFETY: the caller's.
+        // SAFETY: guaranteed by the caller.
         RING_OP_COMMIT..=RING_OP_WAIT_FOR_PROCS => return unsafe { topic::read::read(op) },
         RING_OP_SCAN => {
             known(RING_PREFIX | RING_REVERSE | RING_LOCAL)?;
@@ -364,14 +364,14 @@ unsafe fn read_what(op: &ring_op_t) -> Result<What, Fault> {
             Action::SetReplication { replicas: u32::try_from(op.limit).unwrap_or(u32::MAX) }
         }
         RING_OP_OWNERS | RING_OP_SLOT_OWNERS | RING_OP_MEMBERS | RING_OP_CLUSTER_ID => {
-            // SAFETY: the caller's.
+            // SAFETY: guaranteed by the caller.
             return unsafe { read_query(op) }.map(What::Ask);
         }
         RING_OP_WATCH | RING_OP_REQUEST | RING_OP_RESPOND | RING_OP_HANDLE | RING_OP_TRACK
         | RING_OP_REPLICA | RING_OP_METRICS | RING_OP_JOIN | RING_OP_SERVE | RING_OP_ACQUIRE
         | RING_OP_RENEW | RING_OP_RELEASE | RING_OP_CREATE | RING_OP_DESTROY | RING_OP_HOLDERS
         | RING_OP_OBSERVE => {
-            // SAFETY: the caller's.
+            // SAFETY: guaranteed by the caller.
             return unsafe { read_own(op) };
         }
         #[cfg(feature = "test-ops")]
@@ -403,7 +403,7 @@ unsafe fn read_query(op: &ring_op_t) -> Result<LocalQuery, Fault> {
     let count = usize::try_from(op.limit.max(1)).unwrap_or(usize::MAX);
     Ok(match op.op {
         RING_OP_OWNERS => {
-            // SAFETY: the caller's.
+            // SAFETY: guaranteed by the caller.
             let key = Bytes::copy_from_slice(unsafe { raw::bytes(op.key, "key")? });
             LocalQuery::Owners { key, count }
         }
@@ -416,12 +416,13 @@ unsafe fn read_query(op: &ring_op_t) -> Result<LocalQuery, Fault> {
     })
 }
 
-/// Reads an operation that this layer implements, rather than core.
+/// Reads the remaining operations: watches, requests, handlers, tracks, metrics, joins and
+/// semaphores.
 ///
 /// # Safety
 /// As for [`read_what`].
 unsafe fn read_own(op: &ring_op_t) -> Result<What, Fault> {
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let copy =
         |view: ring_bytes_t, what| unsafe { raw::bytes(view, what) }.map(Bytes::copy_from_slice);
     let known = |flags: u16| check_flags(op, flags);
@@ -434,17 +435,17 @@ unsafe fn read_own(op: &ring_op_t) -> Result<What, Fault> {
         }
         RING_OP_REQUEST => {
             known(RING_TO_MEMBER | RING_TO_LEADER | RING_ONE_WAY | RING_ONCE | RING_STREAMS)?;
-            // SAFETY: the caller's.
+            // SAFETY: guaranteed by the caller.
             Ok(What::Request(Box::new(unsafe { read_request(op)? })))
         }
         RING_OP_RESPOND => {
             known(RING_ERROR)?;
-            // SAFETY: the caller's.
+            // SAFETY: guaranteed by the caller.
             Ok(What::Respond(Box::new(unsafe { read_reply(op)? })))
         }
         RING_OP_HANDLE => {
             known(RING_REST)?;
-            // SAFETY: the caller's.
+            // SAFETY: guaranteed by the caller.
             Ok(What::Handle(unsafe { read_handler_spec(op)? }))
         }
         RING_OP_TRACK => {
@@ -469,13 +470,13 @@ unsafe fn read_own(op: &ring_op_t) -> Result<What, Fault> {
         }
         RING_OP_JOIN => {
             known(0)?;
-            // SAFETY: the caller's.
+            // SAFETY: guaranteed by the caller.
             let address = unsafe { raw::text(op.value, "value")? };
             Ok(What::Join(address.to_owned()))
         }
         _ => {
             known(0)?;
-            // SAFETY: the caller's.
+            // SAFETY: guaranteed by the caller.
             unsafe { semaphore::read(op) }
         }
     }
@@ -491,11 +492,11 @@ pub(crate) fn check_flags(op: &ring_op_t, flags: u16) -> Result<(), Fault> {
 /// # Safety
 /// Every change is readable, and every view in them.
 unsafe fn read_changes(op: &ring_op_t) -> Result<Vec<Change<Bytes>>, Fault> {
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let changes: &[ring_change_t] =
         unsafe { raw::array(op.changes, op.n_changes, CHANGES_MAX, "changes")? };
     let change = |change: &ring_change_t| {
-        // SAFETY: the caller's.
+        // SAFETY: guaranteed by the caller.
         let key = Bytes::copy_from_slice(unsafe { raw::bytes(change.key, "a change's key")? });
         let put = match change.op {
             op if op == u32::from(RING_OP_PUT) => true,
@@ -505,7 +506,7 @@ unsafe fn read_changes(op: &ring_op_t) -> Result<Vec<Change<Bytes>>, Fault> {
         if !put {
             return Ok(Change { key, value: None });
         }
-        // SAFETY: the caller's.
+        // SAFETY: guaranteed by the caller.
         let value = unsafe { raw::bytes(change.value, "a change's value")? };
         Ok(Change { key, value: Some(Bytes::copy_from_slice(value)) })
     };
@@ -520,7 +521,7 @@ fn scan(op: &ring_op_t, key: Bytes, value: Bytes, consistency: Consistency) -> R
     Ok(What::Pages(Paging::Scan(pages)))
 }
 
-/// The keys of a scan, a watch or a condition.
+/// The key range of a scan, a watch or a condition: its start, and its exclusive end if any.
 pub(crate) fn range(flags: u16, key: Bytes, value: Bytes) -> Result<(Bytes, Option<Bytes>), Fault> {
     if flags & RING_PREFIX == 0 {
         return Ok((key, Some(value).filter(|to| !to.is_empty())));
@@ -533,17 +534,17 @@ pub(crate) fn range(flags: u16, key: Bytes, value: Bytes) -> Result<(Bytes, Opti
 }
 
 /// # Safety
-/// Every view in `op` is as [`raw::bytes`] asks.
+/// Every view in `op` meets the requirements of [`raw::bytes`].
 unsafe fn read_request(op: &ring_op_t) -> Result<Ask, Fault> {
     let to = match op.flags & (RING_TO_MEMBER | RING_TO_LEADER) {
-        // SAFETY: the caller's.
+        // SAFETY: guaranteed by the caller.
         0 => To::Owner(Bytes::copy_from_slice(unsafe { raw::bytes(op.key, "key")? })),
         RING_TO_MEMBER => To::Member(member(op.target)),
         RING_TO_LEADER => To::Leader,
         _ => return Err(Fault::invalid("a request goes to a member or to a leader, not to both")),
     };
     let (once, one_way) = (op.flags & RING_ONCE != 0, op.flags & RING_ONE_WAY != 0);
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let (route, parts) = unsafe { (raw::text(op.route, "route")?, read_parts(op)?) };
     let takes_streams = op.flags & RING_STREAMS != 0;
     Ok(Ask { to, route: route.to_owned(), parts, once, one_way, takes_streams })
@@ -553,7 +554,7 @@ unsafe fn read_request(op: &ring_op_t) -> Result<Ask, Fault> {
 /// As for [`read_request`].
 unsafe fn read_reply(op: &ring_op_t) -> Result<Reply, Fault> {
     let result = if op.flags & RING_ERROR == 0 {
-        // SAFETY: the caller's.
+        // SAFETY: guaranteed by the caller.
         Ok(unsafe { read_parts(op)? })
     } else {
         if op.n_headers != 0 || op.n_streams != 0 {
@@ -562,7 +563,7 @@ unsafe fn read_reply(op: &ring_op_t) -> Result<Reply, Fault> {
         if op.code >= CODES {
             return Err(Fault::invalid(format!("code: {} is one of the library's", op.code)));
         }
-        // SAFETY: the caller's.
+        // SAFETY: guaranteed by the caller.
         let text = unsafe { raw::text(op.value, "value")? };
         Err(HandlerError::new(op.code, text))
     };
@@ -572,7 +573,7 @@ unsafe fn read_reply(op: &ring_op_t) -> Result<Reply, Fault> {
 /// # Safety
 /// As for [`read_request`].
 unsafe fn read_handler_spec(op: &ring_op_t) -> Result<HandlerSpec, Fault> {
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let route = unsafe { raw::text(op.route, "route")? };
     let is_rest = op.flags & RING_REST != 0;
     if is_rest && !route.is_empty() {
@@ -588,21 +589,21 @@ unsafe fn read_handler_spec(op: &ring_op_t) -> Result<HandlerSpec, Fault> {
 /// # Safety
 /// As for [`read_request`].
 unsafe fn read_parts(op: &ring_op_t) -> Result<Parts, Fault> {
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let (body, headers, streams) = unsafe {
         let body = Bytes::copy_from_slice(raw::bytes(op.value, "value")?);
         let headers = raw::array(op.headers, op.n_headers, HEADERS_MAX, "headers")?;
         (body, headers, raw::array(op.streams, op.n_streams, STREAMS_MAX, "streams")?)
     };
     let header = |pair: &ring_pair_t| {
-        // SAFETY: the caller's.
+        // SAFETY: guaranteed by the caller.
         let (name, value) = unsafe {
             (raw::text(pair.name, "a header's name")?, raw::bytes(pair.value, "a header's value")?)
         };
         Ok((name.to_owned(), Bytes::copy_from_slice(value)))
     };
     let stream = |stream: &ring_stream_t| {
-        // SAFETY: the caller's.
+        // SAFETY: guaranteed by the caller.
         let name = unsafe { raw::text(stream.name, "a stream's name")? };
         if name.is_empty() {
             return Err(Fault::invalid("a stream's name is empty"));
@@ -629,9 +630,10 @@ const BOTH: u32 = RING_UP | RING_DOWN;
 const CODES: u32 = 0xFFFF_FFF0;
 /// The default number of a handler's requests that may wait in a queue.
 const PLACES: usize = 1024;
-/// The maximum of that number.
+/// The maximum number of a handler's requests that may wait in a queue.
 const PLACES_MAX: usize = 1 << 20;
-/// Twice the time after which a watch gets a response although nothing has changed.
+/// The minimum timeout for a page of a watch or an observer: twice the time for which a replica
+/// holds the query while nothing changes.
 const WATCH_PAGE_MIN: Duration = WATCH_WAIT.saturating_mul(2);
 const _: () = assert!(
     HandlerError::TOO_LARGE == RING_CODE_TOO_LARGE

@@ -1,4 +1,4 @@
-//! Running scans and watches. Each page is requested once the previous one has been drained.
+//! Scans and watches in progress. Each page is requested once the previous one has been drained.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
@@ -27,7 +27,7 @@ pub(crate) struct Pager {
     operation: Operation,
     /// The host's timeout. Without one, a watch or an observer waits through any outage.
     timeout: Option<Duration>,
-    /// None when it has ended.
+    /// The position of the operation; `None` once it has ended.
     pages: Mutex<Option<Paging>>,
 }
 
@@ -51,7 +51,8 @@ impl Pager {
         });
         lock(&handle.pending.pagers).insert(id, Arc::clone(&pager));
         let begun = pager.ask(handle).map_err(|error| handle.fault(error));
-        // If it was cancelled meanwhile, its DONE has been emitted, so it counts as started.
+        // If the operation was cancelled meanwhile, its DONE has been emitted, so the submission
+        // must succeed.
         if let Err(fault) = begun
             && lock(&pager.pages).take().is_some()
         {
@@ -59,7 +60,7 @@ impl Pager {
             return Err(fault);
         }
         if handle.closing.load(Ordering::SeqCst) {
-            pager.cancel(handle); // the closer may have looked before this one was there
+            pager.cancel(handle); // a concurrent close may have missed this operation
         }
         Ok(id)
     }
@@ -84,8 +85,8 @@ impl Pager {
         let can_resume = lock(&self.pages).as_ref().is_some_and(Paging::can_resume);
         if can_resume && self.timeout.is_none() && handle.node.diagnostics().is_transient(&error) {
             let this = Arc::clone(self);
-            // If the node halts meanwhile, the next call ends the operation. If it closes, the task
-            // is dropped, and the operation has been cancelled.
+            // If the node halts during the pause, the next call ends the operation. If the node
+            // closes, it cancels the operation and drops this task.
             return handle.spawn(async move {
                 tokio::time::sleep(Diagnostics::RETRY_PAUSE).await;
                 this.on_taken();
@@ -97,7 +98,7 @@ impl Pager {
         }
     }
 
-    /// Never unwinds, because it runs on the node's thread.
+    /// Handles the reply to a page request. Never unwinds, because it runs on the node's thread.
     fn on_answer(self: &Arc<Self>, handle: &Arc<Handle>, answer: Result<Reply, Error>) {
         let work = || match answer {
             Err(error) if error != Error::Failed(libring::Failure::Interrupted) => {
@@ -153,7 +154,7 @@ impl Pager {
         self.forget(handle);
     }
 
-    /// Returns true if this call ended the operation.
+    /// Cancels the operation. Returns false if it had already ended.
     pub(crate) fn cancel(&self, handle: &Handle) -> bool {
         let Some(mut pages) = lock(&self.pages).take() else {
             return false;

@@ -48,8 +48,9 @@ impl Paging {
         })
     }
 
-    /// Whether the operation can resume after an outage without a gap. A watch "from now on" cannot
-    /// until it knows its first revision, and a scan loses its snapshot.
+    /// Whether the operation can resume after an outage without a gap. A watch that starts at the
+    /// current revision can do so only once it knows that revision. A scan never can, because it
+    /// loses its snapshot.
     pub(crate) fn can_resume(&self) -> bool {
         match self {
             Self::Scan(_) => false,
@@ -81,7 +82,8 @@ impl Paging {
         }
     }
 
-    /// Completes a DONE that no page caused. For a watch, it adds the revision to resume after.
+    /// Completes the DONE of a failure or a cancellation. For a watch, it adds the revision to
+    /// resume after.
     pub(crate) fn ended(&self, event: Event) -> Event {
         match self {
             Self::Scan(_) | Self::Election(_) => event,
@@ -238,7 +240,7 @@ impl Pages {
     ) -> bool {
         let (page, cursor) = match answer {
             Ok(Reply::Page { page, cursor, age }) => {
-                // If a scan restarts, its last staleness event applies.
+                // A scan that restarts emits this event again, and the last one applies.
                 if self.cursor.is_none() && self.consistency == Consistency::Local {
                     let a = staleness(age);
                     out.push(Event { tag, id, kind: RING_EV_STALENESS, a, ..Event::default() });
@@ -302,7 +304,7 @@ impl Pages {
             Some(last) => {
                 let mut next = BytesMut::with_capacity(last.len() + 1);
                 next.put_slice(last);
-                next.put_u8(0); // the least key behind it
+                next.put_u8(0); // the smallest key greater than `last`
                 next.freeze()
             }
         }

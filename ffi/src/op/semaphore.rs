@@ -30,18 +30,18 @@ use crate::sys::raw;
 
 /// A host's request to acquire a lease.
 pub(crate) struct Hold {
-    /// If empty, the library generates a name.
+    /// The holder's name. If it is empty, the library generates one.
     pub(crate) holder: Bytes,
     pub(crate) want: Want,
     pub(crate) lease: Duration,
-    /// `None` waits for the operation's timeout.
+    /// How long to wait for other holders; `None` uses the operation's timeout.
     pub(crate) wait: Option<Duration>,
     pub(crate) keep: bool,
     pub(crate) value: Bytes,
 }
 
 impl Hold {
-    /// Requires a holder name, for callers that cannot generate one.
+    /// Fails if the holder has no name. A sans-IO member cannot generate one.
     pub(crate) fn named(self) -> Result<Self, Fault> {
         match self.holder.is_empty() {
             true => Err(Fault::invalid("key: a sans-IO member does not generate holder names")),
@@ -62,9 +62,9 @@ impl Hold {
 /// Reads an operation on a semaphore, a lock or an election.
 ///
 /// # Safety
-/// Every view in `op` is as [`raw::bytes`] asks.
+/// Every view in `op` meets the requirements of [`raw::bytes`].
 pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let (holder, value) = unsafe { (raw::bytes(op.key, "key")?, raw::bytes(op.value, "value")?) };
     let (holder, value) = (Bytes::copy_from_slice(holder), Bytes::copy_from_slice(value));
     let lease = nanos(op.lease_ns).unwrap_or(LEASE);
@@ -103,7 +103,7 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
     Ok(What::Call(Action::Semaphore(action)))
 }
 
-/// The DONE of such an operation.
+/// The DONE of a write to a semaphore, a lock or an election.
 pub(crate) fn done(event: Event, outcome: &SemaphoreOutcome) -> Event {
     let error = match *outcome {
         SemaphoreOutcome::Created | SemaphoreOutcome::Released | SemaphoreOutcome::Destroyed => {
@@ -177,15 +177,15 @@ impl Handle {
         let callback = move |_, answer| this.on_turn((tag, id), holder, answer);
         let request =
             self.node.submit(name, action, Some(time_limit), callback).map_err(|error| {
-                drop(self.pending.take_op(id)); // its submitter is told at once
+                drop(self.pending.take_op(id)); // the error is returned, so no DONE follows
                 self.fault(error)
             })?;
         waiting.request.get_or_init(|| request);
         if waiting.is_cancelled.fetch_or(false, Ordering::SeqCst) {
-            self.abandon(&waiting); // it was cancelled before it had a number
+            self.abandon(&waiting); // cancelled before the request id was stored
         }
         if self.closing.load(Ordering::SeqCst) {
-            self.cancel_pending(id); // what lasts may have been cancelled before it was there
+            self.cancel_pending(id); // a concurrent close may have missed this operation
         }
         Ok(id)
     }
@@ -207,11 +207,12 @@ impl Handle {
 
     /// Cancels an acquire: removes the waiter, or releases a lease granted since.
     pub(crate) fn abandon(&self, waiting: &Waiting) {
-        // Both sides swap the flag, so that at least one sees the other's change.
+        // This function and `begin_hold` both access the flag with a read-modify-write, so that at
+        // least one of them sees the other's change.
         waiting.is_cancelled.swap(true, Ordering::SeqCst);
         let Some(&request) = waiting.request.get() else { return };
         let cancel = Action::Semaphore(SemaphoreAction::Cancel(request));
-        // A node that has stopped has already released it.
+        // An error can be ignored: a node that has stopped has already withdrawn the acquire.
         let _: Result<_, Error> = self.node.submit("", cancel, None, |_, _| ());
     }
 
@@ -260,7 +261,8 @@ fn json_of(info: &SemaphoreInfo) -> Value {
 /// An observer of an election's leader.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Following {
-    /// The token last reported to the host.
+    /// The leader's token that was last reported to the host: `None` before the first report,
+    /// `Some(None)` for no leader.
     known: Option<Option<Token>>,
 }
 
@@ -269,7 +271,7 @@ impl Following {
         Action::Semaphore(SemaphoreAction::Leader { known: self.known })
     }
 
-    /// Returns false if the operation has ended.
+    /// Adds an event to `out` if the leader has changed. Returns false if the operation has ended.
     pub(crate) fn on_answer(
         &mut self,
         tag: u64,
@@ -306,5 +308,5 @@ impl Following {
 
 /// The default duration of a lease.
 const LEASE: Duration = Duration::from_secs(10);
-/// How long a candidate campaigns without a timeout.
+/// How long a candidate campaigns if the host sets no timeout.
 const A_YEAR: Duration = Duration::from_secs(365 * 24 * 3600);

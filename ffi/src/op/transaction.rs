@@ -24,12 +24,12 @@ use crate::sys::raw;
 /// # Safety
 /// Every step is readable, and every view in them.
 pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let steps = unsafe { raw::array(op.steps, op.n_steps, OPS_MAX, "steps")? };
     let (mut ops, mut places, mut logs) = (Vec::new(), Vec::new(), Appends::default());
     for (place, step) in (0..).zip(steps) {
         let named = |fault: Fault| Fault::invalid(format!("steps[{place}]: {}", fault.text));
-        // SAFETY: the caller's.
+        // SAFETY: guaranteed by the caller.
         if let Some(op) = unsafe { read_step(step, &mut logs) }.map_err(named)? {
             ops.push(op);
             places.push(place);
@@ -45,12 +45,12 @@ pub(crate) fn conflict(tag: u64, id: u64, conflict: Box<Conflict>) -> Event {
     Event { a, ..failed(tag, id, &Error::Conflict(conflict).into()) }
 }
 
-/// Reads one step. Returns `None` for a record, which it adds to `logs`.
+/// Reads one step. For RING_STEP_APPEND, it adds the record to `logs` and returns `None`.
 ///
 /// # Safety
-/// Every view in `step` is as [`raw::bytes`] asks.
+/// Every view in `step` meets the requirements of [`raw::bytes`].
 unsafe fn read_step(step: &ring_step_t, logs: &mut Appends) -> Result<Option<Op<Bytes>>, Fault> {
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let copy = |view, what| unsafe { raw::bytes(view, what) }.map(Bytes::copy_from_slice);
     let (partition, key) = (copy(step.partition, "partition")?, copy(step.key, "key")?);
     let value = || copy(step.value, "value");

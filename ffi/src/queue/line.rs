@@ -1,8 +1,8 @@
 //! Requests that wait for room in a queue, in arrival order.
 //!
-//! Each handler has a fixed number of places in its queue. A request that finds none blocks the
-//! later requests of all handlers of that queue, so that the host gets them in order. The next
-//! drain frees places.
+//! Each handler may have a fixed number of events in its queue, called places. A request that finds
+//! no free place blocks the later requests of all handlers of that queue, so that the host gets
+//! them in order. The next drain frees places.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -11,14 +11,15 @@ use super::{Added, Queue};
 use crate::op::request::handler::Session;
 use crate::sys::sync::lock;
 
-/// The waiting requests of one queue. Core bounds the number of them that have not ended.
+/// The waiting requests of one queue. Core limits the number of live requests, and `push` prunes
+/// those that have ended.
 #[derive(Default)]
 pub(crate) struct Line(Mutex<Waiting>);
 
 #[derive(Default)]
 struct Waiting {
     sessions: VecDeque<Arc<Session>>,
-    /// The number of requests left after ended ones were last removed.
+    /// The length of `sessions` after it was last pruned of ended requests.
     kept: usize,
     is_closed: bool,
 }
@@ -52,7 +53,8 @@ impl Line {
 }
 
 impl Waiting {
-    /// Adds the events under the line's lock, so that two threads cannot swap them.
+    /// Moves requests that have a place into the queue. The line's lock is held meanwhile, so that
+    /// concurrent threads cannot reorder the events.
     fn admit(&mut self, queue: &Queue) -> Added {
         let mut events = Vec::new();
         while let Some(session) = self.sessions.front() {
@@ -66,5 +68,5 @@ impl Waiting {
     }
 }
 
-/// The number of ended requests that a short line may keep.
+/// The line is pruned when it reaches twice its length after the last pruning, plus this margin.
 const ENDED_SPARE: usize = 64;

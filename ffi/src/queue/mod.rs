@@ -1,7 +1,9 @@
-//! A completion queue: filled by many threads, drained by one at a time.
+//! A completion queue: filled by many threads, drained by one at a time. It has two buffers:
+//! producers append to `incoming`, and the draining thread reads from `ready`, swapping the two
+//! when `ready` is empty.
 //!
 //! Invariants:
-//! 1. `signalled` is true from when an event is queued until a drain finds both halves empty. The
+//! 1. `signalled` is true from when an event is queued until a drain finds both buffers empty. The
 //!    descriptor is set after the flag, and cleared only together with it, under the lock. An
 //!    unreadable descriptor therefore means an empty queue; at worst there is a spurious wakeup.
 //! 2. After `free`, no call of the host's `wake` is running, and none follows.
@@ -50,8 +52,8 @@ pub(crate) struct Event {
     pub(crate) then: Option<Arc<dyn Taken>>,
 }
 
-/// Supplies an event's content when the host drains it. The drainer's half is locked, so
-/// implementations must not push events.
+/// Supplies an event's content when the host drains it. `Queue::ready` is locked during these
+/// calls, so implementations must not push events.
 pub(crate) trait Source: Send + Sync {
     /// Completes the event, which the host may take now or in a later drain. Returns false if the
     /// event is obsolete and must be dropped.
@@ -68,9 +70,10 @@ pub(crate) trait User: Send + Sync {
     fn on_queue_freed(self: Arc<Self>, queue: &Queue);
 }
 
-/// Waits for an event to be taken out of its queue.
+/// A callback that runs when an event leaves its queue.
 pub(crate) trait Taken: Send + Sync {
-    /// Called when the event has been taken. No lock is held.
+    /// Called when the host has taken the event, or the event was dropped with its queue. No lock
+    /// is held.
     fn on_taken(self: Arc<Self>);
 }
 
@@ -84,7 +87,8 @@ pub(crate) struct Queue {
     incoming: Mutex<Incoming>,
     /// Notifies waiting threads.
     changed: Condvar,
-    /// The drainer's half. A thread that finds it locked is a second drainer.
+    /// The buffer of the draining thread. If it is already locked, another thread is draining, and
+    /// the second drain is refused.
     ready: Mutex<VecDeque<Event>>,
     /// The users to notify when the queue is freed.
     users: Mutex<Vec<Weak<dyn User>>>,
@@ -144,7 +148,7 @@ impl Queue {
         })
     }
 
-    /// Registers `user` to be notified when the queue is freed: once, however often it registers.
+    /// Registers `user` to be notified when the queue is freed. Registering again has no effect.
     pub(crate) fn join(&self, user: &Weak<dyn User>) {
         let mut users = lock(&self.users);
         if users.iter().any(|known| known.ptr_eq(user)) {

@@ -97,8 +97,7 @@ impl Source for Lazy {
     }
 }
 
-/// This includes an event that was completed, did not fit, and became obsolete before the next
-/// drain.
+/// An obsolete event is dropped, even if an earlier drain had completed it but had no room for it.
 #[test]
 fn an_event_whose_source_is_over_is_not_seen() {
     let queue = Queue::new(None).expect("descriptors are left");

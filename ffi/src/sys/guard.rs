@@ -86,8 +86,8 @@ pub(crate) fn begin() {
         // SAFETY: the handlers use only atomics. Registration fails only when out of memory;
         // children then go undetected, as after a raw system call.
         unsafe { libc::pthread_atfork(Some(block_forks), Some(allow_forks), Some(on_fork)) };
-        // A thread outside any node has no subscriber. A node that halts for the panic reports it
-        // itself.
+        // The hook logs the panic to the thread's subscriber, if there is one; threads outside a
+        // node have none. A node that halts because of the panic also reports it separately.
         std::panic::set_hook(Box::new(|panic| {
             let text = panic.payload_as_str().unwrap_or("a panic");
             let at = panic.location().map(tracing::field::display);
@@ -150,13 +150,14 @@ pub(crate) fn outside_callbacks() -> Result<(), Fault> {
     Ok(())
 }
 
-/// Fails unless the fork count is still `made`.
+/// Fails if the process has forked since a handle was created with the fork count `made`.
 pub(crate) fn same_process(made: u32) -> Result<(), Fault> {
     if made == forks() { Ok(()) } else { Err(Fault::forked()) }
 }
 
-/// Starts a thread with all signals blocked, as they are in its descendants. The host's handlers
-/// thus run on the host's threads, and a closed connection gives an error, never SIGPIPE.
+/// Starts a thread with all signals blocked; threads that it starts inherit the mask. The host's
+/// signal handlers thus run on the host's threads, and a write to a closed connection gives an
+/// error, never SIGPIPE.
 pub(crate) fn spawn<T: Send + 'static>(
     name: &str,
     body: impl FnOnce() -> T + Send + 'static,
@@ -171,7 +172,7 @@ pub(crate) fn spawn<T: Send + 'static>(
     };
     let thread = std::thread::Builder::new().name(name.into()).spawn(body);
     if masked == 0 {
-        // SAFETY: it was filled above.
+        // SAFETY: `pthread_sigmask` filled `before` above.
         unsafe {
             libc::pthread_sigmask(libc::SIG_SETMASK, before.as_ptr(), std::ptr::null_mut());
         }

@@ -21,10 +21,10 @@ use crate::header::types::{
 /// valid.
 ///
 /// # Safety
-/// Both must hold for the type, and it must be `repr(C)`.
+/// The type must be `repr(C)`, start with its size as a `u32`, and be valid for every bit pattern.
 pub(crate) unsafe trait Sized32: Copy {
-    /// The struct's sizes in earlier releases, which hosts compiled then still pass. Each is the
-    /// end of a field.
+    /// The struct's sizes in earlier releases. Hosts that were compiled against those releases
+    /// still pass them. Each size falls on a field boundary.
     const FORMER: &'static [usize] = &[];
 }
 
@@ -121,7 +121,7 @@ pub(crate) unsafe fn bytes<'a>(view: ring_bytes_t, what: &'static str) -> Result
 /// # Safety
 /// As for [`bytes`].
 pub(crate) unsafe fn text<'a>(view: ring_bytes_t, what: &'static str) -> Result<&'a str, Fault> {
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let bytes = unsafe { bytes(view, what)? };
     std::str::from_utf8(bytes).map_err(|_| Fault::invalid(format!("{what}: not UTF-8")))
 }
@@ -147,10 +147,10 @@ unsafe impl Plain for ring_limit_t {}
 // SAFETY: a view and integers.
 unsafe impl Plain for ring_stream_t {}
 
-/// An array of the host.
+/// Borrows an array from the host, and refuses one with more than `most` elements.
 ///
 /// # Safety
-/// It is empty, or its elements are readable and do not change while the result is used.
+/// The array is empty, or its elements are readable and do not change while the result is used.
 pub(crate) unsafe fn array<'a, T: Plain>(
     first: *const T,
     len: usize,
@@ -201,7 +201,8 @@ pub(crate) fn check_pointer<T>(pointer: *const T, what: &'static str) -> Result<
     Ok(())
 }
 
-/// Writes a failure to the host's `ring_error_t`, within the struct's `size`.
+/// Writes a failure to the host's `ring_error_t`. Writes nothing if the struct's `size` is too
+/// small.
 ///
 /// # Safety
 /// `to` is NULL, or points to at least four writable bytes, and to as many as its `size` field.

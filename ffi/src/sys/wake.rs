@@ -56,14 +56,14 @@ impl WakeFd {
         self.read.as_raw_fd()
     }
 
-    /// Makes it readable.
+    /// Makes the descriptor readable.
     pub(crate) fn set(&self) {
         let mut to = self.write.as_ref().unwrap_or(&self.read);
         // A write fails only if the descriptor is full, and then it is already readable.
         let _: io::Result<usize> = to.write(&1_u64.to_ne_bytes());
     }
 
-    /// Makes it not readable.
+    /// Drains the descriptor, so that it is no longer readable.
     pub(crate) fn clear(&self) {
         let mut from = &self.read;
         let mut scrap = [0; 64];

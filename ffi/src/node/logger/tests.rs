@@ -86,7 +86,8 @@ fn a_level_that_does_not_exist_is_refused() {
     assert!(Log::new(None, None).dispatch(0).unwrap().is_none());
 }
 
-/// Invariant 1, with a call running on another thread.
+/// Checks invariant 1 of the logger: `free` waits for a `write_line` that is running on another
+/// thread.
 #[test]
 fn the_end_waits_for_a_call_under_way_and_nothing_follows_it() {
     let (entered, came) = mpsc::channel();
@@ -114,7 +115,7 @@ fn the_end_waits_for_a_call_under_way_and_nothing_follows_it() {
         thread::yield_now();
     }
     assert!(!freed.load(Ordering::SeqCst));
-    with_default(&dispatch, || tracing::info!("too late")); // would wait for ever
+    with_default(&dispatch, || tracing::info!("too late")); // would block if it were delivered
     release.send(()).unwrap();
     line.join().unwrap();
     end.join().unwrap();

@@ -1,8 +1,9 @@
-//! A transport of the host: the node asks for connections with events, and the host hands over
-//! connected sockets.
+//! A transport that the host provides: the node requests connections through events, and the host
+//! supplies connected sockets.
 //!
 //! Invariants:
-//! 1. An attempt ends once: the side that removes it from `attempts` decides how.
+//! 1. A connection attempt ends once. Its outcome is decided by the side, host or node, that
+//!    removes it from `attempts`.
 //! 2. A host that does not drain its queue accumulates at most `2 * ATTEMPTS_MAX` events.
 //!
 //! No lock is held while an event is pushed.
@@ -34,7 +35,7 @@ pub(crate) struct HostTransport {
     attempts: Mutex<Attempts>,
     undrained: Arc<Undrained>,
     incoming: mpsc::Sender<Incoming>,
-    /// The other end of `incoming`, until the node listens.
+    /// The receiving end of `incoming`. The node takes it when it starts to listen.
     backlog: Mutex<Option<Backlog>>,
 }
 
@@ -86,7 +87,7 @@ impl HostTransport {
         })
     }
 
-    /// The host has freed its handle: attempts fail from now on.
+    /// Called when the host frees its handle. Pending and future connection attempts fail.
     pub(crate) fn free(&self) {
         let mut attempts = lock(&self.attempts);
         attempts.is_freed = true;
@@ -124,7 +125,7 @@ impl HostTransport {
 impl Transport for HostTransport {
     fn listen<'a>(&'a self, _address: &'a str) -> Pending<'a, Box<dyn Acceptor>> {
         Box::pin(async {
-            // It is gone only if the open was cancelled before the node got this far.
+            // The backlog is missing only if the open was cancelled before the node got this far.
             let backlog = lock(&self.backlog).take().ok_or(io::ErrorKind::Interrupted)?;
             let acceptor: Box<dyn Acceptor> = Box::new(backlog);
             Ok(acceptor)
@@ -146,8 +147,8 @@ impl fmt::Debug for HostTransport {
     }
 }
 
-/// Held while a node opens. A node that has not begun to listen by the end of that never will, so
-/// incoming connections must not wait for it.
+/// A guard that is held while a node opens. If the node is not listening when the open ends, it
+/// never will be, so dropping the guard discards the backlog of incoming connections.
 pub(crate) struct Opening(Arc<HostTransport>);
 
 impl Drop for Opening {
@@ -163,7 +164,8 @@ struct Attempts {
     is_freed: bool,
 }
 
-/// The node's side of an attempt. The node drops it at its timeout, and when it ends.
+/// The node's side of a connection attempt. It is dropped when the attempt times out or the node
+/// stops.
 struct Attempt<'a> {
     transport: &'a HostTransport,
     id: u64,
@@ -204,7 +206,8 @@ impl Acceptor for Backlog {
     }
 }
 
-/// Bounds unanswered attempts plus undrained events. A further attempt fails and is retried.
+/// The maximum of unanswered attempts plus undrained events. A further attempt fails, and the node
+/// retries it later.
 const ATTEMPTS_MAX: usize = 1024;
 const BACKLOG_MAX: usize = 128;
 const FREED: &str = "the transport was freed";

@@ -1,4 +1,4 @@
-//! A socket of the host as a connection of a node.
+//! Adapts a socket that the host supplies to a node's `Connection`.
 
 #![expect(unsafe_code, reason = "descriptors of the system")]
 
@@ -15,16 +15,17 @@ use tokio::net::TcpStream;
 use crate::error::Fault;
 use crate::node::system;
 
-/// The library's own descriptor of a connected stream socket of any family.
+/// The library's duplicate of the host's descriptor: a connected stream socket of any family.
 pub(crate) struct Socket(OwnedFd);
 
 impl Socket {
-    /// Checks the host's descriptor and duplicates it. The host's stays open in every case.
+    /// Checks the host's descriptor and duplicates it. The original is never closed.
     pub(crate) fn duplicate(fd: RawFd) -> Result<Self, Fault> {
         check(fd).map_err(|problem| {
             Fault::invalid(format!("fd {fd}: a connected stream socket is needed: {problem}"))
         })?;
-        // Above the standard streams, which a daemon may have closed and still write to.
+        // Use a number above those of the standard streams: a daemon may have closed them and still
+        // write to their numbers.
         // SAFETY: no pointers.
         let copy = unsafe { libc::fcntl(fd, libc::F_DUPFD_CLOEXEC, libc::STDERR_FILENO + 1) };
         if copy < 0 {
@@ -34,12 +35,12 @@ impl Socket {
         Ok(Self(unsafe { OwnedFd::from_raw_fd(copy) }))
     }
 
-    /// Registers it with the runtime of the calling task.
+    /// Registers the socket with the runtime of the calling task.
     pub(super) fn register(self) -> io::Result<Box<dyn Connection>> {
         // `TcpStream` only needs `recv` and `send`, which work for every family.
         let stream = std::net::TcpStream::from(self.0);
         stream.set_nonblocking(true)?;
-        // Fails for other families, which do not delay small writes.
+        // This fails for sockets other than TCP, which do not delay small writes anyway.
         let _: io::Result<()> = stream.set_nodelay(true);
         Ok(Box::new(Registered(TcpStream::from_std(stream)?)))
     }
@@ -65,12 +66,15 @@ fn check(fd: RawFd) -> io::Result<()> {
     })
 }
 
-/// It has no vectored write: that of `TcpStream` raises SIGPIPE, and the host's threads write too.
+/// A socket that is registered with the runtime. It omits vectored writes, because those of
+/// `TcpStream` can raise SIGPIPE, and writes also happen on the host's threads, which may not block
+/// that signal.
 struct Registered(TcpStream);
 
 impl Drop for Registered {
     fn drop(&mut self) {
-        // The peer must see the end even if the host, or a child of it, still has a descriptor.
+        // Shut the socket down, so that the peer sees the connection end even if the host or a
+        // child process still has a descriptor.
         // SAFETY: no pointers; the descriptor is open.
         unsafe { libc::shutdown(self.0.as_raw_fd(), libc::SHUT_RDWR) };
     }

@@ -1,4 +1,5 @@
-//! Backups, restores and recoveries. They are jobs of a queue, since most of them need no node.
+//! Backups, restores and recoveries. Each runs as a job that belongs to a completion queue, since
+//! most kinds need no node.
 //!
 //! | file | contents |
 //! |---|---|
@@ -8,8 +9,8 @@
 //!
 //! Invariants:
 //! 1. A job's thread pushes its only DONE, after the job has cleaned up.
-//! 2. A job is listed by its queue and by its node before its thread starts. Each of them cancels
-//!    and joins its jobs when it ends.
+//! 2. Before its thread starts, a job is registered with its queue and with its node, if it has
+//!    one. When the queue or the node ends, it cancels its jobs and joins their threads.
 
 mod answers;
 pub(crate) mod work;
@@ -65,7 +66,7 @@ pub(crate) struct Job {
     id: u64,
     tag: u64,
     control: Control,
-    /// Its thread has only the DONE left to push, or has never started.
+    /// Whether the job has finished, except for pushing its DONE, or has failed to start.
     is_over: AtomicBool,
     /// Locked while the thread is started and while it is joined.
     thread: Mutex<Option<JoinHandle<()>>>,

@@ -17,7 +17,7 @@ use crate::node::Handle;
 
 /// An owned copy of a `ring_backup_t`.
 pub(crate) struct Work {
-    /// Empty in a recovery.
+    /// The backup file; empty for a recovery.
     pub(crate) file: PathBuf,
     pub(crate) kind: Kind,
 }

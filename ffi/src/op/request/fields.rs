@@ -32,7 +32,7 @@ impl Fields {
         self.add(RING_FIELD_STREAM, &parts);
     }
 
-    /// Adds the request's id: the caller, the number of its start, and its request number.
+    /// Adds the request's id: the calling member, its boot number, and its request number.
     pub(crate) fn request(&mut self, caller: u64, boot: u64, number: u64) {
         let parts = [&caller.to_ne_bytes()[..], &boot.to_ne_bytes(), &number.to_ne_bytes()];
         self.add(RING_FIELD_REQUEST, &parts);

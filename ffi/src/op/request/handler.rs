@@ -4,15 +4,16 @@
 //!
 //! 1. The runtime passes it to [`Route::hand_out`], in arrival order. It becomes a [`Session`],
 //!    which keeps its content until its event is drained, and a task awaits the response.
-//! 2. It waits in its queue's [`Line`](crate::queue::line::Line) for a place, and becomes an event.
-//!    The event holds the place until it leaves the queue, even if the request ends earlier, so the
-//!    queue never has more events than places. Core rejects further requests when too many wait.
+//! 2. It waits in its queue's [`Line`](crate::queue::line::Line) for a place, and then becomes an
+//!    event. A place is one of the fixed number of events that a handler may have in the queue. The
+//!    event keeps its place until it leaves the queue, even if the request ends earlier. Core
+//!    rejects further requests when too many wait.
 //! 3. The host responds. The response goes to the task, and from there to core.
 //!
 //! At the request's deadline core drops the task, at any step. An undrained request is then
-//! withdrawn, and for a drained one the host gets GONE. Undrained requests get an error response
-//! when the handler is cancelled or the queue is freed. Drained ones get it when the node is closed
-//! or the queue is freed.
+//! withdrawn, and for a drained one the host gets GONE. The caller of an undrained request gets an
+//! error response when the handler is cancelled or the queue is freed. The caller of a drained one
+//! gets that response when the node is closed or the queue is freed.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
@@ -60,7 +61,8 @@ pub(crate) struct Route {
     /// Weak, because the node's route table holds this handler.
     handle: Weak<Handle>,
     places: Arc<Semaphore>,
-    /// Locked during the delivery of a request, so that none is delivered after it is set.
+    /// Whether the handler is closed. The lock is held while a request is queued, so that none is
+    /// queued after the close.
     is_closed: Mutex<bool>,
 }
 
@@ -93,8 +95,8 @@ impl Route {
             }
             async move {
                 let served = Handle::task(handle, await_answer(handed, incoming)).await;
-                // The node halts, so the caller does not get this error, and the outcome stays
-                // unknown.
+                // After a panic the node halts, so the caller never gets this error, and its
+                // outcome stays unknown.
                 served.unwrap_or_else(|| Err(given_up()))
             }
         };
@@ -105,7 +107,7 @@ impl Route {
             return Err(error.into());
         }
         if handle.closing.load(Ordering::SeqCst) {
-            handle.cancel_pending(id); // the closer may have looked before this one was there
+            handle.cancel_pending(id); // a concurrent close may have missed this operation
         }
         Ok(id)
     }
@@ -201,7 +203,7 @@ async fn await_answer(
 pub(crate) struct Session {
     id: u64,
     tag: u64,
-    /// The handler's operation.
+    /// The id of the handler's RING_OP_HANDLE operation.
     route: u64,
     attempt: u32,
     /// The handler's places in the queue.
@@ -220,14 +222,14 @@ struct State {
 
 /// Whether the host has received a request.
 enum Shown {
-    /// It waits in the queue.
+    /// The request is waiting, and its event has no content yet.
     No(Box<RequestHead>),
-    /// Its event is complete, and was not taken yet.
+    /// The request's event is complete, but the host has not taken it yet.
     Made,
     Yes,
-    /// It ended before the host received it.
+    /// The request ended before the host received it.
     Never,
-    /// It ended while the host was draining it, and the host must be notified.
+    /// The request ended while the host was draining its event, so the host must be sent GONE.
     Missed,
 }
 
@@ -323,14 +325,14 @@ impl Session {
     }
 
     /// Drops the request, so that its caller gets an error. Call it only after removing the request
-    /// from the table. Always returns true.
+    /// from `Sessions::open`. Always returns true.
     pub(crate) fn abandon(&self) -> bool {
         let mut state = lock(&self.state);
         let was_waiting = state.shown.take_back();
         let answer = state.answer.take();
         drop(state);
         if was_waiting {
-            self.reset_streams(); // nobody was told of them
+            self.reset_streams(); // the host never learned their ids
         }
         drop(answer);
         true
@@ -351,7 +353,7 @@ impl Session {
         let Some(handle) = self.handle.upgrade() else { return };
         let mut sessions = lock(&handle.pending.sessions);
         if sessions.open.remove(&self.id).is_none() {
-            return; // it was answered, or given up
+            return; // the request was already answered or dropped
         }
         let was_waiting = {
             let mut state = lock(&self.state);
@@ -359,7 +361,8 @@ impl Session {
             state.shown.take_back()
         };
         if !was_waiting {
-            // Record it as late before another thread can find it missing.
+            // Record the request as late under the same lock, so that a concurrent response finds
+            // it in one of the two sets.
             sessions.is_late(self.id);
         }
         drop(sessions);
@@ -429,7 +432,8 @@ impl Taken for Session {
     }
 }
 
-/// A guard that the task of a delivered request holds.
+/// A guard that the task of a delivered request holds. If it is dropped before the host has
+/// responded, the request expires.
 struct Owed(Arc<Session>);
 
 impl Drop for Owed {
@@ -440,8 +444,8 @@ impl Drop for Owed {
     }
 }
 
-/// A response on its way to the task. If it is dropped undelivered, the caller no longer waits, and
-/// its operation ends.
+/// A response on its way to the task. If it is dropped undelivered, the caller is no longer
+/// waiting, and the RING_OP_RESPOND operation ends with RING_CANCELLED.
 struct Answer {
     handle: Weak<Handle>,
     queue: Option<Arc<Queue>>,
@@ -451,13 +455,14 @@ struct Answer {
 }
 
 impl Answer {
-    /// Passes the response to the runtime. Its operation ends once core has it: a node closed after
-    /// that still sends it, and core owns the streams that it adds.
+    /// Passes the response to the runtime. The RING_OP_RESPOND operation ends only when core has
+    /// the response. From then on, the response is sent even if the node closes, and core owns the
+    /// streams that the response adds.
     fn give(mut self, incoming: &mut Incoming) -> Result<Response, HandlerError> {
         let (result, handle) = (self.result.take(), self.handle.upgrade());
         let (Some(result), Some(handle)) = (result, handle) else { return Err(given_up()) };
         if incoming.is_cancelled() {
-            return Err(given_up()); // so is the operation, with this
+            return Err(given_up()); // dropping `self` cancels the operation
         }
         let mut opened = Vec::new();
         let answer = result.map(|Parts { headers, body, streams }| {
@@ -542,7 +547,7 @@ impl Handle {
         let answer = Answer { handle, queue, id, tag, result: Some(result) };
         let sender = {
             let mut state = lock(&session.state);
-            state.shown.take_back(); // a host that answers what it was not shown
+            state.shown.take_back(); // in case the host responds to an undrained request
             state.answer.take()
         };
         if let Some(sender) = sender {

@@ -274,7 +274,7 @@ impl Handle {
         self.begin_counting((tag, timeout), sink, changes, async { Ok((0, task.await?)) })
     }
 
-    /// As `begin_task`, for a task that also has a number for `a`.
+    /// Like `begin_task`, for a task that also returns a number for the DONE's `a`.
     pub(crate) fn begin_counting(
         self: &Arc<Self>,
         (tag, timeout): (u64, Option<Duration>),
@@ -338,8 +338,8 @@ impl Handle {
                 match (owner, node.halt()) {
                     (Some(owner), _) => Ok(owner.0),
                     (None, Some(_)) => Err(Refused::Halted.into()),
-                    // A key can leave without a new owner, but cannot arrive without one: the node
-                    // has stopped.
+                    // Tracking ended without an owner. A key that moves to this member always has
+                    // one, so the node must have stopped.
                     (None, None) if matches!(awaited, Awaited::Coming) => {
                         Err(Error::Failed(Failure::Closed { maybe: false }))
                     }
@@ -353,7 +353,7 @@ impl Handle {
         };
         self.spawn(task);
         if self.closing.load(Ordering::SeqCst) {
-            self.cancel_pending(id); // the closer may have looked before this one was there
+            self.cancel_pending(id); // a concurrent close may have missed this operation
         }
         Ok(id)
     }

@@ -3,13 +3,14 @@
 //! Invariants:
 //! 1. At most one chunk has been read but not emitted, and bytes are emitted only within the host's
 //!    credit. A reset drops the bytes without credit, because credit may never come.
-//! 2. Each direction of this end finishes once: with a last BODY, with a WRITABLE that has RESET,
-//!    or by the host's own call, which emits no event.
-//! 3. A WRITABLE follows every write that found no room: the runtime's end wakes this one, and
-//!    `armed` is set and read under one lock.
+//! 2. Each direction of this end finishes exactly once: with a last RING_EV_BODY, with a
+//!    RING_EV_WRITABLE whose status is RING_RESET, or through a call by the host, which emits no
+//!    event.
+//! 3. A RING_EV_WRITABLE follows every write that found no room, because the runtime's
+//!    `StreamWriter` wakes this stream, and `armed` is set and read under the same lock.
 //!
-//! The runtime's ends wake this one on core's thread, with no lock held. Wakers hold weak
-//! references to the stream, because the stream indirectly owns them.
+//! The runtime's `StreamReader` and `StreamWriter` wake the stream on core's thread, with no lock
+//! held. Wakers hold weak references to the stream, because the stream indirectly owns them.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -99,7 +100,7 @@ impl Wake for OnWritable {
 }
 
 impl Stream {
-    /// Takes ownership of the runtime's ends. No event is emitted before `start`.
+    /// Takes ownership of the runtime's reader and writer. No event is emitted before `start`.
     pub(crate) fn new(
         handle: &Arc<Handle>,
         End { id, tag, writes_up }: End,
@@ -126,7 +127,8 @@ impl Stream {
         self.id
     }
 
-    /// Starts emitting events: the ends of both directions, and bytes within the host's credit.
+    /// Starts emitting events: received bytes within the host's credit, and the end or reset of
+    /// each direction.
     pub(crate) fn start(&self) {
         self.read_on();
         self.look();
@@ -149,8 +151,8 @@ impl Stream {
         Ok(())
     }
 
-    /// Writes as much as fits, and with `fin` ends the stream if everything did. Returns the number
-    /// of bytes accepted and the status.
+    /// Writes as much of `chunk` as fits. With `fin`, it also ends the stream if all bytes fit.
+    /// Returns the number of bytes accepted and the status.
     pub(crate) fn write(&self, chunk: &[u8], fin: bool) -> (usize, Result<(), Fault>) {
         if !self.writes {
             return (0, Err(Fault::invalid("this end cannot write to the stream")));
@@ -195,7 +197,7 @@ impl Stream {
             // The call reports the failure, so no event follows.
             Poll::Ready(Err(_)) => Err(match broken(writer, &mut cx) {
                 Poll::Ready(why) => reset(why),
-                Poll::Pending => Fault::closed(), // it has ended
+                Poll::Pending => Fault::closed(), // the stream had already ended cleanly
             }),
         };
         writing.writer = None;

@@ -1,5 +1,5 @@
-//! Claims and subscriptions. One that never reaches the host is undone: its operation was
-//! cancelled, or its event was dropped with its queue.
+//! Claims and subscriptions. A claim or subscription is undone if it never reaches the host,
+//! because its operation was cancelled or its event was dropped with the queue.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -18,11 +18,12 @@ use crate::queue::sink::{Sink, Target};
 use crate::queue::{Event, Source};
 use crate::sys::sync::lock;
 
-/// Makes a call when it is dropped, unless the host has taken its event.
+/// A guard that releases a claim or destroys a subscription when it is dropped, unless the host has
+/// taken the event.
 struct Undo {
     handle: Weak<Handle>,
     call: Mutex<Option<Call>>,
-    /// When a claim may time out.
+    /// The earliest time at which the claim can time out, if it has a timeout.
     until: Option<Instant>,
 }
 
@@ -41,7 +42,7 @@ impl Handle {
         if let Ok(request) = begun {
             call.get_or_init(|| request);
             if !self.pending.has_op(id) {
-                self.node.abandon(request); // it may have been cancelled before it had a number
+                self.node.abandon(request); // cancelled before the request id was stored
             }
         }
         self.on_submitted(id, begun)
@@ -73,14 +74,15 @@ impl Handle {
         id: u64,
         begun: Result<RequestId, Error>,
     ) -> Result<u64, Fault> {
-        // An operation that was cancelled meanwhile has had its DONE, so it counts as started.
+        // If the operation was cancelled meanwhile, its DONE has been emitted, so the submission
+        // must succeed.
         if let Err(error) = begun
             && self.pending.take_op(id).is_some()
         {
             return Err(self.fault(error));
         }
         if self.closing.load(Ordering::SeqCst) {
-            self.cancel_pending(id); // the closer may have looked before this one was there
+            self.cancel_pending(id); // a concurrent close may have missed this operation
         }
         Ok(id)
     }
@@ -131,7 +133,8 @@ impl Drop for Undo {
     fn drop(&mut self) {
         let Some(Call { topic, action, .. }) = lock(&self.call).take() else { return };
         if let Some(handle) = self.handle.upgrade() {
-            // If it fails, the claim times out, or the subscription's lease ends.
+            // Best effort: if this call fails, the claim times out or the subscription's lease
+            // expires.
             let _: Result<RequestId, Error> = handle.node.submit(&topic, action, None, |_, _| ());
         }
     }

@@ -1,4 +1,5 @@
-//! Operations that need a node: most of them run a future of the Rust API on its threads.
+//! Operations on topics and procs that a sans-IO member does not support. Most of them run a future
+//! of the Rust API on the node's threads.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use crate::op::request::when_taken;
 use crate::queue::sink::Sink;
 use crate::queue::{Event, Queue};
 
-/// Such an operation.
+/// An operation on topics or procs that needs a full node.
 pub(crate) enum Job {
     /// A read, with the maximum number of records; 0 means all.
     Read(Reading, u64),
@@ -46,12 +47,12 @@ struct Reader {
     queue: Arc<Queue>,
     tag: u64,
     id: u64,
-    /// Whether a tail waits through an outage: the host has set no timeout.
+    /// Whether a tail resumes after an outage. It does if the host has set no timeout.
     resumes: bool,
 }
 
 impl Job {
-    /// Its name for error messages. `topic` is the operation's partition.
+    /// The operation's name for error messages. `topic` is its `partition` field.
     pub(crate) fn operation(&self, topic: &str) -> Operation {
         match self {
             Self::Read(Reading::Range { .. }, _) => Operation::on("range of topic", topic),
@@ -129,7 +130,7 @@ impl Handle {
             }
         });
         if self.closing.load(Ordering::SeqCst) {
-            self.cancel_pending(id); // the closer may have looked before this one was there
+            self.cancel_pending(id); // a concurrent close may have missed this operation
         }
         Ok(id)
     }
@@ -170,5 +171,5 @@ fn list<T>(all: &[T], json: fn(&T) -> Value) -> (u64, Bytes) {
     (len_u64(all.len()), all.iter().map(json).collect::<Value>().to_string().into())
 }
 
-/// 100 years.
+/// The timeout that stands for no limit: 100 years.
 const NO_LIMIT: Duration = Duration::from_secs(100 * 365 * 24 * 3600);

@@ -41,7 +41,8 @@ pub(crate) enum Ending {
     Run(u64),
     /// A commit over several topics, or with an ack.
     Commit(Appends),
-    /// A host's transaction, with the step index of each operation that appends no records.
+    /// A host's transaction. The vector maps each of core's operations, except appends, to the
+    /// index of the host's step, so that a conflict can name that step.
     Steps(Appends, Vec<u32>),
 }
 

@@ -62,17 +62,17 @@ pub(crate) fn check_fields(op: &ring_op_t) -> Result<(), Fault> {
 /// Every view and array in `op` is readable, and every view in those arrays.
 pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
     check_flags(op, if op.op == RING_OP_RANGE { RING_REVERSE } else { 0 })?;
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let text = |view, what| unsafe { raw::text(view, what) };
     let (topic, key) = (text(op.partition, "partition")?, text(op.key, "key")?);
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let procs = unsafe { raw::array(op.procs, op.n_procs, PROCS_MAX, "procs")? };
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let procs = procs.iter().map(|proc| unsafe { read_proc(proc) });
     let (procs, given) = procs.collect::<Result<(Vec<Source>, Vec<GivenOptions>), Fault>>()?;
     let job = match op.op {
         RING_OP_COMMIT | RING_OP_ACK => {
-            // SAFETY: the caller's.
+            // SAFETY: guaranteed by the caller.
             return Ok(What::Topic(Box::new(unsafe { read_commit(op, topic, key)? })));
         }
         RING_OP_RANGE => {
@@ -110,7 +110,7 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
     Ok(What::Job(Box::new(job)))
 }
 
-/// The operation of a transaction that acks the claim with this token.
+/// Returns the transaction operation that acks the claim with this token.
 pub(crate) fn ack(token: &str) -> Result<Op<Bytes>, Fault> {
     let ClaimToken { topic, name, id } = parse(token)?;
     Ok(Op::Topic { topic, op: TopicOp::Proc { name, op: ProcOp::Ack(id) } })
@@ -147,7 +147,7 @@ fn call(op: &ring_op_t, topic: &str, key: &str, procs: Vec<Source>) -> Result<Ca
 /// # Safety
 /// As for [`read`].
 unsafe fn read_commit(op: &ring_op_t, topic: &str, token: &str) -> Result<Call, Fault> {
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let (logs, bytes) = unsafe {
         (raw::array(op.logs, op.n_logs, RECORDS_MAX, "logs")?, |view, what| raw::bytes(view, what))
     };
@@ -180,9 +180,9 @@ unsafe fn read_commit(op: &ring_op_t, topic: &str, token: &str) -> Result<Call, 
 }
 
 /// # Safety
-/// Every view in `proc` is as [`raw::bytes`] asks.
+/// Every view in `proc` meets the requirements of [`raw::bytes`].
 unsafe fn read_proc(proc: &ring_proc_t) -> Result<(Source, GivenOptions), Fault> {
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     let text = |view, what| unsafe { raw::text(view, what) };
     let dead_letter = text(proc.dead_letter, "a proc's dead_letter")?;
     let on_max_reclaims = match (proc.flags & !RING_PROC_EXISTING, dead_letter) {
@@ -240,7 +240,7 @@ fn owned(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-/// Longer arrays are refused here. Core has lower limits of its own.
+/// A sanity bound on the length of `logs`. Core enforces a lower limit.
 const RECORDS_MAX: usize = 1 << 24;
 const PROCS_MAX: usize = 1 << 16;
 /// The default interval of a retention policy.
