@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
-// Many calls may share one signal. They share one listener too, because a signal warns at more than
-// ten.
+// Abort listeners. Calls that share a signal also share one listener, because Node.js warns when a
+// signal has more than ten.
 
 /** @type {WeakMap<AbortSignal, Set<() => void>>} */
 const waiting = new WeakMap();

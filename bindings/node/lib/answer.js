@@ -34,12 +34,12 @@ class Answer extends Writable {
   headers = {};
   /** Whether the response has been submitted. */
   sent = false;
-  /** Whether a body has been written, or will be. */
+  /** Whether the handler has written to the body or piped a stream into it. */
   isUsed = false;
 
   /**
    * @param {Calls} calls
-   * @param {bigint} id the request
+   * @param {bigint} id the id of the request
    * @param {RingStream | undefined} stream the request's stream `body`
    * @param {() => void} onSent
    */
@@ -74,7 +74,7 @@ class Answer extends Writable {
 
   /**
    * Responds with an error.
-   * @param {unknown} error its text and, if it is an integer, its `code` reach the caller
+   * @param {unknown} error the caller receives its message, and its `code` if that is an integer
    */
   fail(error) {
     if (this.sent) {
@@ -183,8 +183,8 @@ class Answer extends Writable {
   }
 
   /**
-   * A response that ends early resets its stream, so that the caller cannot take the body as
-   * complete.
+   * If the response ends early, resets the body's stream, so that the caller cannot mistake a
+   * partial body for a complete one.
    * @param {Error | null} error
    * @param {Done} done
    */

@@ -20,7 +20,7 @@ const { RING_BACKUP_RESTORE, RING_BACKUP_RESTORE_PARTITION, RING_BACKUP_RECOVER 
 /** @typedef {import('../index.js').BackupOptions} BackupOptions */
 /** @typedef {import('../index.js').RestoreOptions} RestoreOptions */
 /**
- * As `ring_backup_t` has it.
+ * The parameters of a job. They correspond to `ring_backup_t` of ring.h.
  * @typedef {{ kind: number, node?: Handle, flags?: number, replication?: number, shards?: number }
  *   & { dirs?: string[] }
  *   & { [text in 'file' | 'data' | 'name' | 'cluster' | 'partition' | 'source']?: string }} Job
@@ -100,7 +100,8 @@ function path(field, value) {
 }
 
 /**
- * Settles after the job has ended and cleaned up, so freeing its queue does not block.
+ * Runs a job. Settles only after the job has ended and cleaned up, so that freeing its queue does
+ * not block.
  * @param {Job} job
  * @param {BackupOptions} options
  * @returns {Promise<any>}

@@ -57,7 +57,7 @@ const OPTIONS = ['timeout', 'signal'];
  * @property {(string | Uint8Array | undefined)[]} [changes] alternating keys and new values
  * @property {(string | Uint8Array)[]} [headers] alternating names and values
  * @property {string[]} [streams] alternating names and directions, each a digit
- * @property {(string | Uint8Array | undefined)[]} [steps] of a transaction
+ * @property {(string | Uint8Array | undefined)[]} [steps] the steps of a transaction
  * @property {(string | Uint8Array)[]} [logs] alternating topics and bodies
  * @property {(string | Uint8Array)[]} [procs]
  * @property {number} [wait] milliseconds
@@ -82,7 +82,7 @@ class Call {
     this.signal = undefined;
     /** @type {(() => void) | undefined} */
     this.onAbort = undefined;
-    /** The reason why this node cancelled it. @type {Error | undefined} */
+    /** The reason why this node cancelled the call. @type {Error | undefined} */
     this.cause = undefined;
     /** Receives events before the completion. @type {((record: Record) => void) | undefined} */
     this.onEvent = undefined;
@@ -110,7 +110,7 @@ class Call {
 /**
  * Returns the error of a failed operation.
  * @param {Record} record
- * @param {string} [call] the call and its subject, for an event that has no text
+ * @param {string} [call] the call and its subject, for an event that carries no message
  * @returns {RingError}
  */
 function errorOf(record, call) {
@@ -125,7 +125,7 @@ function errorOf(record, call) {
 }
 
 /**
- * Submits an operation and leaves its id on the slate.
+ * Submits an operation. Its id is left in the shared memory `numbers` (`record.js`).
  * @param {Handle} queue
  * @param {Operation} operation
  * @param {number} tag
@@ -182,11 +182,14 @@ function submit(queue, operation, tag, timeout, partition, key, value, more) {
 }
 
 class Calls {
-  /** By tag. Tag 0 is that of the node's own events. @type {(Call | undefined)[]} */
+  /**
+   * The calls in flight, by tag. Tag 0 is reserved for the node's own events.
+   * @type {(Call | undefined)[]}
+   */
   #calls = [undefined];
   /** Tags that are free. @type {number[]} */
   #free = [];
-  /** Ends of streams, by id. @type {Map<bigint, RingStream>} */
+  /** This node's ends of the open streams, by stream id. @type {Map<bigint, RingStream>} */
   #streams = new Map();
   /** This node's leases, by holder. @type {Map<string, Lease>} */
   leases = new Map();
@@ -204,12 +207,15 @@ class Calls {
   onEvent = () => {};
   /** @type {Handlers | undefined} */
   handlers = undefined;
-  /** Of a node with a transport. @type {import('./transport.js').Connections | undefined} */
+  /**
+   * Set if the node has a custom transport.
+   * @type {import('./transport.js').Connections | undefined}
+   */
   connections = undefined;
 
   /**
-   * @param {string} [name] the node's
-   * @param {number} [timeout] the node's, in milliseconds
+   * @param {string} [name] the node's name
+   * @param {number} [timeout] the node's default timeout, in milliseconds
    */
   constructor(name = 'one', timeout = 10_000) {
     this.timeout = timeout;
@@ -235,8 +241,8 @@ class Calls {
 
   #drain() {
     if (this.#goesOn) return;
-    // Node.js delivers up to 1,000 wakes in one turn of the event loop, so records are counted
-    // across wakes.
+    // Node.js delivers up to 1,000 wake-ups in one event loop iteration, so the count of records
+    // spans wake-ups.
     if (this.#records < TURN && !drain(this.queue, this.#onRecord)) return;
     // Yield to the event loop before dispatching the remaining events.
     this.#goesOn = true;

@@ -7,7 +7,7 @@ const { isUint8Array, isArrayBufferView, isAnyArrayBuffer } = require('node:util
 const { warnOnce } = require('./warn.js');
 
 const NO_TTL = 'only `partition.put(key, value, { ttl })` sets a TTL';
-/** Options that change what a write means, so they are never ignored; each with its remedy. */
+/** Unsupported options, each with a hint. They would change a write's meaning, so they throw. */
 const UNSUPPORTED = new Map([
   ['ttl', NO_TTL],
   ['EX', `${NO_TTL}, in milliseconds`],
@@ -51,7 +51,7 @@ function wrong(field, wanted, value) {
 }
 
 /**
- * A key or a value.
+ * Checks a key or a value: a string or bytes.
  * @param {string} field
  * @param {unknown} value
  * @returns {string | Uint8Array}
@@ -130,7 +130,7 @@ function texts(field, value) {
 }
 
 /**
- * An object of names and texts.
+ * Checks an object whose values are strings, and returns its entries.
  * @param {string} field
  * @param {unknown} value
  * @returns {[name: string, value: string][]}
@@ -247,7 +247,7 @@ function options(value, known) {
 }
 
 /**
- * Options of a call that ignores unknown names with a warning.
+ * Checks the options of a call that only warns about unknown names.
  * @param {string} call
  * @param {unknown} value
  * @param {readonly string[]} known
@@ -261,8 +261,9 @@ function lenientOptions(call, value, known) {
 }
 
 /**
- * Checks the surplus arguments of a call that takes no options. Only plain objects are checked:
- * used as a callback, the call may get an index from `map` or a signal name from `process.on`.
+ * Checks the surplus arguments of a call that takes no options. Only plain objects are checked,
+ * because a method that is used as a callback may get an index from `map` or a signal name from
+ * `process.on`.
  * @param {string} call
  * @param {unknown[]} surplus
  */
@@ -272,7 +273,7 @@ function noOptions(call, [value]) {
 }
 
 /**
- * Rejects the unsupported fields of an object, and warns once of each other unknown one.
+ * Throws for a field in `UNSUPPORTED`, and warns once about each other unknown field.
  * @param {string} call
  * @param {string} field
  * @param {any} value

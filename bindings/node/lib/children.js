@@ -30,7 +30,10 @@ function kill(pids) {
   for (const pid of pids) attempt(() => process.kill(pid, 'SIGKILL'));
 }
 
-/** The fourth field after the command's name, see proc(5). @param {number | 'self'} pid */
+/**
+ * The session id: the fourth field after the command name in proc(5).
+ * @param {number | 'self'} pid
+ */
 function sessionOf(pid) {
   const stat = read(`/proc/${pid}/stat`);
   return stat.slice(stat.lastIndexOf(')') + 2).split(' ')[3];
@@ -42,7 +45,8 @@ function read(file) {
 }
 
 /**
- * A process can exit at any time, so each access may fail.
+ * Runs an access to /proc or to a process. Returns undefined if it fails, because a process can
+ * exit at any time.
  * @template T
  * @param {() => T} access
  */

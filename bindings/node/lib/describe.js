@@ -1,10 +1,10 @@
 // @ts-check
 'use strict';
-// Names calls and their subjects as the library does, for the errors that have no text of its own.
+// Describes a call and its subject in the library's wording, for errors without a library message.
 
 const { constants } = require('./addon.js');
 
-/** By operation: its name, and the words before its subject. */
+/** For each operation: its name, and the words that precede its subject. */
 const WORDS = {
   GET: ['get', 'in'],
   PUT: ['put', 'in'],
@@ -65,7 +65,7 @@ function nameOf(op) {
 }
 
 /**
- * A call and its subject, as `put in "users"`, from the arguments of the operation.
+ * Describes a call and its subject, for example `put in "users"`.
  * @param {number} op
  * @param {string} [partition]
  * @param {string | Uint8Array} [key]
@@ -79,7 +79,7 @@ function describe(op, partition, key, more) {
   return `${nameOf(op)} ${link} ${JSON.stringify(String(Buffer.from(subject)).slice(0, 255))}`;
 }
 
-/** Whether a text of the library begins with a call and its subject. @param {string} text */
+/** Whether a library message already names the call and its subject. @param {string} text */
 function isNamed(text) {
   return /^[a-z -]+ ".*"( and others)?: /.test(text);
 }

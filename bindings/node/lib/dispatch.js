@@ -19,7 +19,7 @@ const { Record, listen } = require('./record.js');
 const readers = new Map();
 let last = 0;
 
-/** The kinds of src/addon.h, in their order. */
+/** The values of `enum message` in src/addon.h. */
 const [LINE, WAKE, OPENED, FREED] = [0, 1, 2, 3];
 
 listen((kind, number, ...line) => {
@@ -32,7 +32,7 @@ listen((kind, number, ...line) => {
 });
 
 /**
- * Gives a reader its number.
+ * Registers a reader, and returns its number.
  * @param {Reader} reader
  * @returns {number}
  */
@@ -52,8 +52,8 @@ function removeReader(number) {
 const record = new Record();
 
 /**
- * The number of records that the addon writes per drain, and the number read before yielding to the
- * event loop.
+ * `EVENTS` is the maximum number of records per drain. `TURN` is the number of records to read
+ * before yielding to the event loop.
  */
 const [EVENTS, TURN] = [256, 4096];
 

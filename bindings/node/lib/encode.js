@@ -53,8 +53,9 @@ function findInside(parent) {
 }
 
 /**
- * How to make a value encodable; undefined if it is. No test uses `instanceof` with a global
- * class, because test runners such as jest give each test its own globals.
+ * Returns a hint on how to make a value encodable, or undefined if it already is. It avoids
+ * `instanceof` with global classes, because test runners such as jest give each test its own
+ * globals.
  * @param {any} value
  * @returns {string | undefined}
  */

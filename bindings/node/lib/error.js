@@ -27,14 +27,14 @@ const MEANINGS = {
 };
 
 /**
- * A call failed. `code` is the name of the status in ring.h. The further fields of index.d.ts are
- * assigned only to errors that have them.
+ * The error of a failed call. `code` is the name of the status in ring.h. The optional fields that
+ * index.d.ts declares are set only where they apply.
  */
 class RingError extends Error {
   /**
    * @param {number} status
    * @param {string} [text]
-   * @param {string} [call] the call and its subject, unless the text is the library's
+   * @param {string} [call] the call and its subject, to be put before the text
    */
   constructor(status, text, call) {
     const code = addon.statusName(status);
@@ -69,7 +69,7 @@ function cancelled(call, signal) {
 /** An error for a handler to respond with. The caller receives its code and message. */
 class HandlerError extends Error {
   /**
-   * @param {number} code an integer of the application's own, below 0xFFFFFFF0
+   * @param {number} code an application-defined integer below 0xFFFFFFF0
    * @param {string} message
    */
   constructor(code, message) {

@@ -10,7 +10,7 @@ const constants = addon.constants;
 /** @typedef {import('./record.js').Record} Record */
 
 /**
- * Converts an id to a member, or 0 to undefined.
+ * Returns a member id, or undefined for 0.
  * @param {bigint} id
  * @returns {bigint | undefined}
  */
@@ -111,7 +111,7 @@ const EVENTS = {
 
 /**
  * @param {Record} record
- * @returns {[name: string, event: unknown] | undefined} undefined: it is not known
+ * @returns {[name: string, event: unknown] | undefined} undefined for an unknown kind
  */
 function toEvent(record) {
   return EVENTS[record.kind]?.(record);

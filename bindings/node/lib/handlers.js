@@ -48,7 +48,8 @@ function fieldOf(value) {
 }
 
 /**
- * The fields of a request: those of its body if that is a JSON object, else those of its headers.
+ * Returns a lookup of a request's fields. It tries the body first, if that is a JSON object, and
+ * then the headers.
  * @param {Incoming} request
  * @returns {(field: string) => unknown}
  */
@@ -107,8 +108,8 @@ class Handlers {
   }
 
   /**
-   * @param {string | Pattern | undefined} what as it was added
-   * @returns {boolean} whether it was there
+   * @param {string | Pattern | undefined} what the route or pattern that was passed to `add`
+   * @returns {boolean} whether the handler existed
    */
   remove(what) {
     if (what === undefined) {
@@ -130,11 +131,11 @@ class Handlers {
 
   /**
    * @param {string} route
-   * @param {boolean} [isAlone] whether a second handler for it is a conflict
+   * @param {boolean} [isAlone] whether a second handler for the route is a conflict
    */
   #begin(route, isAlone = false) {
     if (this.#routes.has(route) && !isAlone) return;
-    // It ends when it is cancelled, or with the node.
+    // The operation ends when it is cancelled or the node closes, so its result is ignored.
     const forget = () => {};
     const flags = route === '' ? RING_REST : 0;
     const call = new Call(forget, forget, { op: RING_OP_HANDLE, flags, read: forget }, false);
@@ -196,8 +197,8 @@ class Handlers {
       const returned = handler(request, response);
       const value = await returned;
       if (value === response) return; // from `source.pipe(response)`
-      // A plain function that takes `response` may write to it later, and so may a handler that has
-      // started writing.
+      // Leave the response open if the handler has started writing, or if it is a synchronous
+      // function that takes `response` and may write later.
       const isLeft = response.isUsed || (returned === undefined && handler.length > 1);
       if (value !== undefined || !isLeft) response.finish(value);
     } catch (error) {

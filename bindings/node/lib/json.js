@@ -13,7 +13,7 @@ function toIds(json) {
   );
 }
 
-/** Fields whose names differ here by more than case. @type {{ [name: string]: string }} */
+/** Timestamp fields, which `toCamel` renames specially. @type {{ [name: string]: string }} */
 const DATES = {
   created_ms: 'createdAt',
   claimed_ms: 'claimedAt',
@@ -23,7 +23,8 @@ const DATES = {
 };
 
 /**
- * Reads the library's JSON: names in camel case and without a unit, and no nulls.
+ * Parses the library's JSON. Names become camel case and lose the suffix `_ms`, and null becomes
+ * undefined.
  * @param {string} json
  */
 function toCamel(json) {

@@ -72,7 +72,7 @@ async function hold(calls, name, holder, { flags, permits, value }, options, rea
       if (!signal?.aborted || !(error instanceof RingError) || error.name === 'AbortError')
         throw error;
     });
-  // A named holder may have had its permit before this call, so only its caller may release it.
+  // A named holder may have had its permit before this call, so an abort must not release it.
   if (!signal?.aborted || (held && flags & RING_BY_HAND)) return held;
   if (held) {
     // The signal was aborted while the grant was on its way.
@@ -183,7 +183,9 @@ class Lease {
     }
   }
 
-  /** Keeps the block's outcome if the release fails: the lease then expires. */
+  /**
+   * Ignores a failed release, so that it does not hide the block's outcome. The lease then expires.
+   */
   async [Symbol.asyncDispose]() {
     await this.release().catch(nothing);
   }

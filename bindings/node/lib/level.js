@@ -12,7 +12,7 @@ const { RingError } = require('./error.js');
 /** @typedef {import('./pages.js').Item} Item */
 /** @typedef {string | Uint8Array} Bytes */
 /**
- * A range of keys, from (inclusive) to (exclusive; undefined: to the last).
+ * A range of keys. `from` is inclusive and `to` exclusive. Without `to` there is no upper bound.
  * @typedef {{ from: Buffer, to?: Buffer }} Range
  */
 
@@ -40,7 +40,7 @@ function load() {
   }
 }
 
-/** The error codes of abstract-level, by those of libring. @type {{ [code: string]: string }} */
+/** Maps libring's error codes to those of abstract-level. @type {{ [code: string]: string }} */
 const CODES = {
   RING_CLOSED: 'LEVEL_DATABASE_NOT_OPEN',
   RING_CANCELLED: 'LEVEL_ABORTED',
@@ -106,7 +106,7 @@ function holds({ from, to }, key) {
 }
 
 /**
- * A key or a value as abstract-level wants it.
+ * Converts a key or a value to the format that abstract-level requested.
  * @param {Buffer} bytes
  * @param {string} format
  */
@@ -114,7 +114,7 @@ function toFormat(bytes, format) {
   return format === 'utf8' ? bytes.toString() : bytes;
 }
 
-/** Makes the classes, on the application's copy of abstract-level. */
+/** Defines the classes, which extend the application's copy of abstract-level. */
 function define() {
   const { AbstractLevel, AbstractIterator } = load();
 
@@ -127,7 +127,7 @@ function define() {
     #scanned;
     /** @type {import('./pages.js').Scan | undefined} */
     #scan = undefined;
-    /** The last entries that were read, and the place of the next one. @type {Item[]} */
+    /** The most recent entries of the scan. `#at` is the index of the next one. @type {Item[]} */
     #kept = [];
     #at = 0;
     /** Whether all entries of the scan are kept. */
@@ -143,7 +143,8 @@ function define() {
       this.#partition = partition;
       this.#options = options;
       this.#range = this.#scanned = rangeOf(options);
-      // An immediate seek only changes the range. Writes wait until the snapshot is fixed.
+      // The scan starts in a microtask, so an immediate seek only changes its range. Writes wait
+      // until the snapshot is fixed.
       db.holdWrites(Promise.resolve().then(() => this.#begin().begun()));
     }
 
@@ -235,7 +236,7 @@ function define() {
 
   class Database extends AbstractLevel {
     #partition;
-    /** Iterators whose state is not fixed yet, and the writes that wait for them. */
+    /** The number of iterators without a snapshot yet. Writes wait for them in `#held`. */
     #young = 0;
     /** @type {(() => void)[]} */
     #held = [];

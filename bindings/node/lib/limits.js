@@ -1,11 +1,11 @@
 // @ts-check
 'use strict';
-// The limits that are set by name. The library has the table of their units and ranges.
+// The option `limits`. The library supplies the table of names, units and ranges.
 
 const addon = require('./addon.js');
 const check = require('./check.js');
 
-/** In the library's order. `scale` converts a value to the unit of C. */
+/** The limits, in the library's order. `scale` converts a value to the unit of the C API. */
 const TABLE = addon.limits.map(([name, unit, lowest, highest]) => {
   const scale = unit === addon.constants.RING_UNIT_NS ? 1e6 : 1;
   return {
@@ -18,9 +18,9 @@ const TABLE = addon.limits.map(([name, unit, lowest, highest]) => {
 const NAMES = TABLE.map(({ name }) => name);
 
 /**
- * Checks limits.
+ * Validates the option `limits`.
  * @param {unknown} given
- * @returns {Float64Array} a value for each limit of the table; 0: not given
+ * @returns {Float64Array} a value for each limit in `TABLE`; 0 if it is not set
  */
 function read(given = {}) {
   if (typeof given !== 'object' || given === null || Array.isArray(given))

@@ -30,7 +30,8 @@ class Log {
 }
 
 /**
- * Bytes and strings stay unchanged, a `Log` contributes its body, and any other value becomes JSON.
+ * Encodes a record's body. Bytes and strings stay unchanged, a `Log` gives its own body, and any
+ * other value becomes JSON.
  * @param {unknown} body
  * @returns {string | Uint8Array}
  */

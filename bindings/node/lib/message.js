@@ -22,7 +22,7 @@ const BODY = 'body';
 /** The maximum number of streams in one request or response. */
 const STREAMS_MAX = 64;
 
-/** Numbers of events are in the byte order of the machine. */
+/** Numbers in events use the machine's byte order. */
 const IS_LITTLE = new Uint8Array(new Uint32Array([1]).buffer)[0] === 1;
 
 /** @type {Buffer} */
@@ -62,11 +62,11 @@ function readId(bytes, at) {
 /** A received request or response. */
 class Message {
   /**
-   * Names and values, in their order; a value is any bytes.
+   * The headers as pairs, in order. A value may be any bytes.
    * @type {[name: string, value: Buffer][]}
    */
   rawHeaders = [];
-  /** The body, unless it comes as a stream: then it is read from the message itself. */
+  /** The body, if it was sent whole. Read a streamed body through `readable` or `bytes()`. */
   body = NOTHING;
   /** @type {Streams} */
   streams = {};
@@ -160,7 +160,7 @@ async function* toAsync(chunks) {
 }
 
 /**
- * Headers to send, as the addon takes them.
+ * Flattens headers into alternating names and values, as the addon takes them.
  * @param {unknown} headers
  * @returns {(string | Uint8Array)[] | undefined}
  */

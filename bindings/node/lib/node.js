@@ -141,7 +141,7 @@ function open(given) {
     if (transport) calls.connections = new Connections(transport, queue);
     // Keep the process alive until the open succeeds or fails.
     addon.hold(1);
-    // The promise is rejected when the node has stopped, so that its port can be used again.
+    // After an abort, the promise rejects only once the node has stopped and freed its port.
     const onAbort = () => addon.cancelOpen(queue);
     signal?.addEventListener('abort', onAbort, { once: true });
     calls.reader.onLine = (level, line, lost) => {
@@ -224,7 +224,7 @@ class RingNode extends Topics {
 
   /**
    * Returns the status of a member.
-   * @param {bigint} [member] this one if it is left out
+   * @param {bigint} [member] default: this member
    * @param {CallOptions} [options]
    */
   async status(member, options) {
@@ -539,7 +539,7 @@ class RingNode extends Topics {
   /**
    * Removes a handler. Requests that it has already received still complete.
    * @param {string | Pattern} [what] as it was added; omit it for the fallback handler
-   * @returns {boolean} whether it was there
+   * @returns {boolean} whether the handler existed
    */
   unhandle(what) {
     return this.#handlers.remove(what);
@@ -572,7 +572,7 @@ class RingNode extends Topics {
   close(options) {
     if (this.#closed) return this.#closed;
     try {
-      // A wrong option must not become the result of every later call.
+      // Validate first, so that an invalid option is not cached as the result of later calls.
       const { timeout = -1 } = check.options(options, ['timeout']);
       if (timeout !== -1) check.milliseconds('timeout', timeout);
       return (this.#closed = this.#close(timeout));

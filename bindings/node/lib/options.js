@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The options of a node, as users write them and as the addon takes them.
+// Validates a node's options, and converts them to the form that the addon takes.
 
 const addon = require('./addon.js');
 const check = require('./check.js');
@@ -32,7 +32,7 @@ function addresses(field, value) {
 }
 
 /**
- * Unlike other checks, this one never shows the value in its error.
+ * Checks a secret. Unlike other checks, it never shows the value in its error.
  * @param {string} field
  * @param {unknown} value
  */
@@ -40,7 +40,7 @@ function secret(field, value) {
   if (typeof value !== 'string' && typeof value !== 'object')
     throw check.invalid(`${field}: a string or bytes is wanted, not a ${typeof value}`);
   const given = check.bytes(field, value);
-  // Not a `Buffer`: small ones share their memory, which `postMessage` copies whole.
+  // Avoid a `Buffer`: small ones share a memory pool, which `postMessage` would copy whole.
   const bytes = typeof given === 'string' ? new TextEncoder().encode(given) : new Uint8Array(given);
   if (bytes.length > 0) return bytes;
   throw check.invalid(`${field}: empty; generate one with \`openssl rand -hex 32\``);
@@ -70,7 +70,7 @@ const NUMBERS = {
   logLevel: level,
 };
 
-/** Texts, in the order in which src/node.c has them. */
+/** String options and their checks, in the order in which src/node.c reads them. */
 const TEXTS = {
   name: check.name,
   cluster: check.name,
@@ -82,7 +82,10 @@ const TEXTS = {
   secret,
 };
 
-/** Flags, and what sets them. @type {{ [name: string]: [when: boolean, flag: number] }} */
+/**
+ * Boolean options: the value that sets a flag, and that flag.
+ * @type {{ [name: string]: [when: boolean, flag: number] }}
+ */
 const FLAGS = {
   client: [true, RING_CLIENT],
   memory: [true, RING_MEMORY],

@@ -3,13 +3,13 @@
 // Gives errors the stack of the code that made the call. An error is created when its event
 // arrives, and no frame of the caller is on the stack then.
 //
-// Capturing a stack costs more than a whole put, so only a bounded number of calls per second do.
-// Any other call that fails gets the frames of the async functions that await it, which V8 finds
-// without any cost to calls that succeed.
+// Capturing a stack costs more than a whole put, so the rate of captures is limited. A failed call
+// without a capture gets the frames of the async functions that await it instead. V8 finds those at
+// no cost to calls that succeed.
 
 /** @typedef {{ stack?: string }} Origin */
 
-/** At most `CAPTURES_MAX` calls capture their stack in each `PERIOD` of milliseconds. */
+/** At most `CAPTURES_MAX` calls capture their stack in every `PERIOD` milliseconds. */
 const [CAPTURES_MAX, PERIOD] = [200, 100];
 
 let left = 0;
@@ -41,14 +41,14 @@ function sample(below) {
 }
 
 /**
- * Replaces the frames of an error.
+ * Replaces an error's stack frames with those of `origin`.
  * @template {Error} E
  * @param {E} error
  * @param {Origin | undefined} origin
  * @returns {E}
  */
 function attach(error, origin) {
-  // `Error.prepareStackTrace` may have made it anything.
+  // With a custom `Error.prepareStackTrace`, `stack` may not be a string.
   const frames = typeof origin?.stack === 'string' && /\n.*/s.exec(origin.stack);
   if (frames) error.stack = `${error.name}: ${error.message}${frames[0]}`;
   return error;
@@ -60,7 +60,7 @@ function attach(error, origin) {
  * @returns {Promise<never>}
  */
 async function rejectAwaited(error) {
-  // The call's promise takes one microtask to follow this one, and V8 needs that link.
+  // Wait until the call's promise has adopted this one. V8 follows that link to find the frames.
   await undefined;
   await undefined;
   Error.captureStackTrace(error);

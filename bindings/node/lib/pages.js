@@ -26,7 +26,10 @@ const { RING_EV_ELECTED } = addon.constants;
  * @typedef {{ call: string, submit: (queue: Handle) => RingError | undefined }} Source
  */
 
-/** Milliseconds. A scan's snapshot is released if no page is requested for 30 s. */
+/**
+ * The prefetch interval in milliseconds. A scan loses its snapshot after 30 s without a page
+ * request.
+ */
 const AHEAD = 10_000;
 
 /**
@@ -128,7 +131,7 @@ class Pages {
     if (this.#error) throw this.#error;
   }
 
-  /** Ends it early. @returns {Promise<{ done: true, value: undefined }>} */
+  /** Ends the iteration early. @returns {Promise<{ done: true, value: undefined }>} */
   return() {
     this.#items = [];
     this.#end(undefined);
@@ -180,8 +183,8 @@ class Pages {
   }
 
   /**
-   * @param {Record} record the operation's end
-   * @returns {Error | undefined} why it failed
+   * @param {Record} record the operation's completion event
+   * @returns {Error | undefined} the error, if the operation failed
    */
   onEnd(record) {
     return record.status === RING_OK ? undefined : errorOf(record, this.#source.call);
@@ -229,7 +232,7 @@ class Pages {
 /**
  * @param {import('./calls.js').Operation} operation
  * @param {number | undefined} timeout
- * @param {string} name of the partition, topic or election
+ * @param {string} name the name of the partition, topic or election
  * @param {string | Uint8Array} [key]
  * @param {string | Uint8Array} [value]
  * @param {import('./calls.js').More} [more]
@@ -258,12 +261,12 @@ function itemOf(record) {
 class Scan extends Pages {
   readsAhead = true;
   /**
-   * The revision of the state that was read; there when the scan has ended.
+   * The revision of the snapshot. It is set when the scan has ended.
    * @type {number | undefined}
    */
   revision = undefined;
   /**
-   * Of a local scan: how stale it can be, in milliseconds; Infinity: not known.
+   * For a local scan, the upper bound on its staleness in milliseconds, or Infinity if unknown.
    * @type {number | undefined}
    */
   staleness = undefined;

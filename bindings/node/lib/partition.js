@@ -139,7 +139,7 @@ class Partition {
   /**
    * @param {Bytes} key
    * @param {CallOptions} [options]
-   * @returns {Promise<boolean>} whether it existed
+   * @returns {Promise<boolean>} whether the key existed
    */
   async delete(key, options) {
     return this.#calls.run(DELETE, options, this.name, check.bytes('key', key));
@@ -262,10 +262,10 @@ class Partition {
 
   /**
    * The partition as an abstract-level database.
-   * @param {object} [options] as abstract-level has them
+   * @param {object} [options] the options of an abstract-level database
    */
   level(options) {
-    // The names are those of abstract-level and its plugins.
+    // Accept any option name: they belong to abstract-level and its plugins.
     check.options(options, Object.keys(options ?? {}));
     return require('./level.js').open(this, options);
   }

@@ -16,8 +16,9 @@ const { warnOnce } = require('./warn.js');
 /** Milliseconds that one side gets to deliver its last bytes after the other side has ended. */
 const LINGER = 1000;
 /**
- * Milliseconds after which a stream that takes no bytes is dropped, as the node drops a socket.
- * The node's end of the pair is paused meanwhile, so its close would never be seen.
+ * Milliseconds after which a stream that accepts no bytes is closed, as the node does with a
+ * stalled socket. Without this timer the node's own close would go unnoticed, because reading from
+ * the socket pair is paused.
  */
 const STALL = 30_000;
 
@@ -36,7 +37,7 @@ function isStream(value) {
   );
 }
 
-/** Whether its `end` or `close` may be past already. @param {Stream} stream */
+/** Whether a stream may already have emitted `end` or `close`. @param {Stream} stream */
 function hasEnded(stream) {
   return Boolean(stream.destroyed || stream.readableEnded || stream.writableEnded);
 }
@@ -64,7 +65,7 @@ function discard(stream) {
   quietly(() => stream.destroy?.());
 }
 
-/** One connection. */
+/** One connection: a stream of the application, joined to one end of a socket pair. */
 class Pipe {
   #stream;
   #socket;
@@ -150,7 +151,7 @@ class Pipe {
     to.resume();
   }
 
-  /** A stream that throws loses its connection. @param {() => void} run */
+  /** Runs `run`, and closes the connection if a stream throws. @param {() => void} run */
   #guard(run) {
     if (this.#isClosed) return;
     try {

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Procs and their claims.
+// Procs (durable consumers of a topic) and their claims.
 
 const { constants } = require('./addon.js');
 const check = require('./check.js');
@@ -36,7 +36,7 @@ const WAIT = { op: constants.RING_OP_WAIT_FOR_PROCS, flags: 0, read: nothing };
 
 /** Codes of transient errors, caused by an outage or by load. */
 const PASSING = ['RING_AGAIN', 'RING_TIMEOUT', 'RING_OUTCOME_UNKNOWN', 'RING_LOCKED'];
-/** Bytes of a number in a claim. */
+/** The size in bytes of each number in an encoded claim. */
 const WORD = 8;
 const WITHOUT_END = (1n << 64n) - 1n;
 
@@ -77,7 +77,7 @@ class Proc {
   }
 
   /**
-   * Creates a processor's proc. One that exists takes the given options and keeps the others.
+   * Creates a processor's proc. If the proc exists, only the given options are changed.
    * @param {Proc} proc
    */
   static async ensure(proc) {
@@ -91,7 +91,7 @@ class Proc {
   async create(options) {
     await this.#create(this.#fields, options);
     this.#isPending = false;
-    // Only for the warning, so its failure is not that of the call.
+    // This read only serves to warn about an ignored offset, so its failure is ignored.
     if (this.#given.offset) await this.#stored(options).catch(nothing);
   }
 
@@ -153,7 +153,7 @@ class Proc {
   }
 
   /**
-   * Applies the given options to the stored proc, which keeps its others.
+   * Applies the given options to the stored proc. Its other options stay unchanged.
    * @param {CallOptions | undefined} options
    * @returns {Promise<boolean>} false: the proc does not exist
    */
@@ -205,7 +205,7 @@ class Claim {
 
   /**
    * @param {Calls} calls
-   * @param {Record} record as ring_logs() of ring.h reads it
+   * @param {Record} record a claim, in the format that ring_logs() of ring.h reads
    */
   constructor(calls, record) {
     const data = record.bytes();

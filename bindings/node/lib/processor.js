@@ -19,7 +19,7 @@ const { warnOnce } = require('./warn.js');
 
 /** The first and the maximum exponential backoff after a failure, in milliseconds. */
 const [PAUSE_FIRST, PAUSE_MAX] = [20, 2560];
-/** A longer timer would fire at once. */
+/** The longest delay of a Node.js timer. A longer one would fire at once. */
 const TIMER_MAX = 2 ** 31 - 1;
 const OPTIONS = ['from', 'to', 'count', 'concurrency', 'restartAfter', 'onError', ...PROC_OPTIONS];
 
@@ -102,9 +102,9 @@ class Processor {
   }
 
   /**
-   * A worker starts before the claim, so that it uses up none of the claim's time.
+   * Starts the runner before claiming, so that a worker's startup does not use up the claim's time.
    * @param {Runner} runner
-   * @returns {Promise<boolean>} false: the processor stops
+   * @returns {Promise<boolean>} false if the processor is stopping
    */
   async #prepare(runner) {
     const signal = this.#stop.signal;
@@ -134,7 +134,7 @@ class Processor {
       const bodies = await runner.run(claim, run.signal).finally(() => clearTimeout(timer));
       const logs = this.#work.to.flatMap((topic) => bodies.map((body) => ({ topic, body })));
       // Release the claim before it times out, so that an outage of the output's shard does not
-      // count as a failure of the records. Of the ack and the release, the first wins.
+      // count as a failure of the records. If the ack and the release race, the first wins.
       const patience = after(claim.left * 0.75, () => claim.giveBack().catch(nothing));
       await this.#insist(() => claim.ackCommit(logs)).finally(() => clearTimeout(patience));
     } catch (error) {
@@ -222,9 +222,10 @@ async function processor(calls, name, options, handler) {
 }
 
 /**
- * Creates or updates the procs. A topic keeps its proc when other sources come or go.
+ * Returns the name of a processor's proc on a topic. An existing proc is preferred, so a topic
+ * keeps its proc when other source topics are added or removed.
  * @param {Calls} calls
- * @param {string} name the processor's
+ * @param {string} name the processor's name
  * @param {string} topic
  * @param {boolean} hasOthers
  */

@@ -18,13 +18,13 @@ function listen(onMessage) {
   listener = onMessage;
 }
 
-/** The numbers of an operation, as `slate_t` of src/addon.h has them. */
+/** Views of an operation's numeric arguments and results: `slate_t` of src/addon.h. */
 const numbers = {
-  /** op, flags, tag, code */
+  /** Indexes 0: op, 1: flags, 2: tag, 3: code. */
   words: new Uint32Array(slate),
-  /** 2: timeout, 3: limit, 5: expect, 7: taken, 8: lease, 9: wait, 10: age, 11: bytes */
+  /** Indexes 2: timeout, 3: limit, 5: expect, 7: taken, 8: lease, 9: wait, 10: age, 11: bytes. */
   floats: new Float64Array(slate),
-  /** 4: target, 6: id */
+  /** Indexes 4: target, 6: id. */
   ids: new BigUint64Array(slate),
 };
 
@@ -42,9 +42,9 @@ const UPPER = 2 ** 32;
  * to the caller.
  */
 class Record {
-  /** Where it begins, in words. */
+  /** The record's offset in the shared memory, in 32-bit words. */
   at = 0;
-  /** Data that is not in the record. @type {Buffer[]} */
+  /** Event data that is too large to be stored inline. @type {Buffer[]} */
   bodies = [];
 
   get tag() {

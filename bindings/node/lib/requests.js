@@ -24,7 +24,7 @@ const { RING_UP, RING_DOWN } = addon.constants;
  * @property {boolean} [once] at-most-once delivery: the request is not resent
  * @property {boolean} [stream] the response's body comes as a stream
  * @property {{ [name: string]: 'up' | 'down' | 'both' }} [streams]
- * @property {boolean} [takeStreams] takes the streams that the response adds
+ * @property {boolean} [takeStreams] accept streams that the response adds
  */
 
 const OPTIONS = ['timeout', 'signal', 'headers', 'once', 'stream', 'streams', 'takeStreams'];

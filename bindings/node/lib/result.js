@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
-// Results of the application's functions that stand for unfinished work: generators, streams, and
-// promises inside arrays. Worker threads load this file, so it does not use the addon.
+// Handles return values that represent unfinished work: generators, streams, and promises inside
+// arrays. Worker threads load this file, so it does not use the addon.
 
 const { Stream, finished } = require('node:stream');
 const { isGeneratorFunction, isGeneratorObject, isPromise } = require('node:util/types');
@@ -87,7 +87,7 @@ function written(stream, signal) {
 }
 
 /**
- * Like `Promise.all`, but rejects only after all have settled, so that a retry overlaps none.
+ * Like `Promise.all`, but rejects only after all have settled, so that a retry cannot overlap them.
  * @param {unknown[]} values
  */
 async function all(values) {
@@ -105,8 +105,8 @@ function checkWork(work) {
 }
 
 /**
- * Warns if such a function has returned unfinished work. The result belongs to the caller, which
- * may have meant to continue later.
+ * Warns if a function that ran in a transaction or under a lease returned unfinished work. This is
+ * not an error, because the caller may intend to continue that work later.
  * @param {string} call
  * @param {unknown} result
  */

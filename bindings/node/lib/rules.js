@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The options of a proc: their form for the addon, and how they combine with the stored ones.
+// The options of a proc: their encoding for the addon, and their merge with the stored options.
 
 const { constants } = require('./addon.js');
 const check = require('./check.js');
@@ -14,7 +14,7 @@ const OFFSET = /^(|>|\$>|\d+|\d+-\d+|:\d+)$/;
 const PROC_OPTIONS = ['offset', 'maxReclaims', 'reclaimTimeout', 'onMaxReclaims', 'deadLetter'];
 
 /**
- * A proc as `read_procs` of src/op.c takes it.
+ * Encodes a proc for `read_procs` in src/op.c.
  * @param {string} topic
  * @param {string} name
  * @param {ProcOptions} [options] if omitted, the proc must exist
@@ -40,7 +40,7 @@ function flattenProc(topic, name, options) {
  * The options of an existing proc after the given ones have been applied.
  * @param {ProcInfo} stored
  * @param {ProcOptions} given
- * @returns {ProcOptions | undefined} undefined: the proc has them already
+ * @returns {ProcOptions | undefined} undefined if nothing changes
  */
 function merge(stored, given) {
   /** @type {ProcOptions} */
@@ -50,7 +50,7 @@ function merge(stored, given) {
     onMaxReclaims: stored.onMaxReclaims === 'dead_letter' ? undefined : stored.onMaxReclaims,
     deadLetter: stored.deadLetter,
   };
-  // These two options are one rule: either replaces both.
+  // These two options form one setting, so giving either replaces both.
   const { onMaxReclaims, deadLetter } = (given.onMaxReclaims ?? given.deadLetter) ? given : old;
   const { maxReclaims = old.maxReclaims, reclaimTimeout = old.reclaimTimeout } = given;
   const isSame =

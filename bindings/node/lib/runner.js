@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Where the handler of a processor runs: on this thread, or on a worker thread.
+// Runners, which execute a processor's handler on this thread or on a worker thread.
 
 const { pathToFileURL } = require('node:url');
 const { Worker } = require('node:worker_threads');
@@ -18,7 +18,10 @@ const { outputOf } = require('./result.js');
  * @property {() => void} close
  */
 
-/** Given as source text, so that it also starts under `--input-type`, which a worker inherits. */
+/**
+ * The worker's entry point. It is source text, so that it also starts under `--input-type`, which a
+ * worker inherits.
+ */
 const PROGRAM = `import(${JSON.stringify(pathToFileURL(require.resolve('./worker.js')))})`;
 
 /** A module on a worker thread, which is replaced when it dies, hangs or reaches `runsMax`. */
@@ -94,7 +97,7 @@ class Thread {
 
 /**
  * @param {unknown} handler a function, or the path or URL of a module
- * @param {boolean} hasOutput whether what it returns is used
+ * @param {boolean} hasOutput whether the handler's return value is used
  * @param {number | undefined} restartAfter
  * @returns {Runner}
  */

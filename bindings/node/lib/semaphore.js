@@ -106,7 +106,8 @@ class Queue {
   }
 
   /**
-   * Returns the holders and the number of waiters, or undefined if it does not exist.
+   * Returns the holders and the number of waiters, or undefined if the semaphore or lock does not
+   * exist.
    * @param {CallOptions} [options]
    */
   async read(options) {
@@ -166,7 +167,7 @@ class Queue {
    * @param {string} holder
    * @param {number} [token] without it the holder's current lease is released, whichever that is
    * @param {CallOptions} [options]
-   * @returns {Promise<boolean>} false: the holder had nothing
+   * @returns {Promise<boolean>} false if the holder had no lease
    */
   async release(holder, token, options) {
     if (token !== undefined) check.positive('token', token, Number.MAX_SAFE_INTEGER);
@@ -182,7 +183,7 @@ class Semaphore extends Queue {
   /**
    * @param {Calls} calls
    * @param {string} name
-   * @param {number} [permits] without it the semaphore must exist
+   * @param {number} [permits] if omitted, the semaphore must exist
    */
   constructor(calls, name, permits) {
     if (permits !== undefined) check.positive('permits', permits);
@@ -202,7 +203,8 @@ class Semaphore extends Queue {
   }
 
   /**
-   * Deletes the semaphore. Held permits count until they end, even for a new one of this name.
+   * Deletes the semaphore. Permits that are still held count against a new semaphore of the same
+   * name until their leases end.
    * @param {CallOptions} [options]
    * @returns {Promise<void>}
    */

@@ -41,7 +41,7 @@ class RingStream extends Duplex {
    * @param {Calls} calls
    * @param {string} name
    * @param {number} ways RING_UP, RING_DOWN or both
-   * @param {boolean} isCaller whether this end writes upwards
+   * @param {boolean} isCaller whether this is the caller's end, which writes `RING_UP`
    */
   constructor(calls, name, ways, isCaller) {
     const [reads, writes] = isCaller
@@ -77,10 +77,10 @@ class RingStream extends Duplex {
    */
   open(id) {
     this.#id = id;
-    // The other end of a stream that was destroyed before its response left must not wait.
+    // The stream was destroyed before its response was sent. Reset it, or the other end would wait.
     if (this.destroyed) return void addon.reset(this.#calls.queue, id, this.#ways);
     this.#calls.addStream(id, this);
-    // When a handler responds, streams that have no credit yet are reset.
+    // Grant credit now, because streams without credit are reset when the handler responds.
     if (this.#reads) this._read();
     this.#write();
   }

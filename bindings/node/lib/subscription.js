@@ -61,7 +61,7 @@ class Subscription {
     return { done: true, value: undefined };
   }
 
-  /** Removes it. @param {import('./calls.js').CallOptions} [options] */
+  /** Removes the subscription. @param {import('./calls.js').CallOptions} [options] */
   async cancel(options) {
     check.lenientOptions('subscription.cancel', options, ['timeout', 'signal']);
     this.#end.abort();
@@ -86,7 +86,10 @@ class Subscription {
     return this.#drop();
   }
 
-  /** A subscription that cannot be removed ends with its lease. @param {number} [timeout] */
+  /**
+   * Cancels and ignores a failure: the subscription then ends with its lease.
+   * @param {number} [timeout]
+   */
   #drop = (timeout) => this.cancel({ timeout }).catch(nothing);
 }
 
@@ -106,7 +109,7 @@ async function subscribe(calls, topic, options) {
 }
 
 /**
- * Waits for a claim, also through an outage.
+ * Waits for a claim, and retries after transient errors.
  * @param {Calls} calls
  * @param {Proc[]} procs
  * @param {number} count

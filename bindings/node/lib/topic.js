@@ -108,12 +108,15 @@ class Topic {
     return this.#calls.run(LENGTH, options, this.name);
   }
 
-  /** Its length, size, last id and retention. @param {CallOptions} [options] */
+  /**
+   * Returns the topic's length, size, last id and retention rule.
+   * @param {CallOptions} [options]
+   */
   async info(options) {
     return this.#calls.run(TOPICS, options, this.name);
   }
 
-  /** Removes records once, and returns their number. @param {PruneOptions} options */
+  /** Removes old records now, and returns their number. @param {PruneOptions} options */
   async gc(options) {
     return gc(this.#calls, this.name, options);
   }
@@ -147,12 +150,15 @@ class Topic {
     return new Proc(this.#calls, this.name, name);
   }
 
-  /** Its procs and subscriptions, by name. @param {CallOptions} [options] */
+  /** Lists the topic's procs and subscriptions, ordered by name. @param {CallOptions} [options] */
   async procs(options) {
     return this.#calls.run(PROCS, options, this.name);
   }
 
-  /** Follows the topic in claims. @param {import('../index.js').SubscribeOptions} [options] */
+  /**
+   * Creates a subscription, which yields the topic's records as claims.
+   * @param {import('../index.js').SubscribeOptions} [options]
+   */
   subscribe(options) {
     return subscribe(this.#calls, this.name, options);
   }
@@ -227,7 +233,7 @@ async function commit(calls, given, options) {
 
 /**
  * @param {Calls} calls
- * @param {string | undefined} topic undefined: all
+ * @param {string | undefined} topic undefined for all topics
  * @param {PruneOptions} options
  */
 async function gc(calls, topic, options) {

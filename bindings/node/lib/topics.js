@@ -10,7 +10,7 @@ const { TOPICS, Topic, commit, gc } = require('./topic.js');
 
 /** @typedef {import('./calls.js').CallOptions} CallOptions */
 
-/** The base of `RingNode`. */
+/** The base class of `RingNode`, with the methods for topics and procs. */
 class Topics extends EventEmitter {
   #calls;
 

@@ -23,7 +23,7 @@ const { RING_STEP_APPEND, RING_STEP_ACK, RING_OP_SCAN } = addon.constants;
 /** @typedef {import('./partition.js').Bytes} Bytes */
 /** @typedef {import('./record.js').Record} Record */
 /**
- * As `ring_step_t` of ring.h.
+ * One step of a transaction. It corresponds to `ring_step_t` of ring.h.
  * @typedef {object} Step
  * @property {number} kind
  * @property {string} partition
@@ -43,7 +43,7 @@ const CALL = 'transaction';
 
 const nothing = () => undefined;
 
-/** Reads and changes of any partitions. It holds no lock before its commit. */
+/** An optimistic transaction over any partitions. It holds no lock before its commit. */
 class Transaction {
   #calls;
   #options;
@@ -57,10 +57,10 @@ class Transaction {
   #changes = new Map();
   /** The ids of the appended records, after the commit. @type {string[]} */
   #ids = [];
-  /** Reads under way. */
+  /** The number of reads in progress. */
   #reading = 0;
   #isOver = false;
-  /** `transact` commits it. */
+  /** Whether `transact` owns this transaction, so that the caller must not commit it. */
   #isLent = false;
 
   /**
@@ -75,7 +75,7 @@ class Transaction {
   }
 
   /**
-   * Runs a function in a transaction and commits it; again, if a read was stale.
+   * Runs a function in a transaction and commits it. Retries if a read was stale.
    * @template T
    * @param {Calls} calls
    * @param {(transaction: Transaction) => T | Promise<T>} work
@@ -93,7 +93,7 @@ class Transaction {
       let result, stale;
       try {
         result = await work(transaction);
-        // As from `keys.map(async …)`: the commit would lack their changes.
+        // Await an array such as `keys.map(async …)`, or the commit would miss its changes.
         if (hasPromises(result)) await all(result);
         else warnIfUnfinished('transact', result);
       } catch (error) {
@@ -181,7 +181,7 @@ class Transaction {
    * @param {string} partition
    * @param {Bytes} key
    * @param {Bytes} value
-   * @param {unknown} [options] there are none
+   * @param {unknown} [options] no options are supported
    */
   put(partition, key, value, options) {
     check.lenientOptions('transaction.put', options, []);
@@ -202,7 +202,7 @@ class Transaction {
   }
 
   /**
-   * The transaction commits only if the key is as expected, before its own changes.
+   * Adds a condition on a key. It is checked before the transaction's own changes are applied.
    * @param {string} partition
    * @param {Bytes} key
    * @param {import('./partition.js').Expect} expect
@@ -240,7 +240,7 @@ class Transaction {
    * Appends a record to a topic as part of the commit.
    * @param {string} topic
    * @param {unknown} body
-   * @param {unknown} [options] there are none
+   * @param {unknown} [options] no options are supported
    */
   append(topic, body, options) {
     check.lenientOptions('transaction.append', options, []);
@@ -289,7 +289,7 @@ class Transaction {
   #commit() {
     this.#mustBeOpen();
     this.#isOver = true;
-    // The changes that follow such a read would be missing.
+    // Changes that depend on an unfinished read would be missing from the commit.
     if (this.#reading > 0)
       throw misuse('a read was not awaited before the commit; nothing changed');
     return this.#send([...this.#stated, ...this.#changes.values()]);
@@ -302,7 +302,7 @@ class Transaction {
   }
 
   /**
-   * Commits the reads and further steps.
+   * Commits the recorded reads together with the steps in `further`.
    * @param {Step[]} further
    * @returns {Promise<RingError | undefined>} the conflict of a read; other failures are thrown
    */
@@ -323,7 +323,7 @@ class Transaction {
     const conflict = await this.#calls
       .run(operation, this.#options, undefined, undefined, undefined, { steps: flatten(steps) })
       .catch((error) => {
-        // The commit may have released them, so their holders must stop.
+        // The commit may have released these leases, so their holders must stop.
         for (const lease of error.outcomeUnknown ? leases : []) {
           lease.lose();
           lease.release().catch(nothing);
@@ -362,13 +362,13 @@ function copyOf(value) {
   return value && Buffer.from(value);
 }
 
-/** Partition and key as one text. @param {Step} step */
+/** Returns a map key that identifies the step's partition and key. @param {Step} step */
 function placeOf({ partition, key }) {
   return `${key.length}:${key.toString('latin1')}${partition}`;
 }
 
 /**
- * An empty `to` is the end of the partition.
+ * Validates the options of a scan. An empty `to` means the end of the partition.
  * @param {import('../index.js').TransactionScanOptions | undefined} options
  */
 function rangeOf(options) {
@@ -390,7 +390,7 @@ function rangeOf(options) {
   return range;
 }
 
-/** Steps as `read_steps` of src/op.c takes them. @param {Step[]} steps */
+/** Encodes steps for `read_steps` in src/op.c. @param {Step[]} steps */
 function flatten(steps) {
   const numbers = Float64Array.from(
     steps.flatMap(({ kind, flags = 0, keys = 0, expect = 0 }) => [kind, flags, keys, expect]),

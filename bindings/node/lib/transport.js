@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// A transport of the application: streams of its own in place of the node's sockets.
+// Custom transports: the application supplies streams in place of the node's sockets.
 
 const { isIPv6 } = require('node:net');
 const addon = require('./addon.js');
@@ -30,7 +30,7 @@ class Transport {
   /**
    * Hands an incoming connection to the node, or destroys it.
    * @param {Stream} stream
-   * @returns {boolean} whether the node got it
+   * @returns {boolean} whether the node accepted the connection
    */
   accept(stream) {
     if (!isStream(stream)) throw check.wrong('stream', 'a duplex stream', stream);
@@ -41,7 +41,7 @@ class Transport {
 }
 
 /**
- * The option `transport`.
+ * Checks the option `transport`.
  * @param {string} field
  * @param {unknown} value
  */
@@ -55,7 +55,10 @@ function checkTransport(field, value) {
 class Connections {
   #state;
   #queue;
-  /** The library bounds both. @type {Map<number, AbortController>} */
+  /**
+   * Connection attempts, by id. The library limits the number of attempts and pipes.
+   * @type {Map<number, AbortController>}
+   */
   #attempts = new Map();
   /** @type {Set<Pipe>} */
   #pipes = new Set();
@@ -102,7 +105,8 @@ class Connections {
   /** @param {number} id @param {string} address @param {AbortSignal} signal */
   async #connect(id, address, signal) {
     const { connect } = this.#state;
-    // In a microtask, so that the stream has its listeners before a `nextTick` emits its error.
+    // Continue in a microtask, so that the stream gets its listeners before a `nextTick` callback
+    // can emit its error.
     await undefined;
     signal.throwIfAborted();
     const stream = await connect(address, { signal });
@@ -144,7 +148,7 @@ function connected(socket, signal) {
   });
 }
 
-/** Any value can be thrown, also one that has no text. @param {unknown} error */
+/** Returns a message for any thrown value, or '' if it has none. @param {unknown} error */
 function reasonOf(error) {
   const { message, code } = Object(error);
   return [message, code, error].find((text) => typeof text === 'string' && text !== '') ?? '';

@@ -2,7 +2,7 @@
 'use strict';
 // Process warnings, for mistakes that do not fail a call. Node.js prints them to stderr.
 
-/** Bounds the memory for texts that contain names chosen at run time. */
+/** The maximum number of remembered warnings. Texts may contain names chosen at run time. */
 const REMEMBERED_MAX = 1000;
 
 /** @type {Set<string>} */

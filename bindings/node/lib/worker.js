@@ -10,7 +10,10 @@ const { outputOf } = require('./result.js');
 
 const port = /** @type {import('node:worker_threads').MessagePort} */ (parentPort);
 
-/** A Buffer arrives as a plain array of bytes. @param {Log} log */
+/**
+ * Rebuilds a `Log`, whose Buffer arrives from the parent as a plain `Uint8Array`.
+ * @param {Log} log
+ */
 function revive({ ms, seq, body }) {
   return new Log(ms, seq, Buffer.from(body.buffer, body.byteOffset, body.byteLength));
 }
@@ -30,7 +33,7 @@ async function main() {
     throw new TypeError(`${workerData.url}: its default export is no function`);
   port.on('message', async (batch) => {
     try {
-      // A run that is late ends with its thread, so this signal is never aborted.
+      // A run that times out is ended by terminating the thread, so this signal is never aborted.
       const { signal } = new AbortController();
       const returned = handler({ ...batch, logs: batch.logs.map(revive), signal });
       await answer({ bodies: await outputOf(returned, workerData.hasOutput, signal) });

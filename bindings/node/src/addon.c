@@ -1,4 +1,4 @@
-/* The module: its functions, and the numbers of ring.h. */
+/* The addon's entry point. It exports the functions, and the numeric constants of ring.h. */
 #include "addon.h"
 
 static napi_value slot(napi_env env, napi_callback_info info) {
@@ -14,7 +14,7 @@ static napi_value slot(napi_env env, napi_callback_info info) {
   return result;
 }
 
-/* (status) => its name */
+/* (status) => the name of the status. */
 static napi_value status_name(napi_env env, napi_callback_info info) {
   size_t argc = 1;
   napi_value arg;
@@ -24,7 +24,7 @@ static napi_value status_name(napi_env env, napi_callback_info info) {
   return make_text(env, ring_status_name(status), NAPI_AUTO_LENGTH);
 }
 
-/* [name, unit, lowest, highest] of each limit. */
+/* Returns an array with one row [name, unit, lowest, highest] for each limit. */
 static napi_value make_limits(napi_env env) {
   napi_value table, row;
   ring_limit_info_t info;
@@ -55,7 +55,7 @@ NAPI_MODULE_INIT() {
       {"connected", transport_connected}, {"connectFailed", transport_failed},
       {"accept", transport_accept},
   };
-  /* build.js makes the list of all that ring.h defines. */
+  /* build.js generates constants.h, which lists the constants that ring.h defines. */
   static const struct {
     const char *name;
     double value;

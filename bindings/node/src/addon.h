@@ -27,9 +27,9 @@ void *arena_take(arena_t *arena, size_t size);
 void arena_clear(arena_t *arena);
 void arena_free(arena_t *arena);
 
-/* The numeric arguments and results of an operation. JavaScript writes and reads them in place,
- * because passing an argument costs more than the rest of the call. lib/record.js has the same
- * layout. */
+/* The slate: shared memory for the numeric arguments and results of an operation.
+ * JavaScript accesses them in place, because passing an argument costs more than the rest of
+ * the call. lib/record.js has the same layout. */
 typedef struct {
   uint32_t op, flags, tag, code;
   double timeout; /* milliseconds; 0: the node's own */
@@ -45,7 +45,7 @@ typedef struct {
 typedef struct node node_t;
 typedef struct host host_t;
 
-/* A completion queue. Its number names the JavaScript object that reads it. */
+/* A completion queue. `number` identifies the JavaScript object that reads the queue. */
 typedef struct queue {
   host_t *host;
   node_t *node; /* NULL: the queue of a job */
@@ -55,18 +55,19 @@ typedef struct queue {
   struct queue *next;
 } queue_t;
 
-/* A node is opening, then open (also if opening failed), then freed. An abandoned node is freed
- * by the thread that opens it, and nothing else touches it. */
+/* A node is opening, then open (also if opening failed), then freed. A node is abandoned if its
+ * environment ends while it is opening. The opening thread then frees it, and nothing else touches
+ * it. */
 enum node_state { NODE_OPENING, NODE_OPEN, NODE_FREED, NODE_ABANDONED };
 
 struct node {
-  atomic_int references; /* queues that JavaScript has, and the thread that opens */
+  atomic_int references; /* one per queue that JavaScript holds, one for the opening thread */
   host_t *host;
-  queue_t queue; /* for all but scans and watches, which have their own in the host's list */
+  queue_t queue; /* the main queue; scans and watches have their own, in `host->queues` */
   enum node_state state; /* under the host's lock while it opens */
   ring_node_t *handle;
-  ring_options_t options; /* the node owns their transport */
-  arena_t texts; /* what `options` points to */
+  ring_options_t options; /* the node owns `options.transport` */
+  arena_t texts; /* the memory that `options` points to */
   ring_status_t status;
   ring_error_t error;
   node_t *next;
@@ -90,13 +91,13 @@ typedef struct {
 enum { RECORD_SIZE = sizeof(record_t) + INLINE_MAX, RECORDS_SIZE = EVENTS * RECORD_SIZE };
 
 struct host {
-  atomic_int references; /* the environment, and nodes */
+  atomic_int references; /* one for the environment, and one for each node */
   pthread_mutex_t lock;
   napi_threadsafe_function wakes; /* under the lock; NULL: the environment has ended */
   uint32_t lines;                 /* under the lock: log lines in transit */
   uint32_t lost;                  /* under the lock: log lines dropped */
   napi_env env;
-  uint32_t pending; /* what keeps the process alive */
+  uint32_t pending; /* the keep-alive count */
   queue_t *queues;
   node_t *nodes;
   arena_t scratch;
@@ -105,7 +106,7 @@ struct host {
   ring_event_t events[EVENTS];
 };
 
-/* host.c: the kinds of message about a queue. Their values are the low bits of a message. */
+/* host.c: the kinds of message about a queue. The kind is stored in a message's low bits. */
 enum message { MESSAGE_LINE, MESSAGE_WAKE, MESSAGE_OPENED, MESSAGE_FREED };
 
 void host_post(host_t *host, enum message message, uint32_t number);
@@ -129,7 +130,7 @@ napi_value make_failure(napi_env env, const ring_error_t *error);
 queue_t *to_queue(napi_env env, napi_value value);
 queue_t *read_queue(napi_env env, napi_callback_info info);
 
-/* Functions of the module, by file. */
+/* The functions that the addon exports to JavaScript, grouped by file. */
 napi_value host_start(napi_env env, napi_callback_info info);
 napi_value host_hold_more(napi_env env, napi_callback_info info);
 napi_value node_open(napi_env env, napi_callback_info info);

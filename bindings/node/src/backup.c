@@ -1,9 +1,9 @@
-/* Backups, restores and recoveries. Each has a queue of its own. */
+/* Jobs: backups, restores and recoveries. Each job has its own completion queue. */
 #include "addon.h"
 
 /* Arguments of `startJob`. */
 enum { QUEUE, NODE, KIND, FLAGS, REPLICATION, SHARDS, TEXTS, ARGS };
-/* Its texts, in the order of lib/backup.js. The directories are last. */
+/* Positions in the list TEXTS, in the order of lib/backup.js. The directories come last. */
 enum { BACKUP, DATA, NAME, CLUSTER, PARTITION, SOURCE, DIRS };
 
 static bool read_job(napi_env env, arena_t *arena, const napi_value *args, ring_backup_t *job) {
@@ -24,7 +24,10 @@ static bool read_job(napi_env env, arena_t *arena, const napi_value *args, ring_
          napi_get_value_uint32(env, args[SHARDS], &job->shards) == napi_ok;
 }
 
-/* NODE is the queue of a node, or undefined. => the job's id, or [status, text]. */
+/*
+ * Starts a job. Returns its id, or [status, text] on failure. The argument NODE is the queue of a
+ * node, or undefined if the job needs no node.
+ */
 napi_value job_start(napi_env env, napi_callback_info info) {
   size_t argc = ARGS;
   napi_value args[ARGS];
@@ -44,7 +47,7 @@ napi_value job_start(napi_env env, napi_callback_info info) {
   return make_number(env, (double)id);
 }
 
-/* (queue, id) */
+/* (queue, id): cancels a job. */
 napi_value job_cancel(napi_env env, napi_callback_info info) {
   size_t argc = 2;
   napi_value args[2];

@@ -1,5 +1,6 @@
 /*
- * One Node.js environment: how the library's threads wake it, its keep-alive count, its teardown.
+ * A host, which is one Node.js environment: wake-ups from the library's threads, the keep-alive
+ * count, and teardown.
  */
 #include "addon.h"
 
@@ -8,7 +9,7 @@
 
 enum { KIND_BITS = 2, LINES_MAX = 10000 };
 
-/* A log line in transit. */
+/* A line of log output on its way to JavaScript. */
 typedef struct {
   uint32_t number, lost;
   int32_t level;
@@ -16,7 +17,10 @@ typedef struct {
   char text[];
 } line_t;
 
-/* A message is one word: a number and a kind, or the address of a line, whose low bits are zero. */
+/*
+ * Posts a message to the host's thread. A message is one machine word: either a queue's number with
+ * the kind in the low bits, or the address of a `line_t`, whose low bits are zero.
+ */
 void host_post(host_t *host, enum message message, uint32_t number) {
   void *word = (void *)((uintptr_t)number << KIND_BITS | message);
   pthread_mutex_lock(&host->lock);
@@ -69,7 +73,7 @@ static void on_message(napi_env env, napi_value callback, void *context, void *w
   napi_call_function(env, undefined, callback, count, args, NULL);
 }
 
-/* Keeps the process alive exactly while something is pending. */
+/* Adds `change` to the keep-alive count. The process stays alive while the count is not zero. */
 void host_hold(host_t *host, int32_t change) {
   uint32_t before = host->pending;
   host->pending = before + (uint32_t)change;
@@ -108,7 +112,10 @@ void host_remove_node(node_t *node) {
   if (*place) *place = node->next;
 }
 
-/* The last reference frees it: that of the environment, or of the thread of an abandoned node. */
+/*
+ * Drops one reference to the host, and frees the host if that was the last. The environment and
+ * each node hold a reference.
+ */
 void host_forget(host_t *host) {
   if (atomic_fetch_sub(&host->references, 1) != 1) return;
   arena_free(&host->scratch);
@@ -154,12 +161,12 @@ napi_value host_start(napi_env env, napi_callback_info info) {
   napi_create_threadsafe_function(env, args[0], args[1], name, 0, 1, NULL, NULL, host, on_message,
                                   &host->wakes);
   napi_unref_threadsafe_function(env, host->wakes);
-  /* Hooks run in reverse order: this one before the function and the host are gone. */
+  /* Hooks run in reverse order, so `on_end` runs while `wakes` and the host still exist. */
   napi_add_env_cleanup_hook(env, on_end, host);
   return shared;
 }
 
-/* (change) => the new number of things that keep the process alive. */
+/* (change) => the keep-alive count after `change` has been added to it. */
 napi_value host_hold_more(napi_env env, napi_callback_info info) {
   size_t argc = 1;
   napi_value arg;

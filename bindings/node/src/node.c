@@ -12,7 +12,7 @@ void node_forget(node_t *node) {
   free(node);
 }
 
-/* Stops a node, immediately unless it was closed, and joins its threads. */
+/* Stops a node and joins its threads. A node that was not closed first stops abruptly. */
 void node_end(node_t *node) {
   ring_node_free(node->handle);
   node->handle = NULL;
@@ -33,7 +33,7 @@ static void *open_thread(void *arg) {
   node_t *node = arg;
   host_t *host = node->host;
   node->status = ring_node_open(&node->options, node->queue.cq, &node->handle, &node->error);
-  arena_free(&node->texts); /* the garbage collector does not know of it, and may come late */
+  arena_free(&node->texts); /* free it now: garbage collection may come much later */
   pthread_mutex_lock(&host->lock);
   bool is_wanted = node->state == NODE_OPENING;
   if (is_wanted) node->state = NODE_OPEN;
@@ -49,15 +49,15 @@ static void *open_thread(void *arg) {
   return NULL;
 }
 
-/* The numbers of `openNode`, in the order of lib/options.js. */
+/* Positions in the argument `numbers` of `openNode`, in the order of lib/options.js. */
 enum {
   FLAGS, SHARDS, REPLICATION, MAX_INFLIGHT, TIMEOUT, OPEN_TIMEOUT, WEIGHT, EXPECT, REPLACE_AFTER,
   PROBE_INTERVAL, PROBE_TIMEOUT, SYNC_INTERVAL, SUSPICION_MIN, SUSPICION_MAX, LOG_LEVEL, NUMBERS
 };
-/* Its texts. */
+/* Positions in the argument `texts` of `openNode`. */
 enum { NAME, CLUSTER, LISTEN, DATA, KEYS, ADVERTISE, METRICS, SECRET, TEXTS };
 
-/* `list` has a value for each limit, in the order of ring_limit_info(); 0: not given. */
+/* `list` has a value for each limit, in the order of ring_limit_info(). 0 means not set. */
 static bool read_limits(napi_env env, node_t *node, napi_value list) {
   size_t count;
   void *data;
@@ -173,14 +173,14 @@ napi_value node_open(napi_env env, napi_callback_info info) {
   return make_failure(env, &error);
 }
 
-/* (queue) => [status, text] if the node did not open. */
+/* (queue) => undefined if the node opened, otherwise [status, text]. */
 napi_value node_opened(napi_env env, napi_callback_info info) {
   queue_t *queue = read_queue(env, info);
   if (!queue || queue->node->status == RING_OK) return NULL;
   return make_failure(env, &queue->node->error);
 }
 
-/* (queue): ends the wait of a node that opens. MESSAGE_OPENED still follows. */
+/* (queue): cancels the opening of a node. MESSAGE_OPENED still follows. */
 napi_value node_cancel_open(napi_env env, napi_callback_info info) {
   queue_t *queue = read_queue(env, info);
   if (queue) ring_node_cancel_open(queue->cq);

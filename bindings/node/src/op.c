@@ -3,12 +3,12 @@
 
 #include <string.h>
 
-/* Arguments of `submit` and `ask`; those at the end may be left out. */
+/* Argument positions of `submit`. Trailing arguments may be omitted. */
 enum {
   QUEUE, PARTITION, KEY, VALUE, COMPARE, ROUTE, CHANGES, HEADERS, STREAMS, STEPS, LOGS, PROCS, ARGS
 };
 
-/* Changes: a key and its new value, or undefined to delete it. */
+/* Reads a batch. For each change, `list` has the key and the new value (undefined to delete). */
 static bool read_changes(napi_env env, arena_t *arena, napi_value list, ring_op_t *op) {
   ring_bytes_t *views;
   size_t count;
@@ -28,7 +28,7 @@ static bool read_changes(napi_env env, arena_t *arena, napi_value list, ring_op_
   return true;
 }
 
-/* Streams: a name and its directions, each a string. */
+/* Reads streams. For each, `list` has two strings: the name, and the directions as one digit. */
 static bool read_streams(napi_env env, arena_t *arena, napi_value list, ring_op_t *op) {
   ring_bytes_t *views;
   size_t count;
@@ -46,7 +46,10 @@ static bool read_streams(napi_env env, arena_t *arena, napi_value list, ring_op_
   return true;
 }
 
-/* Steps: the numbers of all in one buffer, then partition, key and value of each. */
+/*
+ * Reads the steps of a transaction. `list` starts with one buffer that holds the numeric fields of
+ * all steps. The partition, key and value of each step follow.
+ */
 static bool read_steps(napi_env env, arena_t *arena, napi_value list, ring_op_t *op) {
   struct { double kind, flags, keys, expect; } numbers;
   ring_bytes_t *views;
@@ -69,7 +72,7 @@ static bool read_steps(napi_env env, arena_t *arena, napi_value list, ring_op_t 
   return true;
 }
 
-/* Records: a topic and a body for each. */
+/* Reads records to append. For each, `list` has the topic and the body. */
 static bool read_logs(napi_env env, arena_t *arena, napi_value list, ring_op_t *op) {
   ring_bytes_t *views;
   size_t count;
@@ -79,7 +82,10 @@ static bool read_logs(napi_env env, arena_t *arena, napi_value list, ring_op_t *
   return true;
 }
 
-/* Procs: of each its numbers in a buffer, its topic, name, offset and dead-letter topic. */
+/*
+ * Reads procs (durable consumers). For each, `list` has five elements: a buffer of numeric fields,
+ * the topic, the name, the offset and the dead-letter topic.
+ */
 static bool read_procs(napi_env env, arena_t *arena, napi_value list, ring_op_t *op) {
   struct { double flags, max_reclaims, timeout; } numbers;
   ring_bytes_t *views;
@@ -131,8 +137,9 @@ static bool read_op(napi_env env, host_t *host, size_t argc, const napi_value *a
          read_logs(env, arena, args[LOGS], op) && read_procs(env, arena, args[PROCS], op);
 }
 
-/* The numbers are on the slate. => status, or [status, text] if an argument is invalid or a limit
- * is reached. The id is on the slate then. */
+/* Submits an operation. Its numeric arguments are on the slate (`slate_t`). Returns the status, or
+ * [status, text] if an argument is invalid or a limit is reached. On success, the operation's id is
+ * stored on the slate. */
 napi_value op_submit(napi_env env, napi_callback_info info) {
   size_t argc = ARGS;
   napi_value args[ARGS], result;
@@ -182,7 +189,7 @@ napi_value op_ask(napi_env env, napi_callback_info info) {
   return make_number(env, status);
 }
 
-/* (queue, id, …) of the functions below. */
+/* Reads the arguments (queue, id) of the functions below. Returns the queue's node, or NULL. */
 static ring_node_t *read_id(napi_env env, const napi_value *args, ring_id_t *id) {
   bool is_whole;
   queue_t *queue = to_queue(env, args[0]);
@@ -200,7 +207,7 @@ napi_value op_cancel(napi_env env, napi_callback_info info) {
   return make_number(env, node ? ring_cancel(node, id) : RING_CLOSED);
 }
 
-/* (queue, holder) => milliseconds for which its lease is valid; 0 if it has none. */
+/* (queue, holder) => the remaining milliseconds of the holder's lease, or 0 if it has none. */
 napi_value op_lease_left(napi_env env, napi_callback_info info) {
   size_t argc = 2;
   napi_value args[2];
@@ -215,7 +222,7 @@ napi_value op_lease_left(napi_env env, napi_callback_info info) {
   return make_number(env, left > 0 ? (double)left / 1e6 : 0);
 }
 
-/* (queue, id, chunk, fin) => status; how much was taken is on the slate. */
+/* (queue, id, chunk, fin) => status. The number of bytes accepted is stored in `slate->taken`. */
 napi_value stream_write(napi_env env, napi_callback_info info) {
   size_t argc = 4, taken = 0;
   napi_value args[4];

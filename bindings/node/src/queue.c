@@ -14,7 +14,7 @@ ring_status_t queue_begin(queue_t *queue, ring_error_t *error) {
   return ring_cq_open(&options, &queue->cq, error);
 }
 
-/* Operations in flight on the queue end without an event. */
+/* Frees the completion queue. Its operations in flight end without an event. */
 void queue_end(queue_t *queue) {
   host_t *host = queue->host;
   queue_t **place = &host->queues;
@@ -26,7 +26,10 @@ void queue_end(queue_t *queue) {
   if (*place) *place = queue->next;
 }
 
-/* Stops counting the pending operations in the queues of a node that has ended, drained or not. */
+/*
+ * Removes the pending operations of a stopped node's queues from the keep-alive count, whether or
+ * not those queues have been drained.
+ */
 void queue_forget(host_t *host, const node_t *node) {
   for (queue_t *queue = host->queues; queue; queue = queue->next) {
     if (queue->node != node) continue;
@@ -69,7 +72,7 @@ napi_value queue_open(napi_env env, napi_callback_info info) {
   return result;
 }
 
-/* (queue): cancels its operations in flight, without an event. */
+/* (queue): frees the queue. Its operations in flight are cancelled without an event. */
 napi_value queue_free(napi_env env, napi_callback_info info) {
   queue_t *queue = read_queue(env, info);
   if (queue && queue->cq) queue_end(queue);
@@ -119,7 +122,7 @@ napi_value queue_drain(napi_env env, napi_callback_info info) {
     ended += host->events[i].kind == RING_EV_DONE;
   }
   if (count > 0) ring_events_release(host->events, (uint32_t)count);
-  if (ended > queue->pending) ended = queue->pending; /* its node has ended before */
+  if (ended > queue->pending) ended = queue->pending; /* see `queue_forget` */
   queue->pending -= ended;
   if (ended != 0) host_hold(host, -(int32_t)ended);
   return make_number(env, count);

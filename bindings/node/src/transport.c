@@ -5,7 +5,10 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-/* Its events go to the node's queue. Returns false if a requested transport cannot be created. */
+/*
+ * Creates the node's transport if `wanted` is true. The transport's events go to the node's queue.
+ * Returns false if the creation fails.
+ */
 bool transport_begin(napi_env env, node_t *node, napi_value wanted) {
   bool is_wanted = false;
   napi_get_value_bool(env, wanted, &is_wanted);
@@ -18,8 +21,9 @@ void transport_end(node_t *node) {
   node->options.transport = NULL;
 }
 
-/* NULL, which the library refuses: the node has ended, or its thread is about to free it. Only the
- * calling thread moves a node into those states. */
+/* Returns the transport of the queue's node. Returns NULL, which the library rejects, if the node
+ * is freed or abandoned. Only the calling thread moves a node into those states, so the result
+ * stays valid after the lock is released. */
 static ring_transport_t *to_transport(napi_env env, napi_value value) {
   queue_t *queue = to_queue(env, value);
   if (!queue || !queue->node) return NULL;
@@ -41,7 +45,10 @@ static ring_bytes_t read_short(napi_env env, napi_value value, short_text_t *tex
   return (ring_bytes_t){(const uint8_t *)text->bytes, length};
 }
 
-/* The library has duplicated the first end, or refused it. => the second end, or the status. */
+/*
+ * Closes the first end of a socket pair, which the library has either duplicated or rejected.
+ * Returns the second end if `status` is RING_OK. Otherwise closes both and returns `status`.
+ */
 static napi_value keep_second(napi_env env, const int ends[2], ring_status_t status) {
   close(ends[0]);
   if (status != RING_OK) close(ends[1]);
@@ -65,7 +72,7 @@ napi_value transport_connected(napi_env env, napi_callback_info info) {
   return keep_second(env, ends, ring_transport_connected(transport, (ring_id_t)id, ends[0], NULL));
 }
 
-/* (queue, id, reason) */
+/* (queue, id, reason): reports that a connection attempt has failed. */
 napi_value transport_failed(napi_env env, napi_callback_info info) {
   size_t argc = 3;
   napi_value args[3];

@@ -1,4 +1,4 @@
-/* Conversions between JavaScript values and the library's views. */
+/* Conversions between JavaScript values and the library's byte views (`ring_bytes_t`). */
 #include "addon.h"
 
 #include <stdlib.h>
@@ -31,7 +31,7 @@ void *arena_take(arena_t *arena, size_t size) {
   return block->bytes + block->used - size;
 }
 
-/* Keeps the oldest block for the next call. */
+/* Releases all allocations, but keeps the oldest block for reuse by the next call. */
 void arena_clear(arena_t *arena) {
   while (arena->first && arena->first->next) {
     struct block *block = arena->first;
@@ -65,7 +65,10 @@ static bool read_text(napi_env env, arena_t *arena, napi_value value, ring_bytes
   return true;
 }
 
-/* A text is copied, bytes are not; undefined is an empty view. False: another type. */
+/*
+ * Converts a value to a byte view. A string is copied into the arena, a buffer is borrowed, and
+ * undefined gives an empty view. Returns false for any other type.
+ */
 bool read_bytes(napi_env env, arena_t *arena, napi_value value, ring_bytes_t *out) {
   napi_valuetype type;
   bool is_buffer = false;
@@ -80,7 +83,7 @@ bool read_bytes(napi_env env, arena_t *arena, napi_value value, ring_bytes_t *ou
   return true;
 }
 
-/* A list of texts and bytes; undefined is an empty one. */
+/* Converts each element of an array with `read_bytes`. Undefined counts as an empty array. */
 bool read_list(napi_env env, arena_t *arena, napi_value list, ring_bytes_t **out, size_t *count) {
   napi_valuetype type;
   uint32_t length;
@@ -120,7 +123,7 @@ napi_value make_text(napi_env env, const char *text, size_t length) {
   return value;
 }
 
-/* [status, text] */
+/* Returns the error as the array [status, text]. */
 napi_value make_failure(napi_env env, const ring_error_t *error) {
   napi_value both;
   napi_create_array_with_length(env, 2, &both);
@@ -135,7 +138,7 @@ queue_t *to_queue(napi_env env, napi_value value) {
   return napi_get_value_external(env, value, &queue) == napi_ok ? queue : NULL;
 }
 
-/* The queue that is the only argument. */
+/* Returns the queue that is the call's only argument, or NULL. */
 queue_t *read_queue(napi_env env, napi_callback_info info) {
   size_t argc = 1;
   napi_value arg;

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The interface of the package borough, on the partitions of a libring member.
+// The API of the package borough, implemented on the partitions of a libring member.
 
 const { EventEmitter } = require('node:events');
 const { failure, settle } = require('../shared/callbacks.js');
@@ -33,8 +33,8 @@ class Node extends EventEmitter {
   /** The partitions of recent requests, by name. @type {Map<string, Function>} */
   #callables = new Map();
   /**
-   * Requests that arrive before the callback of `start`, in which programs add their listener.
-   * The node bounds their number.
+   * Requests that arrive before the callback of `start` has run. They are held because programs add
+   * their listener in that callback. The native node limits their number.
    * @type {[Incoming, Answer][] | undefined}
    */
   #held = [];
@@ -125,7 +125,7 @@ class Node extends EventEmitter {
 
   #otherPartition = (/** @type {string} */ name) => this.partition(name);
 
-  /** The callback of a call that has none. @type {Done} */
+  /** The default callback: it emits a failure as `error`. @type {Done} */
   #report = (error) => void (error && this.emit('error', error));
 
   /** @param {Options} options */
@@ -171,7 +171,8 @@ class Node extends EventEmitter {
   }
 
   /**
-   * Makes a call, again on the next node if a meeting replaces the node before it has an effect.
+   * Runs a call, and repeats it if it was interrupted or a meeting (`shared/meeting.js`) replaced
+   * the node. A write with an unknown outcome is not repeated.
    * @template T
    * @param {'use' | 'write'} access
    * @param {(node: RingNode) => Promise<T>} call
@@ -195,8 +196,8 @@ class Node extends EventEmitter {
    * @param {Answer} response
    */
   #onRequest(request, response) {
-    // A node that stops fails the calls of its handlers. A request that it leaves unanswered goes
-    // to the next leader instead.
+    // A stopping node would fail the handler's calls. Leave the request unanswered, so that it goes
+    // to the next leader.
     if (this.#isStopped) return;
     if (this.#held) return void this.#held.push([request, response]);
     const answer = replyTo(response);

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The iterator of a partition, as LevelDOWN has it.
+// An iterator over a partition, with the LevelDOWN interface.
 
 const { failure, settle, toError } = require('../shared/callbacks.js');
 const { decodeValue, encodeKey } = require('./values.js');
@@ -15,7 +15,7 @@ const ZERO = Buffer.alloc(1);
 class Iterator {
   #read;
   #options;
-  /** The keys that remain, from `#from` to before `#to`. An empty bound is open. */
+  /** The remaining keys: `#from` inclusive, `#to` exclusive. An empty bound means no limit. */
   #from;
   #to;
   #left;
@@ -89,7 +89,7 @@ class Iterator {
       try {
         return (await this.#scan.next()).value;
       } catch (error) {
-        // The scan lost its replica or its node. A new one continues behind the last key.
+        // The scan lost its replica or its node. A new scan continues after the last key.
         this.#scan = undefined;
         if (!['RING_INTERRUPTED', 'RING_CLOSED'].includes(Object(error).code)) throw error;
       }

@@ -11,7 +11,7 @@ const { decodeValue, encodeKey, encodeValue } = require('./values.js');
 /** @typedef {(error: Error | null, result?: unknown) => void} Callback */
 /** @typedef {<T>(work: (partition: NativePartition) => Promise<T>) => Promise<T>} Access */
 /**
- * What a partition needs of its node.
+ * The operations of the node that a partition uses.
  * @typedef {{ read: Access, write: Access, info(): Promise<unknown> }} Store
  */
 
@@ -125,7 +125,7 @@ function toChange(operation, place) {
 
 class ChainedBatch {
   #store;
-  /** Undefined once it is written. @type {Change[] | undefined} */
+  /** The changes so far. Undefined after `write`. @type {Change[] | undefined} */
   #changes = [];
 
   /** @param {Store} store */

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The replicas of partitions: their addresses, and the wait for them after a meeting.
+// The replicas of partitions: their addresses, and waiting for them after a start or a join.
 
 const { setTimeout: delay } = require('node:timers/promises');
 const { failure } = require('../shared/callbacks.js');
@@ -10,7 +10,7 @@ const { parseAddress } = require('../shared/network.js');
 /** @typedef {{ address: string, skiff: string, leader: boolean, connected: boolean }} Replica */
 
 const SLOTS = 65_536;
-/** Milliseconds for which a start waits for replicas. Much data takes longer to copy. */
+/** Milliseconds for which a start or join waits for replicas. Large data may take longer. */
 const REPLICAS_WAIT = 5000;
 
 /**
@@ -61,7 +61,7 @@ async function replicated(member, shards = 16) {
 
 /**
  * @param {RingNode} node
- * @param {number} shards they divide the slots into equal ranges
+ * @param {number} shards the number of shards, which divide the slots into equal ranges
  * @returns {string[]} the name of an empty partition in each shard
  */
 function namesOfShards(node, shards) {

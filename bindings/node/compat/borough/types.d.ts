@@ -2,7 +2,7 @@
 import type { EventEmitter } from 'node:events';
 import type { OpenOptions } from '../../index.js';
 
-/** A number is taken as its text. */
+/** A number is converted to a string. */
 export type Key = string | number | Uint8Array;
 export type Done = (error: Error | null) => void;
 export type Callback<T = any> = (error: Error | null, result: T) => void;
@@ -14,7 +14,7 @@ export type Operation = { type: 'put'; key: Key; value: unknown } | { type: 'del
 type Open<T> = T & { [option: string]: unknown };
 
 export type Options = Open<{
-  /** The `whoami()` of other nodes. */
+  /** The addresses of other nodes, as their `whoami()` returns them. */
   base?: string | readonly string[] | undefined;
   /** Default: 127.0.0.1; with a secret, keys or `insecure`, the first external IPv4 address. */
   address?: Open<{ host?: string | undefined }> | undefined;
@@ -28,7 +28,7 @@ export type Options = Open<{
 export type ClusterOptions = Open<{
   /** Nodes of different clusters refuse each other. Default: `borough`. */
   name?: string | undefined;
-  /** Copies beside the first, 0 to 8. Default: 2. */
+  /** The number of replicas in addition to the first, 0 to 8. Default: 2. */
   redundancy?: number | undefined;
   upring?: Open<{
     host?: string | undefined;
@@ -92,14 +92,14 @@ export interface Partition {
   batch(operations: readonly Operation[], callback: Done): void;
   batch(operations: readonly Operation[], options: object, callback: Done): void;
   iterator(options?: IteratorOptions): Iterator;
-  /** Reads the keys from `from` to before `to`, and counts their bytes with the values'. */
+  /** Returns the total bytes of the keys and values in [`from`, `to`). It reads all of them. */
   approximateSize(from: Key, to: Key, callback: Callback<number>): void;
   info(callback: Callback<Info>): void;
 }
 
 export interface Request {
   body: any;
-  /** The partition of the request. Called with a name, it is `otherPartition`. */
+  /** The request's partition. Calling it with a name is the same as `otherPartition(name)`. */
   partition: Partition & ((name: string) => Partition);
   otherPartition(name: string): Partition;
 }

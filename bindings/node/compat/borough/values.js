@@ -1,16 +1,19 @@
 // @ts-check
 'use strict';
-// Keys and values as they are stored.
+// The stored encoding of keys and values.
 //
-// A string is its UTF-8, which the native API reads as it is. Any other value begins with the byte
-// 0xFF, which UTF-8 never has, and a tag.
+// A string is stored as UTF-8, so the native API can read it unchanged. A Buffer or an object
+// starts with the byte 0xFF, which never occurs in UTF-8, followed by a tag.
 
 const { isUint8Array } = require('node:util/types');
 const v8 = require('node:v8');
 const { failure, toError } = require('../shared/callbacks.js');
 
 const MARK = 0xff;
-/** The tags: `b`, `j`, and `v` for objects that JSON would change, such as those with a date. */
+/**
+ * The tags: `b` for bytes, `j` for JSON, and `v` for the V8 serialization of objects that JSON
+ * would change, such as those with a date.
+ */
 const [BYTES, JSON_TEXT, CLONE] = [0x62, 0x6a, 0x76];
 
 /**
@@ -63,7 +66,7 @@ function tagged(tag, bytes) {
 }
 
 /**
- * Whether JSON keeps a value as it is.
+ * Whether a value survives a round trip through JSON.
  * @param {unknown} value
  * @param {number} depth ends the search in a circular value
  * @returns {boolean}

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The semaphores, holders and locks that a node takes along to another cluster.
+// Saves and restores semaphores, locks and their holders when a node moves to another cluster.
 
 const os = require('node:os');
 const { codeOf } = require('./limits.js');
@@ -11,7 +11,8 @@ const { HOLDERS, LONG, storeOf } = require('./store.js');
 /** @typedef {import('./store.js').Store} Store */
 /** @typedef {(text: string) => void} Warn */
 /**
- * A semaphore, or with 0 permits a lock. `ends` and `at` are in milliseconds since 1970.
+ * An `Item` is a semaphore, or a lock if `permits` is 0. `ends` and `at` are Unix times in
+ * milliseconds.
  * @typedef {{ name: string, permits: number, holders: Holder[] }} Item
  * @typedef {{ holder: string, ends: number }} Holder
  * @typedef {{ machine: string, at: number, items: Item[] }} Saved
@@ -57,7 +58,7 @@ async function save(node, warn) {
  * @param {string} name
  * @param {Map<number, Entry>} entries by token
  * @param {Warn} warn
- * @returns {Promise<Item[]>} none if it does not exist
+ * @returns {Promise<Item[]>} empty if the semaphore or lock does not exist
  */
 async function saveItem(store, name, entries, warn) {
   const found = await store.node.semaphore(name).read();
@@ -70,7 +71,7 @@ async function saveItem(store, name, entries, warn) {
   if (found.active > holders.length) {
     const last = found.holders[holders.length - 1].token;
     const unlisted = [...entries.values()].filter(({ token }) => token > last);
-    // Only a renewal shows whether a holder beyond the list still holds.
+    // `read` did not list these holders. Only a renewal shows whether they still hold a lease.
     const held = await inBatches(unlisted, (entry) => store.renew(entry));
     for (const [at, { holder, ends }] of unlisted.entries())
       if (held[at]) holders.push({ holder, ends });
@@ -89,7 +90,8 @@ async function restore(node, { machine, at, items }, warn) {
   const store = storeOf(node);
   const semaphores = items.filter(({ permits }) => permits > 0);
   await inBatches(semaphores, (item) => restoreSemaphore(store, item, warn));
-  // Another machine's clock must not shorten a lease, so its times count from now.
+  // Another machine's clock must not shorten a lease. For data saved there, the remaining times
+  // count from now.
   const shift = machine === os.hostname() ? 0 : Date.now() - at;
   const holds = items.flatMap(({ name, holders }) =>
     holders.map(({ holder, ends }) => ({ name, holder, ends: ends + shift })),

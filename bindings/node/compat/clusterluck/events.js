@@ -2,8 +2,9 @@
 'use strict';
 
 /**
- * Emits an event without arguments that the old package emitted inside the call that caused it. If
- * there is no listener yet, it is emitted in the next tick, for a listener added after the call.
+ * Emits an event without arguments. clusterluck emits such events inside the call that causes them.
+ * If there is no listener yet, the event is emitted in the next tick instead, so that a listener
+ * added after the call receives it.
  * @param {import('node:events').EventEmitter} emitter
  * @param {string} event
  * @returns {void}

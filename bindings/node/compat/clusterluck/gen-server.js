@@ -18,7 +18,7 @@ const { decode } = require('./mail.js');
  * @typedef {import('../shared/callbacks.js').Callback<T>} Callback
  */
 
-/** A method for the subclasses of this module. */
+/** The key of a method that only this module's subclasses use. */
 const TRACK = Symbol('track');
 
 /** A named mailbox. Each message is an event with the arguments `data` and `from`. */

@@ -194,9 +194,11 @@ class GossipRing extends EventEmitter {
   }
 
   /**
-   * A program waits for `process` after a change, also if another node has made it already.
+   * Tracks a requested change of the ring. Programs wait for `process` afterwards, so that event is
+   * emitted even if another node has already made the change.
    * @param {string} failed
-   * @param {Promise<boolean | void>} change true: the ring is certain to change later
+   * @param {Promise<boolean | void>} change resolves with true if the ring is certain to change
+   *   later
    */
   #change(failed, change) {
     const before = this.#changes;
@@ -209,7 +211,7 @@ class GossipRing extends EventEmitter {
 
   /**
    * @template T
-   * @param {string} failed what is logged after a failure
+   * @param {string} failed the text that is logged after a failure
    * @param {Promise<T>} promise
    * @param {import('../shared/callbacks.js').Callback<T>} callback
    */

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Calls on semaphores and locks: their order, their time limits, and waiting for a turn.
+// Calls on semaphores and locks: their order, their timeouts, and waiting for a grant.
 
 const { setTimeout: delay } = require('node:timers/promises');
 const { failure } = require('../shared/callbacks.js');
@@ -17,19 +17,20 @@ const { isLock, leaseOf, queueOf, storeOf } = require('./store.js');
  * @typedef {(store: Store, signal: AbortSignal | undefined) => Promise<T>} Work
  */
 /**
- * In milliseconds: how long to hold, to wait for a turn, and to wait for the cluster.
+ * In milliseconds: `time` is the duration of the hold, `wait` the longest wait for a grant, and
+ * `timeout` the longest wait for a response from the cluster.
  * @typedef {{ time: number, wait: number, timeout: number }} Limits
  */
 /** @typedef {{ deadline: number, signal: AbortSignal | undefined, maybeDone: boolean }} Progress */
 
-/** The codes of a call that the cluster did not answer, or whose node was reopened. */
+/** The error codes of a call that got no response, or whose node was replaced. */
 const UNANSWERED = new Set([
   'RING_TIMEOUT',
   'RING_OUTCOME_UNKNOWN',
   'RING_CLOSED',
   'RING_CANCELLED',
 ]);
-/** Both in milliseconds. */
+/** This constant and the next are in milliseconds. */
 const RETRY_DELAY = 20;
 const PROBE_INTERVAL_MIN = 1000;
 
@@ -83,11 +84,12 @@ class Holds {
   }
 
   /**
-   * Waiting happens outside `member.write`, so it delays no meeting. But a turn that comes then may
-   * be too late to be carried over. So only an acquire inside `member.write` counts.
+   * Acquires a permit or a lock. The wait happens outside `member.write`, so that it does not delay
+   * a move to another cluster. A grant during that wait may come too late to be carried over, so it
+   * is confirmed by another acquire inside `member.write`.
    * @param {Hold} hold
    * @param {Limits} limits
-   * @returns {Promise<boolean>} false: its turn did not come within `wait`
+   * @returns {Promise<boolean>} false if there was no grant within `wait`
    */
   acquire(hold, limits) {
     const first = this.#try(hold, limits);
@@ -122,16 +124,17 @@ class Holds {
   }
 
   /**
-   * Queues until the turn has come, the time is up, or the node closes.
+   * Waits in the queue until the grant arrives, `wait` has passed, or the node closes.
    * @param {import('../../index.js').RingNode} node
    * @param {Hold} hold
    * @param {Limits} limits
-   * @returns {Promise<boolean>} whether the turn has come
+   * @returns {Promise<boolean>} whether the hold was granted
    */
   async #wait(node, hold, { time, wait, timeout }) {
     const queue = queueOf(node, hold);
     const outage = new AbortController();
-    // A queued acquire outlasts any outage, but a call without a majority must fail.
+    // A queued acquire would wait through any outage, but the call must fail without a majority.
+    // Periodic reads detect that case.
     const limit = timeout === Infinity ? this.#host.timeout : timeout;
     const probe = () => queue.read({ timeout: limit }).catch((error) => outage.abort(error));
     const probes = setInterval(probe, Math.min(Math.max(limit, PROBE_INTERVAL_MIN), 60_000));
@@ -191,7 +194,8 @@ class Holds {
     const timeouts = this.#timeouts;
     const turn = this.#order.enter(place);
     if (turn) await turn;
-    // A long wait for earlier calls is no failure, unless the cluster has not answered those.
+    // Waiting for earlier calls may use up the deadline. The call still gets one attempt, unless a
+    // call has timed out meanwhile.
     const mayStart = timeouts === this.#timeouts;
     try {
       let cause;

@@ -21,9 +21,9 @@ const { Peers, tagsOf } = require('./peers.js');
 
 /** The cluster's name while the program has given no ring id. */
 const DEFAULT_CLUSTER = 'clusterluck';
-/** The most that libring allows; the old package took replies of 10 MB. */
+/** The largest body that libring allows. clusterluck accepts replies of 10 MB. */
 const BODY_BYTES = 12 << 20;
-/** Milliseconds after a reopen in which the other members of the old cluster arrive. */
+/** Milliseconds after a reopen during which members of the previous cluster may still arrive. */
 const SETTLE_TIME = 5000;
 
 /**
@@ -33,8 +33,8 @@ const SETTLE_TIME = 5000;
 const closing = new Map();
 
 /**
- * The member behind a kernel, and what its gossip and servers share. It exists before the member,
- * because a program creates those parts before it passes the cookie.
+ * The state that a kernel, its gossip and its servers share, including the `Member`. The host
+ * exists before the member, because a program creates those objects before it passes the cookie.
  *
  * Events: `view` after each refresh of the peers, `left`, and `halt` with an error.
  */
@@ -57,7 +57,7 @@ class Host extends EventEmitter {
   #started;
   #stopped = Promise.resolve();
   #stopLongHolds = () => {};
-  /** The end of the last leave or change of ring id. @type {Promise<unknown>} */
+  /** Resolves when the last leave or change of ring id has ended. @type {Promise<unknown>} */
   #left = Promise.resolve();
   #meetings = 0;
   #settledAt = 0;
@@ -83,7 +83,7 @@ class Host extends EventEmitter {
     return this.#disk !== undefined;
   }
 
-  /** The limit in milliseconds of a call on data that names none. */
+  /** The default timeout of a semaphore or lock call, in milliseconds. */
   get timeout() {
     return this.#ring?.timeout ?? 10_000;
   }
@@ -146,7 +146,7 @@ class Host extends EventEmitter {
 
   /** @param {Node} node */
   async meet(node) {
-    // Without protection, a node with the default host listens on loopback only.
+    // Without a secret, keys or `insecure`, a node with the default host listens on loopback only.
     const isLocal = () => !this.#isPublic && node.host() === os.hostname();
     const address = () => formatAddress(isLocal() ? '127.0.0.1' : node.host(), node.port());
     this.#meetings++;

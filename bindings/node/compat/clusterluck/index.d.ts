@@ -6,13 +6,13 @@ export interface CallError extends Error {
   code?: ErrorCode;
   /** The call may have had its effect. */
   outcomeUnknown?: boolean;
-  /** Of a malformed job: the names of the bad fields. */
+  /** For a malformed job, the names of the invalid fields. */
   fails?: string[];
 }
-/** `result` is there unless `error` is. */
+/** `result` is set only if `error` is null. */
 export type Callback<T = void> = (error: CallError | null, result: T) => void;
 
-/** Other options of the old package are ignored, here and in the types below. */
+/** Other clusterluck options are ignored, here and in the types below. */
 export interface KernelOptions {
   /** Passed on to libring's `open`. */
   ring?: OpenOptions | undefined;
@@ -34,13 +34,16 @@ export interface ClusterOptions extends KernelOptions {
   gossipOpts?: GossipOptions | undefined;
 }
 export interface ServerOptions {
-  /** A retry counts as the mean of these two, in milliseconds. Defaults: 10 and 100. */
+  /**
+   * Each retry allows a wait of the mean of this option and `maxWaitTimeout`, in milliseconds.
+   * Defaults: 10 and 100.
+   */
   minWaitTimeout?: number | undefined;
   maxWaitTimeout?: number | undefined;
   /** Keeps the node's data below `path`. */
   disk?: boolean | undefined;
   path?: string | undefined;
-  /** How many nodes the callback of a lock gets at most. Default: 3. */
+  /** The maximum number of nodes that are passed to a lock's callback. Default: 3. */
   rfactor?: number | undefined;
   [ignored: string]: unknown;
 }
@@ -68,7 +71,7 @@ export class NetKernel extends EventEmitter<{ _ready: []; _stop: []; error: [Cal
   self(): Node;
   id(): string;
   host(): string;
-  /** With port 0: after `_ready`, the port that the node got. */
+  /** The node's port. If 0 was requested, it is the assigned port after `_ready`. */
   port(): number;
   isConnected(node: Node): boolean;
   start(options?: StartOptions): this;
@@ -81,7 +84,7 @@ export interface Ring {
   numberNodes(): number;
   isDefined(node: Node): boolean;
   has(node: Node): boolean;
-  /** By id. */
+  /** The weight of each node, by node id. */
   weights(): Map<string, number>;
   /** The sum of the weights. */
   size(): number;
@@ -110,7 +113,7 @@ export class GossipRing extends EventEmitter<GossipEvents> {
   idle(): boolean;
   load(callback?: (error: null) => void): this;
   start(ringID?: string): this;
-  /** Returns an error if the node has a ring id. It has none after `leave`. */
+  /** Returns an error if the node already has a ring id. `leave` clears the ring id. */
   join(ringID: string): this | CallError;
   stop(force?: boolean): this;
   meet(node: Node): this;
@@ -191,14 +194,17 @@ export class GenServer extends EventEmitter {
 
 declare class HoldServer extends GenServer {
   constructor(gossip: GossipRing, kernel: NetKernel, options?: ServerOptions);
-  /** A random number between the two. */
+  /** Returns a random number between `min` and `max`. */
   static calculateWaitTime(min: number, max: number): number;
   static parseJob<T>(job: T, command: string): T | CallError;
   /** Call it after `start`. With `disk` it waits until the node has opened its directory. */
   load(callback?: Callback): this;
 }
 
-/** Holds for `timeout` ms. It waits for `retries` times the mean wait, by default without end. */
+/**
+ * Acquires and holds for `timeout` ms. The call waits at most `retries` times the mean of
+ * `minWaitTimeout` and `maxWaitTimeout`. Without `retries` it waits indefinitely.
+ */
 type Acquire<Self, T> = (
   id: string,
   holder: string,
@@ -208,7 +214,7 @@ type Acquire<Self, T> = (
   retries?: number,
 ) => Self;
 
-/** Distributed semaphores. Servers with one name share them. */
+/** Distributed semaphores. Servers with the same name share their semaphores. */
 export class DSMServer extends HoldServer {
   create(id: string, n: number, callback?: Callback, reqTimeout?: number): this;
   read(id: string, callback: Callback<{ n: number; active: number }>, reqTimeout?: number): this;
@@ -218,7 +224,7 @@ export class DSMServer extends HoldServer {
   closeAsync(id: string, holder: string): this;
 }
 
-/** Distributed read and write locks. Servers with one name share them. */
+/** Distributed read and write locks. Servers with the same name share their locks. */
 export class DLMServer extends HoldServer {
   rlock: Acquire<this, Node[]>;
   wlock: Acquire<this, Node[]>;
@@ -253,12 +259,12 @@ export function createGenServer(cluster: ClusterNode, options?: object): GenServ
 export function createDSM(cluster: ClusterNode, options?: ServerOptions): DSMServer;
 export function createDLM(cluster: ClusterNode, options?: ServerOptions): DLMServer;
 
-/** Only an argument of `GossipRing`, which ignores it. */
+/** A placeholder for an argument of `GossipRing`, which ignores it. */
 export class CHash {
   constructor(...ignored: unknown[]);
   insert(node: Node, weight?: number): this;
 }
-/** Only an argument of `GossipRing`, which ignores it. */
+/** A placeholder for an argument of `GossipRing`, which ignores it. */
 export class VectorClock {
   constructor(...ignored: unknown[]);
 }

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The checks of the arguments of semaphores and locks, which the old package calls jobs.
+// Validates the arguments of semaphore and lock calls, which clusterluck calls jobs.
 
 const { failure } = require('../shared/callbacks.js');
 

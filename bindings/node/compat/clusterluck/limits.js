@@ -5,7 +5,7 @@
 const { createHash } = require('node:crypto');
 const { failure } = require('../shared/callbacks.js');
 
-/** The most calls that wait in one queue of the module. */
+/** The maximum number of waiting calls in each of the module's queues. */
 const QUEUED_MAX = 65_536;
 /** The longest delay of `setTimeout`, in milliseconds. */
 const DELAY_MAX = 2 ** 31 - 1;

@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
-// Holders whose time exceeds the longest lease. Each is renewed by the owner of its catalog key,
-// so it does not depend on the node that acquired it.
+// Renews holders whose requested time exceeds the longest lease. Each is renewed by the member that
+// owns its key in the catalog (`store.js`), so it does not depend on the node that acquired it.
 
 const { LONG, storeOf } = require('./store.js');
 
@@ -11,7 +11,7 @@ const { LONG, storeOf } = require('./store.js');
 const SWEEP_INTERVAL = 5 * 60 * 1000;
 
 /**
- * Renews this node's share until the returned function is called.
+ * Renews the holders whose catalog keys this node owns, until the returned function is called.
  * @param {Host} host
  * @returns {() => void}
  */
@@ -31,7 +31,7 @@ function keepLongHolds(host) {
       const ended = host.write(async (node) => {
         if (node.clusterId() !== cluster) return;
         const store = storeOf(node);
-        // A repeated call of the holder has written a later end.
+        // The comparison fails if the holder has acquired again and recorded a later end.
         const { swapped } = await store.catalog.compareAndSet(entry.key, { revision });
         if (swapped) await store.end(entry, entry.token);
       });

@@ -18,7 +18,7 @@ const { Node } = require('./node.js');
  * @property {(event: string, data: unknown, from: From) => void} receive
  */
 /**
- * A message on its way out. A cast has no `resolve`.
+ * An outgoing message. A cast has no `resolve`.
  * @typedef {object} Letter
  * @property {Node} node
  * @property {string} body
@@ -30,17 +30,23 @@ const { Node } = require('./node.js');
 /** @typedef {{ end(body: string): void, fail(error: Error): void }} Response */
 
 const ROUTE = 'clusterluck/message';
-/** The handler's code for a message that no server takes. */
+/** The handler error code for a message that no server accepts. */
 const NO_SERVER = 1;
-/** Milliseconds for which a message waits for its node to appear: views differ for a moment. */
+/**
+ * Milliseconds for which a message waits for its destination to appear in the ring. Members' views
+ * of the ring can differ briefly.
+ */
 const GRACE = 1000;
-/** The field of a Buffer's bytes in a long message. As an array they take four times the room. */
+/**
+ * In a long message, the field that holds a Buffer's bytes as base64. A JSON array of numbers would
+ * take up to four bytes for each.
+ */
 const BASE64 = 'libring.base64';
 const SHORT_MAX = 4096;
 
 /**
  * @param {unknown} value
- * @returns {string} nothing for `undefined`
+ * @returns {string} an empty string for `undefined`
  */
 function encode(value) {
   const text = JSON.stringify(value) ?? '';
@@ -52,7 +58,7 @@ function encode(value) {
 }
 
 /**
- * @param {string} text JSON, or nothing for `undefined`
+ * @param {string} text JSON, or an empty string for `undefined`
  * @returns {any} with Buffers in place of their JSON form
  */
 function decode(text) {
@@ -88,7 +94,7 @@ function isSilence(error) {
 }
 
 /**
- * @param {Error} error with which a call on this node fails
+ * @param {Error} error the error of a call to a server on this node
  * @returns {Error} the error that a caller on another node gets
  */
 function asIfRemote(error) {
@@ -103,7 +109,7 @@ class Mail {
   /** The calls that have no reply yet, by tag. @type {Map<string, Response>} */
   #unanswered = new Map();
   #tags = 0;
-  /** By the id of a node that is not in the ring yet. @type {Map<string, Parked>} */
+  /** Messages for nodes that are not in the ring yet, by node id. @type {Map<string, Parked>} */
   #parked = new Map();
   #parkedCount = 0;
 
@@ -203,7 +209,7 @@ class Mail {
   }
 
   /**
-   * Fails the calls that the native node does not know of.
+   * Fails the calls that the native node does not track: parked messages and unanswered calls.
    * @param {Error} error
    */
   close(error) {

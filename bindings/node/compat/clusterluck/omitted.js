@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// The building blocks of the old package, which throw an error that names their replacement.
+// Stubs for the parts of clusterluck that are not implemented. Each throws an error that names its
+// replacement.
 
 const { notOffered } = require('../shared/callbacks.js');
 
@@ -28,7 +29,7 @@ function refuse({ name, prototype }, methods, replacement) {
   }
 }
 
-/** Only an argument of `GossipRing`, which ignores it. */
+/** A placeholder for an argument of `GossipRing`, which ignores it. */
 class CHash {
   insert() {
     return this;
@@ -42,7 +43,7 @@ refuse(
   'gossip.ring()',
 );
 
-/** Only an argument of `GossipRing`, which ignores it. */
+/** A placeholder for an argument of `GossipRing`, which ignores it. */
 class VectorClock {}
 refuse(
   VectorClock,

@@ -9,12 +9,12 @@ const { QUEUED_MAX, overloaded } = require('./limits.js');
  */
 /**
  * @typedef {object} Lane
- * @property {string} kind that of the running calls
- * @property {Set<unknown>} holders those of the running calls
+ * @property {string} kind the kind of the running calls
+ * @property {Set<unknown>} holders the holders of the running calls
  * @property {{ place: Place, start: () => void }[]} queue
  */
 
-/** Up to this number, an empty lane is kept for the next call. */
+/** While there are no more lanes than this, an empty lane is kept for the next call. */
 const LANES_KEPT = 1024;
 
 /**
@@ -27,7 +27,7 @@ class Order {
   #queued = 0;
 
   /**
-   * Unless this throws, `leave` must follow.
+   * Admits or queues a call. Unless this throws, the caller must call `leave` afterwards.
    * @param {Place} place
    * @returns {Promise<void> | undefined} undefined: the call may start at once
    */

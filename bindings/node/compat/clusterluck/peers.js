@@ -9,7 +9,7 @@ const { parseAddress } = require('../shared/network.js');
 /** @typedef {import('../../index.js').Member} Member */
 /** @typedef {import('./host.js').Host} Host */
 /**
- * A live member other than this node. `gone` is aborted when it is no longer one.
+ * A live member other than this node. `gone` is aborted when the member dies or leaves.
  * @typedef {object} Peer
  * @property {bigint} member
  * @property {Node} node
@@ -20,7 +20,7 @@ const { parseAddress } = require('../shared/network.js');
 
 const ROUTE = 'clusterluck/ready';
 const CHANGES = /** @type {const} */ (['member', 'connect', 'disconnect', 'move', 'steal']);
-/** Both in milliseconds. */
+/** This constant and the next are in milliseconds. */
 const ASK_TIMEOUT = 2000;
 const ASK_AGAIN = 100;
 const KNOWN_MAX = 4096;
@@ -47,8 +47,9 @@ function toNode({ state, standing, tags, address }) {
 }
 
 /**
- * The other nodes of the ring. A node enters the program's view only when it has re-created what it
- * carried, so a program that waits for `process` finds that node's semaphores.
+ * The other nodes of the ring. A node enters the program's view only after it has restored the data
+ * that it carried from its previous cluster. A program that waits for `process` therefore finds
+ * that node's semaphores.
  */
 class Peers {
   #host;
@@ -115,7 +116,7 @@ class Peers {
 
   /**
    * @param {string | Buffer} key
-   * @returns {string[]} the ids of the nodes in line for it, the owner first
+   * @returns {string[]} node ids in the key's order of preference, the owner first
    */
   rank(key) {
     const { node, self } = this.#host;
@@ -126,13 +127,15 @@ class Peers {
     });
   }
 
-  /** Refreshes the view soon. It waits while the node is reopened, and ends with the node. */
+  /**
+   * Schedules a refresh of the view. The refresh waits during a reopen, and is dropped on close.
+   */
   schedule() {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
     setImmediate(() => {
       this.#isScheduled = false;
-      // A reopen that outlasts this call schedules another one.
+      // A failure can be ignored: if a reopen outlasts this call, it schedules another refresh.
       this.#host.use((node) => this.refresh(node)).catch(() => {});
     });
   }
@@ -149,7 +152,7 @@ class Peers {
       this.#byMember.set(member.id, known?.node.equals(found) ? known : newPeer(member.id, found));
     }
     for (const peer of before.values()) if (this.#byMember.get(peer.member) !== peer) peer.drop();
-    // After a restart an id has two members for a moment. The connected one is the new one.
+    // After a restart, two members briefly have the same node id. The connected one is current.
     const connected = new Set(members.flatMap(({ id, connected }) => (connected ? id : [])));
     this.#byId = new Map();
     for (const peer of this.#byMember.values()) {

@@ -15,7 +15,7 @@ class Ring {
 
   /**
    * @param {Node[]} nodes
-   * @param {Ranking} rank the ids of the nodes in line for a key
+   * @param {Ranking} rank returns the node ids in a key's order of preference
    * @param {Factors} factors
    */
   constructor(nodes, rank, factors) {

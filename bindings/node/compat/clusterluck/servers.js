@@ -21,12 +21,12 @@ const { PERMIT, READER, WRITER, holderOf, namesOf } = require('./store.js');
 
 const serverDefaults = () => ({ minWaitTimeout: 10, maxWaitTimeout: 100, disk: false });
 
-/** Members that both kinds of server use, and programs do not. */
+/** Keys of methods that both kinds of server use and that are hidden from programs. */
 const RUN = Symbol('run');
 const LIMITS = Symbol('limits');
 const NAME = Symbol('name');
 
-/** What the two servers have in common. */
+/** The base class of `DSMServer` and `DLMServer`. */
 class HoldServer extends GenServer {
   #host;
   #kind;
@@ -147,7 +147,7 @@ function missing(id, cause) {
   return failure('RING_NOT_FOUND', `Semaphore '${id}' does not exist.`, cause);
 }
 
-/** Distributed semaphores. Servers with one name share them. */
+/** Distributed semaphores. Servers with the same name share their semaphores. */
 class DSMServer extends HoldServer {
   /**
    * @param {GossipRing} _gossip
@@ -259,7 +259,7 @@ class DSMServer extends HoldServer {
   }
 }
 
-/** Distributed read and write locks. Servers with one name share them. */
+/** Distributed read and write locks. Servers with the same name share their locks. */
 class DLMServer extends HoldServer {
   #gossip;
   #rfactor;

@@ -2,8 +2,9 @@
 'use strict';
 // Semaphores and locks as they are stored in the cluster.
 //
-// They are libring's own, with named holders. A meeting must find all of them, but libring lists
-// no names and only the first 256 holders of a name. A partition, the catalog, has the rest:
+// They are native semaphores and locks with named holders. A move to another cluster must find all
+// of them, but libring cannot list their names, and lists only the first 256 holders of each. A
+// partition, the catalog, records the rest:
 //
 //   semaphore/NAME      each semaphore
 //   holder/NAME\nHOLDER each holder of a lock, and each of a semaphore that `read` may not list
@@ -21,23 +22,24 @@ const { codeOf, shorten, timedOut } = require('./limits.js');
  * @typedef {Hold & { token: number, ends: number, key: Buffer, revision: number }} Entry
  */
 /**
- * What a `read` showed of a semaphore. Holders up to token `upTo` are among the first 256. Before
- * `expires`, later ones are too if `isSmall`, and no other `read` is made.
+ * The cached result of a `read` of a semaphore. Holders with a token up to `upTo` are among the 256
+ * that `read` lists. If `isSmall`, the semaphore has at most 256 permits, so all holders are
+ * listed. No new `read` is made before `expires`.
  * @typedef {{ upTo: number, isSmall: boolean, expires: number }} Listing
  */
 
 const CATALOG = 'libring.clusterluck';
 const [SEMAPHORES, HOLDERS, LONG] = ['semaphore/', 'holder/', 'long/'];
-/** The first characters of a holder's name: the mode, which `read` does not report. */
+/** Prefixes of a holder's name. They record the mode, which `read` does not report. */
 const [PERMIT, READER, WRITER] = ['', 'read:', 'write:'];
-/** A holder that needs no encoding, and differs from every encoded one. */
+/** Matches holder names that need no encoding and cannot collide with an encoded name. */
 const PLAIN = /^[\w .:@/-]{1,200}$/;
 
 const LISTED_MAX = 256;
 const CACHED_MAX = 16_384;
-/** The share of a lease that `left` omits, for clocks that drift. */
+/** The fraction of a lease that `left` omits to allow for clock drift. */
 const DRIFT = 0.02;
-/** All in milliseconds. */
+/** The next four constants are in milliseconds. */
 const LISTING_TTL = 1000;
 const LEASE_MIN = 100;
 const LEASE_MAX = 24 * 3600 * 1000;
@@ -46,10 +48,13 @@ const TIME_MAX = 3650 * LEASE_MAX;
 /**
  * @param {'dsm' | 'dlm'} kind
  * @param {string} server
- * @returns {(id: string) => string} gives the native name of an id of that server
+ * @returns {(id: string) => string} maps an id of that server to its native name
  */
 function namesOf(kind, server) {
-  /** Encoding a name for each call would cost a tenth of the rate. @type {Map<string, string>} */
+  /**
+   * A cache, because encoding the name in every call would cost 10% of the throughput.
+   * @type {Map<string, string>}
+   */
   const names = new Map();
   return (id) => {
     let name = names.get(id);
@@ -112,7 +117,7 @@ class Store {
   async create(name, permits) {
     const semaphore = this.node.semaphore(name, permits);
     this.#listings.delete(name);
-    // The first entry covers a crash after the creation, the second a concurrent `destroy`.
+    // The first put covers a crash after the creation. The second covers a concurrent `destroy`.
     await this.catalog.put(SEMAPHORES + name, '');
     await semaphore.create();
     await this.catalog.put(SEMAPHORES + name, '');
@@ -134,7 +139,7 @@ class Store {
     await semaphore.destroy().catch((error) => {
       if (codeOf(error) !== 'RING_NOT_FOUND') throw error;
     });
-    // With permits it was created again, and its holders may be new.
+    // Stop if the semaphore has permits: it was created again, and its holders may be new.
     for (let found = await semaphore.read(); found?.permits === 0; found = await semaphore.read()) {
       const ends = found.holders.map(({ holder, token }) => this.end({ name, holder }, token));
       await Promise.all(ends);
@@ -164,17 +169,17 @@ class Store {
       const value = JSON.stringify({ token, ends: Date.now() + lease });
       await this.catalog.put(keyOf(HOLDERS, hold), value, { ttl: Math.ceil(lease) });
     }
-    // The catalog's shard may have been slow, and another holder may have had its turn since.
+    // The catalog write may have outlasted the lease, so another holder may have the grant by now.
     if (performance.now() - grantedAt >= left) throw timedOut(true);
     return true;
   }
 
   /**
-   * Records the end of a holder that outlasts its lease. A repeated call never brings it forward.
+   * Records the end time of a hold that outlasts its lease. A repeated call never makes it earlier.
    * @param {Hold} hold
    * @param {number} token
    * @param {number} time
-   * @returns {Promise<boolean>} false: the lease is all the time that the holder has
+   * @returns {Promise<boolean>} false if the lease covers the whole hold, so nothing is recorded
    */
   async #recordLong(hold, token, time) {
     const key = keyOf(LONG, hold);
@@ -191,14 +196,14 @@ class Store {
    * @returns {Promise<boolean>} false: there is no such semaphore
    */
   async release(hold) {
-    // Deleted afterwards, it could be the entry of the holder's next lease.
+    // Delete the entry first. After the release it could belong to the holder's next lease.
     if (isLock(hold)) await this.catalog.delete(keyOf(HOLDERS, hold));
     const wasHeld = await queueOf(this.node, hold).release(hold.holder);
     return wasHeld || isLock(hold) || (await this.read(hold.name)) !== undefined;
   }
 
   /**
-   * Ends one lease, unless it is over.
+   * Releases one lease, unless it has already ended.
    * @param {Hold} hold
    * @param {number} token
    */
@@ -213,7 +218,7 @@ class Store {
   /**
    * Restarts the lease of an entry.
    * @param {Entry} entry
-   * @returns {Promise<boolean>} false: it is over
+   * @returns {Promise<boolean>} false if the lease has ended
    */
   async renew(entry) {
     try {
@@ -247,7 +252,7 @@ class Store {
   }
 
   /**
-   * Most posts find a listing that covers them, and need no `read`.
+   * Returns the listing of a semaphore. A cached one covers most tokens, which saves a `read`.
    * @param {string} name
    * @param {number} token
    * @returns {Listing | Promise<Listing>}
@@ -261,10 +266,10 @@ class Store {
   }
 
   /**
-   * Holders are listed in the order of their tokens, and each later holder has a token of its own.
-   * So at most `active + t - token` holders stand before a holder with token `t`.
+   * Holders are listed in token order, and each new holder gets a new token. So at most
+   * `active + t - token` holders precede the holder with token `t`.
    * @param {string} name
-   * @param {number} token one that was granted before this call
+   * @param {number} token a token that was granted before this call
    * @returns {Promise<Listing>}
    */
   async #readListing(name, token) {

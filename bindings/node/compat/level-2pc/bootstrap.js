@@ -2,9 +2,10 @@
 'use strict';
 // Decides from the links whether a new node bootstraps a cluster or joins one.
 //
-// A node's closure is itself, its listed peers, their listed peers, and so on. The nodes of a
-// closure bootstrap together if each has all others in its own closure. They then all compute the
-// same set, which the length of a peer list would not give them. Every other node joins.
+// A node's closure is the node, its listed peers, their listed peers, and so on. The nodes of a
+// closure bootstrap together if each has all the others in its own closure. They then all compute
+// the same initial members, which the length of a peer list alone would not guarantee. Every other
+// node joins.
 
 /** @typedef {import('./link.js').Status} Status */
 /** @typedef {Pick<import('./mesh.js').Mesh, 'own' | 'at' | 'wasTried'>} Links */
@@ -19,7 +20,8 @@
 /**
  * @param {Links} links
  * @param {Status} start
- * @returns {{ nodes: Map<string, Status>, missing: string[] }} by id; addresses without a link
+ * @returns {{ nodes: Map<string, Status>, missing: string[] }} the statuses by replicator id, and
+ *   the addresses that have no link
  */
 function closureOf(links, start) {
   const nodes = new Map([[start.id, start]]);

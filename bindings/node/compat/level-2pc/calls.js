@@ -2,8 +2,8 @@
 'use strict';
 // The program's reads and writes: their order, their grouping and their timeout.
 //
-// One batch is committed at a time, with all writes that waited. That keeps their order. Likewise
-// one read of the head serves all reads that began before it.
+// One batch is committed at a time and contains the writes that were waiting, which preserves their
+// order. Likewise, one read of the head key (`partition.js`) serves all reads that began before it.
 
 const { failure, toError } = require('../shared/callbacks.js');
 
@@ -39,7 +39,10 @@ class Calls {
   #writes = new Set();
   /** Reads that wait for a read of the head. @type {Set<Call>} */
   #reads = new Set();
-  /** The last write that had to wait for the cluster. @type {Call | undefined} */
+  /**
+   * The latest write that was made while the cluster could not accept writes.
+   * @type {Call | undefined}
+   */
   #backlog;
   #bytes = 0;
   #isCommitting = false;
@@ -74,7 +77,10 @@ class Calls {
     this.#admit({ done, deadline: performance.now() + this.#timeout, bytes: 0 }, this.#reads);
   }
 
-  /** Begins what can begin and ends what is overdue, after this tick's calls. @returns {void} */
+  /**
+   * After this tick's calls, fails overdue calls and starts those that can run.
+   * @returns {void}
+   */
   drive() {
     if (this.#isScheduled || this.isIdle) return;
     this.#isScheduled = true;
@@ -138,7 +144,8 @@ class Calls {
       this.#onRefused(group, toError(error));
     }
     if (group.some((call) => call === this.#backlog && call.isSent)) this.#endBacklog();
-    // A batch costs each node several messages, so a short queue waits here and grows.
+    // Each batch costs every node several messages. So while few writes are queued, the next batch
+    // waits for this one's confirmation and grows meanwhile.
     const next = () => {
       this.#isCommitting = false;
       this.drive();

@@ -60,7 +60,10 @@ function keepCodes(target, name, hasPromises) {
   Reflect.set(target, name, withCodes);
 }
 
-/** The arguments before the options. @type {{ [method: string]: number }} */
+/**
+ * The number of arguments that precede each method's options.
+ * @type {{ [method: string]: number }}
+ */
 const REQUIRED = { get: 1, put: 2, del: 1, batch: 1, clear: 0, write: 0 };
 
 /** @param {Callback} callback @returns {Callback} */

@@ -5,7 +5,7 @@
 const { setMaxListeners } = require('node:events');
 const { setTimeout: delay } = require('node:timers/promises');
 
-/** Milliseconds. Some conditions depend on the time, which no one notifies about. */
+/** Milliseconds between periodic checks. Some conditions depend only on the passing of time. */
 const RECHECK = 100;
 
 /** A condition variable. Each part of a replicator calls `notify` after it changes its state. */
@@ -63,8 +63,8 @@ class Condition {
 }
 
 /**
- * A controller for any number of waiters.
- * @param {AbortSignal} [parent] aborts it too
+ * Creates an `AbortController` whose signal allows any number of listeners.
+ * @param {AbortSignal} [parent] aborting it also aborts the new controller
  * @returns {AbortController}
  */
 function scope(parent) {

@@ -20,7 +20,7 @@ class Dialer {
   id;
   /** Whether an attempt has been answered or has failed. */
   wasTried = false;
-  /** Whether the program knows this peer. Other nodes are dialled without events. */
+  /** Whether the address is a peer of the program. Other addresses are dialled without events. */
   isPeer = false;
   #host;
   #isConnected = false;
@@ -60,7 +60,7 @@ class Dialer {
     if (this.#isConnected) this.#emit('connect');
   }
 
-  /** Ends the wait for the next attempt. @returns {void} */
+  /** Dials now instead of waiting for the backoff delay. @returns {void} */
   hurry() {
     if (!this.link && !this.#isClosed) this.#dial();
   }

@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
-// What a node remembers between starts: `libring/` inside the database's directory, with the file
-// `state.json` and a subdirectory for each member name.
+// The state that a node keeps between starts. It is in `libring/` inside the database's directory:
+// the file `state.json`, and a subdirectory for each member name.
 
 const { createHash } = require('node:crypto');
 const fs = require('node:fs');
@@ -13,13 +13,17 @@ const { failure, toError } = require('../shared/callbacks.js');
  * @typedef {object} State
  * @property {string} [imported] the cluster to which the database has added its own keys
  * @property {import('./bootstrap.js').Plan & { name: string, isOpened?: boolean }} [member]
- * @property {string} [inode] of the directory: a copy has another one, and is another member
- * @property {string} [location] of the database
+ * @property {string} [inode] the directory's inode; a copy has another inode, and counts as another
+ *   member
+ * @property {string} [location] the path of the database
  * @property {number} [created] when the database was created
- * @property {number} [manifest] the number of its manifest, which each open increases
+ * @property {number} [manifest] the number of the LevelDB manifest, which increases at each open
  */
 
-/** `imported` of each database object. @type {WeakMap<object, string | undefined>} */
+/**
+ * The value of `State.imported` for each database object.
+ * @type {WeakMap<object, string | undefined>}
+ */
 const markers = new WeakMap();
 
 class Directory {
@@ -28,7 +32,9 @@ class Directory {
   /** Whether `state` was written in another directory and copied here. */
   isCopy = false;
   #store;
-  /** Whether the member is. A database on disk still needs `imported` there. */
+  /**
+   * Whether the member is in memory. If the database is on disk, `imported` is still saved there.
+   */
   #isInMemory;
 
   /**

@@ -16,7 +16,7 @@ const REPAIR_CHANGES = 1000;
 const REPAIR_BYTES = 4 << 20;
 
 class Follower {
-  /** The database has every write up to this revision; -1: it is being compared. */
+  /** The database has every write up to this revision. It is -1 during the comparison. */
   applied = -1;
   /** Why the database refused the last write. @type {Error | undefined} */
   error;
@@ -53,7 +53,7 @@ class Follower {
   async #follow(signal) {
     const { store, changed, settings } = this.#context;
     const after = this.applied < 0 ? undefined : this.applied;
-    // The watch stands before the scan, because the history may not outlast a long comparison.
+    // Start the watch before the scan, because a long comparison may outlast the change history.
     const watch = this.#partition.watch({ after, signal });
     try {
       await watch.ready();
@@ -136,7 +136,7 @@ async function* differences(scan, local) {
       if (!isHere || !own?.value.equals(item.value)) yield { key, value: item.value };
       if (isHere) own = await next();
     }
-    // Only a complete scan proves that the remaining keys were deleted.
+    // Only a complete scan proves that the remaining local keys were deleted.
     if (scan.revision === undefined) throw failure('RING_CLOSED', 'the scan ended early');
     for (; own; own = await next()) yield { key: own.key };
   } finally {

@@ -53,8 +53,8 @@ declare namespace Replicator {
     /** Makes every outgoing connection. Default: `net.connect`. */
     transport?: ((port: number, host: string) => Connection) | undefined;
     /**
-     * Peers needed for `ready` and for a write, in addition to the rule of a majority. Default:
-     * all listed peers at first, then those that are connected.
+     * The number of peers needed for `ready` and for a write. A write also needs a majority. By
+     * default, `ready` needs all listed peers, and a write needs all connected ones.
      */
     minConsensus?: number | undefined;
     /** `fail` is emitted after every `failAfter + 1` failed attempts in a row. Default: never. */

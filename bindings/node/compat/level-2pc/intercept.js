@@ -24,8 +24,8 @@ const { Store, bytesOf, read } = require('./store.js');
  * @property {boolean} isClosed
  */
 /**
- * levelup 1 has the store in `db` and a `_codec`. Later versions have it in `_db`, usually inside
- * encoding-down.
+ * levelup 1 keeps the store in `db` and the encodings in `_codec`. Later versions keep the store in
+ * `_db`, usually wrapped in encoding-down.
  * @typedef {import('node:events').EventEmitter & {
  *   db: Down & { setDb?(down: Down): void }, _codec?: Codec, isOpen(): boolean,
  *   _db?: Down & { codec?: Codec, db: Down },
@@ -90,7 +90,8 @@ function onOpen({ owner, store }) {
 }
 
 /**
- * levelup 1 makes a store at each `open`, and replays the calls that waited before it emits `open`.
+ * Intercepts each new store of levelup 1. That version creates a store at each `open`, and replays
+ * the waiting calls before it emits `open`.
  * @param {LevelUp} db
  * @param {(down: Down) => void} take
  */
@@ -160,7 +161,8 @@ function copyOf(data) {
 }
 
 /**
- * leveldown's own chained batch writes directly. That of its base class ends in `_batch`.
+ * Returns the `_chainedBatch` of the store's base class, which writes through `_batch`. leveldown's
+ * own version would bypass replication.
  * @param {Down} down
  */
 function genericChainedBatch(down) {

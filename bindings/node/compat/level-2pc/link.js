@@ -11,22 +11,22 @@ const { notAPeer, readLines } = require('./wire.js');
 /** @typedef {import('node:stream').Duplex} Duplex */
 /**
  * @typedef {object} Status
- * @property {string} id random, for each replicator: two addresses may lead to one
- * @property {string[]} listed the peers at its start, which decide who bootstraps
- * @property {string[]} peers its peers now
- * @property {string} [address] where it is reached, if it knows
+ * @property {string} id a random id of the replicator, which two addresses may share
+ * @property {string[]} listed the peers configured at startup, which determine the initial members
+ * @property {string[]} peers the current peers
+ * @property {string} [address] the replicator's own address, if known
  * @property {string} [name] its member name, which is also its address for the native node
  * @property {string} [cluster] the id of its cluster
- * @property {number} [size] the nodes of that cluster, while it serves
- * @property {boolean} [backlog] it holds writes that could not be sent yet
- * @property {string} [to] from the side that dialled: the address that it used
- * @property {boolean} [isPeer] from the side that dialled: it counts the other as a peer
+ * @property {number} [size] the number of nodes in that cluster, while the replicator serves
+ * @property {boolean} [backlog] whether it holds writes that could not be sent yet
+ * @property {string} [to] set by the dialling side: the address that it dialled
+ * @property {boolean} [isPeer] set by the dialling side: whether it counts the receiver as a peer
  */
 
-/** The first line of a connection says what it is for. */
+/** The first line of a connection identifies it as a link or as a native node's connection. */
 const LINK = 'libring/level-2pc 1 link';
 const NODE = 'libring/level-2pc 1 node';
-/** Heartbeats without a line from the other side that end a link. */
+/** A link is closed after this many heartbeats without a line from the other side. */
 const SILENCE_MAX = 5;
 const UNSENT_BYTES_MAX = 1 << 20;
 const ADDRESSES_MAX = 255;
@@ -65,7 +65,10 @@ class Link {
     this.#sent = line;
   }
 
-  /** Counts heartbeats, not time, so that a pause of this process ends no link. @returns {void} */
+  /**
+   * Counts heartbeats instead of time, so that a pause of this process does not close the link.
+   * @returns {void}
+   */
   onHeartbeat() {
     if (++this.#silence > SILENCE_MAX)
       this.#wire.destroy(failure('RING_TIMEOUT', `the peer was silent for ${SILENCE_MAX} s`));

@@ -45,7 +45,8 @@ class Membership {
         await this.#runNode(life);
       } catch (error) {
         if (!this.#signal.aborted) report(toError(error));
-        // An old copy of the member can never run again. A new member gets all data from its peers.
+        // A member restored from an old copy can never run again. Replace it with a new member,
+        // which gets all data from its peers.
         if (ROLLED_BACK.test(toError(error).message)) await directory.forgetMember().catch(report);
         await pause(delay, this.#signal);
         delay = Math.min(2 * delay, RETRY_MAX);
@@ -79,13 +80,15 @@ class Membership {
       await session.close();
       this.session = undefined;
     }
-    // Adding its keys once more could bring back those that the other cluster has deleted since.
+    // Record the keys as imported. A second import could bring back keys that the other cluster has
+    // since deleted.
     if (this.#target) await directory.forgetMember(this.#target);
   }
 
   /**
-   * A member keeps its name when its address changes, but a copy of it does not. Name and cluster
-   * are announced together, or a peer would take this member for a new one.
+   * Returns the member's name and cluster. A member keeps its name when its address changes, but a
+   * copy of its directory gets a new name. Both values must be announced together, or a peer would
+   * mistake this member for a new one.
    */
   #identity() {
     const { directory, mesh, settings } = this.#context;
@@ -182,7 +185,8 @@ class Membership {
     for (let [next, delay] = [0, RETRY]; ; await pause(REFRESH, signal)) {
       signal.throwIfAborted();
       mesh.announce({ size: node.members({ clients: true }).length });
-      // Of two members only one dials, unless the other has it as a seed. Its server may be down.
+      // Of two members only one dials, unless the other has it as a seed. The dialled side's server
+      // may be down, so make every member a seed.
       for (const { address } of node.members()) {
         if (seeds.has(address)) continue;
         seeds.add(address);

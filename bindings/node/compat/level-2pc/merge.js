@@ -1,10 +1,12 @@
 // @ts-check
 'use strict';
-// What happens when links connect two clusters, as after `addPeer` on a node that started alone.
+// Merges two clusters that a link connects, for example after `addPeer` on a node that started
+// alone.
 //
 // A cluster of one node moves to the other cluster, unless a key has different values in the two.
-// Larger clusters stay apart. A link only suggests the move: a client of the other cluster, which
-// keys or a secret authenticate, checks it and copies the data first.
+// Larger clusters stay apart. A link is not authenticated, so it only suggests the move. The node
+// first opens a client of the other cluster, authenticated by keys or a secret, which verifies that
+// cluster and copies the data.
 
 const { open } = require('../../index.js');
 const { failure } = require('../shared/callbacks.js');
@@ -18,7 +20,7 @@ const { addMissing } = require('./partition.js');
 const OPEN_TIMEOUT = 3000;
 
 /**
- * Whether the cluster of `own` is the one to move. At most one of two sides finds so.
+ * Whether the cluster of `own` must move. This is true for at most one of the two sides.
  * @param {Status} own
  * @param {Status} other
  * @returns {boolean}

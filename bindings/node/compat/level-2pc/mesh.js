@@ -16,7 +16,7 @@ const { dial, incoming, notAPeer, readLines } = require('./wire.js');
 
 const HEARTBEAT = 1000;
 const INCOMING_MAX = 1024;
-/** Milliseconds for which calls wait for something that a link only announces. */
+/** Milliseconds for which calls wait for a merge or a backlog that a link has announced. */
 const GRACE = 3000;
 
 class Mesh {
@@ -24,7 +24,7 @@ class Mesh {
   own;
   /** Takes an incoming connection of the native node. @type {(wire: Duplex) => void} */
   onNode = (wire) => void wire.destroy();
-  /** By address. @type {Map<string, Dialer>} */
+  /** The dialers, by address. @type {Map<string, Dialer>} */
   #dialers = new Map();
   /** Incoming links, and connections that have not sent their first line. @type {Set<Link>} */
   #incoming = new Set();
@@ -32,9 +32,12 @@ class Mesh {
   #wires = new Set();
   /** Member names that the native node has dialled. @type {Set<string>} */
   #sought = new Set();
-  /** When each reason to hold calls was first seen. @type {WeakMap<object, number>} */
+  /**
+   * The time at which each reason to delay calls was first seen.
+   * @type {WeakMap<object, number>}
+   */
   #seen = new WeakMap();
-  /** The peers of `addPeer`. @type {WeakSet<Dialer>} */
+  /** The peers that `addPeer` added after the start. @type {WeakSet<Dialer>} */
   #added = new WeakSet();
   #settings;
   #changed;
@@ -130,7 +133,7 @@ class Mesh {
 
   /**
    * The transport of one native node.
-   * @param {AbortSignal} life ends its attempts, which a closing node would wait for
+   * @param {AbortSignal} life aborts the connection attempts, which would delay the node's close
    * @returns {Transport}
    */
   transport(life) {
@@ -138,7 +141,8 @@ class Mesh {
   }
 
   /**
-   * Waits for a link to a member, so that the program's backoff applies, and dials the same way.
+   * Connects the native node to a member. It waits for a link to that member, so that the program's
+   * backoff applies, and then dials the link's address.
    * @param {string} name
    * @param {AbortSignal} signal
    * @param {AbortSignal} life
@@ -168,7 +172,7 @@ class Mesh {
     this.#incoming.add(link);
     wire.on('close', () => this.#incoming.delete(link) && this.#update());
     readLines(wire, (line) => {
-      // Later, because the bytes behind the line must be back in the wire.
+      // Deferred, because `readLines` must first put back the bytes that follow the line.
       process.nextTick(() => this.#onFirstLine(line, wire, link));
       return false;
     });
@@ -203,7 +207,10 @@ class Mesh {
     }
   }
 
-  /** An unknown replicator that dials in may be a peer that is back. @param {Link} link */
+  /**
+   * Redials at once when an unknown replicator connects: it may be a peer that has restarted.
+   * @param {Link} link
+   */
   #hurry({ status }) {
     if ([this.own, ...this.others()].some(({ id }) => id === status?.id)) return;
     for (const dialer of this.#dialers.values()) dialer.hurry();
@@ -219,7 +226,7 @@ class Mesh {
     this.#changed.notify();
   }
 
-  /** Dials the addresses that others name, and forgets those that no one names any longer. */
+  /** Dials the addresses that other replicators report, and drops those no longer reported. */
   #discover() {
     const named = new Set(this.#sought);
     for (const { name } of this.others()) named.delete(name ?? '');
@@ -239,7 +246,7 @@ class Mesh {
     }
   }
 
-  /** Makes a peer of each replicator that dials in, unless it is one under another address. */
+  /** Adds each replicator that dials in as a peer, unless it is already one at another address. */
   #adoptCallers() {
     const peers = [...this.#dialers.values()].filter(({ isPeer }) => isPeer);
     if (peers.some(({ isDialling }) => isDialling)) return;
@@ -279,7 +286,9 @@ class Mesh {
     return this.#isClosed ? wire.destroy() : wire;
   }
 
-  /** A peer is reached only as the program has listed it, which may be through a proxy. */
+  /**
+   * Returns the usable dialers. A peer is reached only at its listed address, which may be a proxy.
+   */
   #routes() {
     const all = [...this.#dialers.values()];
     const peers = all.filter(({ isPeer }) => isPeer);
@@ -296,7 +305,8 @@ class Mesh {
   }
 
   /**
-   * Each source holds calls once, for `GRACE`. Ask for all sources, so that their times overlap.
+   * Whether `source` was first seen less than `GRACE` ago, so each source delays calls only once.
+   * Callers check all sources without stopping early, so that the delays overlap.
    * @param {object} source
    */
   #isRecent(source) {

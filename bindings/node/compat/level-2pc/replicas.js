@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
-// Learns how far the other members' databases are. The requests use the native node's
-// connections, so keys or a secret authenticate every confirmation.
+// Tracks the revision that each other member's database has applied. The requests use the native
+// node's connections, so keys or a secret authenticate every confirmation.
 //
 // A member reports each batch to its writer in a one-way message. The writer asks only if a report
 // is late, which covers a lost report, a member that is starting, and a database that fails.
@@ -15,7 +15,7 @@ const { pause, scope } = require('./condition.js');
  * @property {string} name
  * @property {boolean} isConnected
  * @property {number} applied the revision that its database has confirmed
- * @property {number} excused up to this revision it was still starting, and is not waited for
+ * @property {number} excused writes up to this revision do not wait for it, as it was starting
  * @property {{ revision: number, message: string }} [failed] its database's last refusal
  * @property {boolean} [isAsked] a request is under way
  * @property {AbortController} [connection] aborted when the member disconnects
@@ -28,11 +28,11 @@ const STARTING = 'starting';
 const STARTING_MAX = 3000;
 const REFRESH = 250;
 const RETRY = 100;
-/** Milliseconds for which a writer relies on reports before it asks. */
+/** Milliseconds for which a writer waits for reports before it sends a request. */
 const ASK_DELAY = 20;
 
 class Replicas {
-  /** By member id. @type {Map<bigint, Replica>} */
+  /** The other members, by member id. @type {Map<bigint, Replica>} */
   #all = new Map();
   #wanted = 0;
   #latest = 0;
@@ -92,7 +92,11 @@ class Replicas {
     return false;
   }
 
-  /** Asks soon for a revision. @param {number} revision @returns {void} */
+  /**
+   * After `ASK_DELAY`, queries the members that have not reported a revision.
+   * @param {number} revision
+   * @returns {void}
+   */
   want(revision) {
     if (this.#context.settings.minConsensus === 0) return;
     this.#latest = revision;

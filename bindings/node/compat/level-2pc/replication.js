@@ -85,7 +85,7 @@ class Replication {
       report: (/** @type {Error} */ error) => this.#report(error),
     };
     const membership = new Membership(context, life.signal);
-    // Taken now: later it could include this run's own close.
+    // Read these promises now. Later they could include this run's own close, and deadlock.
     const earlier = Promise.all([this.#stopped, directory.root && earlierClosed(directory.root)]);
     // After the constructor's tick, in which the program may still add peers.
     const ended = earlier.then(() => new Promise(setImmediate)).then(() => membership.run());
@@ -169,7 +169,10 @@ class Replication {
     return reasons.join('; ');
   }
 
-  /** Reports a failure that no call caused, and not again at each retry. @param {Error} error */
+  /**
+   * Reports a background failure. The same message is not reported twice in a row.
+   * @param {Error} error
+   */
   #report(error) {
     if (error.message === this.#problem?.message) return;
     this.#problem = error;
@@ -177,7 +180,7 @@ class Replication {
     else process.emitWarning(`libring/level-2pc: ${error.message}`, 'RingWarning');
   }
 
-  /** A listener runs outside the module's code, so it may throw or close the replicator. */
+  /** Emits in the next tick, so that a listener may safely throw or close the replicator. */
   #emit(/** @type {string} */ event, /** @type {unknown[]} */ ...args) {
     process.nextTick(() => {
       if (event === 'error' && (this.isClosed || this.#emitter.listenerCount(event) === 0)) return;

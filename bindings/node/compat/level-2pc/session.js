@@ -10,7 +10,7 @@ const { toPartition } = require('./partition.js');
 const { Replicas } = require('./replicas.js');
 
 /**
- * What the parts of a replicator share while its database is open.
+ * The objects that the parts of a replicator share while its database is open.
  * @typedef {object} Context
  * @property {import('./settings.js').Settings} settings
  * @property {import('./condition.js').Condition} changed
@@ -25,7 +25,7 @@ const RETRY = 500;
 class Session {
   /** Whether calls may begin. */
   isServing = false;
-  /** Writes and reads that have begun and not ended. */
+  /** The number of write and read groups in progress. */
   busy = 0;
   /** Why the start cannot complete: a key breaks a limit. @type {Error | undefined} */
   refusal;
@@ -157,7 +157,8 @@ class Session {
   }
 
   /**
-   * Repeats a step of the start. The node stays open meanwhile, because others need its vote.
+   * Retries a startup step until it succeeds. The node stays open meanwhile, because the other
+   * members need its vote.
    * @template T
    * @param {() => Promise<T>} step
    * @returns {Promise<T>}

@@ -11,7 +11,7 @@ const { formatAddress, withSecurity } = require('../shared/network.js');
 /** @typedef {import('./index.js').Peer} Peer */
 /** @typedef {ReturnType<typeof settingsOf>} Settings */
 
-/** Hosts that a server listens at, but that lead no peer to it. */
+/** Wildcard hosts: a server can listen on them, but a peer cannot dial them. */
 const WILDCARDS = ['0.0.0.0', '::'];
 const BATCH_OPS_MAX = 32768;
 const DELAY_MAX = 2 ** 31 - 1;

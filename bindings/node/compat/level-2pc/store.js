@@ -11,7 +11,7 @@ const path = require('node:path');
 /** @typedef {(error?: Error | null, key?: Data, value?: Data) => void} Next */
 /** @typedef {{ next(done: Next): void, end(done: Done): void, seek?(to: Data): void }} Cursor */
 /** @typedef {{ type: string, key: unknown, value?: unknown }} Operation */
-/** A put, or without a value a delete. @typedef {{ key: Buffer, value?: Buffer }} Change */
+/** A put, or a delete if `value` is absent. @typedef {{ key: Buffer, value?: Buffer }} Change */
 /** @typedef {{ key: Buffer, value: Buffer }} Entry */
 /**
  * The methods that a store implements. Their arguments are encoded and checked.

@@ -23,7 +23,7 @@ function destroyLater(socket) {
 }
 
 /**
- * Dials a peer. The wire emits `connect`; what is written earlier waits.
+ * Dials a peer. The wire emits `connect`, and buffers earlier writes until then.
  * @param {(port: number, host: string) => Connection} transport
  * @param {Peer} peer
  * @returns {Duplex}

@@ -1,7 +1,8 @@
 // @ts-check
 'use strict';
-// Keeps one client's commits in order. libring does so for commits to a single topic, but one over
-// several topics may overtake others. So it runs alone, and those that wait for it follow together.
+// Keeps one client's commits in order. libring orders commits to a single topic, but a commit to
+// several topics may overtake others. Such a commit therefore waits for the earlier ones, and the
+// commits that queue behind it are sent in groups.
 
 const { failure } = require('../shared/callbacks.js');
 const { codeOf } = require('./errors.js');
@@ -17,16 +18,19 @@ const { bothEnded } = require('./order.js');
  * @property {(error: unknown) => void} reject
  */
 
-/** Most commits, and most characters of bodies, that wait. */
+/** Limits of the queue: the number of commits, and the total characters in their bodies. */
 const [WAITING_MAX, WAITING_SIZE_MAX] = [65_536, 64 << 20];
-/** Most logs, and most characters of bodies, in a group. A commit has at most 256 topics. */
+/**
+ * Limits of a group: the number of logs, and the total characters in their bodies. A native commit
+ * may have at most 256 topics.
+ */
 const [GROUP_LOGS_MAX, GROUP_SIZE_MAX] = [256, 1 << 20];
 
 class Commits {
   #node;
-  /** The end of the commits that did not wait. @type {Promise<unknown>} */
+  /** Resolves when the commits that bypassed the queue have ended. @type {Promise<unknown>} */
   #direct = Promise.resolve();
-  /** A commit stays here until it has ended. @type {Waiting[]} */
+  /** The queued commits. Each stays here until it has ended. @type {Waiting[]} */
   #waiting = [];
   #size = 0;
 

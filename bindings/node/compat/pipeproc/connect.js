@@ -43,7 +43,8 @@ function planConnect(options) {
 }
 
 /**
- * Dials the endpoint for every address, because the member's own is that of its private socket.
+ * Creates a transport that always dials `endpoint`, because the member advertises the address of
+ * its private socket.
  * @param {import('./endpoint.js').Endpoint} endpoint
  * @param {tls.SecureContextOptions} pems
  * @param {(error: Error) => void} onError

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Where a node listens, as the options of `spawn` and `connect` say it.
+// The address of a node, derived from the options of `spawn` and `connect`.
 
 const { once } = require('node:events');
 const { readFile } = require('node:fs/promises');

@@ -6,7 +6,7 @@ const { failure, toError } = require('../shared/callbacks.js');
 
 /** @typedef {import('../../index.js').ErrorCode} ErrorCode */
 
-/** The messages that stand for errors of libring in every call. */
+/** The PipeProc message for each libring error code, in all calls. */
 const MESSAGES = new Map([
   ['RING_NO_TOPIC', 'invalid_topic'],
   ['RING_NO_PROC', 'invalid_proc'],
@@ -45,7 +45,7 @@ function noActiveNode(cause) {
   return failure('RING_CLOSED', 'no_active_node', cause);
 }
 
-/** Whether an error comes of an outage or of load. @param {unknown} thrown */
+/** Whether an error is caused by an outage or by load. @param {unknown} thrown */
 function isTransient(thrown) {
   const codes = ['RING_AGAIN', 'RING_TIMEOUT', 'RING_OUTCOME_UNKNOWN', 'RING_LOCKED'];
   return codes.includes(codeOf(thrown));
@@ -56,7 +56,10 @@ function isClaimEnded(thrown) {
   return ['RING_ACKED', 'RING_FENCED', 'RING_NO_CLAIM'].includes(codeOf(thrown));
 }
 
-/** Ignores that a claim or its proc is gone. @param {unknown} error */
+/**
+ * Rethrows an error, unless it says that the claim or its proc is gone.
+ * @param {unknown} error
+ */
 function ignoreEnded(error) {
   if (!isClaimEnded(error) && codeOf(error) !== 'RING_NO_PROC') throw error;
 }
@@ -72,7 +75,8 @@ function warn(what, thrown) {
 }
 
 /**
- * Unless the program takes the log, shows libring's warnings about procs with this module's advice.
+ * Unless the program sets the option `log`, emits libring's warnings about procs as process
+ * warnings, with advice that names this module's calls.
  * @param {import('../../index.js').OpenOptions} options
  * @returns {import('../../index.js').OpenOptions}
  */
@@ -87,7 +91,7 @@ function withWarnings(options) {
 }
 
 /**
- * An option that is a count or a time. As in PipeProc, 0 selects the default.
+ * Parses an option that is a count or a time. As in PipeProc, 0 selects the default.
  * @param {string} name
  * @param {unknown} value
  * @param {number} byDefault
@@ -99,7 +103,7 @@ function positive(name, value, byDefault) {
   throw invalid(`${name} must be a positive number, not ${String(value)}`);
 }
 
-/** The greatest count of a proc, and the longest time of a timer. */
+/** The maximum of a proc's counts, and of a timer's delay in milliseconds. */
 const INTEGER_MAX = 2 ** 31 - 1;
 
 module.exports = {

@@ -9,7 +9,7 @@ export interface NewLog {
   body: object;
 }
 export interface Log {
-  /** `MS-SEQ`. */
+  /** The log's id, `MS-SEQ`: a timestamp in milliseconds and a sequence number. */
   id: string;
   body: Body;
   /** The same as `body`. It is not enumerable. */
@@ -40,7 +40,7 @@ export interface SpawnOptions extends AddressOptions {
   location?: string | undefined;
   /** Processes that run systemProcs. Default: 1. */
   workers?: number | undefined;
-  /** Runs at once in each worker. Default: 1. */
+  /** The number of concurrent processor runs in each worker. Default: 1. */
   workerConcurrency?: number | undefined;
   /** The number of runs after which a worker is replaced. Default: 0, never. */
   workerRestartAfter?: number | undefined;
@@ -64,12 +64,15 @@ export interface RangeOptions {
   exclusive?: boolean | undefined;
 }
 
-/** All but `name` and `count` apply only when the proc is created. */
+/** All options except `name` and `count` apply only when the proc is created. */
 export interface ProcOptions {
   name: string;
-  /** `>`: the first log, the default. `$>`: the next commit. A bound: the log after it. */
+  /**
+   * Where the proc starts: `>` at the first log (the default), `$>` at the next commit, or after a
+   * given id, timestamp or `:SEQ`.
+   */
   offset?: string | number | undefined;
-  /** Most logs in a claim. Default: 1. */
+  /** The maximum number of logs in a claim. Default: 1. */
   count?: number | undefined;
   /** Default: 10. -1: no limit. */
   maxReclaims?: number | undefined;
@@ -117,7 +120,7 @@ export interface LiveProcOptions {
   topic: string;
   /** `live`: from the next commit, the default. `all`: from the first log. */
   mode?: 'live' | 'all' | undefined;
-  /** Most logs in a call of the listener. Default: 1. */
+  /** The maximum number of logs in one call of the listener. Default: 1. */
   count?: number | undefined;
 }
 /** The next call comes after `next()`, or when the returned promise has settled. */
@@ -151,7 +154,7 @@ export interface PipeProcClient {
   range(topic: string, options?: RangeOptions): Promise<Log[]>;
   revrange(topic: string, options?: RangeOptions): Promise<Log[]>;
   length(topic: string): Promise<number>;
-  /** Claims the next logs. Undefined: there are none, or a claim is open. */
+  /** Claims the next logs. Resolves with undefined if there are none or a claim is open. */
   proc(topic: string, options: ProcOptions): Promise<Log | Log[] | undefined>;
   availableProc(
     procs: readonly (ProcOptions & { topic: string })[],

@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// The API of PipeProc on libring's topics.
+// The API of the package PipeProc, implemented on libring's topics. PipeProc calls a record of a
+// topic a *log*, and a durable consumer a *proc*.
 
 const { planConnect } = require('./connect.js');
 const { invalid, noActiveNode, translate } = require('./errors.js');
@@ -16,7 +17,7 @@ const { register } = require('./system.js');
 /** @typedef {() => Session} Current the client's session; throws if there is none */
 
 /**
- * Its methods do not use `this`, so a program may detach them.
+ * Creates a client. Its methods do not use `this`, so a program may detach them.
  * @returns {Client}
  */
 function PipeProc() {

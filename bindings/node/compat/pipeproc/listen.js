@@ -34,7 +34,8 @@ const { warn } = require('./errors.js');
 async function listen(endpoint, files, options, defer) {
   if ('path' in endpoint) return listenIpc(endpoint, options, defer);
   if (files) return listenTls(endpoint, await readTls(files), options, defer);
-  // A member on all interfaces has no address of its own, in which it would report its port.
+  // A member that listens on all interfaces advertises no address by default, so its assigned port
+  // would be unknown.
   const advertise = endpoint.port === 0 ? nativeAddress(toDial(endpoint)) : undefined;
   const node = await openMember({ advertise, ...options, listen: nativeAddress(endpoint) }, defer);
   const port = endpoint.port || parseAddress(node.members()[0].address).port;

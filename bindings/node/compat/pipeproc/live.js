@@ -21,7 +21,7 @@ const { checkTopic, encodeLogs } = require('./logs.js');
 
 /** Milliseconds: how long one claim waits for records, and the pause after an error. */
 const [LONG_WAIT, PAUSE] = [30_000, 500];
-/** Milliseconds after which logs that were not acked come again. */
+/** Milliseconds after which unacked logs are delivered again. */
 const RECLAIM_TIMEOUT = 10_000;
 
 const nothing = () => undefined;
@@ -39,7 +39,7 @@ class Live {
   #abort = () => this.#stop.abort();
   /** @type {Promise<void> | undefined} */
   #cancelled = undefined;
-  /** Its state when `cancel` removed it. @type {ProcState | undefined} */
+  /** The proc's state at the time `cancel` removed it. @type {ProcState | undefined} */
   #last = undefined;
 
   /**

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Logs as PipeProc takes and returns them, and ranges of logs.
+// Encodes and decodes PipeProc's logs (the records of a topic), and reads ranges of them.
 
 const { failure } = require('../shared/callbacks.js');
 const { invalid } = require('./errors.js');

@@ -5,16 +5,19 @@
 
 const { failure } = require('../shared/callbacks.js');
 
-/** Most calls that wait at the gate, and most that are under way behind it. */
+/** The maximum number of calls that wait for `#gate`, and also of running calls. */
 const CALLS_MAX = 65_536;
 
 const nothing = () => undefined;
 
 class Order {
-  /** While it is set, every call waits for it. @type {Promise<unknown> | undefined} */
+  /**
+   * Set while an exclusive call is pending. Every later call waits for it.
+   * @type {Promise<unknown> | undefined}
+   */
   #gate = undefined;
   #waiting = 0;
-  /** The end of all commits so far. @type {Promise<unknown>} */
+  /** Resolves when all commits so far have ended. @type {Promise<unknown>} */
   #commit = Promise.resolve();
   /** The last call under way on each proc. @type {Map<unknown, Promise<unknown>>} */
   #lanes = new Map();
@@ -62,8 +65,8 @@ class Order {
   }
 
   /**
-   * As `read`, and all later calls wait for its end. It is for calls that span procs, that add
-   * logs as well, or that create a proc which must not miss the next commit.
+   * Like `read`, but all later calls wait until this one ends. It is for calls that span several
+   * procs, that both ack and add logs, or that create a proc which must not miss the next commit.
    * @template T
    * @param {() => Promise<T>} work
    */
@@ -121,7 +124,8 @@ class Order {
 }
 
 /**
- * Resolves when both have ended. A call that is refused ends before the calls made earlier.
+ * Resolves when both promises have settled. Waiting for `later` is not enough, because a rejected
+ * call can end before earlier ones.
  * @param {Promise<unknown>} earlier never rejects
  * @param {Promise<unknown>} later
  */

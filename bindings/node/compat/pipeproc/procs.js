@@ -14,10 +14,13 @@ const { acknowledge, forget, heldOf, readAcked } = require('./store.js');
 /** @typedef {import('./logs.js').EncodedLog} EncodedLog */
 /** @typedef {import('./store.js').Held} Held */
 /**
- * `own` is this client's last claim, until the client ends it. It stays after a timeout, so that a
- * late ack fails and does not end the claim of another client.
- * `done` is that claim after the client's ack, until its next claim, so that a repeated ack does
- * not end another's claim either.
+ * One client's state of a proc.
+ *
+ * `own` is the client's last claim, until the client ends it. It stays after a timeout, so that a
+ * late ack fails instead of ending another client's claim.
+ *
+ * `done` is that claim from the client's ack until its next claim. It keeps a repeated ack from
+ * ending another client's claim.
  * @typedef {import('./store.js').Reader & { own?: Held, done?: Held, turn?: number }} Entry
  */
 
@@ -202,7 +205,8 @@ class Procs {
   async destroy(name) {
     const entry = await this.#find(name);
     const state = await this.#describe(name, entry);
-    // First, so that a crash leaves no processor behind that a later proc of this name would get.
+    // Delete the stored state first. Otherwise a crash could leave a processor that a later proc of
+    // this name would inherit.
     if (!entry.isLive) await forget(this.#node, entry.proc.name);
     await entry.proc.destroy();
     this.#entries.delete(name);
@@ -309,7 +313,8 @@ function nativeOptions({ offset, maxReclaims, reclaimTimeout, onMaxReclaimsReach
 }
 
 /**
- * A live proc may have its next claim before the call that ended the last one has returned.
+ * Clears `entry.own` if it is still the ended claim. A live proc may receive its next claim before
+ * the call that ended the previous one has returned.
  * @param {Entry} entry
  * @param {Held | undefined} ended
  * @returns {boolean} whether it was this client's last claim
@@ -322,7 +327,7 @@ function release(entry, ended) {
 
 /**
  * @param {unknown} error
- * @param {string} message for a claim that has ended
+ * @param {string} message the message to use if the claim has ended
  */
 function explainEnded(error, message) {
   return isClaimEnded(error) ? failure(codeOf(error), message, error) : error;

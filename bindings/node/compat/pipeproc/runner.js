@@ -19,9 +19,9 @@ const { loadProcessor } = require('./system.js');
 
 /** Milliseconds for which one call waits for logs. */
 const LONG_WAIT = 30_000;
-/** Milliseconds. The pause after a failure grows by the first, up to the second. */
+/** In milliseconds: the pause after a failure grows by `PAUSE_STEP`, up to `PAUSE_MAX`. */
 const [PAUSE_STEP, PAUSE_MAX] = [10, 1000];
-/** Most procs in one claim call. */
+/** The maximum number of procs in one claim call. */
 const GROUP_MAX = 1024;
 
 const nothing = () => undefined;
@@ -30,14 +30,14 @@ class Runner {
   #node;
   #settings;
   #watchdog;
-  /** By the name of the proc. @type {Map<string, Job>} */
+  /** The jobs, by proc name. @type {Map<string, Job>} */
   #jobs = new Map();
-  /** In the order of their turns. @type {Group[]} */
+  /** The groups, in round-robin order. @type {Group[]} */
   #groups = [];
   #stop = new AbortController();
   /** Aborted when the jobs change, and at the stop. */
   #current = new AbortController();
-  /** Processors that are running. */
+  /** The number of running processors. */
   #busy = 0;
   /** By token, the claims that have not ended. @type {Map<string, Promise<unknown>>} */
   #open = new Map();
@@ -146,7 +146,8 @@ class Runner {
       const claim = await ask(groups[groups.length - 1], 0, signal);
       if (claim) return claim;
     }
-    // All are idle. The first call that ends cancels the others, since one place is free.
+    // All groups are idle. The first call that ends cancels the others, because only one run can
+    // start.
     const race = new AbortController();
     setMaxListeners(0, race.signal);
     const cancel = () => race.abort();
@@ -203,7 +204,7 @@ class Runner {
       this.#busy--;
       this.#wake();
     }
-    // The claim is kept through the pause, so that other workers do not use up the tries at once.
+    // Keep the claim during the pause, or other workers would use up its retries at once.
     await sleep(Math.min(PAUSE_STEP * (claim.reclaims + 1), PAUSE_MAX, claim.left));
     await end(() => claim.reclaim());
   }

@@ -47,7 +47,9 @@ class Session {
     });
   }
 
-  /** For calls that `order` has admitted. It throws if the start has failed. */
+  /**
+   * The open node and its helpers, for calls that `order` has admitted. Throws if the start failed.
+   */
   get opened() {
     if (!this.#opened) throw noActiveNode(this.#failure);
     return this.#opened;

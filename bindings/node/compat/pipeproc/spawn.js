@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// What `spawn` starts: the member, its workers, and the removal of old logs.
+// The implementation of `spawn`: the member, its workers, and the removal of old logs.
 
 const { existsSync } = require('node:fs');
 const path = require('node:path');
@@ -103,7 +103,8 @@ function refuseOldDirectory(directory) {
  */
 function isExposed(endpoint, { keys, secret, insecure }) {
   if ('path' in endpoint || keys !== undefined || secret !== undefined || !insecure) return false;
-  // No name but `localhost` counts: for the machine's own, libring may listen on all interfaces.
+  // `localhost` is the only host name that counts as local. For the machine's own name, libring may
+  // listen on all interfaces.
   return !/^(localhost|127(\.\d+){3}|::1)$/.test(endpoint.host);
 }
 

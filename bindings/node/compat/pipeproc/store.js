@@ -16,7 +16,7 @@ const { lastSeq } = require('./logs.js');
  * @property {boolean} [isLive] a live proc ends with its client, so nothing of it is stored
  */
 /**
- * @typedef {object} Definition what a worker needs to run one proc of a systemProc
+ * @typedef {object} Definition the settings with which a worker runs one proc of a systemProc
  * @property {string} topic
  * @property {string[]} to
  * @property {number} count

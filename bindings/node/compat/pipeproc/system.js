@@ -56,13 +56,13 @@ function describeProcessor(processor) {
   } else if (typeof processor === 'string' && processor !== '') {
     const isSource = /^\s*(async\s+)?function[\s(]|=>/.test(processor);
     if (isSource && isScript(`(${processor})`)) return { source: `(${processor})` };
-    // The worker resolves a module that only the machine of the node has.
+    // A module may exist only on the node's machine. The worker then resolves the name.
     return { module: resolveModule(processor) ?? processor };
   }
   throw invalid('no_valid_processor_provided');
 }
 
-/** Compiles, and runs nothing. @param {string} source */
+/** Whether the source compiles. It is not run. @param {string} source */
 function isScript(source) {
   try {
     return Boolean(new vm.Script(source));

@@ -56,7 +56,7 @@ function guard(shared) {
     if (process.uptime() < deadline) return;
     if (deadline !== missed) return void (missed = deadline);
     try {
-      // The console of a thread needs the main thread.
+      // Write directly, because a thread's `console` depends on the blocked main thread.
       writeSync(2, BLOCKED);
     } finally {
       kill();

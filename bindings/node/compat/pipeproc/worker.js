@@ -10,11 +10,13 @@ const { withWarnings } = require('./errors.js');
 const { Runner } = require('./runner.js');
 const { Watchdog } = require('./watchdog.js');
 
-/** Milliseconds. The default, the timeout of a call, may be too short to derive keys. */
+/**
+ * The open timeout in milliseconds. The default, a call's timeout, may be too short to derive keys.
+ */
 const OPEN_TIME = 30_000;
 
 const send = /** @type {NonNullable<typeof process.send>} */ (process.send).bind(process);
-// A processor that finds `process.send` would take this channel for that of its own supervisor.
+// Hide the channel, or a processor could mistake it for a channel to its own supervisor.
 process.send = undefined;
 
 /** @param {import('./workers.js').Message} message */

@@ -114,7 +114,8 @@ class Workers {
     const report = createReport();
     let child;
     try {
-      // Descriptor 4 is the pipe whose end tells the worker's watchdog that this process is gone.
+      // Descriptor 4 is a pipe. When it closes, the worker's watchdog knows that this process is
+      // gone.
       child = fork(require.resolve('./worker.js'), {
         execArgv: [],
         stdio: ['ignore', 'inherit', 'inherit', 'ipc', 'pipe', report],
@@ -201,7 +202,10 @@ class Workers {
   }
 }
 
-/** JSON would lose a secret of bytes, and a timeout of Infinity. @param {Settings} settings */
+/**
+ * Encodes with V8, because JSON would corrupt a binary secret and a timeout of Infinity.
+ * @param {Settings} settings
+ */
 function encodeSettings(settings) {
   return serialize(settings).toString('base64');
 }

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Callbacks and errors in the style of the old packages.
+// Callbacks and errors in the style of the packages that the compatibility modules emulate.
 
 /**
  * @template T
@@ -31,7 +31,7 @@ function settle(promise, callback) {
 }
 
 /**
- * An error of a module with the properties of a `RingError`.
+ * Creates an error that has the properties of a `RingError`.
  * @param {import('../../index.js').ErrorCode} code
  * @param {string} message
  * @param {unknown} [cause] its `outcomeUnknown` is kept
@@ -43,7 +43,7 @@ function failure(code, message, cause) {
 }
 
 /**
- * The error of a call that the old package had and the module leaves out.
+ * Creates the error for a call of the emulated package that the module does not implement.
  * @param {string} call such as `db.quorum`
  * @param {string} replacement such as `db.batch`
  * @returns {Error}

@@ -1,13 +1,15 @@
 // @ts-check
 'use strict';
-// The data that a member takes along into another cluster.
+// The cargo: the data that a member takes along when it moves to another cluster.
 //
-// Every member of the side that gives way keeps the cargo, on disk too, until it is restored. A
-// marker in the destination makes that happen once: a second time would undo later changes.
+// Every member of the moving cluster keeps the cargo, on disk if it has a directory, until the
+// cargo is restored. A marker key in the destination ensures that it is restored only once, because
+// a second restore would undo later changes.
 //
-// The destination may itself be moving, and its cargo may lack this one. So a member keeps a cargo
-// for a while after the restore, and offers it again after its next move. A cargo takes the markers
-// of those it contains along, which makes that offer harmless.
+// The destination may itself be moving, and may have saved its own cargo before this one was
+// restored. A member therefore keeps a restored cargo for `KEEP_TIME`, and offers it again after
+// its next move. That is harmless, because each cargo includes the markers of the cargos that it
+// contains.
 
 const { setTimeout: delay } = require('node:timers/promises');
 const { failure, toError } = require('./callbacks.js');
@@ -17,7 +19,10 @@ const { PARTITION, decideFate } = require('./rank.js');
 /** @typedef {{ id: string, contains: string[], state: unknown }} Cargo */
 
 const MARKER = 'restored/';
-/** Milliseconds for `save`, for another member's restore, and between two attempts. */
+/**
+ * In milliseconds: the timeout of `save`, the wait for another member's restore, and the pause
+ * between two attempts.
+ */
 const [SAVE_TIMEOUT, RESTORE_TIMEOUT, RETRY_PAUSE] = [6000, 8000, 500];
 /** Milliseconds for which a restored cargo is kept. */
 const KEEP_TIME = 30_000;
@@ -38,7 +43,8 @@ class Carrier {
   }
 
   /**
-   * Data on disk may get its majority back, so only data in memory is ever given up.
+   * Saves the cluster's data. If that fails, a member on disk throws, because its cluster may
+   * regain a majority. An in-memory member reports the loss and returns undefined.
    * @param {RingNode} node
    * @param {string} id
    * @returns {Promise<Cargo | undefined>}
@@ -69,7 +75,7 @@ class Carrier {
   }
 
   /**
-   * Call it before the node is replaced.
+   * Adds a cargo to the member's notes. Call it before the node is replaced.
    * @param {Cargo | undefined} cargo
    * @param {boolean} isWithPeers whether the cluster moves, rather than this member alone
    */
@@ -81,7 +87,8 @@ class Carrier {
   }
 
   /**
-   * Resolves after the first attempt. If that fails, further ones follow in the background.
+   * Restores the pending cargos. Resolves after the first attempt, and retries in the background if
+   * that failed.
    * @param {RingNode} node
    * @param {boolean} [isRetry]
    */

@@ -2,8 +2,9 @@
 'use strict';
 // Delivery of messages: every request is answered or fails, however long its handler takes.
 //
-// The node itself sends a request to the next owner when a connection is lost. The courier sends
-// it again when a node closes under it, and ends it when its target stays unreachable.
+// The native node resends a request to the next owner when a connection is lost. The courier adds
+// two things: it resends a request when the sending or the handling node closes, and it fails a
+// request whose target stays unreachable.
 
 const { setTimeout: delay } = require('node:timers/promises');
 const { failure, toError } = require('./callbacks.js');
@@ -16,9 +17,9 @@ const { discard, pack, send, unpack } = require('./messages.js');
 /** @typedef {import('./messages.js').Packed} Packed */
 /** @typedef {(error: Error | null, result?: unknown) => void} Callback */
 /**
- * Where a message goes.
+ * The destination of a message.
  * @typedef {object} Target
- * @property {string} name for errors
+ * @property {string} name used in error messages
  * @property {() => string | undefined} locate the same text for targets that are reachable
  *   together; undefined while the target is unknown
  * @property {(node: RingNode, timeout: number) => boolean | Promise<boolean>} isReachable
@@ -26,7 +27,8 @@ const { discard, pack, send, unpack } = require('./messages.js');
  * @property {(node: RingNode, body: string) => Promise<void>} [fire] if no reply is wanted
  */
 /**
- * The requests under way to one location. They share a signal, which is costly to create.
+ * The pending requests to one location. They share one abort signal, because creating a signal is
+ * expensive.
  * @typedef {object} Watch
  * @property {RingNode} node
  * @property {Target} target
@@ -42,7 +44,7 @@ const { discard, pack, send, unpack } = require('./messages.js');
 const DROPPED = 0xfffffffd;
 /** Milliseconds between two checks of a location, and between two attempts of a request. */
 const [CHECK_INTERVAL, RETRY_DELAY] = [500, 50];
-/** The reason of a signal whose target is now another member, or none. */
+/** The abort reason when a target has moved to another member, or has no member. */
 const RELOCATED = Symbol('relocated');
 
 class Courier {
@@ -110,7 +112,7 @@ class Courier {
    * @param {RingNode} node
    * @param {Target} target
    * @param {Packed} packed
-   * @param {Attempt} attempt records how far it got
+   * @param {Attempt} attempt receives the node and the watch that this attempt uses
    * @returns {Promise<import('../../index.js').Message | void>}
    */
   #try(node, target, packed, attempt) {
@@ -126,12 +128,13 @@ class Courier {
   /**
    * Whether a request failed only because its node or the handler's node closed or reopened.
    * @param {RingError} error
-   * @param {RingNode | undefined} node the one that sent it
+   * @param {RingNode | undefined} node the node that sent the request
    */
   #hasMoved({ name, code, handlerCode, cause }, node) {
     if (code === 'RING_HANDLER_ERROR') return handlerCode === DROPPED;
     if (code === 'RING_NO_HANDLER' || cause === RELOCATED) return true;
-    // There is no deadline, so a repeated request has reached a node that was not serving.
+    // The request has no deadline, so this code means that a resent request reached a node that was
+    // not serving.
     if (code === 'RING_OUTCOME_UNKNOWN' && name !== 'AbortError') return true;
     return node !== undefined && node !== this.#member.node;
   }
@@ -204,7 +207,8 @@ class Courier {
 }
 
 /**
- * A copy, because all calls of a closed member share one error.
+ * Returns a copy of the error with `outcomeUnknown` set. It must be a copy, because all calls of a
+ * closed member share one error object.
  * @param {Error & { code?: import('../../index.js').ErrorCode }} error
  * @returns {Error}
  */

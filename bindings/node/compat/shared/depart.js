@@ -6,12 +6,12 @@ const { setTimeout: delay } = require('node:timers/promises');
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
 
-/** Milliseconds without a finished move after which a leave is abandoned. */
+/** Milliseconds without a completed replica transfer after which a leave is abandoned. */
 const PATIENCE = { healthy: 60_000, degraded: 5000 };
 
 /**
- * Hands a member's replicas to the others, for as long as that makes progress. Members in memory
- * that only closed would destroy the majority one by one.
+ * Transfers a member's replicas to the other members, and waits while that makes progress. If
+ * in-memory members closed one by one without this, the cluster would lose its majority.
  * @param {RingNode} node
  * @returns {Promise<boolean>} whether the member has left
  */

@@ -1,10 +1,10 @@
 // @ts-check
 'use strict';
-// The order of nodes that use one directory in this process.
+// Makes a node wait until earlier nodes of this process have closed the same directory.
 
 const path = require('node:path');
 
-/** The end of the last close under way, by directory. @type {Map<string, Promise<unknown>>} */
+/** For each directory, a promise of its pending closes. @type {Map<string, Promise<unknown>>} */
 const closing = new Map();
 
 /**
@@ -22,7 +22,7 @@ function markClosing(directory, closed) {
 }
 
 /**
- * Resolves when the nodes that are closing on a directory now have closed.
+ * Resolves when all nodes that are currently closing in a directory have closed.
  * @param {string} directory
  * @returns {Promise<unknown>}
  */

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Keeps a client with its members when they move to another cluster.
+// Reconnects a client when its members move to another cluster.
 
 const { setTimeout: delay } = require('node:timers/promises');
 const { toError } = require('./callbacks.js');
@@ -37,7 +37,7 @@ class Follower {
     for (const address of addresses) this.#base.add(address);
     await this.#follow(addresses, Math.max(timeout, PROBE_TIMEOUT)).catch(async (error) => {
       if (error.code !== 'RING_TIMEOUT') throw error;
-      // An open that ends at its `openTimeout` does not say why. A probe does.
+      // An open that reaches its `openTimeout` reports no cause, so a probe finds the cause.
       const { opener, signal } = this.#host;
       const cause = await probe(opener, addresses[0], async () => ({}), signal).catch(toError);
       throw joinFailed(addresses, cause instanceof Error ? cause : error);

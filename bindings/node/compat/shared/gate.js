@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Holds a module's calls, in order, while its node cannot take them.
+// Queues a module's calls, in order, while its node cannot accept them.
 
 const { failure } = require('./callbacks.js');
 
@@ -26,7 +26,8 @@ class Gate {
   #closed;
 
   /**
-   * @param {(isWrite: boolean) => RingNode | undefined} admit the node, if a call may run now
+   * @param {(isWrite: boolean) => RingNode | undefined} admit returns the node if a call may run
+   *   now
    * @param {number} timeout milliseconds that a call waits at most
    */
   constructor(admit, timeout) {

@@ -1,13 +1,16 @@
 // @ts-check
 'use strict';
-// Brings the clusters of two members together.
+// A meeting: the protocol that puts two members of different clusters into one cluster.
 //
-// A member greets an address with its rank and gets the other side's rank back. The lower side
-// moves (`mover.js`). Greetings repeat until both report one cluster id, so a lost message, a rank
-// that changed meanwhile or a concurrent meeting only costs another round.
+// A member sends a greeting to an address. The greeting carries the rank of its cluster
+// (`rank.js`), and the response carries the rank of the other cluster. The members of the
+// lower-ranked cluster then move to the other one (`mover.js`). Greetings repeat until both sides
+// report the same cluster id, so a lost message, a changed rank or a concurrent meeting only costs
+// another round.
 //
-// A member also greets, in the background, addresses that ought to be in its cluster: former peers
-// that missed a move, a base that did not answer, and members that have restarted in memory.
+// In the background, a member also greets addresses that should be in its cluster: former peers
+// that missed a move, `base` addresses that did not respond, and in-memory members that have
+// restarted.
 
 const { setMaxListeners } = require('node:events');
 const { setTimeout: delay } = require('node:timers/promises');
@@ -22,7 +25,7 @@ const { QUORUM_TIMEOUT, decideFate, judge, readFate } = require('./rank.js');
 /** @typedef {'met' | 'self' | 'left' | ReturnType<typeof judge>} Outcome */
 /** @typedef {{ knownFrom?: string, since: number, due: number, isReported: boolean }} Missing */
 /**
- * What a meeting needs of its `Member`.
+ * The operations of a `Member` that a meeting uses.
  * @typedef {object} Host
  * @property {import('./opener.js').Opener} opener
  * @property {AbortSignal} signal aborted when the member closes
@@ -35,15 +38,18 @@ const { QUORUM_TIMEOUT, decideFate, judge, readFate } = require('./rank.js');
  * @property {(error: unknown) => void} warn
  */
 
-/** Milliseconds from a first answer until a meeting fails. */
+/** Milliseconds after the first response at which an unfinished meeting fails. */
 const MEETING_TIMEOUT = 30_000;
 /** Milliseconds between two rounds. */
 const ROUND = 25;
-/** Milliseconds that a meeting waits for silent addresses after it has met another. */
+/** Milliseconds that a meeting still waits for silent addresses once one address is met. */
 const STRAGGLE = 100;
-/** Bounds on the greetings in the background: addresses, and their age and pause in ms. */
+/**
+ * Limits of background greetings: the number of addresses, the time in milliseconds for which each
+ * is retried, and the longest pause in milliseconds between two attempts.
+ */
 const MISSING = { count: 256, age: 3_600_000, pause: 10_000 };
-/** How many cluster ids a member remembers for each purpose. */
+/** The maximum length of each list of cluster ids that a member keeps. */
 const IDS_MAX = 32;
 
 class Meeting {
@@ -52,9 +58,12 @@ class Meeting {
   #mover;
   /** @type {Map<string, Missing>} */
   #missing = new Map();
-  /** This member's clusters since it last left one. @type {string[]} */
+  /**
+   * The ids of the clusters that this member has been in since its last `leave`.
+   * @type {string[]}
+   */
   #history = [];
-  /** Counts leaves: a meeting that began before one must not undo it. */
+  /** The number of calls of `leave`. A meeting that began before a leave must not undo it. */
   #leaves = 0;
   /** The node whose cluster is known to hold data. @type {RingNode | undefined} */
   #withData;
@@ -87,7 +96,8 @@ class Meeting {
   }
 
   /**
-   * Whether the cluster is marked as holding data. If not, marks it and then flushes the calls.
+   * Returns whether the cluster is marked as holding data. If it is not, this starts to set the
+   * mark, and retries the waiting calls afterwards.
    * @param {RingNode} node
    */
   mayWrite(node) {
@@ -178,7 +188,8 @@ class Meeting {
       for (const address of peers) this.#miss(address, id);
       return peers;
     });
-    // Calls are held meanwhile, so that they find the cluster's data. The search goes on later.
+    // Calls are held during the meeting, so that they find the cluster's data. After the time
+    // limit, greetings continue in the background.
     const limit = delay(JOIN_TIMEOUT, undefined, { ref: false });
     await Promise.race([this.meet(peers).catch(() => {}), limit]);
   }
@@ -213,7 +224,7 @@ class Meeting {
   }
 
   /**
-   * One round: exchanges ranks, and gives way if this side is the lower.
+   * Runs one round: exchanges ranks, and moves this cluster if its rank is lower.
    * @param {string} address
    * @param {string} [knownFrom]
    * @returns {Promise<Outcome>}
@@ -261,8 +272,9 @@ class Meeting {
   }
 
   /**
-   * Gives way to a member that has greeted this one. Being reached does not prove that the way back
-   * is open, and a move to an unreachable cluster would only break this one up.
+   * Moves this cluster to that of a higher-ranked member that has greeted this one. It probes that
+   * member first: an incoming greeting does not prove that the sender is reachable, and a move to
+   * an unreachable cluster would only break this one up.
    * @param {RingNode} node
    * @param {Rank} winner
    */
@@ -289,14 +301,14 @@ class Meeting {
     const [id, self] = [node.clusterId(), node.whoami()];
     const others = node.members().filter((m) => m.id !== self && m.standing !== 'Lost');
     const live = others.filter(({ connected }) => connected).map((member) => member.address);
-    // A ring whose members are all connected must not lose its rank because it is slow.
+    // A cluster whose members are all connected must not lose its rank because it is slow.
     const [hasRegistry, fate] = await Promise.all([
       live.length === others.length ||
         node.replication({ timeout: QUORUM_TIMEOUT }).then(Boolean, () => false),
       isStateless ? undefined : readFate(node).catch(() => /** @type {const} */ ('unreadable')),
     ]);
     if (fate !== 'unreadable') this.#learn(node, fate);
-    // Without a majority, data in memory is gone; a module that carries data reports the loss.
+    // In-memory data without a majority counts as lost. A module with `carry` reports the loss.
     const isGone = fate === 'unreadable' && carry !== undefined && directory === undefined;
     /** @type {Rank['data']} */
     let data = 'none';

@@ -1,10 +1,10 @@
 // @ts-check
 'use strict';
-// A member that outlives its node.
+// A cluster member that keeps its address while its native node is replaced.
 //
-// Nodes of the old packages start alone and merge later, whereas libring clusters never merge. A
-// `Member` therefore replaces its node whenever `meeting.js` moves it to another cluster, and holds
-// the module's calls meanwhile.
+// The compatibility modules emulate older packages, whose nodes start alone and merge later.
+// libring clusters never merge. A `Member` therefore replaces its node whenever a meeting
+// (`meeting.js`) moves it to another cluster, and queues the module's calls meanwhile.
 
 const { randomUUID } = require('node:crypto');
 const { EventEmitter } = require('node:events');
@@ -20,7 +20,8 @@ const { Opener } = require('./opener.js');
 /** @typedef {import('../../index.js').OpenOptions} OpenOptions */
 /** @typedef {import('../../index.js').RingNode} RingNode */
 /**
- * State that the side which gives way takes along, as JSON. `restore` must be idempotent.
+ * Saves a module's state as JSON before a move to another cluster, and restores it there. `restore`
+ * must be idempotent.
  * @typedef {object} Carry
  * @property {(node: RingNode) => Promise<any>} save
  * @property {(node: RingNode, saved: any) => Promise<void>} restore
@@ -34,7 +35,7 @@ const { Opener } = require('./opener.js');
  * @property {readonly string[]} [base] addresses to meet before `start` resolves
  * @property {number} [joinTimeout] milliseconds to wait for an answer from `base`. Default: 5,000
  * @property {OpenOptions} [options] the module's options
- * @property {OpenOptions} [ring] the program's options, which win
+ * @property {OpenOptions} [ring] the program's options, which override `options`
  * @property {string} [cookie] clusterluck's shared secret
  * @property {string} [directory] keeps the member on disk
  * @property {boolean} [isStateless] the module never calls `write`, so its members may abandon a
@@ -60,13 +61,13 @@ class Member extends EventEmitter {
   #node;
   /** @type {RingNode | undefined} */
   #announced;
-  /** Calls wait while this is above 0. The first hold ends with `start`. */
+  /** Calls wait while this count is above 0. It starts at 1, which `start` releases. */
   #holds = 1;
   #writes = 0;
   #seals = 0;
-  /** A node whose state may have been saved: it must acknowledge no further write. */
+  /** The sealed node. Its state may have been saved, so it must acknowledge no more writes. */
   #sealed = /** @type {RingNode | undefined} */ (undefined);
-  /** The end of the last change of node. @type {Promise<unknown>} */
+  /** Resolves when the last task queued by `#exclusive` has ended. @type {Promise<unknown>} */
   #changed = Promise.resolve();
   #clientAddress = `client-${randomUUID()}`;
   /** @type {NodeJS.Timeout | undefined} */
@@ -98,7 +99,7 @@ class Member extends EventEmitter {
     this.#peers = given.client ? new Follower(host) : new Meeting(host, given);
   }
 
-  /** `host:port`, stable from the first open on. A client has a unique text. */
+  /** `host:port`, stable after the first open. For a client it is a unique placeholder. */
   get address() {
     return this.#given.client ? this.#clientAddress : this.#opener.address;
   }
@@ -109,7 +110,8 @@ class Member extends EventEmitter {
   }
 
   /**
-   * Opens the node and meets `base`. If none of those answers, the error is a `JoinFailedError`.
+   * Opens the node and meets the `base` addresses. Rejects with a `JoinFailedError` if none
+   * responds.
    * @returns {Promise<void>}
    */
   start() {
@@ -117,7 +119,7 @@ class Member extends EventEmitter {
   }
 
   /**
-   * Runs a call at once if the node is open. Otherwise it waits, in order.
+   * Runs a call at once if the node is open. Otherwise the call waits in a FIFO queue.
    * @template T
    * @param {(node: RingNode) => T | Promise<T>} call
    * @returns {Promise<T>}
@@ -127,8 +129,8 @@ class Member extends EventEmitter {
   }
 
   /**
-   * As `use`, for a call that stores data. A meeting drops no write that has resolved. One that
-   * ends while its cluster moves fails with `RING_CLOSED` and an unknown outcome.
+   * Like `use`, for a call that stores data. A meeting never loses a write that has resolved. A
+   * write that ends while its cluster is moving fails with `RING_CLOSED` and an unknown outcome.
    * @template T
    * @param {(node: RingNode) => T | Promise<T>} call
    * @returns {Promise<T>}
@@ -138,7 +140,7 @@ class Member extends EventEmitter {
   }
 
   /**
-   * Resolves when this member is in one cluster with those at the addresses that answer.
+   * Resolves when this member shares a cluster with every member at `addresses` that responds.
    * @param {string | readonly string[]} addresses
    * @returns {Promise<void>}
    */
@@ -148,7 +150,8 @@ class Member extends EventEmitter {
   }
 
   /**
-   * Moves a member in memory to disk, or gives a cluster of one another name.
+   * Moves an in-memory member to `directory`. With `cluster`, the member leaves its cluster and
+   * starts a new one of that name.
    * @param {{ directory?: string, cluster?: string }} changes
    * @returns {Promise<void>}
    */
@@ -188,7 +191,7 @@ class Member extends EventEmitter {
     const { base = [], client, joinTimeout } = this.#given;
     try {
       this.#stop.signal.throwIfAborted();
-      // `node.ref()` would lapse between two nodes.
+      // Keeps the process alive. `node.ref()` would not do so while the node is being replaced.
       this.#keepAlive = setInterval(() => {}, 2 ** 30);
       const first = () => this.#opener.resume(this.#stop.signal);
       if (!client) await this.#exclusive(() => this.#replace(first));
@@ -248,8 +251,9 @@ class Member extends EventEmitter {
   }
 
   /**
-   * Holds new calls, and stops acknowledging those that are under way.
-   * @returns {Promise<() => void>} undoes both, unless the node has been replaced
+   * Seals the node: queues new calls, waits up to `GRACE` for running writes, and then stops
+   * acknowledging writes.
+   * @returns {Promise<() => void>} a function that ends the seal; a replaced node stays sealed
    */
   async #seal() {
     const node = this.#node;
@@ -275,7 +279,7 @@ class Member extends EventEmitter {
   }
 
   /**
-   * Runs changes of the node one at a time.
+   * Runs tasks that may replace the node, one at a time.
    * @template T
    * @param {() => Promise<T>} work
    * @returns {Promise<T>}
@@ -318,7 +322,10 @@ class Member extends EventEmitter {
     }
   }
 
-  /** Another member has told this one to leave. @param {RingNode} node */
+  /**
+   * Called when the node has left its cluster at another member's request.
+   * @param {RingNode} node
+   */
   #onLeft(node) {
     // `#replace` reports its own failure.
     this.#exclusive(async () => {

@@ -59,7 +59,7 @@ function pack(message) {
 }
 
 /**
- * The message of a request or a response, with streams of the kinds that the sender attached.
+ * Decodes the message of a request or response, and recreates the streams that the sender attached.
  * @param {Message} received
  * @returns {unknown}
  */
@@ -75,7 +75,7 @@ function unpack(received) {
 }
 
 /**
- * @param {string} prefix keeps the streams of a reply apart from those of its request
+ * @param {string} prefix distinguishes the streams of a reply from those of its request
  * @param {readonly Attached[]} streams
  * @returns {{ streams: string }}
  */
@@ -116,7 +116,7 @@ function send({ body, streams }, signal, request) {
 }
 
 /**
- * The function with which a handler answers. Only its first call counts.
+ * Returns the `reply` function for a handler. Calls after the first are ignored.
  * @param {Answer} response
  * @returns {Reply}
  */
@@ -140,7 +140,7 @@ function replyTo(response) {
 }
 
 /**
- * @param {unknown} given what a handler passed to `reply`, or threw
+ * @param {unknown} given the value that a handler passed to `reply` or threw
  * @returns {Error}
  */
 function handlerError(given) {

@@ -1,12 +1,15 @@
 // @ts-check
 'use strict';
-// Moves the members of a cluster that gives way into another cluster.
+// Moves the members of the lower-ranked cluster of a meeting into the other cluster.
 //
-// 1. One member sets the cluster's fate (`rank.js`). If the cluster holds data, it seals all
-//    connected members and saves the data instead.
-// 2. It sends the destination, and what it saved, to those members.
-// 3. Each closes its node and joins the destination, or starts a cluster of one if that fails.
-// 4. The first to arrive restores the data (`cargo.js`). None takes calls before that.
+// 1. One member leads the move. It sets the cluster's fate (`rank.js`) to the destination. If the
+//    cluster holds data, it instead seals all connected members, which stops their writes, and
+//    saves the data.
+// 2. It sends the destination and the saved data to the connected members.
+// 3. Each member closes its node and joins the destination. If the join fails, it starts a cluster
+//    of one.
+// 4. The first member to arrive restores the data (`cargo.js`). No member accepts calls before
+//    that.
 //
 // A member that misses step 2 is found later: `meeting.js` keeps greeting former peers.
 
@@ -21,7 +24,7 @@ const { decideFate, readFate } = require('./rank.js');
 /** @typedef {import('../../index.js').RingNode} RingNode */
 /**
  * @typedef {object} Move
- * @property {string} from the id of the cluster that gives way
+ * @property {string} from the id of the cluster that moves
  * @property {string[]} to addresses in the destination
  * @property {string} into the id of the destination
  * @property {boolean} isWhole whether the move leaves no data behind
@@ -29,7 +32,10 @@ const { decideFate, readFate } = require('./rank.js');
  */
 
 const [SEAL, MOVE] = ['meeting/seal', 'meeting/move'];
-/** Milliseconds for a member's answer, and for a seal, which outlasts two answers and a save. */
+/**
+ * In milliseconds: the timeout of a request to a member, and the lifetime of a seal. A seal must
+ * outlast two requests and a save.
+ */
 const [ANSWER_TIMEOUT, SEAL_TTL] = [2000, 12_000];
 /** Milliseconds after which a join is abandoned although the destination answers. */
 const JOIN_LIMIT = 20_000;
@@ -41,9 +47,9 @@ class Mover {
   #carrier;
   #isStateless;
   #onMove;
-  /** Ends the seals of the current node. @type {Set<() => void>} */
+  /** The functions that end the seals of the current node. @type {Set<() => void>} */
   #seals = new Set();
-  /** Names the time for which this member has been sealed without a break. */
+  /** A random id of the current uninterrupted period in which this member is sealed. */
   #sealId = '';
 
   /**
@@ -115,8 +121,9 @@ class Mover {
   }
 
   /**
-   * Takes this member out of its cluster and into the one that `open` gives. It takes the data
-   * along if no other member takes over its replicas. Call it within `exclusive`.
+   * Takes this member out of its cluster, and replaces its node with the one that `open` returns.
+   * The member takes the data along if no other member takes over its replicas. Call it within
+   * `exclusive`.
    * @param {() => Promise<RingNode>} open
    * @param {boolean} hasLeft
    */
@@ -154,8 +161,8 @@ class Mover {
   }
 
   /**
-   * Joins for as long as the destination could admit this member. Two clusters that give way to
-   * each other would otherwise wait forever.
+   * Joins the destination, but stops trying once the destination is silent or has no majority.
+   * Otherwise two clusters that move into each other would wait forever.
    * @param {string[]} to
    * @param {string} into
    * @returns {Promise<RingNode>}
@@ -175,7 +182,7 @@ class Mover {
         const rank = await Promise.any(to.slice(0, 3).map(ask)).catch(() => null);
         silences = rank === null ? silences + 1 : 0;
         if (!rank || (rank.hasMajority && rank.id === into)) continue;
-        // A join that has reached a cluster does not follow it into another.
+        // The destination has moved to another cluster. A join does not follow it, so start anew.
         if (rank.hasMajority) successor = rank;
         return;
       }
@@ -195,7 +202,8 @@ class Mover {
   }
 
   /**
-   * The seal expires, since the member that leads the move may die.
+   * Seals this member, and returns the seal's id. The seal expires, because the member that leads
+   * the move may die.
    * @returns {Promise<string>}
    */
   async #seal() {

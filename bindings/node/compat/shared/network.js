@@ -10,8 +10,8 @@ const { failure, toError } = require('./callbacks.js');
 const LOOPBACK = '127.0.0.1';
 
 /**
- * Completes the option `ring` from the environment. `ring.keys` comes first, then `ring.secret`,
- * `RING_SECRET` and the cookie.
+ * Adds the security settings of the environment to the option `ring`. The order of precedence is
+ * `ring.keys`, `ring.secret`, `RING_SECRET`, and then the cookie.
  * @param {OpenOptions} [ring]
  * @param {string} [cookie] clusterluck's shared secret
  * @returns {OpenOptions}
@@ -33,7 +33,7 @@ function mayBePublic({ keys, secret, insecure }) {
 }
 
 /**
- * The host of a node whose program names none.
+ * Returns the host to listen on if the program specifies none.
  * @param {OpenOptions} options the result of `withSecurity`
  * @param {() => string} [oldDefault] default: the first external IPv4 address
  * @returns {string}
@@ -62,9 +62,10 @@ function unprotected(address, cause) {
 }
 
 /**
- * Rewrites the refusal of `open` to listen beyond loopback in the terms of a module.
+ * If `open` refused to listen beyond loopback, returns an error that names the module's options.
+ * Other errors pass through.
  * @param {unknown} thrown an error of `open`
- * @param {OpenOptions} options those of that `open`
+ * @param {OpenOptions} options the options of that call
  * @returns {Error}
  */
 function explainOpen(thrown, options) {

@@ -15,20 +15,20 @@ const { Seat } = require('./seat.js');
 /** @typedef {import('../../index.js').RingNode} RingNode */
 /** @typedef {import('./member.js').MemberOptions} MemberOptions */
 /**
- * What a member remembers across its nodes, and across restarts if it is on disk.
+ * State that a member keeps when its node is replaced, and across restarts if it is on disk.
  * @typedef {object} Notes
  * @property {import('./cargo.js').Cargo[]} cargo data that is not restored yet
  * @property {string[]} dissolved clusters that have moved, and left no data behind
  * @property {string[]} left clusters that the member has left on purpose
  */
 
-/** The old packages noticed a dead node in about one second. */
+/** Short timers, because the emulated packages detect a dead node in about one second. */
 const TIMERS = { probeInterval: 200, replaceAfter: 3000 };
-/** Milliseconds for which a member waits for its own port. */
+/** Milliseconds for which a member retries its own port while that is in use. */
 const PORT_PATIENCE = 2000;
 
 class Opener {
-  /** Where others reach the member. Its port is 0 until the first node is open. */
+  /** The member's advertised address. A port of 0 is replaced when the first node has opened. */
   address;
   /** @type {string | undefined} */
   directory;
@@ -106,7 +106,7 @@ class Opener {
     await this.#seat?.commit({ name, port: this.#port, notes: this.notes }, true);
     const store = this.#seat ? { data: this.#seat.current } : { memory: true };
     const cluster = join.length > 0 ? { join, shards: undefined } : {};
-    // Between two nodes, the system may hand the port to another socket.
+    // While the node is being replaced, the system may give its port to another socket.
     for (const end = performance.now() + PORT_PATIENCE; ; await delay(50)) {
       const isLast = performance.now() > end;
       const port = isLast && this.#isPortAny ? 0 : this.#port;

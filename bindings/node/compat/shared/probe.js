@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Talks to a member of another cluster, through a short-lived client.
+// Sends a greeting (see `meeting.js`) to a member of another cluster, through a temporary client.
 
 const { once } = require('node:events');
 const { failure } = require('./callbacks.js');
@@ -9,7 +9,7 @@ const { QUORUM_TIMEOUT } = require('./rank.js');
 /** @typedef {import('./rank.js').Rank} Rank */
 /**
  * @typedef {object} Greeting
- * @property {Rank} [rank] the sender's; without it the receiver only reports its own
+ * @property {Rank} [rank] the sender's rank; without it, the receiver only reports its own
  * @property {string} [knownFrom] the cluster in which the sender knew the receiver
  */
 
@@ -22,7 +22,7 @@ const PROBE_TIMEOUT = 1500;
 /**
  * @param {import('./opener.js').Opener} opener
  * @param {string} address
- * @param {() => Promise<Greeting>} greeting made when the connection is up, so that it is fresh
+ * @param {() => Promise<Greeting>} greeting called once connected, so that the rank is current
  * @param {AbortSignal} signal
  * @returns {Promise<Rank | undefined>} the member's rank; undefined if it is moving or leaving
  */
@@ -30,7 +30,8 @@ async function probe(opener, address, greeting, signal) {
   const quiet = { metrics: undefined, log: () => {}, logLevel: /** @type {const} */ ('error') };
   const options = { ...quiet, timeout: PROBE_TIMEOUT, openTimeout: undefined, signal };
   const client = await opener.openClient([address], options);
-  // The member disconnects when it moves. The request would wait for it until its timeout.
+  // The member disconnects when it moves. Abort the request then, or it would wait until its
+  // timeout.
   const stop = new AbortController();
   const abort = () => stop.abort();
   client.on('disconnect', () => setImmediate(abort));

@@ -1,21 +1,23 @@
 // @ts-check
 'use strict';
-// Which of two clusters that meet gives way.
+// Ranks two clusters that meet, to decide which one moves into the other.
 //
-// One replicated key, the *fate* of a cluster, decides between a first write and a move: the write
-// sets it to `data`, the move to its destination, and only one of them can succeed. A cluster whose
-// data cannot be carried over therefore never moves after it has acknowledged a write.
+// One replicated key, the *fate* of a cluster, resolves the race between a first write and a move.
+// The write sets the key to `data`, the move sets it to the destination, and only one of them can
+// succeed. A cluster whose data cannot be carried over therefore never moves after it has
+// acknowledged a write.
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
 /** @typedef {'data' | { to: string[], into: string }} Fate */
 /**
  * @typedef {object} Rank
  * @property {string} id the cluster's id
- * @property {string} address the member that reports this rank
- * @property {string[]} addresses the cluster's live members
- * @property {'none' | 'movable' | 'fixed' | 'unknown'} data `unknown`: it may be `fixed`
- * @property {boolean} hasMajority whether it can admit members
- * @property {boolean} isUp whether the member has told its program that it is up
+ * @property {string} address the address of the member that reports this rank
+ * @property {string[]} addresses the addresses of the cluster's live members
+ * @property {'none' | 'movable' | 'fixed' | 'unknown'} data whether the cluster holds data, and
+ *   whether that can be carried over; `unknown` data may be `fixed`
+ * @property {boolean} hasMajority whether the cluster can admit members
+ * @property {boolean} isUp whether the member has completed its start
  * @property {string[]} dissolved clusters that have moved, and left no data behind
  * @property {string[]} left clusters that the member has left on purpose
  */
@@ -48,7 +50,7 @@ async function decideFate(node, fate, options = { timeout: QUORUM_TIMEOUT }) {
 }
 
 /**
- * The verdict on two different clusters. Both sides reach the same one from the same two ranks.
+ * Decides which of two clusters moves. Both sides reach the same decision from the same ranks.
  * @param {Rank} ours
  * @param {Rank} theirs
  * @returns {'we move' | 'they move' | 'conflict' | 'no majority'}
@@ -66,7 +68,7 @@ function judge(ours, theirs) {
 /**
  * @param {Rank} rank
  * @param {Rank} other
- * @returns {number[]} most significant first
+ * @returns {number[]} the criteria of the comparison, most significant first
  */
 function score(rank, other) {
   const isValid = !other.dissolved.includes(rank.id);

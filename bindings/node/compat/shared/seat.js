@@ -1,12 +1,13 @@
 // @ts-check
 'use strict';
-// A member's place on disk: one numbered subdirectory of the directory that its program names.
+// A seat: the numbered subdirectory that one member occupies in the program's data directory.
 //
 //     DIRECTORY/0/member.json    name, port, current generation, and notes of its meetings
 //     DIRECTORY/0/data-N/        the node's data; each move to another cluster increments N
 //
-// `member.json` names a generation before that exists, and has the data that is carried there. A
-// member that crashes during a move therefore keeps both that data and the replicas it has taken.
+// `member.json` names a generation before its directory exists, and holds the data that is carried
+// into it. A member that crashes during a move therefore keeps both that data and the replicas that
+// it has received.
 
 const { createHash } = require('node:crypto');
 const { once } = require('node:events');
@@ -32,7 +33,7 @@ class Seat {
   constructor(folder, lock, saved) {
     this.folder = folder;
     this.#lock = lock;
-    /** Undefined until the first `commit`. */
+    /** The content of `member.json`. For a new seat it is undefined until the first `commit`. */
     this.saved = saved;
   }
 
@@ -66,7 +67,7 @@ class Seat {
   /**
    * Durably records the member, then deletes the previous generation.
    * @param {Omit<Saved, 'generation'>} member
-   * @param {boolean} [isNext] whether an empty generation begins
+   * @param {boolean} [isNext] whether to start a new, empty generation
    * @returns {Promise<void>}
    */
   commit(member, isNext = false) {
@@ -99,8 +100,9 @@ class Seat {
 }
 
 /**
- * The node's own lock lapses between two generations, and Node.js has no `flock`. An abstract
- * socket has one owner and ends with its process.
+ * Locks a subdirectory by binding an abstract Unix socket, which has one owner and is released when
+ * its process ends. The node's own lock is not held between two generations, and Node.js has no
+ * `flock`.
  * @param {string} folder
  * @returns {Promise<net.Server | undefined>}
  */

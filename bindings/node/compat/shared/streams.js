@@ -10,7 +10,7 @@ const { failure, toError } = require('./callbacks.js');
 /** @typedef {(error?: Error | null) => void} Done */
 /** @typedef {{ objectMode?: boolean, readable?: boolean, writable?: boolean }} State */
 /**
- * A stream of the program. Those of readable-stream 1 have no `destroy`.
+ * A stream that the program supplies. Streams of readable-stream 1 have no `destroy`.
  * @typedef {Omit<Duplex, 'destroy'> & Partial<Pick<Duplex, 'destroy'>>
  *   & { _readableState?: State, _writableState?: State }} UserStream
  */
@@ -32,7 +32,7 @@ function kindOf(value) {
 /**
  * @param {State | undefined} state
  * @param {'readable' | 'writable'} side
- * @param {boolean} flag decides for a stream without a state, such as an HTTP response
+ * @param {boolean} flag used if the stream has no state object, as with an HTTP response
  * @returns {Mode}
  */
 function modeOf(state, side, flag) {
@@ -128,7 +128,7 @@ function receive(wire, mode, stream) {
  * Connects a stream of the program to `wire`, whose other end then acts as that stream. An error
  * or an early close of one destroys the other.
  * @param {UserStream} stream
- * @param {Kind} kind that of `stream`
+ * @param {Kind} kind the kind of `stream`
  * @param {Duplex} wire
  */
 function connect(stream, { read, write }, wire) {

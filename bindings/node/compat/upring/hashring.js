@@ -5,7 +5,7 @@
 const { notOffered } = require('../shared/callbacks.js');
 const { checkKey } = require('./sender.js');
 
-/** The other members of the old `_hashring`, and what replaces each. */
+/** The unsupported properties of upring's `_hashring`, each with its replacement. */
 const REPLACEMENTS = {
   _entries: 'peers() and _hashring.lookup(key)',
   swim: 'peers() and the events peerUp and peerDown',

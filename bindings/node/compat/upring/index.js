@@ -331,7 +331,7 @@ class Instance extends EventEmitter {
   }
 }
 
-/** Bounds the objects of `peerConn`, which hold no socket. */
+/** The maximum number of cached `peerConn` objects. They hold no socket. */
 const CONNECTIONS_MAX = 4096;
 
 function closedError() {

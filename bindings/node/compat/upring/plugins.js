@@ -10,7 +10,7 @@ const { failure, toError } = require('../shared/callbacks.js');
 class Plugins {
   #instance;
   #onError;
-  /** Where `use` and `after` add a step: the list of the step that runs. @type {Step[]} */
+  /** Steps that `use` and `after` have added and that `load` has not yet taken. @type {Step[]} */
   #steps = [];
   /** @type {Function[]} */
   #onClose = [];
@@ -103,7 +103,8 @@ class Plugins {
 }
 
 /**
- * Calls a function that ends by a callback behind `args`, by its promise, or by returning.
+ * Calls a function and waits for its end. The function may call a callback that follows `args`,
+ * return a promise, or just return.
  * @param {Function} run
  * @param {unknown[]} args
  * @returns {Promise<Error | null>}

@@ -12,14 +12,14 @@ const { FIRE, REQUEST } = require('./sender.js');
 /** @typedef {import('./types.js').Handler} Handler */
 /** @typedef {import('./types.js').Request} Request */
 
-/** The most messages that wait for `up`. */
+/** The maximum number of messages that wait for the event `up`. */
 const HELD_MAX = 65_536;
 
 class Receiver {
   #upring;
   #routes = new Routes();
   /**
-   * What arrives before `up`, when the program may not have added its handlers yet.
+   * Messages that arrive before `up`, when the program may not have added its handlers yet.
    * @type {[message: unknown, reply: Reply | undefined][] | undefined}
    */
   #held = [];

@@ -15,11 +15,15 @@ const { parseAddress } = require('../shared/network.js');
 /** The number of slots, and also the number of 32-bit hashes in each. */
 const SLOTS = 65_536;
 const MEMBERS_MAX = 1024;
-/** Milliseconds for which `peerUp` waits for a peer's `meta`, and a meeting for agreement. */
+/** In milliseconds: how long `peerUp` waits for a peer's `meta`, and how long `converge` waits. */
 const [META_WAIT, CONVERGE_WAIT] = [2000, 3000];
 const KNOWS = 'upring/knows';
 
-/** For each slot, 1 + a number whose decimal text is in that slot. @type {Uint32Array} */
+/**
+ * For each slot, `n + 1`, where the decimal text of `n` hashes to that slot. 0 means that none is
+ * known yet.
+ * @type {Uint32Array}
+ */
 const samples = new Uint32Array(SLOTS);
 let sampled = 0;
 
@@ -32,11 +36,17 @@ class Ring {
   #me = 0n;
   /** 1 for each slot of this member, as the node's events report them. */
   #mine = new Uint8Array(SLOTS);
-  /** The slots before a reopen, until they are compared. @type {Uint8Array | undefined} */
+  /**
+   * The value of `#mine` before a reopen, until `#compare` has run.
+   * @type {Uint8Array | undefined}
+   */
   #former;
   /** The members that own keys. @type {Map<bigint, Peer>} */
   #live = new Map();
-  /** Also recent members that are gone, which `steal` names. @type {Map<bigint, Peer>} */
+  /**
+   * Like `#live`, plus recently departed members, which `steal` events name.
+   * @type {Map<bigint, Peer>}
+   */
   #known = new Map();
   /** The peers for which `peerUp` was emitted, by address. @type {Map<string, Peer>} */
   #announced = new Map();
@@ -45,7 +55,7 @@ class Ring {
    * @type {Map<bigint, string | undefined>}
    */
   #metas = new Map();
-  /** Whether the node has yet to place a change of its members. */
+  /** Whether the node's slot placement lags behind a change of membership. */
   #isBehind = false;
   /** @type {NodeJS.Timeout | undefined} */
   #behindTimer;
@@ -100,7 +110,8 @@ class Ring {
 
   /**
    * Waits until this member and its peers have each other in their rings, so that they agree on
-   * owners when a meeting is reported as done. A peer that does not answer only delays it.
+   * owners when a start or join completes. Returns after `CONVERGE_WAIT` if a peer does not
+   * respond.
    */
   async converge() {
     for (const end = performance.now() + CONVERGE_WAIT; performance.now() < end; await delay(5)) {
@@ -156,8 +167,8 @@ class Ring {
   }
 
   /**
-   * A key for the node that has the same slot. Finding one for every slot takes about 800,000
-   * hashes, once in a process.
+   * Returns a native key that hashes to the same slot as `key`. Finding one for every slot takes
+   * about 800,000 hashes, once per process.
    * @param {Key} key
    * @returns {string | Uint8Array}
    */
@@ -176,8 +187,8 @@ class Ring {
   }
 
   /**
-   * As `isMine`, but much cheaper for a foreign slot. A slot that has just arrived counts as
-   * foreign until its event is emitted.
+   * Like `isMine`, but much cheaper for another member's slot. A newly gained slot counts as local
+   * only after its event is emitted.
    * @param {number} slot
    */
   isLocal(slot) {
@@ -187,7 +198,7 @@ class Ring {
   /**
    * @param {number} slot
    * @param {number} count
-   * @returns {Peer[]} the first members in line for a slot, its owner first
+   * @returns {Peer[]} the first members in a slot's order of preference, the owner first
    */
   owners(slot, count) {
     const node = this.#member.node;
@@ -202,7 +213,8 @@ class Ring {
   }
 
   /**
-   * Fails until the caller is in this ring and its `peerUp` has been emitted.
+   * Handles a peer's request from `converge`. Throws until the caller is in this ring and its
+   * `peerUp` has been emitted.
    * @param {RingNode} node
    * @param {string} address the caller's; empty for a client
    * @returns {string[]} the addresses of the ring
@@ -271,7 +283,7 @@ class Ring {
   #update(node, emitRanges) {
     if (node !== this.#member.node || this.#former) return;
     this.#read();
-    // A client has no slots, so no event tells it that the new placement is ready.
+    // Poll, because a client has no slots and so gets no event when the new placement is ready.
     clearTimeout(this.#behindTimer);
     if (this.#isBehind) this.#behindTimer = setTimeout(() => this.#update(node), 50).unref();
     if (!this.#isEmitting) return;
@@ -281,8 +293,8 @@ class Ring {
   }
 
   /**
-   * Emits `move` for the slots that a reopen took away. As when a node joins, the slots that it
-   * brought cause no `steal`.
+   * Emits `move` for the slots that this member lost in a reopen. Slots that it gained cause no
+   * `steal`, as when a node joins.
    * @param {RingNode} node
    */
   #compare(node) {
@@ -329,8 +341,8 @@ class Ring {
 
 /**
  * @param {RingNode} node
- * @param {Uint8Array} former 1 for each slot that this member had
- * @returns {Map<bigint, Slots>} those that others own now, by owner
+ * @param {Uint8Array} former 1 for each slot that this member owned before
+ * @returns {Map<bigint, Slots>} the slots that other members own now, by owner
  */
 function lostSlots(node, former) {
   const me = node.whoami();

@@ -10,7 +10,7 @@ const { failure } = require('../shared/callbacks.js');
 /** @typedef {{ matches: Test, isValid: Test | undefined, handler: Handler }} Route */
 
 class Routes {
-  /** In the order of `add`. @type {Route[]} */
+  /** The routes, in the order in which they were added. @type {Route[]} */
   #routes = [];
   /** @type {{ compile(schema: object): Test } | undefined} */
   #ajv;

@@ -23,7 +23,7 @@ const { handlerError } = require('../shared/messages.js');
 
 const [REQUEST, FIRE] = ['upring/request', 'upring/fire'];
 const WAITING_MAX = 1 << 20;
-/** Waiting messages that are sent before the event loop has a turn. */
+/** The maximum number of waiting messages to send before yielding to the event loop. */
 const TURN = 4096;
 
 class Sender {
@@ -63,7 +63,7 @@ class Sender {
     refuse(message, failure('RING_AGAIN', text), callback);
   }
 
-  /** The node is up. */
+  /** Called when the node is up. Sends the waiting messages. */
   open() {
     this.#isOpen = true;
     this.#flush();
@@ -76,7 +76,9 @@ class Sender {
       refuse(message, error, callback);
   }
 
-  /** Messages that callbacks and handlers send meanwhile go behind those that wait. */
+  /**
+   * Sends waiting messages. Those that callbacks and handlers send meanwhile join the queue's end.
+   */
   #flush() {
     const waiting = this.#waiting ?? [];
     let done = 0;
@@ -150,7 +152,7 @@ class Sender {
   }
 }
 
-/** Every member is in line for every key, so all keys are reachable together. */
+/** Any member can take over any key, so all keys share one location. */
 const anyMember = () => 'any';
 
 /** @param {RingNode} node */

@@ -59,7 +59,7 @@ class Trackers {
     this.#awaited.add({ key, callback });
   }
 
-  /** The ring has changed. */
+  /** Checks all trackers. Called after each change of the ring. */
   check() {
     // Iterate over copies, because a callback may add a tracker.
     for (const tracked of [...this.#tracked]) this.#checkOne(tracked);

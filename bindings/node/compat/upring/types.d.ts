@@ -38,7 +38,7 @@ export interface PeerConnection {
 export interface Tracker extends EventEmitter<{
   /** The new owner, or `null` when the node closes. */
   move: [peer: Peer | null];
-  /** The peer that is next in line for the key. */
+  /** The peer that would own the key if this node left. */
   replica: [next: Peer, previous: Peer | null];
 }> {
   end(): void;
@@ -60,7 +60,9 @@ export interface Hashring {
   hash(key: Key): number;
   /** The owner; `null` if the ring is empty. */
   lookup(key: Key): Peer | null;
-  /** The first peer behind the owner that is not in `skipIds`, to which the owner is added. */
+  /**
+   * Returns the first peer after the owner that is not in `skipIds`. Adds the owner to `skipIds`.
+   */
   next(key: Key, skipIds?: string[]): Peer | null;
 }
 
@@ -69,7 +71,7 @@ interface RingOptions {
   host?: string | undefined;
   /** Default: any free port. */
   port?: number | string | undefined;
-  /** The `whoami()` of other nodes. */
+  /** The addresses of other nodes, as their `whoami()` returns them. */
   base?: string | readonly string[] | undefined;
   /** A client sends requests and owns no keys. */
   client?: boolean | undefined;
@@ -89,7 +91,7 @@ export interface HashringOptions extends RingOptions {
 }
 
 export interface Options extends RingOptions {
-  /** Its options win over those of the same name outside. */
+  /** These options override the top-level options of the same name. */
   hashring?: HashringOptions | undefined;
   /** Default: `info`. */
   logLevel?: string | undefined;
@@ -107,7 +109,7 @@ export interface Events {
   prerequest: [request: Request];
   peerUp: [peer: Peer];
   peerDown: [peer: Peer];
-  /** The hashes from `start` to before `end` have left this node. */
+  /** This node no longer owns the hashes from `start` inclusive to `end` exclusive. */
   move: [range: { start: number; end: number; to: Peer }];
   steal: [range: { start: number; end: number; from: Peer }];
 }
@@ -133,9 +135,12 @@ export interface Instance extends EventEmitter<Events> {
   peers(withMe?: boolean): Peer[];
   mymeta(): Peer;
   peerConn(peer: Pick<Peer, 'id'>): PeerConnection;
-  /** `null` before `up`. */
+  /** Whether this node owns the key. Returns `null` before `up`. */
   allocatedToMe(key: Key): boolean | null;
-  /** Calls back once, with the new owner, or `null` at close. The result cancels. */
+  /**
+   * Calls back once: with the new owner when the key moves, or with `null` at close. Returns a
+   * function that cancels the tracking.
+   */
   track(key: Key, callback: Callback<Peer | null>): () => void;
   track(key: Key, options?: { replica?: boolean | undefined }): Tracker;
   /** Calls back once, when this node becomes the owner of the key. */
