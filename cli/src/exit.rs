@@ -56,7 +56,7 @@ pub(crate) enum Code {
 }
 
 impl Stop {
-    /// An error. Several lines become one.
+    /// Creates an error. The lines of a multi-line `text` are joined into one.
     pub(crate) fn new(code: Code, text: impl AsRef<str>) -> Self {
         let lines: Vec<&str> =
             text.as_ref().lines().map(str::trim).filter(|line| !line.is_empty()).collect();
@@ -171,7 +171,8 @@ fn say_at(level: Level, line: &str) {
     });
 }
 
-/// The description of a call, with its names and keys, is truncated after this length.
+/// The maximum length, in bytes, of a call's description in an error message. The description
+/// includes names and keys.
 const CALL_BYTES_MAX: usize = 400;
 
 /// Writes one line of commentary to stderr, ignoring errors.
@@ -184,7 +185,7 @@ pub(crate) fn is_json() -> bool {
     IS_JSON.load(Ordering::Relaxed)
 }
 
-/// A message with the present time, its level and further fields.
+/// Formats a JSON line with the current time, the level, the message and `fields`.
 pub(crate) fn json_line(level: Level, message: &str, mut fields: Map<String, Value>) -> String {
     let time = humantime::format_rfc3339_micros(SystemTime::now().max(SystemTime::UNIX_EPOCH));
     fields.insert("time".into(), time.to_string().into());
@@ -195,7 +196,7 @@ pub(crate) fn json_line(level: Level, message: &str, mut fields: Map<String, Val
 
 pub(crate) static IS_JSON: AtomicBool = AtomicBool::new(false);
 
-/// The text of an error, with the cause that the command's client knows.
+/// The message for an error, extended with its cause if the command's client knows it.
 pub(crate) fn explain(error: &Error) -> String {
     CLIENT.get().map_or_else(|| error.to_string(), |client| client.explain(error))
 }
@@ -205,7 +206,7 @@ pub(crate) fn is_transient(error: &Error) -> bool {
     CLIENT.get().is_some_and(|client| client.is_transient(error))
 }
 
-/// A command has at most one client.
+/// The diagnostics of the command's client, once it is connected. A command has at most one client.
 pub(crate) static CLIENT: OnceLock<Diagnostics> = OnceLock::new();
 
 #[cfg(test)]

@@ -33,9 +33,9 @@ impl Signals {
         }
     }
 
-    /// Resolves when the user wants to skip the graceful shutdown, by pressing Ctrl-C some time
-    /// after the first signal. A further SIGTERM changes nothing. `timeout` and supervisors send
-    /// the first signal twice, to the process and to its group.
+    /// Resolves when the user presses Ctrl-C again to skip the graceful shutdown. A SIGINT within
+    /// `SAME_STOP` of the first signal is ignored, because `timeout` and supervisors send that
+    /// signal twice, to the process and to its group. A further SIGTERM is always ignored.
     pub(crate) async fn insist(&mut self) {
         let asked = Instant::now();
         while self.interrupt.recv().await.is_some() {
@@ -57,7 +57,7 @@ pub(crate) fn raise_descriptor_limit() {
     }
 }
 
-/// The keys of a directory.
+/// Reads a node's keys from a directory.
 pub(crate) fn read_keys(dir: &Path) -> Result<Keys, Stop> {
     Keys::read(dir).map_err(|e| Stop::new(Code::Usage, format!("keys: {e}")))
 }

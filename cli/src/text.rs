@@ -40,9 +40,9 @@ fn of_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, usize> {
     if rest.is_empty() { Ok(text) } else { Err(1 + text.matches('\n').count()) }
 }
 
-/// Replaces typographic quotes around strings, and unusual spaces between them, with ASCII. TOML
-/// allows neither outside strings and comments, so their meaning is unambiguous, and valid TOML
-/// needs no replacement. Line numbers are preserved.
+/// Replaces typographic quotes around strings, and unusual spaces outside strings, with their ASCII
+/// equivalents. TOML allows neither in those positions, so their meaning is unambiguous. Line
+/// numbers are preserved.
 pub(crate) fn with_plain_marks(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     // The terminator of the current string or comment: its ASCII quote, or the end of the line.
@@ -90,8 +90,8 @@ pub(crate) fn quote(read: char) -> Option<char> {
 pub(crate) const INVISIBLE: [char; 5] =
     ['\u{200b}', '\u{200c}', '\u{200d}', '\u{2060}', '\u{feff}'];
 
-/// Formats text on one line, with `\u{…}` for each terminal control character. Escaped text is
-/// unchanged.
+/// Formats text on one line, with `\u{…}` for each terminal control character. Escaping the result
+/// again does not change it.
 pub(crate) fn escape(text: &str) -> String {
     replace(text, is_hidden, |c| c.escape_unicode().to_string())
 }

@@ -1,8 +1,8 @@
 //! The configuration file of `ring serve`: TOML whose keys and values are those of the flags.
 //!
 //! The file is converted to flags and parsed like the command line. Every flag is therefore a key,
-//! and one parser checks both. A flag on the command line overrides the same key, and keys that
-//! conflict with it.
+//! and one parser checks both. A flag on the command line overrides the key of the same name, and
+//! any keys that conflict with that flag.
 
 use std::ffi::OsString;
 use std::fs;
@@ -87,7 +87,7 @@ struct Entry {
     line: usize,
     /// The equivalent command-line arguments.
     words: Vec<String>,
-    /// Members and tags.
+    /// The entries of `members` or `tags`; empty for other keys.
     pairs: Pairs,
     limits: Vec<Setting>,
 }
@@ -98,7 +98,7 @@ impl Entry {
     }
 }
 
-/// A file's text, for error messages.
+/// A configuration file: its path and text, and the flags that it may set.
 struct Source<'a> {
     path: &'a Path,
     text: String,
@@ -116,7 +116,7 @@ impl<'a> Source<'a> {
         let plain = Some(&text).filter(|text| !is_toml(text));
         let plain = plain.map(|text| text::with_plain_marks(text));
         let mut all = Cli::command();
-        // Building propagates the global flags to each subcommand.
+        // `build` copies the global flags into each subcommand.
         all.build();
         let command = all.find_subcommand("serve").expect("it is a command").clone();
         Ok(Self { path, text: plain.unwrap_or(text), command })
@@ -182,7 +182,7 @@ impl<'a> Source<'a> {
         Ok(entry)
     }
 
-    /// The table `[limits]`.
+    /// Parses the table `[limits]`.
     fn limits(&self, table: &DeTable<'_>) -> Result<Vec<Setting>, Stop> {
         let mut settings: Vec<Setting> = Vec::new();
         for (name, value) in table {
@@ -205,7 +205,7 @@ impl<'a> Source<'a> {
         Ok(settings)
     }
 
-    /// Members or tags: a table, or a list of `NAME=VALUE` as the flag takes them.
+    /// Parses members or tags, given as a table or as a list of `NAME=VALUE` strings.
     fn pairs(
         &self,
         entry: &Entry,
@@ -255,8 +255,8 @@ impl<'a> Source<'a> {
         Err(self.wrong(line, key, &format!("{problem}; {hint}")))
     }
 
-    /// Finds members and tags that are named like a key missing from the file. TOML assigns such a
-    /// key to the table above it.
+    /// Returns a warning for each member or tag whose name is that of a limit or of an unset key.
+    /// Such a line was probably meant as a setting, but TOML assigns it to the table above it.
     fn misplaced(&self, entries: &[Entry]) -> Vec<String> {
         let is_set = |arg: &Arg| entries.iter().any(|entry| entry.id == arg.get_id().as_str());
         let mut lines = Vec::new();

@@ -1,4 +1,5 @@
-//! The countdown to the end of a lease, which `ring lock` shares with its guard.
+//! The countdown to the end of a lease. `ring lock` shares it with its guard, the helper process
+//! that starts and stops the command.
 //!
 //! The two processes are connected by a socket pair, which is the guard's stdin:
 //!
@@ -9,8 +10,8 @@
 //! | to the guard | end of file: the lease is lost, or `ring lock` is gone |
 //! | from the guard | a [`Notice`] |
 //!
-//! The guard keeps the last schedule by its own timer, so the command is stopped in time even if
-//! `ring lock` is killed or suspended.
+//! The guard enforces the last schedule with its own timer, so the command is stopped in time even
+//! if `ring lock` is killed or suspended.
 
 use std::io::{self, ErrorKind, IoSlice, IoSliceMut, Read, Write};
 use std::mem::MaybeUninit;
@@ -42,9 +43,10 @@ pub(crate) struct Schedule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reserve {
     grace: Duration,
-    /// The part of the grace period that is reserved.
+    /// The time between the scheduled SIGTERM and SIGKILL: the part of `grace` that is reserved
+    /// within the lease.
     lead: Duration,
-    /// The time that SIGKILL has to take effect.
+    /// The margin between SIGKILL and the end of the lease, in which the signal takes effect.
     slack: Duration,
     /// How often the lease is checked for a renewal.
     pub(crate) interval: Duration,
@@ -63,7 +65,8 @@ pub(crate) enum Notice {
 #[derive(Debug)]
 pub(crate) struct ToGuard {
     socket: Socket,
-    /// The guard's end, to discard schedules that a suspended guard has not read.
+    /// A copy of the guard's end. When the socket is full because the guard is suspended, old
+    /// schedules are discarded through it.
     guards_end: net::UnixStream,
 }
 
@@ -83,8 +86,8 @@ struct Socket {
 impl Reserve {
     /// The reserve for `--lease` and `--grace`.
     ///
-    /// A lease is renewed when two thirds of it are left. The reserve shortens the outage that a
-    /// command survives, so it is limited.
+    /// A lease is renewed when two thirds of it are left. A larger reserve shortens the outage that
+    /// a command survives, so `grace` may be at most half of the lease.
     pub(crate) fn new(lease: Duration, grace: Option<Duration>) -> Result<Self, String> {
         let lead = grace.unwrap_or(GRACE.min(lease / 5));
         if lead > lease / 2 {
@@ -109,7 +112,8 @@ impl Reserve {
 }
 
 impl ToGuard {
-    /// Returns this end, and the stdin of the guard.
+    /// Creates the socket pair and sends the first schedule. Returns this end, and the other end
+    /// for use as the guard's stdin.
     pub(crate) fn new(first: Schedule) -> io::Result<(Self, OwnedFd)> {
         let (own, guards_end) = net::UnixStream::pair()?;
         let stdin = io::stdin();
@@ -156,7 +160,8 @@ impl ToGuard {
 }
 
 impl ToHolder {
-    /// Takes over stdin. Returns this end, and the stdin of the command.
+    /// Opens the socket on the guard's stdin. Returns this end, and the descriptor for the
+    /// command's stdin, which `ring lock` has sent over the socket.
     pub(crate) fn new() -> io::Result<(Self, OwnedFd)> {
         let own = net::UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
@@ -174,7 +179,7 @@ impl ToHolder {
     pub(crate) fn update(&self, schedule: &mut Schedule) -> bool {
         let mut message = [[0; 8]; 3];
         loop {
-            // A message is written at once, so it is read at once.
+            // Each message is sent in a single write, so a read never returns a part of one.
             if let Err(error) = (&self.socket.direct).read_exact(message.as_flattened_mut()) {
                 return error.kind() == ErrorKind::WouldBlock;
             }
@@ -220,8 +225,8 @@ impl Notice {
     }
 }
 
-/// Reads the clock by which the library counts leases. All processes share it, and it runs while
-/// the machine sleeps.
+/// Reads the clock on which the library measures leases. All processes share this clock, and it
+/// keeps running while the machine sleeps.
 pub(crate) fn now() -> Duration {
     #[cfg(target_os = "linux")]
     let clock = ClockId::Boottime;

@@ -1,15 +1,15 @@
-//! The process between `ring lock` and its command.
+//! The guard: a helper process between `ring lock` and its command.
 //!
-//! It leads the command's process group, starts the command, and exits as the command does. It is
-//! there because:
+//! The guard leads the command's process group, starts the command, and exits with the command's
+//! exit code. It is needed for four reasons:
 //!
-//! 1. A process that is killed or suspended cannot stop what it has started. The guard knows when
-//!    the lease ends ([`super::countdown`]), and stops the group before that time.
+//! 1. If `ring lock` is killed or suspended, it cannot stop the command. The guard knows when the
+//!    lease ends ([`super::countdown`]), and stops the group before that time.
 //! 2. Only the foreground group can pass the terminal on without being stopped. The guard returns
 //!    the terminal when the command has exited.
 //! 3. The group's id cannot be reused while its leader is alive.
-//! 4. A shell dies of a signal at once, while its children clean up. The guard adopts them, and
-//!    exits after the last one.
+//! 4. A signal ends a shell at once, while the shell's children may still be cleaning up. The guard
+//!    adopts them, and exits after the last one.
 //!
 //! Limits: only Linux lets a process adopt orphans; elsewhere the guard waits for the command
 //! alone. Jobs of a shell with job control are in groups of their own and are not stopped.
@@ -39,8 +39,8 @@ use crate::exit::{Code, Stop};
 /// The program name under which a guard runs.
 pub(crate) const NAME: &str = "ring-guard";
 
-/// Starts a guard, which runs the command with these variables. `link` is the guard's end of the
-/// countdown. The guard's process id is also the id of its group.
+/// Starts a guard, which runs the command with these environment variables. `link` is the guard's
+/// end of the socket pair. Returns the guard's process id, which is also the id of its group.
 pub(crate) fn start(
     command: &[OsString],
     variables: [(&str, String); 2],
@@ -62,7 +62,7 @@ pub(crate) fn run(words: impl Iterator<Item = OsString>) -> Result<(), Stop> {
 }
 
 async fn guard(mut words: impl Iterator<Item = OsString>) -> Result<(), Stop> {
-    // None for a group outside of this PID namespace.
+    // The process group of `ring lock`; `None` if that group is outside this PID namespace.
     let job = words.next().and_then(|word| Pid::from_raw(word.to_str()?.parse().ok()?));
     let (Some(program), Ok((holder, stdin))) = (words.next(), ToHolder::new()) else {
         return Err(Stop::new(Code::Usage, "this is a part of `ring lock`"));
@@ -104,16 +104,16 @@ struct Guard {
     schedule: Schedule,
     signals: Signals,
     changed: unix::Signal,
-    /// The command's process. Also its group if it has made one, as `timeout` and an interactive
-    /// shell do.
+    /// The command's process id. It is also a group id if the command has created its own group, as
+    /// `timeout` and interactive shells do.
     command: Pid,
-    /// How the command has ended.
+    /// The command's exit status, once it has ended.
     status: Option<WaitStatus>,
 }
 
 impl Guard {
-    /// Waits for the command and, after a signal, for its group. Returns none if the lease ends
-    /// first.
+    /// Waits for the command to exit and, if a signal arrived, for the rest of its group. Returns
+    /// `None` if the lease ends first.
     async fn watch(&mut self) -> Option<WaitStatus> {
         let (mut is_signalled, mut ended_at, mut has_notified) = (false, None, false);
         loop {
@@ -125,7 +125,8 @@ impl Guard {
                 if !self.has_processes() {
                     return Some(status);
                 }
-                // The end of the command can be seen before the signal that has caused it.
+                // The command's exit may be observed before the signal that caused it, so wait
+                // briefly for that signal.
                 is_signalled = is_signalled
                     || status.signaled()
                     || timeout(SIGNAL_DELAY, self.signals.next()).await.is_ok();
@@ -154,7 +155,8 @@ impl Guard {
     async fn stop(&mut self, job: Option<Pid>) {
         self.holder.notify(Notice::Stopping);
         let latest = now() + self.schedule.grace;
-        // A suspended command must not resume after its lease.
+        // Send SIGTERM and SIGCONT only if time remains: a suspended command must not resume after
+        // its lease has ended.
         if now() < latest.min(self.schedule.kill) {
             self.send(Signal::TERM);
             self.send(Signal::CONT);
@@ -175,7 +177,7 @@ impl Guard {
         self.send(Signal::KILL);
     }
 
-    /// Collects the children that have ended: the command, and adopted ones.
+    /// Reaps the children that have ended: the command and any adopted orphans.
     fn reap(&mut self) {
         while let Ok(Some((child, status))) = wait(WaitOptions::NOHANG) {
             if child == self.command {
@@ -195,7 +197,8 @@ impl Guard {
 
     /// Sends a signal to the group that the command has made, if there is one.
     fn send_to_own_group(&self, signal: Signal) {
-        // Without a child in it, the number may belong to an unrelated group by now.
+        // If no child of the guard is in that group, its id may have been reused by an unrelated
+        // group.
         if has_children_in(self.command) {
             send(self.command, signal);
         }
@@ -284,10 +287,10 @@ fn ignored() -> u64 {
 
 /// The offset that a shell adds to a fatal signal's number to form an exit code.
 pub(crate) const BY_SIGNAL: i32 = 128;
-/// The longest sleep. Timers stand still while the machine sleeps, and no signal reports a process
-/// that leaves its group.
+/// The maximum time between two checks. Polling is needed because timers stop while the machine
+/// sleeps, and because no signal reports that a process has left its group.
 const NAP: Duration = Duration::from_secs(1);
-/// One turn of the runtime, in which it delivers a signal that has arrived.
+/// The time allowed for the runtime to deliver a signal that has already arrived.
 const SIGNAL_DELAY: Duration = Duration::from_millis(1);
 /// Signals whose default action terminates a process.
 const ENDING: [Signal; 6] =

@@ -1,8 +1,9 @@
 //! Runs a command while this process holds a lease.
 //!
-//! The command runs in its own process group, so that all its processes can be stopped. A
-//! background group is stopped when it reads from the terminal, and is then given the terminal.
-//! Until then, Ctrl-C and Ctrl-Z reach this process, which forwards them.
+//! The command runs in its own process group, so that all its processes can be stopped. That group
+//! starts in the background. When it reads from the terminal, the kernel suspends it, and this
+//! process then gives it the terminal. Until then, Ctrl-C and Ctrl-Z reach this process, which
+//! forwards them.
 
 mod countdown;
 pub(crate) mod guard;
@@ -59,7 +60,7 @@ pub(crate) struct Wanted<'a> {
 }
 
 impl Wanted<'_> {
-    /// Its name in messages.
+    /// The kind and name for messages, such as `lock "backup"`.
     pub(crate) fn what(&self) -> String {
         format!("{} \"{}\"", self.kind, self.name)
     }
@@ -103,7 +104,8 @@ pub(crate) async fn take<T>(
         },
         signal = signals.next() => Err(signal),
     };
-    // A waiter left in the queue would be granted the lease, and block others until it expires.
+    // Close the node to withdraw the waiter. Otherwise it would be granted the lease, and block
+    // others until that lease expires.
     let _: Result<(), Error> = wanted.node.clone().close().await;
     Err(failure.unwrap_or_else(|signal| {
         exit_as(u8::try_from(BY_SIGNAL + signal.as_raw()).unwrap_or(u8::MAX), false)
@@ -155,7 +157,8 @@ impl Running<'_> {
         let mut changed = listen(Signal::CHILD)?;
         let mut resumed = listen(Signal::CONT)?;
         let interval = self.reserve.interval;
-        // A grant that has arrived late leaves the command no time until it is renewed.
+        // If the grant arrived late, too little of the lease is left to start the command, so wait
+        // for a renewal.
         while self.schedule().terminate <= now() + interval && self.lease.is_held() {
             sleep(interval).await;
         }
@@ -175,7 +178,8 @@ impl Running<'_> {
                 () = self.lease.lost(), if is_renewed => {
                     is_renewed = false;
                     link.stop();
-                    // The guard decides whether a suspended command resumes.
+                    // Wake the guard in case it is suspended. It then decides whether the command
+                    // resumes.
                     let _: rustix::io::Result<()> = kill_process(guard, Signal::CONT);
                 }
                 notice = link.notice() => self.on_notice(notice),
@@ -193,7 +197,7 @@ impl Running<'_> {
             }
         };
         if status.signaled() {
-            send(guard, Signal::KILL); // The guard was killed, and perhaps not what it guarded.
+            send(guard, Signal::KILL); // The guard was killed; the command may still be running.
         }
         while let Some(notice) = link.try_notice() {
             self.on_notice(notice);
@@ -202,7 +206,8 @@ impl Running<'_> {
     }
 
     fn schedule(&self) -> Schedule {
-        // The clock is read first, so that a pause between the two reads shortens the lease.
+        // Read the clock first, so that a pause between the two reads can only make the computed
+        // end earlier.
         self.reserve.schedule(now() + self.lease.left())
     }
 
@@ -218,20 +223,21 @@ impl Running<'_> {
     /// Handles a stop of the command by Ctrl-Z, or by terminal access from the background.
     async fn on_stopped(&mut self, guard: Pid, signal: Signal, resumed: &mut unix::Signal) {
         if ![Signal::TSTP, Signal::TTIN, Signal::TTOU].contains(&signal) {
-            return; // Somebody did it on purpose, and will let it go on.
+            return; // A deliberate SIGSTOP: its sender is responsible for resuming the command.
         }
         if signal != Signal::TSTP && hand_terminal(guard) {
             self.has_terminal = true;
         } else {
-            // Stop the whole job until its shell resumes it, as would happen without the extra
-            // group. SIGTSTP would only be forwarded.
+            // Suspend the whole job until its shell resumes it, as would happen if the command had
+            // no group of its own. Use SIGTTOU, because this process catches and forwards SIGTSTP.
             self.has_terminal = false;
             let _: rustix::io::Result<()> = kill_current_process_group(Signal::TTOU);
-            // Without a shell with job control, the job does not stop.
+            // The wait has a timeout, because the job is not suspended unless a shell with job
+            // control runs it.
             let _ = timeout(STOPPED, resumed.recv()).await;
         }
-        // The lease was not renewed while the job was stopped. The guard terminates a command whose
-        // time is up.
+        // The lease was not renewed while the job was suspended. If time remains, resume the whole
+        // group. Otherwise resume only the guard, which terminates the command.
         if now() < self.schedule().terminate {
             send(guard, Signal::CONT);
         } else {
@@ -244,11 +250,12 @@ impl Running<'_> {
 /// the signal, not if it exited with the equivalent code.
 fn end_by_interrupt(had_terminal: bool) {
     if had_terminal {
-        // Only the command received the signal; the rest of the job should too.
+        // The command had the terminal, so only it received Ctrl-C. Pass the signal on to the rest
+        // of the job.
         let _: rustix::io::Result<()> = kill_current_process_group(Signal::INT);
     }
-    // A newly executed program has no handler for the signal. If `exec` fails, the exit code must
-    // suffice.
+    // `exec` removes this process's SIGINT handler, so that the signal is fatal. If `exec` fails,
+    // the caller falls back on the exit code.
     let _failed = Command::new("sh").args(["-c", "kill -s INT $$"]).exec();
 }
 

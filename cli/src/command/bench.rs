@@ -210,7 +210,7 @@ impl Load {
         Ok(())
     }
 
-    /// The partition that holds a key.
+    /// The index of the partition that holds a key.
     fn place(&self, key: u64) -> usize {
         let place = key % ring_core::ids::len_u64(self.partitions.len());
         ring_core::ids::len_usize(place)

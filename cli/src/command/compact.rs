@@ -21,7 +21,8 @@ pub(crate) struct Compact {
     members: Vec<String>,
 }
 
-/// Compacts each member, also after one has failed. The first failure decides the exit code.
+/// Compacts each member in turn, and continues after a failure. The first failure decides the exit
+/// code.
 pub(crate) async fn run(common: &Common, args: &Compact) -> Result<(), Stop> {
     let node = connect_and_learn(common).await?;
     let mut members = node.members();
@@ -84,7 +85,7 @@ fn failure(member: &Member, compacted: &Result<Compaction, Error>) -> Option<Sto
     Some(Stop::new(code, format!("{what}: {why}")))
 }
 
-/// The bytes on disk of those members that report them within `patience`.
+/// Returns the disk usage of the members that report it within `time_limit`.
 pub(crate) async fn usage(
     node: &Node,
     members: impl Iterator<Item = MemberId>,

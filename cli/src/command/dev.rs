@@ -104,9 +104,9 @@ pub(crate) async fn run(common: &Common, args: &Dev) -> Result<(), Stop> {
 #[derive(Debug)]
 struct Plan {
     shape: Shape,
-    /// An absolute path; `None` keeps the data in memory.
+    /// The absolute path of the data directory; `None` keeps the data in memory.
     data: Option<PathBuf>,
-    /// The keys of all members, with `--tls`.
+    /// The CA directory with the keys of all members; `None` without `--tls`.
     keys: Option<PathBuf>,
     secret: Option<Secret>,
 }
@@ -217,8 +217,8 @@ impl Plan {
         )
     }
 
-    /// Example commands to paste into another shell. `found` is true if they find this cluster
-    /// without flags.
+    /// Example commands to paste into another shell. `found` is true if such commands find this
+    /// cluster through the state file, and so need no `--connect`.
     fn usage_hint(&self, found: bool, secret_file: Option<&Path>) -> String {
         let ring = command_name();
         let mut flags = String::new();
@@ -543,7 +543,7 @@ fn announce(ready: &str, leaders: &Leaders, shards: u32, report: &mut Report) ->
 /// Records the current leaders.
 async fn note_present(nodes: &[(String, Node)], leaders: &mut Leaders) {
     for (_, node) in nodes {
-        // A member that has halted since reports that separately.
+        // Ignore a member that has halted: `follow_one` reports the halt.
         if let Ok(status) = node.status(node.whoami()).await {
             for replica in &status.groups {
                 leaders.note(replica.group, replica.term, replica.leader);
@@ -576,12 +576,13 @@ fn command_name() -> String {
     if called.contains('/') { called } else { String::from("ring") }
 }
 
-/// The interval at which leaders are checked, and the wait explained, until the cluster is ready.
+/// The interval at which leaders are checked and progress is printed until the cluster is ready.
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
 /// The key directory, inside the data directory.
 const KEYS_DIR: &str = "keys";
 /// The name of the client that gets keys.
 const CLIENT: &str = "dev";
-/// Long enough never to expire in practice; the certificates are for this machine only.
+/// The validity of the certificates, in days. It is long because they are used only on this
+/// machine.
 const DEV_DAYS: u32 = 3650;
 const SHAPE_FILE: &str = "ring-dev.json";

@@ -1,4 +1,4 @@
-//! `ring fsck`: checks a member's data directory, WAL and store, without changing them.
+//! `ring fsck`: checks the WAL and the store in a member's data directory, without changing them.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Read};
@@ -24,7 +24,7 @@ pub(crate) struct Fsck {
 
 /// Checks a data directory.
 pub(crate) fn run(common: &Common, args: &Fsck) -> Result<(), Stop> {
-    // Held to the end, so that no member writes during the check.
+    // The lock is held until the check ends, so that no member writes meanwhile.
     let _lock = lock(&args.dir)?;
     let mut files = Files::of(&args.dir.join("log"))?;
     files.check_access()?;

@@ -167,7 +167,7 @@ pub(crate) struct KvExpect {
     pub(crate) absent: bool,
 }
 
-/// One call on one partition.
+/// Runs a subcommand of `ring kv`.
 pub(crate) async fn run(common: &Common, args: &Kv) -> Result<(), Stop> {
     // Read before connecting: typing the value may take longer than a call's timeout.
     let value = given_value(args, io::stdin)?;
@@ -391,7 +391,7 @@ impl Caller<'_> {
         Ok(())
     }
 
-    /// A change in one line.
+    /// Formats a change as one line.
     fn describe(&self, changed: &Changed, keys_only: bool) -> String {
         let value = changed.value.as_deref().filter(|_| !keys_only);
         if self.json {

@@ -1,5 +1,5 @@
-//! Whether every shard has a majority: commands that change the cluster check it before they report
-//! success.
+//! Checks that every shard has a majority. Commands that change the cluster do so before they
+//! report success.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -10,10 +10,11 @@ use crate::command::members::{LOOK, away, here, names};
 use crate::command::status::health::{self, RECOVER};
 use crate::output::events;
 
-/// Waits until every shard has a majority, but no longer than reconnects and an election take.
+/// Waits until every shard has a majority, for at most `GRACE`, which allows for reconnects and an
+/// election.
 ///
 /// # Errors
-/// The shards that have none, and the remedy.
+/// A message that names the shards without a majority, and the remedy.
 pub(crate) async fn await_majority(node: &Node) -> Result<(), String> {
     let begin = Instant::now();
     loop {
@@ -30,7 +31,7 @@ async fn problem(node: &Node) -> Option<String> {
     if lacking(&node.directory()?.groups, &connected, &[]).is_empty() {
         return None;
     }
-    // The members may reach more than this client does.
+    // Query the members too, because they may reach members that this client cannot.
     let asked = node.members().into_iter().filter(|member| member.connected);
     let answers = health::ask(node, asked.map(|member| member.id)).await;
     let statuses: Vec<MemberStatus> = answers.into_values().flatten().collect();
@@ -43,8 +44,8 @@ async fn problem(node: &Node) -> Option<String> {
     })
 }
 
-/// The shards without a majority among `present`. While replicas move, the registry does not say
-/// which voters are in force; a leader shows that they have a majority.
+/// The shards without a majority among `present`. While a shard's replicas move, the registry does
+/// not show its current voters, so a shard that has a leader then counts as having a majority.
 fn lacking(
     groups: &[Assignment],
     present: &BTreeSet<MemberId>,

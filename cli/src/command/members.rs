@@ -152,7 +152,7 @@ async fn report_left(common: &Common, node: &Node, name: &str, force: bool) -> R
     }
 }
 
-/// The member of this name, or of this id.
+/// Finds a member by its name, or else by its id.
 pub(crate) fn find(members: &[Member], name: &str) -> Result<Member, Stop> {
     let by_name = members.iter().find(|member| member.name == name);
     let found = by_name.or_else(|| members.iter().find(|member| member.id.to_string() == name));
@@ -167,8 +167,8 @@ pub(crate) fn find(members: &[Member], name: &str) -> Result<Member, Stop> {
 struct Leaving<'a> {
     node: &'a Node,
     member: Member,
-    /// The members that were down at the start and that `--force` removes. They are reported once
-    /// that has happened.
+    /// The members that were down at the start, which `--force` removes. They are printed once the
+    /// registry has removed them.
     gives_up: Vec<Member>,
 }
 
@@ -211,7 +211,7 @@ impl Leaving<'_> {
         ))
     }
 
-    /// The error for a leave that has made no progress within `patience`.
+    /// The error for a leave that has made no progress within `time_limit`.
     fn stuck(&self, time_limit: Duration) -> Stop {
         let (name, time_limit) = (&self.member.name, output::span(time_limit));
         let here = here(self.node, &MemberStatus::default());
@@ -238,7 +238,8 @@ fn standing_of(node: &Node, id: MemberId) -> Option<Standing> {
     node.members().into_iter().find(|member| member.id == id).map(|member| member.standing)
 }
 
-/// The members that are reachable, according to this client and `status` combined.
+/// The members that this client is connected to, plus the member that sent `status` and its
+/// connected peers.
 pub(crate) fn here(node: &Node, status: &MemberStatus) -> BTreeSet<MemberId> {
     let connected = node.members().into_iter().filter(|member| member.connected);
     let said = status.connected.iter().copied().chain([status.member]);
@@ -262,7 +263,7 @@ fn majority_lost(node: &Node, member: &Member, here: &BTreeSet<MemberId>) -> Opt
             let groups = health::holding_up(&table, here, member.id);
             (!groups.is_empty()).then(|| format!("{} have", events::shards(&groups)))
         }
-        // The cluster has only just been bootstrapped.
+        // There is no registry yet: the cluster has only just been bootstrapped.
         None => (away.len() * 2 >= node.members().len()).then(|| String::from("the cluster has")),
     };
     let away = names(&away);
@@ -297,8 +298,8 @@ fn refused(node: &Node, member: &Member, reason: ChangeRefused, here: &BTreeSet<
     Stop::new(Code::Refused, format!("\"{name}\" cannot leave: {why}"))
 }
 
-/// The error for a member that is unreachable, and so cannot be asked to leave. The fate of its
-/// replicas depends on which members are up.
+/// The error for a member that is unreachable, and so cannot be asked to leave. The remedy depends
+/// on how many other members are available to take its replicas.
 fn silent(node: &Node, member: &Member) -> Stop {
     let here = here(node, &MemberStatus::default());
     let replicas = usize::try_from(node.replication()).unwrap_or(usize::MAX);
@@ -330,12 +331,12 @@ pub(crate) async fn connect_and_learn(common: &Common) -> Result<Node, Stop> {
     Ok(node)
 }
 
-/// Waits until this node has received the registry. Members that have just started have none until
-/// its leader is elected.
+/// Waits until this node has received the registry. Members that have just started cannot send it
+/// until the registry's group has elected a leader.
 pub(crate) async fn await_registry(node: &Node, time_limit: Duration) {
     let mut events = node.events();
     let told = async { while node.directory().is_none() && events.next().await.is_some() {} };
-    // Without the registry, the initial members from the genesis are shown.
+    // After a timeout, the command continues with the list of initial members.
     let _ = tokio::time::timeout(time_limit, told).await;
 }
 
@@ -362,7 +363,7 @@ pub(crate) async fn states(
             let own = (status.member, MemberState::Alive);
             states = status.members.into_iter().chain([own]).collect();
         }
-        // Waiting for a member that is down would only time out.
+        // Wait only for live members: a query to one that is down would just time out.
         let is_owed = |(id, state): (&MemberId, &MemberState)| {
             *state == MemberState::Alive && !tags.contains_key(id)
         };
@@ -398,5 +399,6 @@ fn standing(standing: Standing) -> &'static str {
     }
 }
 
-/// The interval at which a command that waits for replicas to move checks that they can.
+/// The interval at which a command that waits for replicas to move checks whether the moves are
+/// blocked.
 pub(crate) const LOOK: Duration = Duration::from_millis(200);

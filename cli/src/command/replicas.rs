@@ -62,9 +62,11 @@ pub(crate) async fn run(common: &Common, args: &Replicas) -> Result<(), Stop> {
     output::line(line)
 }
 
-/// Waits until the replicas have moved. If members that are down may be the reason that no shard
-/// completes, it waits only for `patience`. It also waits for the registry: until that has moved,
-/// the loss of one member may cost its majority.
+/// Waits until the replicas have moved, including those of the registry: until then, the loss of
+/// one member may cost the registry its majority.
+///
+/// While members that could block the moves are down, the wait ends once no shard has completed for
+/// `time_limit`.
 async fn await_moves(
     common: &Common,
     node: &Node,
@@ -122,7 +124,7 @@ struct Progress {
     done: usize,
     /// The number of additional members that the target needs.
     missing: usize,
-    /// No replica moves, those of the registry included.
+    /// Whether all moves have finished, including those of the registry's replicas.
     is_settled: bool,
 }
 

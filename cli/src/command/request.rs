@@ -153,7 +153,7 @@ async fn follow(mut stream: StreamReader, what: &str) -> Result<(), Stop> {
 
 type Source = Box<dyn AsyncRead + Send + Unpin>;
 
-/// A file, or stdin.
+/// Opens the file to upload; `-` is stdin.
 fn source(path: &Path) -> Result<Source, Stop> {
     if path == Path::new("-") {
         return Ok(Box::new(tokio::io::stdin()));
@@ -165,8 +165,8 @@ fn source(path: &Path) -> Result<Source, Stop> {
 /// Uploads the input as it is read. A read error resets the stream.
 async fn send(mut from: Source, path: PathBuf, mut stream: StreamWriter) {
     match tokio::io::copy(&mut from, &mut stream).await {
-        // If the stream was reset, the handler has responded or is gone, and the response shows
-        // that.
+        // Ignore an error: a reset means that the handler has responded or is gone, which the
+        // request's result shows.
         Ok(_) => drop(stream.finish().await),
         Err(error) => exit::aside(&format!("({}: {error}: not all was sent)", path.display())),
     }

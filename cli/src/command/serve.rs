@@ -115,7 +115,8 @@ pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
     let options = options(common, args)?;
     let mut signals = Signals::new()?;
     let node_name = options.name.clone();
-    // Opening the node reports any problem with the listen address.
+    // Errors are ignored here, because opening the node reports any problem with the listen
+    // address.
     let listening = tokio::select! {
         listening = await_own_name(&options, common.timeout_or(NAME_TIMEOUT)) => listening,
         () = signals.stop() => return Ok(()),
@@ -203,7 +204,7 @@ async fn open(
             Event::PeerRefused { .. } | Event::ChangeRefused { .. } | Event::Gathering { .. }
         );
         if is_shown {
-            // Once the member is up, the receiver is gone.
+            // Ignore a send error: the receiver is dropped once the member is up.
             let _: Result<(), mpsc::error::SendError<Event>> = emit.send(event);
         }
     };
@@ -246,7 +247,7 @@ async fn follow_one(node: &Node, node_name: &str, report: &mut Report) -> Option
         match event {
             None => return Some(node.halted().await),
             Some(Event::LeaderChanged { group, term, leader }) => leaders.note(group, term, leader),
-            // Already reported in more detail.
+            // `run` has already printed a line for this event.
             Some(Event::Up { .. }) => {}
             Some(event) => {
                 if let Event::DirectoryChanged { table } = &event {

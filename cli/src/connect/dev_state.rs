@@ -15,13 +15,13 @@ use serde::{Deserialize, Serialize};
 /// A running `ring dev`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DevState {
-    /// Its process id.
+    /// The id of the `ring dev` process.
     pub(crate) pid: u32,
     /// The cluster's name.
     pub(crate) cluster: String,
     /// The members' addresses.
     pub(crate) addresses: Vec<String>,
-    /// Its data directory; `None` if the data is in memory.
+    /// The cluster's data directory; `None` if the data is in memory.
     pub(crate) data: Option<PathBuf>,
     /// The directory of a client's keys; `None` without TLS.
     #[serde(default)]

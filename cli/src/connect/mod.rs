@@ -48,7 +48,7 @@ pub(crate) async fn connect(common: &Common, deadline: Duration) -> Result<Node,
     Ok(node)
 }
 
-/// This process's name as a holder: its host name and process id.
+/// The name of this process as a client and as a lease holder: its host name and process id.
 pub(crate) fn this_process() -> String {
     let machine = rustix::system::uname();
     format!("{}:{}", machine.nodename().to_string_lossy(), std::process::id())
@@ -76,7 +76,8 @@ impl Target {
                 addresses: state.addresses,
                 cluster: named.unwrap_or(state.cluster),
                 keys: common.keys.clone().or(state.keys.filter(|_| common.secret_file.is_none())),
-                // The variable may be meant for another cluster.
+                // Ignore `RING_SECRET` unless the dev cluster uses a secret: the variable may be
+                // meant for another cluster.
                 secret: match state.has_secret || common.secret_file.is_some() {
                     true => secret::read(common)?,
                     false => None,

@@ -43,7 +43,7 @@ impl Setting {
     }
 }
 
-/// The limit of a name, which may have hyphens or underscores.
+/// Finds a limit by its name, spelled with hyphens or underscores.
 pub(crate) fn find(name: &str) -> Result<&'static Limit, String> {
     let name = name.replace('-', "_");
     if ["key_bytes", "name_bytes"].contains(&&*name) {
@@ -79,7 +79,7 @@ pub(crate) fn options() -> Options {
     Options { limits, timers, ..Options::default() }
 }
 
-/// The longest value or record that this process sends.
+/// The maximum size, in bytes, of a value or record that this process sends.
 pub(crate) fn value_bytes() -> usize {
     INSTALLED.get().map_or(Limits::default().value_bytes, |(limits, _)| limits.value_bytes)
 }

@@ -59,7 +59,7 @@ pub(crate) struct Common {
 }
 
 impl Common {
-    /// The timeout of a call.
+    /// The value of `--timeout`, or `default`.
     pub(crate) fn timeout_or(&self, default: Duration) -> Duration {
         self.timeout.unwrap_or(default)
     }
@@ -91,12 +91,13 @@ impl Times {
     }
 }
 
-/// The file positions of the settings that the command line does not override.
+/// The `FILE:LINE` position of each setting that was taken from the configuration file, by flag id.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Origins(pub(crate) Vec<(String, String)>);
 
 impl Origins {
-    /// Adds the option's position in the file to an error about it.
+    /// Prefixes an error about `field` with that setting's position in the file, if it came from
+    /// the file.
     pub(crate) fn place(&self, field: &str, stop: Stop) -> Stop {
         let field = field.strip_prefix("detector.").unwrap_or(field);
         let origin = self.0.iter().find(|(id, _)| id == field).map(|(_, origin)| origin);

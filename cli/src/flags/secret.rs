@@ -11,10 +11,12 @@ use libring::Secret;
 use crate::exit::{Code, Stop};
 use crate::flags::Common;
 
-/// The variable that holds the secret itself. No flag does: other users can read a command line.
+/// The environment variable that holds the secret itself. There is no such flag, because other
+/// users can read a command line.
 pub(crate) const VARIABLE: &str = "RING_SECRET";
 
-/// The secret of `--secret-file`. Without that flag and without keys, that of the variable.
+/// Reads the secret from `--secret-file`. If neither that flag nor keys are given, it comes from
+/// `RING_SECRET`, if set.
 pub(crate) fn read(common: &Common) -> Result<Option<Secret>, Stop> {
     let (source, secret) = match (&common.secret_file, env::var_os(VARIABLE)) {
         (Some(path), _) => {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ring_core::shard::semaphore::command::LEASE_MAX;
 use ring_core::shard::ttl::LIFE_MAX;
 
-/// A time above zero for which the library has no upper limit, or checks its own.
+/// Parses a positive duration of at most a century. The library may enforce a lower maximum.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     above_zero(parse_wait(text)?)
 }
@@ -28,7 +28,8 @@ pub(crate) fn parse_ttl(text: &str) -> Result<Duration, String> {
     above_zero(at_most(parse(text)?, Duration::from_nanos(LIFE_MAX))?)
 }
 
-/// The age of a record. The unit is required: `--age 7` must not remove a week of records.
+/// Parses the age of a record. The unit is required: `--age 7`, meant as days but read as seconds,
+/// would remove a week of records.
 pub(crate) fn parse_age(text: &str) -> Result<Duration, String> {
     if text.trim().parse::<u64>().is_ok() {
         return Err(String::from("needs a unit, as in 0s, 90m, 12h or 7d"));
@@ -50,7 +51,7 @@ pub(crate) fn parse_seconds_above_zero(text: &str) -> Result<u64, String> {
     parse_duration(text).and_then(|_| parse_seconds(text))
 }
 
-/// A number of seconds, or the sum of whole numbers with units, such as `1h30m`.
+/// Parses a bare number of seconds, or a sequence of whole numbers with units, such as `1h30m`.
 fn parse(text: &str) -> Result<Duration, String> {
     let mut rest = text.trim();
     if let Ok(seconds) = rest.parse() {
@@ -87,11 +88,11 @@ fn at_most(time: Duration, max: Duration) -> Result<Duration, String> {
     if time <= max { Ok(time) } else { Err(format!("must be at most {}d", max.as_secs() / DAY)) }
 }
 
-/// Each unit with its milliseconds.
+/// Each unit with its length in milliseconds.
 const UNITS: [(&str, u64); 5] =
     [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", DAY * 1_000)];
 const DAY: u64 = 86_400;
-/// A century. The sum of a clock reading and this time cannot overflow.
+/// The longest duration, a century. Adding it to a clock reading cannot overflow.
 const TIME_MAX: Duration = Duration::from_secs(36_500 * DAY);
 
 #[cfg(test)]

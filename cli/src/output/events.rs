@@ -50,8 +50,8 @@ impl Leaders {
         let before = self.known.get(&group).copied();
         let newer = match before {
             None => true,
-            // Within a term, only learning the leader counts. That one replica lost it means
-            // little.
+            // Within a term, the only change of interest is that the leader becomes known. One
+            // replica losing contact with the leader is not reported.
             Some((known, node_name)) => {
                 term > known || (term == known && node_name.is_none() && leader.is_some())
             }
@@ -102,7 +102,8 @@ impl Leaders {
 #[derive(Debug, Default)]
 pub(crate) struct Repeats {
     refusals: BTreeMap<String, Instant>,
-    /// By the reporting member and its peer. No peer stands for the majority.
+    /// Recent state changes, keyed by the reporting member and its peer. A peer of `None` stands
+    /// for the member's contact with a majority.
     flaps: BTreeMap<(String, Option<MemberId>), Flaps>,
 }
 
@@ -142,7 +143,8 @@ impl Repeats {
         names: &Names,
     ) -> Option<Line> {
         let (level, kind) = classify(event);
-        // The library logs a refusal by a peer only on a connection that it has dialled.
+        // The library logs a peer's refusal only if this node dialled the connection, so such a
+        // line may be missing from the log output.
         let is_logged = !matches!(event, Event::PeerRefused { by_us: false, .. });
         let line = Line { level, kind, is_logged, text: describe(node_name, event, names)? };
         let peer = if let Event::PeerConnected { member, .. }
@@ -214,8 +216,8 @@ fn classify(event: &Event) -> (Level, &'static str) {
     }
 }
 
-/// Describes an event from the view of the member `who`. Returns `None` for events that [`Leaders`]
-/// reports, and for routine client connections.
+/// Describes an event from the view of the member `node_name`. Returns `None` for events that
+/// [`Leaders`] reports, and for routine ones such as client connections.
 pub(crate) fn describe(node_name: &str, event: &Event, names: &Names) -> Option<String> {
     let peer = |member: &Option<MemberId>| match member {
         Some(member) => names.name(*member),
@@ -347,10 +349,11 @@ fn discovery(node_name: &str, found: &[String], expect: u16) -> String {
 const QUIET: Duration = Duration::from_secs(60);
 /// The maximum number of distinct refusals reported in that interval.
 const REPEATS_MAX: usize = 64;
-/// Changes of one connection, or of the majority, that are printed in that time.
+/// The maximum number of changes of one connection, or of the majority, that are printed per
+/// `QUIET` interval.
 const FLAPS_MAX: usize = 6;
 
-/// The kind of the lines of [`Leaders`].
+/// The event kind of the lines that [`Leaders`] produces.
 pub(crate) const LEADER_CHANGED: &str = "leader_changed";
 
 /// How long leader changes are collected before they are printed.

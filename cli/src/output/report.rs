@@ -42,18 +42,20 @@ impl Report {
         IS_JSON.store(json, Ordering::Relaxed);
         let text = tracing_subscriber::fmt::layer().with_ansi(io::stderr().is_terminal());
         let format = if json { JsonLines.boxed() } else { text.with_writer(io::stderr).boxed() };
-        // `Report::event` logs this one, after the rate limit for a member whose links flap.
+        // Filter out the library's "majority lost" line. `Report::event` logs that event instead,
+        // with a rate limit for a member whose connections flap.
         let others = filter_fn(|event| event.name() != "majority lost");
         tracing_subscriber::registry().with(format).with(filter).with(others).init();
         Ok(Self { is_closed: false })
     }
 
-    /// Prints a step of the command itself.
+    /// Prints a progress message of the command itself, such as "starting".
     pub(crate) fn line(&mut self, kind: &'static str, text: impl Into<String>) {
         self.print(&Line { level: Level::INFO, kind, is_logged: false, text: text.into() });
     }
 
-    /// Prints an event of a member, unless the log output has it as a warning or an error.
+    /// Prints a member's event on stdout, unless it already appears in the log output as a warning
+    /// or an error.
     pub(crate) fn event(&mut self, line: &Line) {
         let is_enabled = match line.level {
             Level::ERROR => tracing::event_enabled!(target: EVENTS, Level::ERROR),

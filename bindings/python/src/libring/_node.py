@@ -161,7 +161,7 @@ class Node(Topics):
             for known in core.consumers.valuerefs():
                 if (consumer := known()) is not None:
                     consumer.abandon()
-            core.lose_leases()  # others may have them from now on
+            core.lose_leases()  # other nodes may acquire these leases from now on
             tag, queue, pending = core.begin()
             if lib.py_node_close(core.node, queue, tag, nanos) == 0:
                 await pending
@@ -565,7 +565,7 @@ class TrackState:
     async def next_successor(self) -> int | None:
         while not self.successors:
             if self.end is not None:
-                await self.new_owner()  # raises what went wrong
+                await self.new_owner()  # raises the error that ended the track, if any
                 return None
             await self._more()
         return self.successors.pop(0)

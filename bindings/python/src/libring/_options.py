@@ -320,4 +320,4 @@ LEVELS: Final = {
     lib.RING_LOG_DEBUG: logging.DEBUG,
     lib.RING_LOG_TRACE: 5,
 }
-LINES: Final = 256  # at one turn of the loop
+LINES: Final = 256  # the most log lines to forward in one iteration of the event loop

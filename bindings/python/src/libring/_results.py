@@ -30,7 +30,7 @@ async def resolve(result: object) -> object:
             result = await asyncio.wrap_future(result)
         elif inspect.isawaitable(result):
             awaited, result = result, await result
-            if result is awaited:  # a connection pool, for example
+            if result is awaited:  # an awaitable that returns itself, like a connection pool
                 return result
         elif isinstance(result, AsyncIterator) and is_lazy(result):
             return [item async for item in result]

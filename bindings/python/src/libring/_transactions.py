@@ -38,7 +38,7 @@ class Transaction:
         self._calls = calls
         self._timeout = timeout
         self._nanos = to_nanos(timeout)
-        self._reads: dict[Place, Value | None] = {}  # what was found first
+        self._reads: dict[Place, Value | None] = {}  # the first value read for each key
         self._scans: list[Step] = []
         self._stated: list[Step] = []  # expectations, releases, appends and acks
         self._ids: list[LogId] = []
@@ -46,7 +46,7 @@ class Transaction:
         self._leases: list[Lease] = []  # kept, since a dropped lease is released
         self._reading = 0
         self._is_over = False
-        self._is_lent = False  # `transact` commits it
+        self._is_lent = False  # whether `transact` owns this transaction and commits it
 
     async def __aenter__(self) -> Transaction:
         self._must_be_open()
@@ -102,7 +102,7 @@ class Transaction:
         if len(items) > RANGE_KEYS_MAX:
             text = f'scan of "{partition}": a transaction scans at most {RANGE_KEYS_MAX} keys'
             raise error_of(lib.RING_INVALID, text)
-        if len(items) == wanted:  # it has seen nothing beyond its last key
+        if len(items) == wanted:  # the limit was hit, so the range read ends at the last key
             first, stop = (items[-1].key, stop) if reverse else (first, items[-1].key + b"\0")
         newest = max((item.revision for item in items), default=0)
         self._scans.append(Step(lib.RING_STEP_EXPECT_RANGE, name, first, stop, newest, len(items)))
@@ -190,7 +190,7 @@ class Transaction:
     async def _commit(self) -> Conflict | None:
         self._must_be_open()
         self._is_over = True
-        if self._reading:  # the changes that follow such a read would be missing
+        if self._reading:  # writes that depend on the pending read would be lost
             text = "a read was not awaited before the commit; nothing changed"
             raise error_of(lib.RING_MISUSE, text)
         changes = [

@@ -77,7 +77,7 @@ fn sync_stdout() -> Result<(), Stop> {
     sync().map_err(|e| Stop::io("backup: cannot sync stdout, so the backup may be incomplete", &e))
 }
 
-/// `ring fsck FILE`.
+/// Checks a backup, for `ring fsck FILE`.
 pub(crate) async fn check(common: &Common, file: &Path) -> Result<(), Stop> {
     let source = source(file)?;
     let summary = watched(file.display(), |control| backup::check(source, control)).await?;
@@ -217,5 +217,5 @@ fn stop(what: &str, error: &BackupError) -> Stop {
     Stop::new(code, format!("{what}: {error}"))
 }
 
-/// The time limit for the cleanup of a cancelled call, whose pipe may block.
+/// The time limit for the cleanup of a cancelled call. The call may be blocked on a pipe.
 const CLEAN_UP: Duration = Duration::from_secs(3);

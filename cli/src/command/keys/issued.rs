@@ -8,7 +8,7 @@ use x509_parser::pem::Pem;
 use super::{CERTIFICATE_FILE, bad, place, read_if_there, replace, usage};
 use crate::exit::Stop;
 
-/// All certificates in PEM, the oldest first.
+/// The contents of `issued.pem`: all issued certificates, oldest first.
 pub(super) struct Issued {
     dir: PathBuf,
     text: String,
@@ -32,7 +32,7 @@ impl Issued {
         replace(&self.dir.join(ISSUED_FILE), &self.text)
     }
 
-    /// The newest certificate of a name, and those that it has replaced.
+    /// Returns the newest certificate of a member or client, and the earlier ones that it replaced.
     pub(super) fn of(
         &mut self,
         role: Role,
@@ -43,13 +43,14 @@ impl Issued {
             let (role, dir) = (role.as_str(), self.dir.display());
             usage(&format!("--{role} {name:?}: {dir} has no certificate of it: correct the name"))
         })?;
-        // It may be both in the record and in the name's key directory.
+        // The newest certificate may be listed twice: from `issued.pem` and from the node's key
+        // directory.
         all.retain(|it| it.pem.contents != newest.pem.contents);
         Ok((newest, all))
     }
 
-    /// The certificates of a name, newest last. The one in the name's key directory counts as the
-    /// newest, because a renewal may have failed after it was recorded.
+    /// Returns the certificates of a member or client, newest last. The one in its key directory
+    /// counts as the newest, because a renewal may have failed after recording its certificate.
     pub(super) fn all_of(&mut self, role: Role, name: &str) -> Result<Vec<Certificate>, Stop> {
         let mut all = Certificate::parse_all(&self.dir.join(ISSUED_FILE), &self.text)?;
         let path = place(&self.dir, role, name).join(CERTIFICATE_FILE);

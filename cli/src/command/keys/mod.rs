@@ -312,12 +312,12 @@ struct Authority {
     issued: Issued,
     /// The revocation list.
     revoked: Option<String>,
-    /// Excludes concurrent commands, which could undo each other's revocations.
+    /// A file lock that excludes concurrent commands, which could undo each other's revocations.
     _lock: File,
 }
 
 impl Authority {
-    /// As `read`, and checks `--cluster`.
+    /// Like `read`, but also checks that `--cluster`, if given, names the CA's cluster.
     fn named(common: &Common, dir: &Path) -> Result<Self, Stop> {
         let authority = Self::read(dir)?;
         if let Some(named) = &common.cluster
@@ -336,7 +336,7 @@ impl Authority {
     fn read(dir: &Path) -> Result<Self, Stop> {
         let key_path = dir.join(CA_KEY_FILE);
         let key = KeyPair::from_pem(&read(&key_path)?)
-            // The parser's error could quote the private key.
+            // Discard the parser's error, which could quote the private key.
             .map_err(|_| bad(&key_path, "holds no private key in PEM"))?;
         let lock = File::open(&key_path).and_then(|file| file.lock().map(|()| file));
         let lock = lock.map_err(|e| bad(&key_path, &format!("cannot lock it: {e}")))?;
@@ -364,7 +364,8 @@ impl Authority {
             }
         }
         for (role, name) in all {
-            // A name whose directory was moved away keeps its permission.
+            // A name that already has a certificate keeps its permission, even though its key
+            // directory is gone.
             let earlier = self.issued.all_of(role, name)?.pop().map(|newest| newest.right);
             let right = names.right.or(earlier).unwrap_or(Right::Admin);
             self.issue(dir, role, name, right, names.days)?;
@@ -389,7 +390,7 @@ impl Authority {
         params.subject_alt_names = vec![SanType::URI(uri)];
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = match role {
-            // Members dial each other.
+            // Members both dial and accept connections.
             Role::Member => {
                 vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth]
             }

@@ -99,8 +99,8 @@ fn choose(authority: &mut Authority, args: &Revoke) -> Result<Vec<Certificate>, 
     Ok(chosen)
 }
 
-/// Reads all revocations so far. Valid copies of the list count too, because the list may have been
-/// lost or restored from an older version.
+/// Reads all revocations so far. The valid copies in the nodes' key directories are merged in,
+/// because the CA's list may have been lost or restored from an older version.
 ///
 /// Also returns the other PEM blocks of the CA's file, such as the lists of other CAs. They stay in
 /// the file: without them, a node that starts would accept the certificates that they revoke.

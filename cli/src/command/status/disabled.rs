@@ -11,13 +11,14 @@ use crate::output;
 /// The disabled procs of the shards that answered.
 #[derive(Debug)]
 pub(crate) struct Disabled {
-    /// The largest lag first.
+    /// The disabled procs, largest lag first.
     procs: Vec<ProcInfo>,
     unanswered: Vec<GroupId>,
 }
 
 impl Disabled {
-    /// None if the cluster refuses the query, as members without topics do.
+    /// Queries the disabled procs. Returns `None` if the cluster refuses the query, as releases
+    /// without topics do.
     pub(crate) async fn of(node: Node, within: Duration) -> Option<Self> {
         let (mut procs, unanswered) = node.procs_within(within).await.ok()?;
         procs.retain(|info| info.is_disabled);
@@ -25,7 +26,7 @@ impl Disabled {
         Some(Self { procs, unanswered })
     }
 
-    /// One line for each of the first procs, and one for the rest.
+    /// One line for each of the first `NAMED_MAX` procs, and one line that counts the rest.
     pub(crate) fn problems(&self) -> Vec<String> {
         let line = |info: &ProcInfo| {
             let [topic, name] = [&info.topic, &info.name].map(|it| String::from_utf8_lossy(it));

@@ -26,13 +26,14 @@ pub(crate) struct Report {
     /// The replication factor.
     pub(crate) replication: usize,
     pub(crate) shards: Vec<Shard>,
-    /// For each member, the shards in which it has still not applied the entries that were
-    /// committed at the first check.
+    /// For each lagging member, the shards in which it does not keep up, as the function `behind`
+    /// determines them.
     pub(crate) behind: BTreeMap<MemberId, Vec<GroupId>>,
     /// Semaphores, locks and elections that have waiters. `None` if the query got no answer in
     /// time, as without a majority or among members of an older release.
     pub(crate) contended: Option<Vec<SemaphoreInfo>>,
-    /// Open transactions of the shards that answer. None among members of an older release.
+    /// The open transactions of the shards that respond. `None` if the members run a release
+    /// without transactions.
     pub(crate) transactions: Option<Vec<OpenTransactions>>,
     pub(crate) disabled: Option<Disabled>,
     /// Bytes on disk of the members that report them.
@@ -46,7 +47,7 @@ pub(crate) struct Shard {
     pub(crate) group: GroupId,
     pub(crate) leader: Option<MemberId>,
     pub(crate) term: Term,
-    /// The highest commit index that a replica knows.
+    /// The leader's commit index or, without a leader, the highest one of any replica.
     pub(crate) commit: u64,
     /// Every replica that was reached, with the lag of its applied index behind `commit`.
     pub(crate) lag: BTreeMap<MemberId, u64>,
@@ -104,7 +105,8 @@ impl Report {
         let apart = members.iter().filter_map(|(_, status)| status.as_ref().ok());
         let apart = apart.filter(|said| said.groups.iter().any(is_apart)).map(|said| said.member);
         let behind = behind(node, &shards, apart, directory.as_deref()).await;
-        // This query ran concurrently. The rest of the report is complete, so wait only briefly.
+        // This optional query has been running in the background. The rest of the report is
+        // complete, so wait only briefly.
         let contended = tokio::time::timeout(EXTRA, contended).await;
         let contended = contended.ok().and_then(|asked| asked.ok()?.ok());
         let transactions = transactions.await.ok().and_then(Result::ok);
@@ -125,7 +127,8 @@ impl Report {
 
     /// Fails if a shard has no leader or no majority, or if no member responded.
     pub(crate) fn verdict(&self) -> Result<(), Stop> {
-        // A leader without a majority is about to step down.
+        // A shard without a majority counts as leaderless, because its leader is about to step
+        // down.
         let leaderless: Vec<GroupId> = self.broken().into_iter().collect();
         if self.shards.is_empty() {
             return Err(Stop::new(Code::No, "no member could be asked"));
@@ -359,7 +362,8 @@ fn stuck(table: &Table, here: &BTreeSet<MemberId>) -> Vec<GroupId> {
     stuck.map(|group| group.group).collect()
 }
 
-/// Groups that a member's leave needs and that lack a majority: its own, and the directory.
+/// The groups that block a member's leave because they lack a majority. A leave needs the registry
+/// and every group with a replica on that member.
 pub(crate) fn holding_up(
     table: &Table,
     here: &BTreeSet<MemberId>,
@@ -371,7 +375,8 @@ pub(crate) fn holding_up(
     needed.filter(|group| cannot_move(group, here)).map(|group| group.group).collect()
 }
 
-/// Whether a group lacks a majority of its voters, or of those and the replicas that they replace.
+/// Whether `here` lacks a majority of the group's voters, or a majority of its voters and retiring
+/// replicas taken together.
 pub(crate) fn cannot_move(group: &Assignment, here: &BTreeSet<MemberId>) -> bool {
     let present = |of: &[Replica]| of.iter().filter(|held| here.contains(&held.member)).count();
     let Assignment { voters, retiring, .. } = group;
@@ -410,10 +415,12 @@ pub(crate) async fn ask(
     answers
 }
 
-/// Finds the members that, shortly after the first check, still have not applied the entries
-/// committed then, or still know no leader although there is one. Lag alone means nothing: under
-/// load there always is some. Replicas that are moving have yet to catch up. `apart` lists the
-/// members that knew no leader at the first check.
+/// Finds the members that do not keep up, and the shards in which they lag.
+///
+/// Under load there always is some lag, so lagging members are queried again after `SECOND_LOOK`. A
+/// replica is behind if it then has still not applied the entries that were committed at the first
+/// query, or still knows no leader. Shards that are moving or have no leader are skipped. `apart`
+/// lists the members with a replica that knew no leader at the first query.
 async fn behind(
     node: &Node,
     shards: &[Shard],
@@ -620,7 +627,8 @@ pub(crate) mod tests {
         }
     }
 
-    /// The shard's leader has not stepped down yet, or none of its replicas is reachable.
+    /// The verdict fails both while the shard still reports a leader and when no replica reports
+    /// the shard at all.
     #[test]
     fn a_shard_without_a_majority_fails_the_verdict() {
         let mut report = report(&[1, 2], Standing::Active);
@@ -699,7 +707,7 @@ pub(crate) mod tests {
         assert!(grows.summary().ends_with("than the 3 asked for: more are being made"));
     }
 
-    /// The majority is lost after the registry has accepted the leave.
+    /// A shard that loses its majority after the registry has accepted a leave blocks that leave.
     #[test]
     fn shards_on_the_move_hold_up_a_leave() {
         let mut table = Arc::unwrap_or_clone(report(&[], Standing::Leaving).directory.unwrap());

@@ -66,7 +66,7 @@ pub(crate) async fn run(common: &Common, args: &Status) -> Result<(), Stop> {
 }
 
 impl Report {
-    /// The share of all keys that a member owns, in percent, and how many shards it is to hold.
+    /// The share of the hash ring's slots that a member owns, in percent.
     fn share(&self, member: MemberId) -> f64 {
         f64::from(self.ring.load(member)) * 100.0 / f64::from(SLOTS)
     }

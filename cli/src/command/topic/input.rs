@@ -9,8 +9,8 @@ use tokio::sync::mpsc;
 use crate::exit::{self, Code, Stop, say};
 use crate::flags::limits::value_bytes;
 
-/// Yields the bodies of successive commits. Lines that arrive together share a commit, and no line
-/// waits for the next.
+/// Reads stdin on a thread, and yields the record bodies for one commit at a time. Lines that
+/// arrive together share a commit, and a complete line never waits for more input.
 pub(super) fn read_stdin(whole: bool) -> mpsc::Receiver<Result<Vec<Bytes>, Stop>> {
     let (commits, taken) = mpsc::channel(1);
     if io::stdin().is_terminal() {
@@ -37,8 +37,8 @@ fn read_whole(input: impl Read) -> Result<Bytes, Stop> {
 
 /// Each non-empty line is a record, without its line ending and any UTF-8 byte order mark.
 ///
-/// Lines end with LF or CRLF. They end with CR in an input without LF. `warn` is called at most
-/// once, for the first line that suggests that the input does not consist of such lines.
+/// Lines end with LF or CRLF, or with CR if the input has no LF. `warn` is called at most once, for
+/// the first line that does not look like text.
 fn read_lines(
     input: impl Read,
     give: impl FnMut(Vec<Bytes>),
@@ -73,7 +73,8 @@ fn split(
         let body = line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&line);
         let ([body @ .., b'\r', b'\n'] | [body @ .., b'\n'] | body) = body;
         let body = body.strip_suffix(&[end]).unwrap_or(body);
-        // After the first commit, one corrupt line must not end a running pipeline.
+        // Refuse binary input only before the first commit. After that, one corrupt line must not
+        // end a running pipeline.
         if !has_committed && body.contains(&0) && str::from_utf8(body).is_err() {
             let text =
                 format!("stdin is binary (line {number}): use --whole to commit it as one record");
@@ -100,14 +101,14 @@ fn split(
     Ok(())
 }
 
-/// The next line with its end. Empty at the end of the input.
+/// Reads the next line, including its line ending. The result is empty at the end of the input.
 fn read_line(input: &mut impl BufRead, end: u8) -> Result<Vec<u8>, Stop> {
     let mut line = Vec::new();
     input.take(read_max()).read_until(end, &mut line).map_err(|e| Stop::io("stdin", &e))?;
     Ok(line)
 }
 
-/// Describes content that a line of text would not have.
+/// Returns the reason why a line does not look like text, if there is one.
 fn oddity(body: &[u8]) -> Option<&'static str> {
     if body.contains(&0) {
         Some("has a NUL byte")
@@ -137,7 +138,8 @@ fn read_max() -> u64 {
     u64::try_from(value_bytes()).map_or(u64::MAX, |most| most + 6)
 }
 
-/// Small enough that its lines cannot exceed the limit of records per commit.
+/// The size of the input buffer. It is small enough that the lines of one buffer cannot exceed the
+/// limit of records per commit.
 const BUFFER_BYTES: usize = 120 << 10;
 
 #[cfg(test)]
@@ -152,7 +154,7 @@ mod tests {
         assert_eq!(commits, [vec!["a", "b"], vec!["begun"], vec!["last"]]);
     }
 
-    /// The bodies, and the warning or the error.
+    /// Reads `input`, and returns the record bodies and the warning or error message.
     fn read(input: impl Read) -> (Vec<Bytes>, String) {
         let (mut bodies, mut said) = (Vec::new(), String::new());
         let result = read_lines(input, |more| bodies.extend(more), |warning| said = warning);

@@ -99,7 +99,8 @@ fn item(partition: &str, key: &[u8], value: Option<&[u8]>) -> Value {
     Value::from(object)
 }
 
-/// The script: a file, or each `-e`. A quote does not continue from one `-e` to the next.
+/// Reads the script: one text from a file or stdin, or one for each `-e`. A quote does not continue
+/// from one `-e` to the next.
 fn read(args: &Txn) -> Result<Vec<String>, Stop> {
     if !args.line.is_empty() {
         return Ok(args.line.clone());
@@ -139,7 +140,7 @@ fn parse(texts: &[String]) -> Result<Vec<Line>, Stop> {
     Ok(lines)
 }
 
-/// None for an empty line.
+/// Parses the words of one statement. Returns `None` for an empty line.
 fn parse_line(words: &[String]) -> Result<Option<Line>, String> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let bytes = |word: &str| Bytes::copy_from_slice(word.as_bytes());

@@ -1,19 +1,19 @@
 //! Splits a script of `ring txn` into statements and words, with the quoting of a POSIX shell.
 //!
-//! Nothing is expanded. Text that a shell would change against the likely intent of its author
-//! gets a warning or an error.
+//! Nothing is expanded. Where shell quoting would probably change the text against its author's
+//! intent, the script gets a warning or an error.
 
 use std::str::Chars;
 
 use crate::text::{INVISIBLE, quote};
 
-/// The words up to a line end outside of quotes.
+/// One statement: the words up to the next unquoted line ending.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Statement {
-    /// The line on which it begins.
+    /// The line on which the statement begins.
     pub(crate) line: usize,
     pub(crate) words: Vec<String>,
-    /// The first thing in it that is probably not read as intended.
+    /// A warning about the first construct that is probably not parsed as its author intended.
     pub(crate) warning: Option<&'static str>,
 }
 
@@ -34,7 +34,7 @@ pub(crate) fn split(text: &str, line: usize) -> Result<Vec<Statement>, Mistake> 
 struct Reader<'a> {
     rest: Chars<'a>,
     line: usize,
-    /// The last line end outside of quotes.
+    /// The most recent unquoted line ending, which is taken as the script's convention.
     line_end: &'static str,
     warning: Option<&'static str>,
 }
@@ -50,13 +50,14 @@ impl Reader<'_> {
                 _ => words.extend(self.word()?),
             }
         }
-        // A value is the same whichever line ends the editor has saved the script with.
+        // Normalize the script's line endings to LF, so that a multi-line value does not depend on
+        // the editor.
         let words: Vec<_> = words.iter().map(|word| word.replace(self.line_end, "\n")).collect();
         self.warn_if(words.iter().any(|word| word.contains('\r')), CARRIAGE_RETURN);
         Ok(Statement { line, words, warning: self.warning.take() })
     }
 
-    /// Reads a word. Returns none for a continuation line between words.
+    /// Reads a word. Returns `None` for a backslash and line ending between two words.
     fn word(&mut self) -> Result<Option<String>, Mistake> {
         let mut word = String::new();
         let mut is_quoted = false;
@@ -95,7 +96,8 @@ impl Reader<'_> {
         Ok(Some(word))
     }
 
-    /// Reads up to the closing quote. `before` is the bare character before the opening one.
+    /// Reads up to the closing quote. `before` is the unquoted character directly before the
+    /// opening quote, if any.
     fn quoted(
         &mut self,
         end: char,

@@ -15,7 +15,8 @@ from libring._native.core import Core
 def watch(node: object, core: Core, name: str) -> None:
     """Stops `core` when `node` is collected or the process exits, unless `unwatch` comes first."""
     unclosed[core] = name, os.getpid()
-    # The exit hook of `weakref` is registered at its first use, so it may precede the program's.
+    # Do not finalize at exit: the exit hook of `weakref` is registered at its first use, so it
+    # could stop the node before the program's own exit hooks have run.
     weakref.finalize(node, stop, core).atexit = False
 
 
@@ -25,7 +26,8 @@ def unwatch(core: Core) -> None:
 
 def stop(core: Core) -> None:
     name, pid = unclosed.pop(core, ("", 0))
-    # A child of fork() collects the data of its parent's threads before any fork hook has run.
+    # Compare process ids, because a child of fork() garbage-collects the objects of its parent's
+    # threads before any fork hook has run.
     if pid == os.getpid():
         core.stop()
         warnings.warn(f"the node {name!r} was not closed", ResourceWarning, stacklevel=3)

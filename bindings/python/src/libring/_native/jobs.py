@@ -63,7 +63,7 @@ class Job(Generic[T]):
         except (Exception, CancelledError):
             await in_thread(get_running_loop(), inbox.close, lambda _: None)
             raise
-        except BaseException:  # no loop may be left to wait on
+        except BaseException:  # close synchronously, since the event loop may be gone
             inbox.close()
             raise
         inbox.close()

@@ -114,7 +114,7 @@ class End:
         if self.reads or self.writes:
             self.reads = self.writes = False
             self.core.streams.pop(self.id, None)
-            for ways in (lib.RING_UP, lib.RING_DOWN):  # it may have one of them
+            for ways in (lib.RING_UP, lib.RING_DOWN):  # separately, since the stream may lack one
                 lib.py_stream_reset(self.core.node, self.id, ways)
             self.broken = self.broken or "this end cancelled the stream"
             wake(self.reader)

@@ -28,7 +28,7 @@ def describe(op: Op) -> str:
     return f'{call.replace("|", " ")} "{repr(subject)[1:-1]}"'
 
 
-# What follows the bar is left out when the call has no subject.
+# The name of each call for error messages. The text after "|" is omitted if there is no subject.
 CALLS: Final = {
     lib.RING_OP_GET: "get|in",
     lib.RING_OP_PUT: "put|in",

@@ -171,7 +171,7 @@ class Op:
     def changes(self, changes: Iterable[tuple[Data, Data | None]]) -> None:
         """The changes of a batch: keys with their values; None removes a key."""
         listed: list[Any] = list(changes)
-        if any(type(change) in (str, dict) for change in listed):  # these unpack, too
+        if any(type(change) in (str, dict) for change in listed):  # they could unpack as a pair
             raise TypeError("changes: a dict, or pairs of a key and a value are wanted")
         array = ffi.new("ring_change_t[]", len(listed))
         for change, (key, value) in zip(array, listed, strict=True):

@@ -110,7 +110,7 @@ class Handlers:
             if gone is None:
                 return
             gone.on_gone()
-            if told.a:  # it timed out, so no response is needed
+            if told.a:  # the request timed out, so no response is needed
                 del core.requests[told.id]
                 gone.give_up()
                 if gone.task is not None:
@@ -181,7 +181,7 @@ def fits(pattern: Any, value: Any) -> bool:
         return all(name in value and fits(own, value[name]) for name, own in pattern.items())
     if isinstance(pattern, re.Pattern):
         return isinstance(value, str) and pattern.search(value) is not None
-    # In JSON true is not 1.
+    # Python treats True as equal to 1, but JSON does not.
     return isinstance(pattern, bool) == isinstance(value, bool) and bool(pattern == value)
 
 

@@ -176,7 +176,7 @@ class Request(Message):
         opened = {name: to_ways(ways) for name, ways in (streams or {}).items()}
         chunks: AsyncIterable[Data] | None = None
         if isinstance(body, AsyncIterable) and self.one_way:
-            async for _ in body:  # no stream would drive it, and it may be the handler itself
+            async for _ in body:  # run the generator, which may be the handler's own code
                 pass
             body = None
         elif isinstance(body, AsyncIterable):

@@ -78,7 +78,7 @@ class LeaseState:
         """Treats the lease as lost, since a transaction may have released it. Thread-safe."""
         self.give_back()
         if self.core.loop is not None:
-            with suppress(RuntimeError):  # the loop is closed, and nothing runs under it
+            with suppress(RuntimeError):  # the loop is closed, so no task uses the lease
                 self.core.loop.call_soon_threadsafe(self.lose)
 
 
@@ -92,7 +92,7 @@ class Lease:
     """
 
     def __init__(self, node: Node, calls: Calls, state: LeaseState) -> None:
-        self._node = node  # kept open
+        self._node = node  # this reference keeps the node open
         self._calls = calls
         self._state = state
         self._cancelling = 0
@@ -154,7 +154,7 @@ class Lease:
         if is_lost or error is not None:
             self._state.give_back()  # an interrupted caller must not wait
         elif not self._state.is_over:
-            with suppress(RingError):  # what the block did counts, and the lease ends by itself
+            with suppress(RingError):  # the block succeeded; an unreleased lease just expires
                 is_lost = not await self.release()
         if is_lost and error is None:
             text = f'the lease of "{self.name}" was lost before the block had ended'

@@ -47,7 +47,7 @@ def to_fields(topic: bytes, name: bytes, options: ProcOptions | None) -> ProcFie
         to_position(options.get("offset"), "offset"),
         b"" if dead_letter is None else to_text(dead_letter, "dead_letter"),
         lib.RING_PROC_CONTINUE if then == "continue" else 0,
-        # 0: not given, so a claim leaves the option as the proc has it.
+        # 0 means not given: a claim then leaves the proc's option unchanged.
         tries if "max_reclaims" in options else 0,
         timeout if "reclaim_timeout" in options else 0,
     )

@@ -115,7 +115,7 @@ class Processor:
         assert loop is not None
         while not self._stop.is_set():
             try:
-                await runner.start()  # before the claim, so that it uses up none of its time
+                await runner.start()  # before claiming, so that startup costs no claim time
                 flags = lib.RING_SKIP_DISABLED
                 if claim := await self._link.claim(procs, flags, self._count, LONG_WAIT, None):
                     self._loops[loop] = claim
@@ -151,7 +151,7 @@ class Processor:
         patience = None
         if (left := claim.left) is not None:
             # Release the claim before it times out, so that an outage of the output's shard does
-            # not count as a failure of the records. Of the ack and the release, the first wins.
+            # not count as a failure of the records. If both are sent, the first one wins.
             patience = asyncio.get_running_loop().call_later(left * 0.75, self._give_back, claim)
         try:
             await self._insist(lambda: claim.ack_commit(logs))
@@ -190,7 +190,7 @@ async def run(claim: Claim, runner: Runner) -> list[bytes]:
         await asyncio.wait([task], timeout=claim.left)
     finally:
         if is_late := task.cancel():
-            await asyncio.wait([task], timeout=PAUSE_FIRST)  # for its clean-up
+            await asyncio.wait([task], timeout=PAUSE_FIRST)  # let the handler clean up
     if is_late:
         raise TimeoutError("the handler took longer than reclaim_timeout")
     if task.cancelled():

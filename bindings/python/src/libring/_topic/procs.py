@@ -105,7 +105,7 @@ class Link(NamedTuple):
             if proc._unapplied:
                 await proc._apply(timeout)
         status, reclaims, left, data, _ = await self.obtain(op)
-        if len(procs) == 1:  # if it was missing, the claim has created it with its options
+        if len(procs) == 1:  # the claim has created a missing proc with its options
             procs[0]._unapplied = False
         return None if status else Claim(self, reclaims, left, data)
 
@@ -250,7 +250,7 @@ def to_seconds(ms: int | None) -> float | None:
     return None if ms is None else ms / 1000
 
 
-# A claim's data, as ring_logs() of ring.h reads it.
+# The layout of a claim's data, which ring_logs() in ring.h also reads.
 LENGTH: Final = struct.Struct("=Q")
 LOG_HEAD: Final = struct.Struct("=QQQ")
 # Transient errors, caused by an outage or by load.

@@ -98,5 +98,5 @@ def to_ids(data: bytes) -> list[LogId]:
 
 
 ID: Final = struct.Struct("=QQ")
-# Other languages could not read NaN.
+# NaN is refused, because it is not valid JSON and other languages could not read it.
 ENCODER: Final = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False)

@@ -45,7 +45,7 @@ class Runner:
             else:
                 output = await on_thread(self._handler, batch)
             output = await complete(output)
-        except SystemExit as error:  # unwrapped, it would stop the event loop
+        except SystemExit as error:  # SystemExit itself would stop the event loop
             raise RuntimeError("the handler has called exit()") from error
         return to_bodies(output) if self._has_output else []
 
@@ -77,7 +77,7 @@ class ProcessRunner(Runner):
             return
         self.close()
         ours, theirs = socket.socketpair()
-        # A forked child would inherit locks held by threads that it lacks.
+        # Use spawn: a forked child would inherit locks held by threads that do not exist in it.
         context = multiprocessing.get_context("spawn")
         process = context.Process(target=serve, args=(theirs,), name="libring", daemon=True)
         with ours, theirs:
@@ -91,7 +91,7 @@ class ProcessRunner(Runner):
             raise RuntimeError(f"the handler cannot be loaded in its process:\n{problem}")
 
     async def run(self, batch: Batch) -> list[bytes]:
-        await self.start()  # it may have died while it was idle
+        await self.start()  # the worker process may have died while it was idle
         self._runs += 1
         self._is_running = True
         try:
@@ -164,7 +164,7 @@ def frame(message: object) -> bytes:
 
 def serve(channel: socket.socket) -> None:
     """The child's main function: receives the handler, then batches. Sends failures as text."""
-    os.setsid()  # a mere process group would be stopped when it uses the terminal
+    os.setsid()  # a new session: a background process group is stopped on terminal access
     leave_signals_to_parent()
     running = threading.Event()
     threading.Thread(target=end_with_parent, args=(running,), daemon=True).start()
@@ -201,7 +201,7 @@ def leave_signals_to_parent() -> None:
 
 def end_with_parent(running: threading.Event) -> None:
     if parent := multiprocessing.parent_process():
-        # The pipe that `join` waits on stays open while a fork of the parent lives.
+        # Poll the parent's id: the pipe that `join` waits on stays open in the parent's forks.
         while os.getppid() == parent.pid and parent.is_alive():
             parent.join(1)
         if running.is_set():

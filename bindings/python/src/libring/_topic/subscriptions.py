@@ -58,7 +58,7 @@ class Subscription:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        with suppress(RingError):  # it then ends with its lease
+        with suppress(RingError):  # on failure, the subscription ends when its lease expires
             await self.cancel()
 
     def __aiter__(self) -> Subscription:
@@ -95,7 +95,7 @@ class Subscription:
         if self._proc is None and not self._is_over:
             self._proc = proc
             self._link.node.core.consumers[id(self)] = self
-        else:  # another task has begun or cancelled it meanwhile
+        else:  # another task has started or cancelled the subscription meanwhile
             self._link.tell(proc._new(lib.RING_OP_PROC_DESTROY, None))
 
     def _end(self) -> Proc | None:

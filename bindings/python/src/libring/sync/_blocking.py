@@ -189,7 +189,7 @@ class Workers:
             except Exception as error:
                 future.set_exception(error)
             except BaseException as error:
-                # Passed on unwrapped, it would stop the event loop.
+                # Wrap the exception, which would otherwise stop the event loop.
                 future.set_exception(RuntimeError(f"{type(error).__name__} on a thread of libring"))
 
         self._jobs.put(job)
@@ -216,7 +216,7 @@ class Background:
         self._loop: AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
         self._workers = Workers()
-        self._resumes: dict[int, threading.Event] = {}  # by the thread that forks
+        self._resumes: dict[int, threading.Event] = {}  # keyed by the id of the forking thread
 
     def pause(self) -> None:
         """Stops the loop between two callbacks, for a fork().
@@ -289,5 +289,6 @@ os.register_at_fork(
 )
 
 THREADS: Final = 64
-# Seconds. The loop may be waiting for a lock of the thread that forks, or the reverse.
+# The maximum pause around a fork, in seconds. It prevents a deadlock when the loop and the forking
+# thread wait for each other's locks.
 FORK_PAUSE_MAX: Final = 1

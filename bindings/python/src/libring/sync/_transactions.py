@@ -95,7 +95,7 @@ def transact(
 
     async def run(transaction: libring.Transaction) -> T:
         result = work(lent := Transaction(transaction))
-        if inspect.iscoroutine(result):  # it has not run, and an empty transaction would commit
+        if inspect.iscoroutine(result):  # never awaited, so an empty transaction would commit
             result.close()
             raise TypeError("work: a plain function is wanted, not an `async def`")
         _transactions.check_ended(result, lent)
