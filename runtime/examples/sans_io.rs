@@ -80,7 +80,8 @@ impl MemoryWorld {
 
 impl World for MemoryWorld {
     fn append(&mut self, batch: Batch) {
-        // A durable world writes the batch to the WAL and fsyncs it before it reports this.
+        // A durable implementation writes the batch to the WAL and fsyncs it before it reports
+        // `Stored`.
         self.inputs.push(Input::Stored { upto: batch.seq });
     }
 

@@ -37,8 +37,9 @@
 //!
 //! # Guarantees
 //!
-//! - Calls on a [`Partition`] are linearizable unless documented otherwise. An acknowledged write
-//!   survives power loss on any minority and, after a restart, on all members (with [`Data::Dir`]).
+//! - Calls on a [`Partition`] are linearizable unless documented otherwise. With [`Data::Dir`], an
+//!   acknowledged write survives a power loss on any minority of the members. If all members lose
+//!   power, the write is available again once they restart.
 //! - Every call ends within its deadline. After an error, [`Error::is_outcome_unknown`] reports
 //!   whether the call may have taken effect or certainly did not.
 //! - Memory use is bounded for calls in flight, incoming messages and send queues. At a limit, a

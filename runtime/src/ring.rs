@@ -19,6 +19,9 @@ use crate::sys::coop::on_any_executor;
 /// The hash ring of the members that this node considers alive. Nodes that agree on the live
 /// members agree on ownership; they may disagree while a change propagates. None of these calls
 /// needs a majority.
+///
+/// The members *in line* for a key are its owner, followed by the members that would take it over,
+/// in order.
 impl Node {
     /// Returns an immutable snapshot of the ring, for consistent lookups of many keys.
     #[must_use]

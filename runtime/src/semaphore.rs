@@ -444,8 +444,8 @@ impl Lease {
         !self.left().is_zero()
     }
 
-    /// Resolves when the lease is lost. This precedes any grant to another holder by a tenth of the
-    /// lease duration, at most 1 s.
+    /// Resolves when the lease is lost. The loss is reported ahead of any grant to another holder,
+    /// with a margin of a tenth of the lease duration but at most 1 s.
     pub async fn lost(&self) {
         self.held.lost().await;
     }
@@ -571,7 +571,8 @@ impl Place {
         self.enter(action, done, answered).await
     }
 
-    /// Runs an acquire whose result `done` passes to `answered`. Dropping the future cancels it.
+    /// Runs an acquire call. `done` must send the result to `answered`. Dropping the future cancels
+    /// the call.
     async fn enter<T>(
         &self,
         action: SemaphoreAction,
@@ -614,7 +615,7 @@ impl Drop for Leaver<'_> {
         if let Some(request) = self.request {
             let action = Action::Semaphore(SemaphoreAction::Cancel(request));
             let (deadline, done) = (self.shared.options.deadline, Box::new(|_, _| ()));
-            // It fails only if the node has ended, and the acquire with it.
+            // This fails only if the node has stopped, which also ends the acquire.
             let _: Result<_, Error> = self.shared.calls.begin("", action, deadline, done);
         }
     }

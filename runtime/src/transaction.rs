@@ -82,10 +82,10 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// Returns the error of `work`, unless its reads were stale; nothing has changed then.
-    /// [`Error::Conflict`] if an expectation fails, or if conflicts persist until the node's
-    /// deadline. Also the errors of [`Transaction::commit`]. `work` never runs again after an
-    /// unknown outcome.
+    /// Returns the error of `work`, and nothing has changed then. If the reads of the failed
+    /// attempt were stale, `work` runs again instead. Returns [`Error::Conflict`] if an expectation
+    /// fails, or if conflicts persist until the node's deadline. The errors of
+    /// [`Transaction::commit`] also apply. `work` never runs again after an unknown outcome.
     pub async fn transact<T, E: From<Error>>(
         &self,
         work: impl AsyncFnOnce(&Transaction) -> Result<T, E> + Clone,

@@ -8,7 +8,8 @@ use ring_core::backup::{FileError, TakeError};
 use crate::error::hint::hint;
 use crate::error::{Error, OpenError};
 
-/// Why a backup, restore or recovery failed. Its source is unchanged.
+/// Why a backup, restore or recovery failed. The cluster, backup or directories that the call reads
+/// are unchanged.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum BackupError {

@@ -1,10 +1,12 @@
 //! Throttles a backup while the cluster is being written to.
 //!
-//! Writes are detected from the members' commit indexes. To a shard, a pause looks like a slow
-//! file.
+//! Writes are detected from the members' commit indexes. The throttle only delays the backup's next
+//! read, so a shard cannot distinguish it from a slow output file.
 //!
-//! 1. The pauses total at most [`THROTTLE_FACTOR`] times the work, so a backup always completes.
-//! 2. No pause comes before all shards are pinned, so none delays transactions that are held back.
+//! 1. The total pause time is at most [`THROTTLE_FACTOR`] times the working time, so a backup
+//!    always completes.
+//! 2. The backup does not pause until every shard has pinned its snapshot. Multi-shard transactions
+//!    wait until then, and a pause would delay them.
 //! 3. A pause lasts at most [`REPORT_EVERY`], so snapshots do not expire and cancellation is
 //!    prompt.
 //!
@@ -24,9 +26,9 @@ use super::control::REPORT_EVERY;
 use crate::node::Node;
 use crate::sys::locks::Mutex;
 
-/// The throttle of one backup, starting at its first piece.
+/// The throttle of one backup. It starts when the first piece of data has been read.
 pub(super) struct Pace {
-    /// Filled from the members' status responses.
+    /// The commit indexes from the members' status responses in the current round.
     heard: Arc<Mutex<Commits>>,
     asked_at: Instant,
     /// The interval between status queries to all members.
@@ -76,7 +78,7 @@ impl Pace {
 /// The highest commit index of each group.
 type Commits = BTreeMap<GroupId, u64>;
 
-/// Whether the cluster is busy, and how much pause time is outstanding.
+/// Tracks whether the cluster is busy, and the pause time that is still due.
 #[derive(Default)]
 struct Account {
     commits: Commits,
@@ -90,7 +92,8 @@ impl Account {
         let mut entries: u64 = 0;
         for (group, commit) in heard {
             let known = self.commits.entry(group).or_insert(commit);
-            // Ignore one entry: it may be a step of this backup, or only advance shard time.
+            // Ignore one entry per shard: it may be a step of this backup, or only advance the
+            // shard's clock.
             entries = entries.saturating_add(commit.saturating_sub(*known).saturating_sub(1));
             *known = commit.max(*known);
         }
@@ -102,24 +105,28 @@ impl Account {
     fn pause_after(&mut self, work: Duration, idle: Duration) -> Duration {
         let most = if self.busy_rounds > 0 { OWED_MAX } else { Duration::ZERO };
         self.owed = (self.owed + work * THROTTLE_FACTOR).saturating_sub(idle).min(most);
-        // Reads in flight continue during a pause; many short pauses would not reduce load.
+        // Pause rarely and for long. Reads in flight continue during a pause, so frequent short
+        // pauses would not reduce the load.
         let pause = if self.owed >= REPORT_EVERY { REPORT_EVERY } else { Duration::ZERO };
         self.owed -= pause;
         pause
     }
 }
 
-/// Seconds of pause per second of work. Writes lose `1 / (THROTTLE_FACTOR + 1)` of the throughput
-/// that an unthrottled backup would cost them.
+/// Seconds of pause per second of work. Throttling reduces the backup's cost in write throughput by
+/// a factor of `THROTTLE_FACTOR + 1`.
 const THROTTLE_FACTOR: u32 = 4;
 /// The rate, in entries per second over all shards, at which a cluster counts as busy.
 const BUSY_ENTRIES: u128 = 40;
-/// Several rounds, so that writes briefly stalled by the backup do not look like an idle cluster.
+/// The number of rounds for which the cluster still counts as busy after writes were seen. Writes
+/// that the backup briefly stalls must not make the cluster look idle.
 const BUSY_ROUNDS: u32 = 4;
-/// Caps the outstanding pause time, because a long wait, as for a dead member, is not work.
+/// The maximum outstanding pause time. Without it, a long wait, such as for a dead member, would
+/// count as work and cause long pauses.
 const OWED_MAX: Duration = Duration::from_secs(1);
 const ROUND: Duration = Duration::from_millis(200);
-/// Keeps status queries below 100 per second in a cluster of any size.
+/// The time that each member adds to a round. It keeps status queries below 100 per second in a
+/// cluster of any size.
 const ROUND_PER_MEMBER: Duration = Duration::from_millis(10);
 
 #[cfg(test)]

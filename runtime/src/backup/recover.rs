@@ -43,7 +43,8 @@ pub struct RecoveredShard {
     pub last_ms: Option<u64>,
     /// The data that may be missing.
     pub missing: Missing,
-    /// Transactions whose participants were discarded because the deciding shard has no decision.
+    /// The transactions whose prepared writes in this shard were discarded, because the deciding
+    /// shard has no decision for them.
     pub dropped: Vec<TxnId>,
 }
 
@@ -188,8 +189,8 @@ fn doubted(
     Ok(doubted)
 }
 
-/// The old cluster's initial replication factor, or the largest number of voters of a shard in its
-/// newest registry table if that is higher.
+/// Estimates the old cluster's replication factor. The result is the initial factor or the largest
+/// voter count of a shard in the newest registry table, whichever is higher.
 fn replication(remains: &[Remains<ReadOnlyStore>], old: &Genesis) -> u32 {
     let tables = remains.iter().filter_map(|one| one.log.table.as_deref());
     let newest = tables.max_by_key(|table| table.version);

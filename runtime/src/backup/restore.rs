@@ -131,8 +131,8 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// The cluster name and replication factor are those of the old cluster, unless `member`
-    /// overrides them.
+    /// Opens the new member's data directory. The cluster name and replication factor are those of
+    /// the old cluster, unless `member` overrides them.
     pub(super) fn open(
         member: NewMember,
         cluster: String,
@@ -150,7 +150,8 @@ impl Site {
         Ok(Self { loader: Loader::open(&directory.store())?, new, directory })
     }
 
-    /// Bootstraps the cluster once the loader has all pieces. `tails` are the entries after them.
+    /// Bootstraps the cluster once the loader has all pieces. `tails` holds, for each shard, the
+    /// Raft log entries to apply after the loaded state.
     pub(super) fn found(
         self,
         tails: BTreeMap<GroupId, Vec<Entry>>,
@@ -185,5 +186,6 @@ impl Site {
     }
 }
 
-/// The loader divides a fixed buffer among the shards, so more of them would make tiny tables.
+/// The maximum number of shards that the loader handles. It divides a fixed buffer among the
+/// shards, so more of them would produce tiny tables.
 const LOADED_SHARDS_MAX: u32 = 256;

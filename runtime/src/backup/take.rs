@@ -66,7 +66,8 @@ impl Node {
             if problem.is_none() {
                 let ((bytes, percent), began) = (taker.progress(), Instant::now());
                 let written = taker.bytes().iter().try_for_each(|bytes| output.write(bytes));
-                // A file may share its disk with a member. A stream's reader is assumed not to.
+                // Time spent writing to a stream counts as idle, because the stream's reader is
+                // assumed not to share a disk with a member. A file may share one.
                 if matches!(output, Output::Stream(..)) {
                     idle += began.elapsed();
                 }

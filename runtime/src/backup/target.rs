@@ -128,8 +128,8 @@ impl Drop for Part {
     }
 }
 
-/// Removes the file of a backup that was killed. It is never reused: its owner, its mode and its
-/// other links would become those of the new backup.
+/// Removes the partial file of a backup that was killed. The file is never reused, because the new
+/// backup would inherit its owner, its mode and its hard links.
 fn remove_leftover(path: &Path) -> Result<(), TryLockError> {
     // NFS grants an exclusive lock only on a file that is open for writing.
     let file = match OpenOptions::new().append(true).open(path) {
@@ -168,5 +168,6 @@ fn check_replaceable(path: &Path) -> Result<(), BackupError> {
     }
 }
 
-/// The most bytes that a WAL sync on the same disk may have to wait for.
+/// The number of bytes written between writeback requests. It bounds the data that a WAL sync on
+/// the same disk may have to wait for.
 const CACHED_MAX: usize = 1 << 20;

@@ -1,8 +1,8 @@
 //! The clean shutdown marker, which states that all of a member's acknowledged writes are durable.
 //!
 //! A member that starts without the marker lets the others hold elections first, in case its disk
-//! has lost data (see `ring_core::raft`). The marker names the last WAL segment and its length, so
-//! it does not match a WAL that has since been appended to or lost its tail.
+//! has lost data (see `ring_core::raft`). The marker records the last WAL segment and its length,
+//! so it no longer matches if the WAL has since grown or lost its tail.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -82,8 +82,8 @@ mod tests {
         assert!(!take(dir.path(), &read_to(3)).unwrap());
     }
 
-    /// The tail may be missing from the disk, or read as zeros, which recovery drops as a torn
-    /// write.
+    /// The marker does not match a WAL that has lost its tail. The tail may be missing from the
+    /// disk, or may read as zeros, which recovery drops as a torn write.
     #[test]
     fn a_log_that_lost_its_end_was_not_closed() {
         let (dir, log) = directory();

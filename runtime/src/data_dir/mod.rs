@@ -36,7 +36,8 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    /// Opens or creates a data directory. A directory with foreign contents is never written to.
+    /// Opens or creates a data directory. A directory that holds unrelated files is never written
+    /// to.
     pub(crate) fn open(path: &Path) -> Result<Self, OpenError> {
         create_private(path).map_err(OpenError::directory(path, "create"))?;
         let path = path.canonicalize().map_err(OpenError::directory(path, "find"))?;
@@ -267,7 +268,7 @@ fn locked(dir: &Path, tried: Result<(), TryLockError>) -> Result<(), OpenError> 
 pub(crate) fn check_marker(path: &Path) -> Result<(), OpenError> {
     let mut text = Vec::new();
     let file = File::open(path).map_err(OpenError::directory(path, "read"))?;
-    // The file may be foreign, so bound the read.
+    // Another program may have written the file, so bound the read.
     file.take(256).read_to_end(&mut text).map_err(OpenError::directory(path, "read"))?;
     if text == MARKER_TEXT.as_bytes() {
         return Ok(());

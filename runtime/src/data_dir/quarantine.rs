@@ -1,5 +1,5 @@
-//! The list of quarantined shards: this member holds committed entries that the other replicas have
-//! lost.
+//! The list of quarantined shards. A shard is quarantined if this member holds committed entries
+//! that the shard's other replicas have lost.
 //!
 //! A quarantined replica takes no part in Raft (see `ring_core::raft`). After a restart it must not
 //! accept a snapshot from its group either, because that would replace the only copy. The file has

@@ -47,7 +47,8 @@ fn a_new_volume_is_taken() {
     assert!(matches!(&error, OpenError::Foreign { found, .. } if found == "thesis.doc"), "{error}");
 }
 
-/// A forked child has a copy of the lock file's descriptor.
+/// Dropping the directory releases the lock even if a forked child has a copy of the lock file's
+/// descriptor.
 #[test]
 fn the_lock_is_released_despite_a_copied_descriptor() {
     let dir = tempfile::tempdir().unwrap();

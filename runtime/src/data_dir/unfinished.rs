@@ -48,7 +48,8 @@ impl Unfinished {
             .map_err(OpenError::directory(&self.path, "write to"))
     }
 
-    /// Returns true on an I/O error, so that no data is removed in doubt.
+    /// Whether the directory has its marker. Returns true on an I/O error, so that the data of a
+    /// finished directory is never removed.
     fn is_finished(&self) -> bool {
         self.path.join(MARKER).try_exists().unwrap_or(true)
     }
@@ -79,6 +80,6 @@ impl Drop for Unfinished {
     }
 }
 
-/// This file remains after an error. Otherwise a member started there would bootstrap an empty
-/// cluster.
+/// The file that marks a directory as unfinished. It remains after a failed restore, because a
+/// member started on an empty directory would bootstrap an empty cluster.
 pub(super) const UNFINISHED: &str = "LIBRING.unfinished";

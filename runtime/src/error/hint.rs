@@ -73,7 +73,7 @@ impl fmt::Display for Unresolved {
 
 impl std::error::Error for Unresolved {}
 
-/// Names the owner and mode of a file that this process may not use.
+/// Describes the owner and mode of a file that this process may not access.
 fn whose(path: &Path) -> String {
     let known = path.ancestors().find_map(|place| Some((place, fs::metadata(place).ok()?)));
     let Some((place, found)) = known else {
@@ -113,7 +113,7 @@ fn file_system(path: &Path) -> Option<String> {
         let place = mount.split(' ').nth(4)?.replace("\\040", " ").replace("\\134", "\\");
         Some((PathBuf::from(place), kind.split(' ').next()?))
     });
-    // The later of two mounts at one place hides the other.
+    // If two file systems are mounted at the same path, the later one hides the earlier.
     let mount = mounts.filter(|(place, _)| path.starts_with(place));
     mount.max_by_key(|(place, _)| place.components().count()).map(|(_, kind)| kind.to_owned())
 }

@@ -70,7 +70,8 @@ pub enum SemaphoreError {
     Fenced,
     /// The holder has no lease: it was already released, or it expired.
     NotHeld,
-    /// There are too many holders and waiters, or for a put, too many keys with a TTL in its shard.
+    /// The semaphore has too many holders and waiters. For a put, the shard has too many keys with
+    /// a TTL.
     Full,
     /// The lease was lost, and the work running under it was cancelled.
     Lost,
@@ -187,8 +188,8 @@ impl Error {
         )
     }
 
-    /// False if no subscriber in the process enables the error's level, so formatting can be
-    /// skipped.
+    /// Whether any subscriber in the process enables this error's log level. If not, formatting can
+    /// be skipped.
     pub(crate) fn is_logged(&self) -> bool {
         LevelFilter::current()
             >= if self.is_warning() { LevelFilter::WARN } else { LevelFilter::DEBUG }

@@ -12,8 +12,8 @@ use ring_core::shard::transaction::command::Op;
 /// A call and its subject, displayed as `put in "users"`. Bindings and commands use it as the
 /// prefix of an error message.
 ///
-/// Names are escaped, and truncated after 48 bytes. A value is made for every call, so it does not
-/// allocate and is formatted only when the call fails.
+/// Names are escaped, and truncated after 48 bytes. An `Operation` is created for every call, so it
+/// does not allocate and is formatted only when the call fails.
 #[derive(Clone, Copy, Debug)]
 pub struct Operation {
     call: &'static str,
@@ -22,7 +22,7 @@ pub struct Operation {
     has_others: bool,
 }
 
-/// The start of a name.
+/// The first bytes of a name, stored inline.
 #[derive(Clone, Copy, Debug)]
 struct Name {
     bytes: [u8; NAME_BYTES_MAX],
@@ -146,7 +146,8 @@ impl Operation {
         Self::on(call, name)
     }
 
-    /// Acks, and commits to several topics, are transactions, but callers know them by those names.
+    /// Names a transaction. Acks and commits to several topics are implemented as transactions, but
+    /// are named after the call that the application made.
     fn of_commit(ops: &[Op<Bytes>]) -> Self {
         let subjects = ops.iter().map(|op| match op {
             Op::Expect { partition, .. }
@@ -210,7 +211,8 @@ impl fmt::Display for Name {
     }
 }
 
-/// Leaves room for the cause and the outcome in the 240 bytes of a `ring_error_t`.
+/// The maximum length of a displayed name. It leaves room for the cause and the outcome in the
+/// 240-byte message of a `ring_error_t`.
 const NAME_BYTES_MAX: usize = 48;
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ pub fn explain_disabled(topic: &str, name: &str) -> String {
     )
 }
 
-/// Describes an offset that has no effect because its proc exists.
+/// Describes a starting offset that is ignored because the proc already exists.
 #[must_use]
 pub fn explain_ignored_offset(name: &str, offset: Offset) -> String {
     format!(
@@ -27,7 +27,7 @@ pub(crate) fn warn(text: &str) {
     tracing::warn!(target: "libring::procs", "{text}");
 }
 
-/// A name as the last argument of a shell command.
+/// Quotes a name for use as the last argument of a shell command.
 fn argument(name: &str) -> String {
     let end_of_flags = if name.starts_with('-') { "-- " } else { "" };
     if name.chars().all(|c| c.is_ascii_alphanumeric() || "_-.:/".contains(c)) {

@@ -3,8 +3,9 @@
 //! A node logs through `tracing`, to the current thread's subscriber. [`Options::logger`] replaces
 //! that subscriber:
 //!
-//! 1. *The node's own threads* have it as their default for their whole lifetime ([`Logger::run`],
-//!    [`Logger::enter`]). Without a logger no default is set, and there is no overhead.
+//! 1. *The node's own threads* have the logger as their default subscriber for their whole lifetime
+//!    ([`Logger::run`], [`Logger::enter`]). Without a logger no default is set, and there is no
+//!    overhead.
 //! 2. *Foreign threads* may run core right after submitting a call ([`crate::shared::inbox`]), and
 //!    keep their own subscriber. The log output of such a turn is queued, in order, for the core
 //!    thread ([`crate::node::engine`]). Setting a temporary default would panic on a thread that is
@@ -34,7 +35,7 @@ use crate::error::proc_warnings::{explain_disabled, explain_ignored_offset, warn
 pub(crate) struct Logger {
     /// `None` uses the current thread's subscriber.
     to: Option<Dispatch>,
-    /// Unique within the process, or 0 without `to`.
+    /// An id that is unique within the process, or 0 if `to` is `None`.
     id: u64,
 }
 
@@ -145,7 +146,7 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
         }
         Event::Ready => tracing::info!("a majority is connected"),
         Event::NotReady => {
-            // The command recognizes the line by this name.
+            // The `ring` command recognizes this line by its name.
             tracing::warn!(name: "majority lost", "no majority is connected: calls wait for one");
         }
         Event::Halted { reason } => tracing::error!(%reason, "halted"),
@@ -165,7 +166,8 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
         }
         Event::ProcDisabled { topic, name } => warn(&explain_disabled(topic, name)),
         Event::OffsetIgnored { name, offset } => {
-            // Not the target of `warn`: the Node.js package has its own warning for this.
+            // Do not use the target `libring::procs`: the Node.js package prints its own warning
+            // for this event.
             tracing::warn!("{}", explain_ignored_offset(name, *offset));
         }
         Event::LeaseRenewed { .. } => {}
@@ -191,8 +193,8 @@ fn log_discovery(found: &[String], expect: u16, missing: Option<&str>) {
     }
 }
 
-/// Whether a character would end a line, or change how a terminal shows it. The command and the C
-/// library escape these.
+/// Whether a character would end a line or change how a terminal displays it. The `ring` command
+/// and the C library escape these characters.
 #[must_use]
 pub fn is_hidden(char: char) -> bool {
     let changes_direction = matches!(char, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');

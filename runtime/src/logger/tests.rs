@@ -43,8 +43,8 @@ fn memory(logger: Option<Dispatch>) -> (Arc<Shared>, Threads) {
     (shared, threads)
 }
 
-/// Checks two guarantees. The process must have only one subscriber; with a second one the test
-/// could not fail.
+/// Checks two guarantees. The test needs a process with only one subscriber, because a second
+/// subscriber would hide a violation.
 ///
 /// First, `tracing` caches the interest in each callsite, and the first thread to reach one must
 /// not disable it for the others. Second, the output of a turn on a foreign thread is logged once,
@@ -55,7 +55,7 @@ fn a_line_is_logged_whichever_thread_reached_it_first() {
     let (shared, threads) = memory(Some(Dispatch::new(heard.clone())));
     let (_, others) = memory(None);
     assert!(others.stop_here(true)); // the first that is closed
-    // It was started on this thread.
+    // Discard the output of the startup, which ran on this thread.
     let started = std::mem::take(&mut *heard.0.lock());
     assert!(!started.is_empty());
 

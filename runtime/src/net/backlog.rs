@@ -1,7 +1,8 @@
 //! A connection's unsent bulk messages, and the rules for overtaking them.
 //!
-//! Messages keep their order within a [`Flow`]. A small message overtakes the backlog if its flow
-//! has nothing in it, so a lease renewal or a small response does not wait for large values.
+//! Messages keep their order within a [`Flow`]. A small message overtakes the backlog if no message
+//! of its flow is in the backlog. A lease renewal or a small response therefore does not wait for
+//! large values.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,7 +15,8 @@ use super::size::size;
 /// Bulk messages, numbered in order. The oldest are in the encoder, the others wait here.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    /// Not encoded yet, so that they share their values with the rest of the node.
+    /// Messages that are not encoded yet. Until then they share their buffers with the rest of the
+    /// node, which avoids a copy.
     waiting: VecDeque<Message>,
     bytes: usize,
     /// The number of the newest message.
@@ -25,7 +27,7 @@ pub(super) struct Backlog {
     unknown: usize,
 }
 
-/// Messages whose order among themselves matters.
+/// A class of messages that must keep their relative order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Flow {
     Proposals(GroupId, SessionId),
@@ -47,12 +49,12 @@ impl Backlog {
         self.newest
     }
 
-    /// The number up to which all messages are in frames.
+    /// The number of the last message that is completely framed.
     pub(super) fn framed(&self, encoder: &Encoder) -> usize {
         self.newest - self.waiting.len() - encoder.bulk_messages()
     }
 
-    /// Counts messages that went straight to the encoder while nothing waited here.
+    /// Counts messages that went straight to the encoder because the backlog was empty.
     pub(super) fn note_encoded(&mut self, count: usize) {
         self.newest += count;
         self.unknown = self.newest;
@@ -60,7 +62,8 @@ impl Backlog {
 
     /// Whether a message may be sent before all of the backlog.
     pub(super) fn may_pass(&self, message: &Message, encoder: &Encoder) -> bool {
-        // It answers a repeated query, and would end a scan whose page is still in the backlog.
+        // `NoCursor` can be the response to a repeated query. If it overtook the scan's page in the
+        // backlog, it would end the scan.
         let ends_scan = matches!(message, Message::Answer { result: Ok(Answer::NoCursor), .. });
         let before = flow(message)
             .map_or(0, |flow| self.flows.get(&flow).copied().unwrap_or_default().max(self.unknown));
@@ -89,7 +92,8 @@ impl Backlog {
     }
 }
 
-/// None for queries and their responses, which are independent of each other.
+/// Returns the flow of a message. Queries and their responses have none, because their order does
+/// not matter.
 fn flow(message: &Message) -> Option<Flow> {
     if let Message::Propose { group, session, .. } = message {
         Some(Flow::Proposals(*group, *session))
@@ -110,5 +114,5 @@ fn flow(message: &Message) -> Option<Flow> {
 pub(super) const PASSING_BYTES_MAX: usize = 17 << 10;
 /// Capacity that an empty backlog keeps.
 const WAITING_SPARE: usize = 1024;
-/// Finished flows that are kept before they are removed together.
+/// The number of finished flows that may accumulate before they are removed together.
 const FLOWS_SPARE: usize = 256;

@@ -24,12 +24,12 @@ use crate::sys::locks::Mutex;
 /// A connection's send queue, bounded in bytes. Core queues messages without waiting, and the
 /// connection's writer task encodes and sends them. On an idle connection, the thread that runs
 /// core sends small messages itself, which saves a thread switch. Order is preserved because only
-/// the holder of the outlet takes from the queue.
+/// the thread that holds the `outlet` lock takes messages from the queue.
 #[derive(Debug)]
 pub(crate) struct Link {
     conn: ConnId,
     queue: Mutex<Queue>,
-    /// `None` before the connection opens and after it ends.
+    /// The sending side of the socket. `None` before the connection opens and after it ends.
     outlet: Mutex<Option<Outlet>>,
     /// Empty vectors for incoming messages, which core returns for reuse.
     spare: Mutex<Vec<Vec<Message>>>,
@@ -49,7 +49,7 @@ pub(crate) struct Link {
     welcome: AtomicBool,
     /// The identity in a member's first handshake message, and the matching certificate.
     pub(crate) proven: OnceLock<Box<(Identity, Proof)>>,
-    /// The permit of a connection in its handshake, released at the `Welcome`.
+    /// The permit that a connection holds during its handshake, released at the `Welcome`.
     stranger: Mutex<Option<OwnedSemaphorePermit>>,
 }
 
@@ -149,10 +149,10 @@ impl Link {
     /// Queues a message. Returns true for the first one since the last flush; the caller must then
     /// call [`Link::flush`].
     ///
-    /// Responses and requests have budgets that fit in the queue. Large writes have none, but their
-    /// senders retransmit them, so they are dropped if they would use the queue's reserve. Only a
-    /// peer that sends requests without reading can overflow the queue, which empties it and closes
-    /// the connection.
+    /// Core limits the bytes of responses and requests in flight, so these fit in the queue. Large
+    /// writes have no such limit. They are dropped if they would use the queue's reserve, and their
+    /// senders retransmit them. Only a peer that sends requests without reading can overflow the
+    /// queue. An overflow empties the queue and closes the connection.
     pub(crate) fn put(&self, message: Message) -> Result<bool, Overflow> {
         if matches!(message, Message::Welcome(_)) {
             self.shake_hands();
@@ -196,8 +196,8 @@ impl Link {
         self.sent.notified().await;
     }
 
-    /// The reserve of a queue: both budgets of responses, the one response that may exceed them,
-    /// and one message of any other kind.
+    /// The part of the queue that large writes may not use. It covers core's two response budgets,
+    /// the one response that may exceed them, and one message of any other kind.
     fn reserve(&self) -> usize {
         self.response_bytes.saturating_add(MESSAGE_BYTES_MAX).saturating_mul(2)
     }
@@ -288,7 +288,7 @@ impl Link {
         self.spare.lock().pop().unwrap_or_default()
     }
 
-    /// Returns an empty vector for reuse.
+    /// Hands an empty vector back for reuse.
     pub(crate) fn put_back(&self, messages: Vec<Message>) {
         debug_assert!(messages.is_empty(), "all of them have been handled");
         let mut spare = self.spare.lock();
@@ -366,17 +366,19 @@ fn is_retransmitted(message: &Message) -> bool {
     }
 }
 
-/// The queue limit before the peer is known: enough for the genesis of a large cluster.
+/// The queue limit before the peer is known. It is enough for the bootstrap record of a large
+/// cluster.
 const STRANGER_QUEUE_BYTES: usize = 2 << 20;
-/// The limits for clients and members, in addition to the reserve.
+/// The queue limits of connections to clients and to members, in addition to the reserve.
 const CLIENT_QUEUE_BYTES: usize = 16 << 20;
 const MEMBER_QUEUE_BYTES: usize = 80 << 20;
-/// The most bytes that the thread running core sends itself. This costs about as much as waking the
-/// writer.
+/// The maximum number of bytes that the thread running core sends itself. Sending that many costs
+/// about as much as waking the writer.
 const HERE_BYTES: usize = 16 << 10;
-/// The reader fills one vector while core processes another.
+/// The number of spare vectors. The reader fills one while core processes the other.
 const SPARES_MAX: usize = 2;
-/// Larger vectors are freed, to bound the memory of an idle connection.
+/// The maximum capacity of a spare vector. Larger ones are freed, to bound the memory of an idle
+/// connection.
 const SPARE_MESSAGES_MAX: usize = 512;
 /// How long a closing connection may keep sending.
 const FLUSH_TIME: Duration = Duration::from_secs(2);

@@ -6,7 +6,7 @@
 //! listened there would be unreachable from other machines. If the member's host name resolves only
 //! to loopback addresses while other members are remote, that address is therefore ignored:
 //!
-//! 1. The member listens on all interfaces, if it may accept remote connections. If it may not, it
+//! 1. The member listens on all interfaces. If its options do not allow remote connections, it
 //!    fails to start.
 //! 2. Its gossip address is the source address that this machine uses to reach the others.
 //!

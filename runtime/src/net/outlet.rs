@@ -17,7 +17,8 @@ use crate::security::Fault;
 pub(super) struct Outlet {
     encoder: Encoder,
     messages: Vec<Message>,
-    /// Bulk messages not yet encoded. The encoded buffers hold only about one write.
+    /// Bulk messages that are not yet encoded. Only about enough for one socket write are encoded
+    /// at a time.
     waiting: Backlog,
     /// Core is notified when the bulk message with this number has been written.
     awaited: Option<usize>,
@@ -144,8 +145,8 @@ impl Outlet {
         Ok(taken.last)
     }
 
-    /// Encodes a message. One that fills much of a frame is encoded in place, saving a copy, if no
-    /// message precedes it.
+    /// Encodes a message. If it fills at least a quarter of a frame and no other message precedes
+    /// it, it is encoded directly into the write buffer, which saves a copy.
     fn encode(&mut self, message: &Message) -> Result<(), End> {
         if (FRAME_BYTES_MAX / 4..FRAME_BYTES_MAX).contains(&size(message)) {
             self.frame();

@@ -10,7 +10,7 @@ use std::os::fd::{AsFd, OwnedFd};
 
 use tokio::net::{TcpListener, UdpSocket};
 
-/// Stops listening in all processes that have the socket.
+/// Stops a listener in every process that has a copy of its descriptor.
 pub(super) fn stop_listening(listener: &impl AsFd) {
     // The standard library offers `shutdown` for streams only. The system call is the same.
     let stopped = listener.as_fd().try_clone_to_owned().map(TcpStream::from);
@@ -19,7 +19,7 @@ pub(super) fn stop_listening(listener: &impl AsFd) {
     }
 }
 
-/// A port to free. Dropped after the socket itself.
+/// A guard that frees a port when dropped. It must be dropped after the socket itself.
 #[derive(Debug)]
 pub(crate) enum Port {
     Connections(OwnedFd),
@@ -27,7 +27,8 @@ pub(crate) enum Port {
 }
 
 impl Port {
-    /// The port of this socket. None when no descriptor is left to hold it.
+    /// Returns a guard for the listener's port, or `None` if no file descriptor is available for
+    /// it.
     pub(crate) fn of_listener(listener: &TcpListener) -> Option<Self> {
         listener.as_fd().try_clone_to_owned().ok().map(Self::Connections)
     }
@@ -51,8 +52,8 @@ impl Drop for Port {
     }
 }
 
-/// Lets another socket take the port. The child's copy receives nothing afterwards: it is connected
-/// to a port that never sends.
+/// Lets another socket bind this UDP port. The child's copy of the socket receives nothing
+/// afterwards, because it is connected to a port that never sends.
 fn release_port(socket: &OwnedFd) -> io::Result<()> {
     let socket = std::net::UdpSocket::from(socket.try_clone()?);
     let here = match socket.local_addr()?.ip() {
@@ -64,12 +65,12 @@ fn release_port(socket: &OwnedFd) -> io::Result<()> {
     share(&socket, true)
 }
 
-/// Binds a socket for datagrams. The port may be one that was freed while a child still has its
-/// socket.
+/// Binds a UDP socket. This also succeeds on a port that was freed while a forked child still has
+/// its socket.
 pub(crate) async fn bind_datagrams(address: SocketAddr) -> io::Result<UdpSocket> {
     match UdpSocket::bind(address).await {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-            // Fails unless the other socket was released by `give_back`.
+            // This fails unless `release_port` has released the other socket.
             bind_beside(address)?.ok_or(error)
         }
         bound => bound,
@@ -113,7 +114,8 @@ const DISCARD: u16 = 9;
 mod tests {
     use super::*;
 
-    /// Copies of the descriptors that outlive the sockets, as in a forked child.
+    /// Ports can be bound again while copies of their descriptors are still open, as in a forked
+    /// child.
     #[tokio::test]
     async fn ports_are_free_while_a_copy_of_their_sockets_lives() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -31,7 +31,8 @@ pub(crate) enum Socket {
 pub(crate) enum Entrance {
     /// One listener per address of a name, and at least one.
     Tcp(Vec<TcpListener>),
-    /// The file is dropped first: once the listener is closed, another process may reuse the path.
+    /// A Unix domain socket. The file is removed first, because another process may reuse the path
+    /// once the listener is closed.
     Unix(SocketFile, UnixListener),
     Custom(Box<dyn Acceptor>),
 }
@@ -41,7 +42,7 @@ pub(crate) enum Entrance {
 pub(crate) struct SocketFile(PathBuf);
 
 impl Socket {
-    /// `earlier` is the number of earlier dials of this address.
+    /// Connects to an address. `earlier` is the number of previous dials of this address.
     pub(crate) async fn connect(
         address: &str,
         earlier: usize,

@@ -90,10 +90,11 @@ impl Peer {
         }
     }
 
-    /// Whether the first bytes are TLS although this node has no keys. They are the start of a
-    /// handshake on an accepted connection, or an alert on a dialled one (RFC 8446, section 5.1:
-    /// content type, version 3.x, length). No valid frame starts this way, because its length would
-    /// exceed the maximum.
+    /// Whether the peer's first bytes are TLS although this node has no keys.
+    ///
+    /// A TLS peer starts with a handshake record on an accepted connection, or with an alert on a
+    /// dialled one (RFC 8446, section 5.1: content type, version 3.x, length). No valid frame
+    /// starts this way, because its length would exceed the maximum.
     pub(crate) fn speaks_tls_to_plain(&self, bytes: &[u8]) -> bool {
         let is_tls = if self.dialled {
             matches!(bytes, [21, 3, 1..=4, 0, 2, ..])

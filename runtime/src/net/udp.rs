@@ -3,21 +3,23 @@
 //! # Format
 //!
 //! - With keys, core's datagram is sealed ([`crate::security::datagram`]), so it cannot be read or
-//!   forged without the cluster's key. Its stamp is omitted, because the seal has the same numbers.
+//!   forged without the cluster's key. Core's `Stamp` (cluster id, sender and sequence number) is
+//!   omitted, because the seal covers the same numbers.
 //! - Without keys, core's datagram is prefixed with a little-endian CRC-32 of the cluster's name
 //!   and the datagram.
 //!
-//! The checksum detects corruption, for which UDP's 16 bits are too weak when updates are passed
-//! on, and separates clusters with different names. Unlike keys, it gives no protection against an
-//! attacker. Core separates clusters with the same name by the cluster id at the start of each
-//! datagram.
+//! The checksum detects corruption. UDP's own 16-bit checksum is too weak, because gossip would
+//! spread a corrupt update. The checksum also separates clusters with different names, but unlike
+//! keys it gives no protection against an attacker. Core separates clusters with the same name by
+//! the cluster id at the start of each datagram.
 //!
 //! # Accepted senders
 //!
-//! With keys, a sender's datagrams are opened once core has admitted it over a secured connection.
-//! `Hello` and `Welcome` identify the member and its start, and the connection's reader has checked
-//! them against the certificate. A previously recorded datagram of that start can still be opened
-//! once. This is harmless, because core trusts only senders that respond to it now.
+//! With keys, a sender's datagrams are accepted once core has admitted the sender over a secured
+//! connection. `Hello` and `Welcome` identify the member and its *start* (process run), and the
+//! connection's reader has checked them against the certificate. An attacker can still replay an
+//! earlier datagram of that start once. This is harmless, because core trusts only senders that
+//! respond to its current messages.
 //!
 //! # Bounds
 //!
@@ -27,7 +29,7 @@
 //! # Limits
 //!
 //! Only members that have completed a handshake with a restarted member accept its datagrams. The
-//! others learn about it through their gossip.
+//! remaining members learn about it through gossip.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -49,7 +51,7 @@ use crate::sys::locks::Mutex;
 /// A datagram with its source or destination.
 pub(crate) type Addressed = (SocketAddr, Vec<u8>);
 
-/// One node's datagrams.
+/// One node's datagram transport: authentication, queues and counters.
 pub(crate) struct Datagrams {
     guard: Mutex<Guard>,
     me: MemberId,
@@ -61,7 +63,7 @@ pub(crate) struct Datagrams {
     counters: Counters,
 }
 
-/// The protection of datagrams.
+/// How datagrams are authenticated.
 enum Guard {
     /// No keys. `name` is the checksum state after the cluster's name.
     Open { name: crc32fast::Hasher },
@@ -355,8 +357,9 @@ mod tests {
         assert_eq!(ours.open(NOW, &mut [1, 2, 3]), None);
     }
 
-    /// With keys, a member's datagrams are accepted from its handshake on, even if that preceded
-    /// the cluster id. Each is accepted once, and none from an earlier start.
+    /// With keys, a member's datagrams are accepted after its handshake, even if the cluster id was
+    /// still unknown at the handshake. Each is accepted only once, and those of an earlier start
+    /// are rejected.
     #[test]
     fn with_keys_a_handshake_introduces() {
         let keys = keys();

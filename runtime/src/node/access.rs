@@ -14,9 +14,11 @@ use crate::security::{Fault, Keys, Proof};
 use crate::shared::Shared;
 
 impl Shared {
-    /// Whether a message may reach core. Clients check their own calls, so a client that exceeds
-    /// its permission is at fault. Writes are exempt from blame, because they may have started
-    /// before the permission was lowered.
+    /// Returns whether the peer's certificate permits a message, which is dropped otherwise.
+    ///
+    /// Clients check their own calls, so a forbidden message is reported as a peer fault. A
+    /// forbidden write is only logged, because it may have started before the permission was
+    /// lowered.
     pub(super) fn admits(&self, link: &Link, peer: &Peer, message: &Message) -> bool {
         let Some(proof) = peer.proof.as_ref().filter(|proof| proof.right < Right::Admin) else {
             return true;
@@ -25,9 +27,10 @@ impl Shared {
         if let &Message::Propose { group, session, ref commands, .. } = message
             && link.is_welcome()
         {
-            // A client retries a command until it gets a response. This response ends its session.
+            // A client retries a command until it gets a response. `Expired` ends its session, and
+            // so stops the retries.
             let outcomes = commands.iter().map(|&(seq, _)| (seq, ItemOutcome::Expired)).collect();
-            // A full queue ends the connection.
+            // An overflow needs no handling here: it closes the connection.
             let _: Result<(), Overflow> = link.send(Message::Proposed { group, session, outcomes });
         }
         let is_write = matches!(message, Message::Open { .. } | Message::Propose { .. });
@@ -82,7 +85,7 @@ impl Shared {
         datagrams.introduce(self.clock.instant(), who)
     }
 
-    /// Connections and datagrams use these keys from now on.
+    /// Replaces the keys that connections and datagrams use.
     pub(crate) fn set_keys(&self, keys: &Keys) {
         self.set_right(keys.right());
         if let Some(in_use) = &self.keys {
@@ -92,8 +95,8 @@ impl Shared {
             return;
         };
         datagrams.set_keys(seals);
-        // Otherwise gossip would keep a revoked member as the owner of keys, although it is
-        // unreachable.
+        // Reject the datagrams of revoked members. Otherwise gossip would keep such a member alive
+        // as an owner on the hash ring, although no node can connect to it.
         self.introduced.lock().retain(|&member, proofs| {
             proofs.retain(|proof| !keys.revokes(proof));
             if proofs.is_empty() {

@@ -1,7 +1,8 @@
 //! A member's disk usage, and manual compaction.
 //!
-//! Both use requests. The figures are part of `monitoring/info`, which every release serves. A
-//! member whose response lacks them is older, and is never sent `monitoring/compact`.
+//! Both are implemented as requests to monitoring routes. The disk usage is part of the response to
+//! `monitoring/info`, which every release serves. If a response lacks it, the member runs an older
+//! release and is never sent `monitoring/compact`.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -30,7 +31,8 @@ pub struct DiskUsage {
 }
 
 impl DiskUsage {
-    /// Returns zeros without a data directory, although core counts WAL bytes even then.
+    /// Returns this node's disk usage. Without a data directory it is zero, although core counts
+    /// WAL bytes even then.
     pub(crate) fn of(shared: &Shared, wal_bytes: u64) -> Self {
         let store = shared.store.get();
         store.map(|store| Self { store_bytes: store.bytes(), wal_bytes }).unwrap_or_default()
@@ -51,11 +53,12 @@ pub struct Compaction {
     pub before: DiskUsage,
     /// The member's current size.
     pub now: DiskUsage,
-    /// Bytes of tables that have been checked.
+    /// The total size of the tables checked so far, in bytes.
     pub done_bytes: u64,
-    /// Bytes of tables to check. Zero while the tables that are mostly dead are removed first.
+    /// The total size of the tables to check, in bytes. It is zero during the first phase, which
+    /// compacts the tables that hold mostly deleted or overwritten data.
     pub total_bytes: u64,
-    /// Some deleted data remains, because the disk had no room to rewrite its table.
+    /// Whether some deleted data remains because the disk had no room to rewrite its table.
     pub lacks_space: bool,
 }
 
@@ -110,7 +113,7 @@ impl Node {
 /// A member's report of its disk usage and compaction progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DiskState {
-    /// Differs after a restart.
+    /// A random number that changes when the member restarts.
     start: u32,
     usage: DiskUsage,
     is_compacting: bool,
@@ -120,7 +123,8 @@ pub(crate) struct DiskState {
 impl DiskState {
     pub(crate) async fn of(shared: &Shared) -> Result<Self, Error> {
         let closed = || Error::from(Failure::Closed { maybe: false });
-        // The store first: it asks core to compact the WAL before it is done itself.
+        // Query the store before core. The store requests the WAL compaction before it finishes, so
+        // in this order the two cannot both appear idle while work remains.
         let store = shared.store.get();
         let progress = store.map(|store| store.progress().ok_or_else(closed)).transpose()?;
         let (is_running, progress) = progress.unwrap_or_default();
@@ -146,7 +150,7 @@ impl DiskState {
         Self::of(shared).await
     }
 
-    /// The members of a JSON object.
+    /// Formats the state as the fields of a JSON object, without the braces.
     pub(crate) fn json(&self) -> String {
         let Self { start, usage: DiskUsage { store_bytes, wal_bytes }, is_compacting, .. } = self;
         let Progress { done_bytes, total_bytes, lacks_space } = self.progress;
@@ -174,7 +178,8 @@ impl DiskState {
     }
 }
 
-/// A number or boolean of a flat JSON object. No string can match: its quotes are escaped.
+/// Parses a number or boolean field of a flat JSON object. Text inside a string value cannot match
+/// the name, because its quotes are escaped.
 fn field<T: FromStr>(json: &str, name: &str) -> Option<T> {
     let (_, rest) = json.split_once(&format!("\"{name}\":"))?;
     rest.split([',', '}']).next()?.parse().ok()

@@ -3,15 +3,14 @@
 //!
 //! # Resource bounds
 //!
-//! 1. *Memory.* A peer's input stays in its socket while core's inbox is full. Output that it does
-//!    not read is bounded by its connection's queue ([`Link`]), and an overflow closes the
-//!    connection.
+//! 1. *Memory.* A peer's input stays in its socket while core's inbox is full. Output that the peer
+//!    has not read waits in a bounded queue ([`Link`]), and an overflow closes the connection.
 //! 2. *Isolation.* No task waits for two connections, and the core thread waits for none, so one
 //!    peer cannot stall another.
 //! 3. *Connections.* The total is limited, and so is the number that have not completed the
 //!    handshake.
-//! 4. *File descriptors.* The last ones are reserved for members, the WAL and the store
-//!    ([`crate::sys::fd_limit`]).
+//! 4. *File descriptors.* The last descriptors below the process's limit are reserved for
+//!    connections to members, the WAL and the store ([`crate::sys::fd_limit`]).
 //!
 //! With keys, a connection's task first completes the TLS handshake ([`crate::security`]), and only
 //! then reports the connection to core. Without keys, the socket carries plain bytes.
@@ -52,7 +51,8 @@ pub(crate) struct Net {
     pub(super) shared: Arc<Shared>,
     pub(super) tasks: Handle,
     next_conn: AtomicU64,
-    /// Permits for all accepted connections, and for those that have not completed the handshake.
+    /// Permits for accepted connections. Each holds one of `places`, and also one of `strangers`
+    /// until it completes the handshake.
     places: Arc<Semaphore>,
     strangers: Arc<Semaphore>,
     /// Permits for handshakes on the descriptors that are reserved for members. They cover half of
@@ -61,15 +61,15 @@ pub(crate) struct Net {
     dial_time: Duration,
     /// Unreachable addresses, each with the time of its first failed dial.
     pub(super) unreached: Mutex<BTreeMap<String, Instant>>,
-    /// How often each host name was dialled.
+    /// The number of times that each host name has been dialled.
     dials: Mutex<BTreeMap<String, usize>>,
     /// Cloned into each connection, so that the channel closes when all have ended.
     alive: mpsc::Sender<()>,
 }
 
 impl Net {
-    /// Connections run on `tasks`. The returned channel closes once all of them and the `Net` are
-    /// gone.
+    /// Creates a `Net` whose connections run on `tasks`. The returned channel closes once all
+    /// connections have ended and the `Net` is dropped.
     pub(crate) fn new(
         shared: Arc<Shared>,
         tasks: Handle,
@@ -93,12 +93,12 @@ impl Net {
         (Arc::new(net), gone)
     }
 
-    /// A guard that shutdown waits for.
+    /// Returns a guard. A clean shutdown waits until the guard is dropped.
     pub(crate) fn alive(&self) -> mpsc::Sender<()> {
         self.alive.clone()
     }
 
-    /// Accepts connections until it is aborted.
+    /// Accepts connections until the task is aborted.
     pub(crate) async fn listen(self: Arc<Self>, mut listener: Entrance) {
         loop {
             match listener.accept().await {
@@ -141,8 +141,8 @@ impl Net {
         });
     }
 
-    /// What this socket's descriptor may be used for: any connection, only a connection to a
-    /// member, or only files.
+    /// Returns the permitted use of this socket's descriptor: any connection, only a connection to
+    /// a member, or only files.
     fn room(&self, socket: &Socket) -> Room {
         let options = &self.shared.options;
         let room = socket.descriptor().map_or(Room::All, |at| Shares::now().room(at));
@@ -250,7 +250,7 @@ impl Net {
             Ok(Err(failed)) => failed,
         };
         match &failed.fault {
-            // A port check, such as a health probe.
+            // The peer closed without sending a byte, as a health probe or port check does.
             Some(Fault::Cut) if !dialled && !failed.heard => {
                 tracing::debug!(peer = peer.address, "closed before its first message");
             }
@@ -402,7 +402,8 @@ impl Shared {
         self.events.report(peer.fault(what));
     }
 
-    /// Records and logs a rejection by a dialled peer. Core also receives the message.
+    /// Records and logs that a dialled peer has rejected this node. Core also receives the `Refuse`
+    /// message.
     fn turned_away(&self, address: &str, reason: &Refusal) {
         let why = explain(reason);
         if *reason == Refusal::Itself {
@@ -490,7 +491,7 @@ async fn read(
     }
 }
 
-/// Notifies core each time the messages that it awaits have been written.
+/// Sends `Input::Sent` to core each time the messages that core awaits have been written.
 async fn confirm(shared: &Shared, link: &Link) -> End {
     loop {
         link.sent().await;
@@ -506,7 +507,7 @@ fn is_client(message: &Message) -> bool {
 /// Sends the peer the reason for its rejection and closes the connection. The rejected message
 /// never reaches core.
 async fn refuse(link: &Link, reason: Refusal) -> End {
-    // A full queue ends the connection too.
+    // An overflow needs no handling here: it also closes the connection.
     let _: Result<(), link::Overflow> = link.send(Message::Refuse(reason));
     link.close();
     std::future::pending().await
@@ -547,7 +548,7 @@ const LINGER: Duration = Duration::from_secs(1);
 const LINGER_BYTES: u64 = 64 << 10;
 /// An address that stays unreachable for this time causes a warning.
 const UNREACHED_AFTER: Duration = Duration::from_secs(2);
-/// The maximum number of addresses tracked.
+/// The maximum number of entries in each of `Net::unreached` and `Net::dials`.
 const UNREACHED_MAX: usize = 4096;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 

@@ -1,4 +1,5 @@
-//! Why calls fail: the cause that the node knows, for error messages and log output.
+//! Diagnosis of failed calls: adds the cause, if the node knows it, to error messages and log
+//! output.
 
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
@@ -29,7 +30,7 @@ pub struct Diagnostics {
 /// The cause of a timeout.
 struct Cause {
     summary: &'static str,
-    /// It follows the outcome, so that a truncated message still has both summary and outcome.
+    /// Printed last, so that a truncated message still has the summary and the call's outcome.
     detail: Option<String>,
 }
 
@@ -45,8 +46,9 @@ impl Diagnostics {
     /// How long a stream waits before it repeats a call that has failed with a transient error.
     pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-    /// The text of an error, with the cause of a timeout if the node knows it: "no majority is
-    /// connected; it did not happen". Call it right after the failure.
+    /// Returns the text of an error, with the cause of a timeout if the node knows it. An example
+    /// is "no majority is connected; it did not happen". The cause comes from the node's current
+    /// state, so call this right after the failure.
     #[must_use]
     pub fn explain(&self, error: &Error) -> String {
         self.shared.explain(error)
@@ -78,7 +80,8 @@ impl Inner {
 }
 
 impl Shared {
-    /// Logs a failed call, each distinct message once per minute. Any thread may call it.
+    /// Logs a failed call. Each distinct message is logged at most once per minute. Any thread may
+    /// call this.
     pub(crate) fn log_failure(&self, operation: &Operation, error: &Error) {
         if !error.is_logged() {
             return;
@@ -159,8 +162,9 @@ impl Shared {
         Some(Cause { summary: "timed out", detail: Some(detail) })
     }
 
-    /// Why this node is connected to no other member, if that is the case. A member that is merely
-    /// alone has no such cause: it still serves requests, and only lacks a majority.
+    /// Returns the reason why this node is connected to no other member. Returns `None` if it is
+    /// connected to one. Also returns `None` for a member with no recent rejected connection: such
+    /// a member still serves requests, and only lacks a majority.
     fn isolation(&self) -> Option<Cause> {
         if self.events.connected().iter().any(|peer| !peer.is_client()) {
             return None;

@@ -1,8 +1,9 @@
-//! Drives core. A turn passes the queued inputs to core and carries out its outputs.
+//! Drives core, the sans-IO state machine of `ring-core`. A *turn* passes the queued inputs to core
+//! and carries out its outputs.
 //!
 //! The inbox decides which thread runs a turn, and when ([`crate::shared::inbox`]). A *foreign*
-//! thread is one whose log output does not reach this node's logger. The core thread writes the log
-//! output of its turns later ([`crate::logger`]).
+//! thread is one whose log output does not reach this node's logger. When a foreign thread runs a
+//! turn, its log output is deferred to the core thread ([`crate::logger`]).
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -37,7 +38,7 @@ use crate::sys::mailbox::{Mailbox, Taken};
 use crate::sys::panics::panic_text;
 use crate::wal::WalTask;
 
-/// A node and its world.
+/// Core's state machine, together with the `Host` that carries out its outputs.
 pub(crate) struct Engine {
     node: Node,
     world: Host,
@@ -49,7 +50,7 @@ pub(crate) struct Engine {
     wakeup: Option<Instant>,
     /// The time at which the core thread's wait ends.
     alarm: Option<Instant>,
-    /// See [`Item::EndWaits`].
+    /// Held until core has completed the waiting watches. See [`Item::EndWaits`].
     ending_waits: Option<mpsc::Sender<()>>,
 }
 
@@ -57,7 +58,7 @@ pub(crate) struct Engine {
 pub(crate) enum Log {
     /// The WAL thread.
     Disk(Arc<Mailbox<WalTask>>),
-    /// None: batches count as stored immediately, and last only as long as the process.
+    /// No WAL. Batches count as stored immediately, and the data is lost when the node stops.
     Memory,
 }
 
@@ -70,11 +71,12 @@ struct Host {
     written: Vec<Arc<Link>>,
     log: Log,
     store: Arc<Mailbox<StoreTask>>,
-    /// Collected during a turn and submitted together at its end.
+    /// WAL tasks, store tasks and call results are collected during a turn, and submitted together
+    /// at its end.
     appends: Vec<WalTask>,
     tasks: Vec<StoreTask>,
     answers: Vec<(RequestId, Answer)>,
-    /// Inputs that this world generates for core's next turn.
+    /// Inputs that the host itself generates for core's next turn.
     next: Vec<Input>,
     tracks: Tracks,
     request_host: RequestHost,
@@ -216,9 +218,11 @@ impl Engine {
         }
     }
 
-    /// Starts accepting datagrams from the members that core has admitted. This must not happen at
-    /// the handshake: a duplicate of a member could announce a later start and then be rejected by
-    /// core, and the original's datagrams would be dropped.
+    /// Starts accepting datagrams from the members that core has admitted.
+    ///
+    /// The TLS handshake would be too early for this. A duplicate of a member could announce a
+    /// later start there. Core would then reject the duplicate, but the original member's datagrams
+    /// would already be dropped as outdated.
     fn introduce_peers(&mut self) {
         self.unjudged.retain(|conn| {
             let Some(link) = self.world.links.get(conn) else { return false };
@@ -380,7 +384,7 @@ impl World for Host {
     }
 
     fn halt(&mut self, reason: Halt) {
-        // Immediately, so that the remaining outputs of this turn do not reach the disk.
+        // Forbid writes now, so that the remaining outputs of this turn do not reach the disk.
         self.shared.seal();
         self.halt.get_or_insert(reason);
     }
@@ -490,5 +494,6 @@ impl Host {
     }
 }
 
-/// Bounds a wait, because core's clock runs during suspend and the wait's clock may not.
+/// The maximum duration of one wait of the core thread. Core's clock advances while the machine is
+/// suspended, but the clock that times the wait may not.
 const LONGEST_WAIT: std::time::Duration = std::time::Duration::from_secs(60);

@@ -305,7 +305,7 @@ impl Text {
         self.sample(name, "", value);
     }
 
-    /// One counter for each value of a label.
+    /// Writes one counter for each value of a label.
     fn counters(&mut self, name: &str, help: &str, label: &str, values: &[(&str, u64)]) {
         self.head(name, "counter", help);
         for (of, value) in values {
@@ -323,7 +323,7 @@ impl Text {
     }
 }
 
-/// Serves scrapers until the task is aborted or the node is dropped.
+/// Serves the metrics endpoint until the task is aborted or the node is dropped.
 pub(crate) async fn serve(listener: TcpListener, shared: Weak<Shared>) {
     let places = Arc::new(Semaphore::new(PLACES));
     loop {
@@ -382,7 +382,8 @@ enum Head {
     Refused(&'static str),
 }
 
-/// Reads the head of a request (RFC 9112, section 2.1) to its end, and no further.
+/// Reads and classifies the head of a request (RFC 9112, section 2.1). Reading stops once the head
+/// is complete.
 async fn head(socket: &mut TcpStream) -> io::Result<Head> {
     let mut bytes = Vec::new();
     while !bytes.windows(4).any(|end| end == b"\r\n\r\n") {

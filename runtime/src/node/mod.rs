@@ -184,10 +184,10 @@ impl Node {
     /// data directory deleted.
     ///
     /// # Errors
-    /// [`Error::Leave`] if the registry rejects the change; the node then keeps running. This
-    /// happens if no other member could hold the data, or if unreachable members would leave no
-    /// majority ([`Node::tell_to_leave`] can force that case). [`Failure::Closed`] if the node
-    /// stops first.
+    /// [`Error::Leave`] if the registry rejects the change; the node then keeps running. The
+    /// registry rejects it if no other member could hold the data, or if the reachable members that
+    /// remain would not be a majority. [`Node::tell_to_leave`] can override the second check.
+    /// [`Failure::Closed`] if the node stops first.
     pub async fn leave(&self) -> Result<(), Error> {
         let mut events = self.events();
         self.tell_to_leave(self.whoami(), false).await?;
@@ -316,8 +316,8 @@ impl Node {
             threads.close(move |gone| {
                 let _: Result<(), bool> = done.send(gone);
             });
-            // An error means that there was no thread to wait on; everything that can stop has
-            // stopped.
+            // The channel fails only if the shutdown thread could not start. The node was then
+            // stopped by dropping its `Threads`.
             if !on_any_executor(stopped).await.unwrap_or(true) {
                 return Err(Failure::OutcomeUnknown.into());
             }
@@ -361,8 +361,9 @@ impl Node {
     }
 }
 
-/// Resolves when the members at all addresses of `join` have another secret or cluster name. Unlike
-/// keys, these do not change while a node runs, so a client need not wait for its deadline.
+/// Resolves when every address in `join` has answered with a different secret or cluster name.
+/// Unlike keys, these settings cannot change while a node runs, so a client can fail before its
+/// deadline.
 async fn secret_mismatch(shared: &Shared) {
     let mut phase = shared.events.phase();
     while !shared.rejections.are_all_foreign(Instant::now(), &shared.options.join) {
@@ -389,9 +390,9 @@ impl Inner {
         &self.shared
     }
 
-    /// The runtime for the application's tasks: the caller's or the node's own. A current-thread
-    /// runtime is not used, because it runs tasks only during `block_on`, and these must outlive
-    /// that.
+    /// Returns the runtime for the application's tasks: the caller's runtime if there is one, and
+    /// otherwise the node's own. A caller's current-thread runtime runs tasks only during
+    /// `block_on`, so the node's handler runtime is used in its place.
     pub(crate) fn executor(&self) -> Option<runtime::Handle> {
         match runtime::Handle::try_current() {
             Ok(callers) if callers.runtime_flavor() == RuntimeFlavor::CurrentThread => {

@@ -32,8 +32,8 @@ impl Node {
     /// # Errors
     /// [`Refused::Invalid`] for a number out of range, [`Failure::Older`] while a member runs an
     /// older release, and [`Failure::Deadline`] if the registry has no majority; nothing changes in
-    /// these cases. After [`Failure::OutcomeUnknown`] the value may still take effect, but never
-    /// after that of a later call.
+    /// these cases. After [`Failure::OutcomeUnknown`] the value may still take effect, but it never
+    /// overwrites the value of a later call.
     ///
     /// [`Refused::Invalid`]: crate::Refused::Invalid
     /// [`Failure::Older`]: crate::Failure::Older

@@ -20,8 +20,8 @@ use crate::shared::inbox::Item;
 use crate::shared::resolved::Resolved;
 
 impl Net {
-    /// Starts the lookups. Call it before core's first turn. `gossip` is the address of the UDP
-    /// socket and the one that is announced for it.
+    /// Starts the lookups. Call this before core's first turn. `gossip` holds the UDP socket's
+    /// local address and its advertised address.
     pub(crate) fn resolve_names(
         self: &Arc<Self>,
         node: &mut Node,
@@ -40,13 +40,15 @@ impl Net {
     }
 }
 
-/// Resolves a name in `join` until the node ends: often during peer discovery, seldom afterwards.
+/// Resolves a host name in `join` repeatedly until the node stops. Lookups are frequent during peer
+/// discovery, and rare afterwards.
 async fn follow_join(shared: Arc<Shared>, net: Weak<Net>, name: String) {
     let timers = &shared.options.timers;
     let mut pause = timers.redial_min;
     loop {
         let found = look_up(&name).await;
-        // The warning below covers the whole name, so suppress those for its addresses.
+        // The warning below covers the host name, so suppress the warnings about its individual
+        // addresses.
         if let Some(net) = net.upgrade() {
             let mut unreached = net.unreached.lock();
             for address in &found {
@@ -67,7 +69,8 @@ async fn follow_join(shared: Arc<Shared>, net: Weak<Net>, name: String) {
     }
 }
 
-/// Resolves the member's own name until the node ends: the result at the start may have been stale.
+/// Resolves the member's own host name repeatedly until the node stops, because the lookup at
+/// startup may have returned a stale address.
 async fn follow_own(
     shared: Arc<Shared>,
     name: String,
@@ -102,7 +105,7 @@ async fn follow_own(
     }
 }
 
-/// The addresses of a name; none if the lookup fails.
+/// Returns the addresses of a host name, or an empty list if the lookup fails.
 async fn look_up(name: &str) -> Vec<SocketAddr> {
     let found = lookup_host(name).await.map(Vec::from_iter);
     found.inspect_err(|error| tracing::debug!(name, %error, "lookup failed")).unwrap_or_default()

@@ -13,7 +13,8 @@ use crate::sys::coop::on_any_executor;
 use crate::sys::locks::Mutex;
 use crate::sys::node_thread::is_node_thread;
 
-/// A startup in progress. Dropping it stops the node and waits for that, like dropping a [`Node`].
+/// A startup in progress. As with a [`Node`], dropping it stops the node and waits for the node's
+/// threads.
 pub(crate) struct Starting {
     result: oneshot::Receiver<Result<Node, OpenError>>,
     /// Disconnects once the thread has released everything. The lock only makes the future `Sync`.
@@ -34,7 +35,7 @@ impl Starting {
         Ok(Self { result, thread: Mutex::new(thread) })
     }
 
-    /// The node, which may not be up yet.
+    /// Waits for the startup thread and returns the node, which may not be up yet.
     pub(crate) async fn node(mut self) -> Result<Node, OpenError> {
         on_any_executor(&mut self.result).await.map_err(|_| OpenError::Closed)?
     }
@@ -42,7 +43,7 @@ impl Starting {
 
 impl Drop for Starting {
     fn drop(&mut self) {
-        // A result that was taken leaves nothing to wait for.
+        // If the caller has taken the result, there is nothing to stop or wait for.
         if self.result.is_terminated() {
             return;
         }

@@ -21,10 +21,12 @@ impl Node {
     /// Starts a call on a partition and returns its id, which is unique within this node. Writes to
     /// a partition keep their order. Without `deadline`, the node's default applies.
     ///
-    /// `done` receives the result exactly once, possibly before this returns. If this returns an
-    /// error, `done` is never called. It runs on one of the node's threads, or on a thread that has
-    /// just started a call or request on the node, and must not block. No lock that another call
-    /// waits for is held while it runs.
+    /// `done` receives the result exactly once, possibly before this method returns. If this method
+    /// returns an error, `done` is never called.
+    ///
+    /// `done` must not block. It runs on one of the node's threads, or on a thread that has just
+    /// started a call or request on the node. It may start other calls, because it runs under no
+    /// lock that they wait for.
     ///
     /// # Errors
     /// [`Error::Refused`] if a limit is reached or the node has stopped. The call then has no
@@ -71,13 +73,13 @@ impl Node {
         })
     }
 
-    /// Abandons a call, running its callback on this thread. The callback receives
+    /// Abandons a call and runs its callback on this thread. The callback receives
     /// [`Failure::OutcomeUnknown`] for a write, and [`Failure::Interrupted`] otherwise. The call
-    /// continues internally, and counts towards the limits until it ends there. Returns false if it
-    /// has already ended.
+    /// continues inside the node, and counts towards the limits until it ends there. Returns false
+    /// if the call has already ended.
     ///
-    /// A claim or an acquire is also cancelled internally, and anything that it obtained is
-    /// released.
+    /// A call that claims records or acquires a lease is also cancelled inside the node, and any
+    /// claim or lease that it obtained is released.
     pub fn abandon(&self, request: RequestId) -> bool {
         let Some((done, write)) = self.inner.shared.calls.abandon(request) else {
             return false;

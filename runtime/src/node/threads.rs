@@ -59,9 +59,9 @@ pub(crate) struct Threads {
     listening: Option<AbortHandle>,
     /// Closes when all connections have ended.
     connections: tokio::sync::mpsc::Receiver<()>,
-    /// Freed when the sockets are closed.
+    /// The node's ports, released after the sockets are closed.
     ports: Vec<Port>,
-    /// Released last.
+    /// The locked data directory, released last.
     directory: Option<Directory>,
 }
 
@@ -74,7 +74,7 @@ struct Prepared {
 
 type Body = Box<dyn FnOnce() + Send>;
 
-/// A started node and its listening address.
+/// A started node's shared state, threads and listening address.
 type Started = (Arc<Shared>, Threads, Option<SocketAddr>);
 
 /// Starts a node. On failure, everything started so far is stopped.
@@ -131,7 +131,7 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
     };
     let seed = getrandom::u64().map_err(|e| OpenError::System(io::Error::other(e)))?;
     let mut node = Node::new(config, restored, seed, shared.clock.now())?;
-    // The runtime rejects requests without a handler, so core passes on all of them.
+    // Make core pass on every request. The runtime rejects those that have no handler.
     node.serve_requests();
     shared.me.get_or_init(|| node.view().me());
     let gossip = datagrams
@@ -296,7 +296,8 @@ impl Threads {
 
     /// Shuts down cleanly on a new thread, then calls `done` with whether all threads have exited.
     pub(crate) fn close(mut self, done: impl FnOnce(bool) + Send + 'static) {
-        // A member must first complete its waiting watches.
+        // A client without leases or claims can stop immediately. A member must first complete its
+        // waiting watches.
         if self.shared.options.client && !self.shared.calls.may_hold() {
             self.shared.inbox.close();
         }
@@ -394,8 +395,8 @@ impl Threads {
 impl Drop for Threads {
     fn drop(&mut self) {
         if self.running.is_some() {
-            // Startup failed or the shutdown is not clean, so the data must not be marked as
-            // complete.
+            // Startup failed or the shutdown is not clean, so prevent the clean-shutdown marker
+            // from being written.
             self.shared.seal();
         }
         self.appends.close();
@@ -420,7 +421,7 @@ fn runtime(name: &str, threads: usize, logger: &Logger) -> Result<Runtime, OpenE
         .map_err(OpenError::System)
 }
 
-/// A watchdog that fails the overdue calls and requests of a stuck core thread.
+/// A watchdog that fails overdue calls and requests if the core thread is stuck.
 async fn watch_core(shared: Weak<Shared>, requests: Weak<Requests>) {
     let mut ticks = tokio::time::interval(Duration::from_secs(1));
     loop {

@@ -77,7 +77,7 @@ impl Node {
         }
     }
 
-    /// The members in this registry table, or the initial members if there is no table.
+    /// Lists the members in `table`, or the initial members if there is no table.
     fn members_of(&self, table: Option<&Table>, connected: &BTreeSet<MemberId>) -> Vec<Member> {
         let shared = &self.inner.shared;
         let registered = match table {

@@ -103,7 +103,8 @@ fn check_host_and_port(address: &str) -> Result<(), String> {
     check_host(host)
 }
 
-/// Without brackets the last number is the port: `::1:4701` is port 4701 of `::1`.
+/// Checks an IPv6 host without brackets. The address's last number is then the port: `::1:4701` is
+/// port 4701 of `::1`.
 fn check_bare_ipv6(host: &str) -> Result<(), String> {
     let number = host.split('%').next().unwrap_or_default();
     match number.parse::<Ipv6Addr>() {
@@ -147,7 +148,7 @@ fn is_ipv4(host: &str) -> bool {
 /// The prefix of a Unix domain socket address.
 pub(crate) const UNIX: &str = "unix:";
 const WANTED: &str = "host:port or unix:/path is wanted";
-/// RFC 1035, section 2.3.4, without the dot at the end.
+/// The maximum length of a host name without its trailing dot (RFC 1035, section 2.3.4).
 const NAME_BYTES_MAX: usize = 253;
 
 #[cfg(test)]

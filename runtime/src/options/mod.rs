@@ -83,8 +83,9 @@ pub struct Options {
     /// A custom transport to use instead of sockets. `None` uses TCP, or Unix domain sockets for
     /// `unix:` addresses.
     pub transport: Option<Arc<dyn Transport>>,
-    /// Whether this member rejects requests that have no handler as if it were overloaded, until
-    /// [`crate::Node::serve`] is called. Their callers then try the next member in line, or retry.
+    /// Whether to defer requests that have no handler until [`crate::Node::serve`] is called. The
+    /// member rejects them as if it were overloaded, so their callers retry or try the key's next
+    /// owner.
     ///
     /// Set this if the application adds its handlers after opening the node, because a restarted
     /// member can receive requests before that. Default: false, so such requests fail with

@@ -17,11 +17,11 @@ use crate::sys::coop::on_any_executor;
 /// A stream of the changes to a key range, in commit order, without gaps or duplicates.
 /// [`Watch::next`] is cancel safe: dropping its future loses no change.
 ///
-/// A replica keeps the changes that open watches have yet to fetch, up to
-/// [`crate::Limits::watch_bytes`], and a history for watches that begin in the past or come from
-/// another replica ([`crate::Limits::history_bytes`]). Both are in memory. A watch whose changes
-/// are in neither ends with [`WatchError::Compacted`]: scan the range, and watch after the scan's
-/// revision.
+/// A replica keeps two sets of changes in memory. One holds the changes that open watches have yet
+/// to fetch ([`crate::Limits::watch_bytes`]). The other is a history for watches that begin in the
+/// past or move from another replica ([`crate::Limits::history_bytes`]). A watch that needs a
+/// change in neither set ends with [`WatchError::Compacted`]. To recover, scan the range and watch
+/// after the scan's revision.
 ///
 /// A watch waits through an outage of any length, and resumes where it was.
 #[derive(Debug)]
@@ -127,7 +127,7 @@ impl Watch {
         match self.fetch(None).await {
             Ok(()) => Ok(()),
             Err(WatchError::Call(error)) => Err(error),
-            // No past revision was requested.
+            // Impossible with a correct replica, because no past revision was requested.
             Err(WatchError::Compacted { first: _ }) => Err(Failure::Malformed.into()),
         }
     }

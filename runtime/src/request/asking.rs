@@ -83,7 +83,7 @@ impl PendingRequests {
 mod tests {
     use super::*;
 
-    /// A stuck core blocks no caller forever, and its late results are ignored.
+    /// A request times out even if core is stuck, and a late result from core is ignored.
     #[test]
     fn a_request_without_a_result_times_out_after_its_deadline() {
         let table = PendingRequests::default();

@@ -107,7 +107,7 @@ pub(super) struct HandlerState {
     on_answered: Mutex<Option<OnAnswered>>,
 }
 
-/// A callback that receives whether the response reached core.
+/// A callback whose argument is true if the response reached core.
 type OnAnswered = Box<dyn FnOnce(bool) + Send>;
 
 impl Incoming {
@@ -127,8 +127,8 @@ impl Incoming {
     }
 
     /// The number of times that the request has been sent, including this one. An earlier attempt
-    /// may have been handled, here or on another member. It also may not: the count increases as
-    /// well when a member rejects an attempt because it is not the owner or is overloaded.
+    /// may or may not have been handled, here or on another member. The count includes attempts
+    /// that a member rejected because it was not the owner or was overloaded.
     #[must_use]
     pub fn attempt(&self) -> u32 {
         self.handle.attempt
@@ -204,14 +204,14 @@ impl Incoming {
         &self.handle.streams
     }
 
-    /// Adds a stream from the handler to the caller to the response. Writes wait until the handler
-    /// has responded, so write from another task.
+    /// Adds a stream to the response, on which the handler writes and the caller reads. Writes wait
+    /// until the handler has responded, so write from another task.
     #[must_use]
     pub fn add_writer(&mut self, name: &str) -> Option<StreamWriter> {
         self.add(name, Way::Down).writer(name)
     }
 
-    /// Adds a stream from the caller to the handler to the response.
+    /// Adds a stream to the response, on which the caller writes and the handler reads.
     #[must_use]
     pub fn add_reader(&mut self, name: &str) -> Option<StreamReader> {
         self.add(name, Way::Up).reader(name)
@@ -464,7 +464,8 @@ impl Routes {
 
     pub(super) fn of(&self, route: &str) -> Option<Handler> {
         let table = self.table.read();
-        // A reader may call the monitoring routes, also after their handlers were removed.
+        // The fallback handler serves only routes that need write permission. Read-only clients may
+        // call the monitoring routes, even after their handlers are removed.
         let rest = || table.rest.as_ref().filter(|_| Right::of_route(route) == Right::Write);
         table.by_route.get(route).or_else(rest).cloned()
     }

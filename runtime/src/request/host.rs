@@ -33,8 +33,8 @@ struct Handled {
     given: Arc<HandlerState>,
     running: Option<AbortHandle>,
     streams: u16,
-    /// Commands that ended response streams before the response was sent. They are deferred until
-    /// core knows those streams.
+    /// Commands that end a stream of the response, and that arrived before the response. They are
+    /// deferred until core knows those streams.
     early: Vec<RequestCommand>,
 }
 

@@ -38,8 +38,8 @@ use crate::sys::mailbox::PushError;
 
 /// A request to a handler: a route with headers, a body and streams.
 ///
-/// By default, a request with an unknown outcome (the owner died, or the connection to it was lost)
-/// is sent again to the next member in line. The handler can detect a retry with
+/// A request has an unknown outcome if the owner dies or the connection to it is lost. By default,
+/// such a request is sent again to the key's next owner. The handler can detect a retry with
 /// [`Incoming::attempt`]. A request that is marked [`once`](Request::once) or has streams fails
 /// with [`Failure::OutcomeUnknown`] instead.
 #[derive(Clone, Debug)]

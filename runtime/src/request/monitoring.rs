@@ -17,14 +17,15 @@ use crate::node::compaction::DiskState;
 use crate::shared::Shared;
 use crate::sys::locks::Mutex;
 
-/// Memory of the process: `{"resident":…,"virtual":…}` in bytes.
+/// Reports the process's memory use in bytes: `{"resident":…,"virtual":…}`.
 const MEMORY: &str = "monitoring/memory";
-/// The member: id, name, cluster, version of the library, address, number of routes, bytes on disk.
+/// Reports the member's id, name, cluster, library version, address, number of routes and disk
+/// usage.
 pub(crate) const INFO: &str = "monitoring/info";
 /// Starts a full compaction or reports its progress.
 pub(crate) const COMPACT: &str = "monitoring/compact";
-/// Traces requested keys on the stream `keys`, one `{"key":…,"slot":…}` line each. Sends the newest
-/// 100 every 500 ms.
+/// Traces requested keys on the stream `keys`, one `{"key":…,"slot":…}` line each. Every 500 ms it
+/// sends the keys requested since the last report, at most the newest 100.
 const TRACE: &str = "monitoring/trace";
 
 /// The most recently requested keys.
@@ -137,7 +138,7 @@ async fn trace(mut incoming: Incoming) -> Result<Response, HandlerError> {
     Ok(Response::default())
 }
 
-/// Writes until the reader is gone.
+/// Writes the traced keys to the stream until its reader is gone.
 async fn trace_to(trace: &Trace, mut keys: StreamWriter) {
     let mut from = trace.lines(0).1;
     let mut ticks = tokio::time::interval(EVERY);

@@ -15,17 +15,18 @@
 //! | 16 | authentication tag |
 //!
 //! Numbers are little-endian. The cipher is AES-256-GCM (NIST SP 800-38D), with a separate key for
-//! each start of each sender. That key is derived from the cluster's key by HKDF with SHA-256 (RFC
-//! 5869). Its `info` is the cluster, the sender and the sender's start (the start counter and a
-//! random number generated at startup).
+//! each *start* (process run) of each sender. That key is derived from the cluster's key by HKDF
+//! with SHA-256 (RFC 5869). The HKDF `info` is the cluster, the sender and the sender's start (the
+//! start counter and a random number generated at startup).
 //!
 //! The nonce is the counter. The caller supplies it with the plaintext, and it is rejected unless
 //! it exceeds all earlier ones. A nonce is therefore never reused under one key, across all members
 //! and restarts and without coordination, as AES-GCM requires (SP 800-38D, section 8.2.1,
 //! deterministic construction).
 //!
-//! The header and the cluster id are associated data. The start is not transmitted: the receiver
-//! knows it from the introduction, and has no key for a datagram of any other start.
+//! The header and the cluster id are associated data. The start is not transmitted. The receiver
+//! learns it from the sender's introduction (see below), and has no key for a datagram of any other
+//! start.
 //!
 //! # Replay
 //!
@@ -151,7 +152,7 @@ pub struct Opened<'a> {
     pub plain: &'a [u8],
 }
 
-/// Why a datagram was dropped. Only the drop count for this reason changed.
+/// Why a datagram was dropped. A drop changes no state except the counter for its reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Dropped {
     /// The length is out of range.

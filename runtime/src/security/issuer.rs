@@ -1,14 +1,15 @@
-//! Which CA has signed a certificate or a revocation list.
+//! Determines which CA has signed a certificate or a revocation list.
 //!
-//! webpki verifies a signature only as part of the path of an end-entity certificate. A node also
-//! needs the lists of CAs that are not on its own path, so this module reads the few fields that
-//! a signature check needs (RFC 5280, sections 4.1 and 5.1).
+//! webpki verifies a signature only as part of the path of an end-entity certificate. A node must
+//! also verify the revocation lists of CAs that are not on its own path. This module therefore
+//! parses the few fields that a signature check needs (RFC 5280, sections 4.1 and 5.1).
 
 use rustls_pki_types::CertificateDer;
 
 use super::tls::provider;
 
-/// A CA. Its key is part of its identity: a replaced intermediate often keeps its name.
+/// The identity of a CA: its name and public key. The name alone is not enough, because a replaced
+/// intermediate often keeps its name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Issuer {
     name: Vec<u8>,

@@ -58,9 +58,10 @@ struct Credentials {
     key: PrivateKeyDer<'static>,
     subject: Subject,
     right: Right,
-    /// In seconds since the Unix epoch.
+    /// The expiry time in seconds since the Unix epoch.
     expires: u64,
-    /// False for a member's certificate that the dialling side of a connection refuses.
+    /// False for a member's certificate that is not valid for a TLS server, so that no peer can
+    /// dial the member.
     fits_role: bool,
 }
 
@@ -84,8 +85,9 @@ impl Keys {
     /// Reads the files from a directory, and checks that they match and are currently valid.
     ///
     /// # Errors
-    /// A file is missing or damaged, or the key does not match the certificate. Or the certificate
-    /// was not issued by the CA, has expired, was revoked, or names no member or client.
+    /// Fails if a file is missing or damaged, or the key does not match the certificate. Also fails
+    /// if the certificate was not issued by the CA, has expired, was revoked, or names no member or
+    /// client.
     pub fn read(dir: impl AsRef<Path>) -> Result<Self, KeysError> {
         let dir = dir.as_ref();
         let Files { authority, certificate, key, datagram, revoked } = Files::read(dir);
@@ -220,7 +222,7 @@ impl Keys {
     }
 }
 
-/// Updated keys after files have changed.
+/// Methods that build updated keys after files have changed.
 impl Keys {
     pub(super) fn dir(&self) -> Option<&Path> {
         self.inner.dir.as_deref()
@@ -276,7 +278,8 @@ impl Keys {
         if new.chain == old.chain && new.key == old.key {
             return Ok(None);
         }
-        // A member that only dials can start with such a certificate, and must be able to renew it.
+        // A member that only dials can start with a certificate that is not valid for a TLS server,
+        // and may renew it with another such certificate.
         if old.fits_role && !new.fits_role {
             return Err(self.wrong(CERTIFICATE_FILE, &format!("it {NO_SERVER}: make a new one")));
         }
@@ -320,7 +323,7 @@ impl Credentials {
         let wrong = |file: &str, problem: String| KeysError::new(dir.join(file), problem);
         let roots = &authority.roots;
         let chain = certificates(certificate).map_err(|p| wrong(CERTIFICATE_FILE, p))?;
-        // The parser's error could quote what it read.
+        // Discard the parser's error, which could quote key material.
         let key = PrivateKeyDer::from_pem_slice(key)
             .map_err(|_| wrong(KEY_FILE, "holds no private key in PEM".into()))?;
         let (subject, right) = Subject::with_right(&chain[0])
@@ -461,7 +464,8 @@ fn warn_if_open(path: &Path) {
 #[cfg(not(unix))]
 fn warn_if_open(_: &Path) {}
 
-/// The only problem with a file that resolves itself over time.
+/// The message for a certificate that is not valid yet. This is the only problem with a file that
+/// resolves itself over time.
 pub(super) const NOT_YET_VALID: &str = "it is not valid yet: correct this machine's clock";
 const NO_SERVER: &str =
     "lacks the extended key usage serverAuth in its chain, so no node can dial this member";

@@ -51,7 +51,7 @@ pub(super) struct Follower {
     seen: Option<Files>,
     is_changing: bool,
     problems: Vec<KeysError>,
-    /// Warnings that were logged and still hold, and when all of them were last logged.
+    /// The logged warnings that still apply, and the time at which all of them were last repeated.
     said: Vec<String>,
     said_at: Instant,
 }
@@ -86,7 +86,8 @@ impl Follower {
                     Err(problem) => self.problems.push(problem),
                 }
             }
-            // A new certificate changes which issuers of lists are known.
+            // Repeat after a change: a new certificate may make the issuer of a revocation list
+            // known.
             if news.len() == before {
                 return news;
             }

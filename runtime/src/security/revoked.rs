@@ -10,7 +10,7 @@ use webpki::BorrowedCertRevocationList;
 use super::issuer::{Issuer, Signed};
 
 /// The merged revocation lists of any number of CAs. A list affects only the certificates that its
-/// own key has signed, and their descendants.
+/// issuer has signed, and their descendants.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Revoked {
     /// The CAs that have revoked each serial number.
@@ -93,7 +93,8 @@ impl Revoked {
         let Some(signed) = Signed::parse(certificate) else { return false };
         let listed = signed.number.and_then(|serial| self.serials.get(serial));
         let mut issuers = listed.into_iter().flatten().chain(&self.anchors);
-        // A root does not revoke itself: its serial number may also be that of a certificate below.
+        // A root never revokes itself, even if it shares its serial number with a revoked
+        // certificate that it has issued.
         issuers.any(|issuer| {
             issuer.has_signed(&signed) && Issuer::of(certificate).as_ref() != Some(issuer)
         })

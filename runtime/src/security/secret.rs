@@ -77,7 +77,8 @@ impl Secret {
         keys.map_err(|e| io::Error::other(format!("cannot derive keys from the secret: {e}")))
     }
 
-    /// Holds the lock during a derivation, so nodes that start together share one.
+    /// Derives the key material, using the cache. The cache stays locked meanwhile, so nodes that
+    /// start together share one derivation.
     fn derive_cached(&self, cluster: &str) -> Result<Derived, Failure> {
         match lock_cache() {
             Some(mut cache) => self.derive_with(&mut cache, cluster),
@@ -156,8 +157,8 @@ fn timeless(name: &str) -> CertificateParams {
     params
 }
 
-/// Never blocks on the lock: a child of `fork()` may have inherited it without the thread that
-/// holds it. `None` means that the caller has to do without the cache.
+/// Locks the cache with a bounded wait, because a child of `fork()` may have inherited the lock
+/// without the thread that holds it. Returns `None` if the caller must proceed without the cache.
 fn lock_cache() -> Option<MutexGuard<'static, Cache>> {
     static CACHE: Mutex<Cache> = Mutex::new(VecDeque::new());
     static LAST_HOLDER: AtomicU32 = AtomicU32::new(0);
@@ -166,7 +167,7 @@ fn lock_cache() -> Option<MutexGuard<'static, Cache>> {
             LAST_HOLDER.store(process::id(), Ordering::Relaxed);
             return Some(cache);
         }
-        // At the first attempt a holder in this process may not have stored its id yet.
+        // Always retry once: a holder in this process may not have stored its process id yet.
         if attempt > 0 && LAST_HOLDER.load(Ordering::Relaxed) != process::id() {
             break;
         }

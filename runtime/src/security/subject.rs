@@ -119,9 +119,9 @@ impl Subject {
         }
     }
 
-    /// Checks the cluster, role and name of a claimed identity against the certificate. The genesis
-    /// maps a member's name to its id; that is checked by core on a member (`Judge`), and by the
-    /// connection's reader on a client.
+    /// Checks the cluster, role and name of a claimed identity against the certificate. The
+    /// member's id is checked elsewhere, against the cluster's bootstrap record: by core on a
+    /// member, and by the connection's reader on a client.
     ///
     /// A client may use any certificate, but a peer that was `dialled` must be a member.
     ///

@@ -41,7 +41,7 @@ impl Authority {
         this
     }
 
-    /// A certificate and its key. It lasts as many days as its serial number says.
+    /// Issues a certificate with its key. The certificate is valid for `serial` days.
     fn pair(&self, who: &str, serial: u32) -> (String, String) {
         let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
         params.serial_number = Some(u64::from(serial).into());
@@ -285,7 +285,7 @@ fn a_writer_reaches_neither_the_registry_nor_the_answers_of_members() {
         propose(GroupId::DIRECTORY, &[0]),
         propose(GroupId(1), &[]),
         propose(GroupId(1), &[127]),
-        // A step of a backup, in two encodings of its number.
+        // A backup command, with its variant number in two different encodings.
         propose(GroupId(1), &[9]),
         propose(GroupId(1), &[0x89, 0]),
         Message::Open { group: GroupId::DIRECTORY, nonce: 1 },

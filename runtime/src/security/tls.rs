@@ -58,7 +58,8 @@ pub(crate) struct Failed<S> {
 
 impl Tls {
     /// # Errors
-    /// The CA, the certificate or the key is unusable, or they do not match.
+    /// Builds the TLS configuration. Fails if the CA, the certificate or the key is unusable, or if
+    /// they do not match.
     pub(super) fn new(
         authority: &RootCertStore,
         chain: &[CertificateDer<'static>],
@@ -247,7 +248,7 @@ impl ServerCertVerifier for MembersOnly {
         let chain = intermediates;
         verify_server_cert_signed_by_trust_anchor(&parsed, authority, chain, now, algorithms)
             .map_err(|error| match (subject.role, &error) {
-                // "Not valid for a server" is true, but the real cause is the client role.
+                // Report the real cause, the client role, instead of "not valid for a server".
                 (Role::Client, Error::InvalidCertificate(problem)) if is_purpose(problem) => {
                     Fault::NotAMember { certificate: subject.clone() }.into_certificate_error()
                 }
@@ -294,8 +295,8 @@ struct Callers {
 
 impl ClientCertVerifier for Callers {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        // With CA hints, a foreign peer would present no certificate at all, and the error could
-        // not name the real cause.
+        // Send no CA hints. With hints, a peer from another CA would present no certificate at all,
+        // and the error could not name the real cause.
         &[]
     }
 

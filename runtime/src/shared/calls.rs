@@ -31,7 +31,7 @@ pub(crate) struct Calls {
     clock: Clock,
     /// The maximum number of calls in flight, including abandoned ones.
     calls_max: usize,
-    /// The maximum total size of their keys and values.
+    /// The maximum total size of the keys and values of the calls in flight, in bytes.
     bytes_max: usize,
     table: Mutex<Table>,
     /// Whether any call may have acquired a lease or a claim.
@@ -44,7 +44,7 @@ pub(crate) struct Calls {
 pub(crate) type Answer = Result<Reply, Error>;
 
 /// A callback for the result of a call. It runs on the thread that runs core, and must not block.
-/// Only the core lock is held, and only the core thread ever blocks on that.
+/// That thread holds only the core lock, on which no thread except the core thread blocks.
 pub(crate) type Completion = Box<dyn FnOnce(RequestId, Answer) + Send>;
 
 #[derive(Default)]
@@ -52,13 +52,14 @@ struct Table {
     waiting: HashMap<RequestId, Waiting>,
     /// The total size of the waiting calls.
     bytes: usize,
-    /// The number of waiting calls of a common kind that completes in one round trip.
+    /// The number of waiting *quick* calls: those of the common kinds that complete in one round
+    /// trip.
     quick: usize,
     last: RequestId,
     /// The numbers of calls that have succeeded and failed since startup.
     answered: u64,
     failed: u64,
-    /// Set once no more calls are accepted.
+    /// The error for new calls, set once the node accepts no more.
     ended: Option<Error>,
 }
 
@@ -80,7 +81,8 @@ struct Waiting {
 enum Concurrency {
     None,
     Some,
-    /// A response will soon cause a turn, even if the new call's task is not polled again.
+    /// A quick call is in flight. Its response will soon cause a turn, even if the new call's task
+    /// is not polled again.
     Quick,
 }
 
@@ -134,7 +136,8 @@ impl Calls {
         let (done, mut answer) = completion();
         let rounds = self.rounds.load(Ordering::Relaxed);
         let deferred = match self.enter(partition, action, deadline, done)? {
-            // Callers that one turn has completed tend to call again together, so batch them.
+            // Callers whose calls completed in the same turn tend to call again together, so defer
+            // the turn to batch their calls.
             (_, item, Concurrency::Quick) => self.inbox.put_deferred(item, 0).ok(),
             (_, item, concurrency) => {
                 self.hand_over(item, concurrency);
@@ -142,8 +145,8 @@ impl Calls {
             }
         };
         // The yield in `Deferred::turn` does not wake a task that blocks on this future. Such a
-        // task relies on the turn that completes the other call, and is woken by its own result. If
-        // that turn may already be over, drop `deferred`, which wakes the core thread.
+        // task relies on the turn that completes the quick call in flight, and is woken by its own
+        // result. If that turn may already be over, drop `deferred` to wake the core thread.
         let deferred = deferred.filter(|_| self.rounds.load(Ordering::Relaxed) == rounds);
         let mut is_deferred = deferred.is_some();
         let mut turn = pin!(async {
@@ -255,7 +258,7 @@ impl Calls {
             drop(self.begin("", action, RELEASE_TIMEOUT, Box::new(move |_, _| drop(done))));
         }
         drop(done);
-        // The channel closes when both have ended.
+        // The channel closes when both release calls have ended.
         let _: Result<(), mpsc::RecvTimeoutError> = given.recv_timeout(RELEASE_TIMEOUT * 2);
     }
 
@@ -272,7 +275,7 @@ impl Calls {
         Some((answer, write))
     }
 
-    /// Releases the claim, if any, in a result that reached no caller.
+    /// Releases the claim, if any, in a result that no caller received.
     pub(crate) fn on_unheard(&self, answer: &Answer) {
         if let Ok(Reply::Claimed(Some(claimed))) = answer {
             self.return_claim(&claimed.token);
@@ -287,7 +290,8 @@ impl Calls {
         );
     }
 
-    /// Makes a best-effort call. If it fails, a timeout has the same effect.
+    /// Makes a best-effort call and ignores its result. Use this only where a timeout in the shard
+    /// has the same effect as the call.
     pub(crate) fn submit_detached(&self, topic: &str, action: TopicAction) {
         drop(self.begin(topic, Action::Topic(action), DETACHED_TIMEOUT, Box::new(|_, _| ())));
     }
@@ -335,7 +339,7 @@ impl Calls {
         }
     }
 
-    /// Fails overdue calls, which mean that the core thread is stuck.
+    /// Fails overdue calls. A call is overdue only if the core thread is stuck.
     pub(crate) fn fail_overdue(&self) {
         let now = self.clock.instant();
         let mut table = self.table.lock();
@@ -375,7 +379,7 @@ impl Calls {
     }
 }
 
-/// The error that the caller sees for this result, if it is to be logged.
+/// Returns the error that the caller sees for this result, or `None` if there is no error to log.
 fn error_in(answer: &Answer) -> Option<Error> {
     let error = match answer {
         Err(error) => error.clone(),

@@ -1,10 +1,12 @@
 //! Binds the id of a connected client to the name in its certificate.
 //!
-//! A client chooses its own id, and core replaces an older connection of an id with a newer one.
-//! Without the binding, any client could keep another one disconnected until its leases expire.
+//! A client chooses its own id, and a new connection with that id replaces the older one in core.
+//! Without the binding, any client could use another client's id to keep that client disconnected
+//! until its leases expire.
 //!
-//! A certificate with a higher permission may take a bound id. Otherwise a reader that connects
-//! first, for example after the member has restarted, would lock the writer out.
+//! A certificate with a higher permission may take over a bound id. Otherwise a read-only client
+//! that connects first, for example after the member has restarted, could lock out a client with
+//! write permission.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -21,7 +23,7 @@ use crate::sys::locks::Mutex;
 #[derive(Debug, Default)]
 pub(crate) struct ClientIds(Mutex<BTreeMap<(MemberId, ConnId), (Subject, Right)>>);
 
-/// The id of one connection, bound until this value is dropped.
+/// Binds the client id of one connection until this value is dropped.
 pub(crate) struct Binding<'a> {
     shared: &'a Shared,
     conn: ConnId,

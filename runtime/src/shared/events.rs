@@ -22,16 +22,16 @@ use crate::sys::locks::{Mutex, MutexGuard};
 
 /// Publishes events and maintains the view of the cluster that they imply.
 pub(crate) struct Publisher {
-    /// `None` once the node has stopped and no event can follow.
+    /// The channel to the event streams. `None` once the node has stopped.
     listeners: Mutex<Option<broadcast::Sender<Event>>>,
     /// Suppresses repeated log output.
     notices: Notices,
     phase: watch::Sender<Phase>,
-    /// Set when the node is up.
+    /// The cluster's bootstrap record, set when the node is up.
     genesis: OnceLock<Genesis>,
     /// The latest registry table.
     table: Mutex<Option<Arc<Table>>>,
-    /// The replication factor, if it has changed since the genesis.
+    /// The replication factor, if it has changed since the bootstrap.
     replication: Mutex<Option<u32>>,
     /// The current hash ring.
     placement: Mutex<Arc<Placement>>,
@@ -236,7 +236,8 @@ impl Publisher {
         let _: Result<_, watch::error::RecvError> = phase.wait_for(over).await;
     }
 
-    /// Records why a dialled peer rejected this node, for the error if the node never comes up.
+    /// Records why a dialled peer rejected this node. The error of `Node::open` includes the reason
+    /// if the node never comes up.
     pub(crate) fn refused(&self, why: &str) {
         self.advance(Phase::Opening { refused: Some(why.to_owned()) });
     }

@@ -2,16 +2,17 @@
 //!
 //! One thread at a time runs core: the holder of the *core lock*. This is either the core thread,
 //! which the inbox wakes, or a thread that has just queued an item and found the lock free. The
-//! second case saves two thread switches, each of which costs as much as many turns. Connection
-//! readers, the WAL and store threads, and lone callers use it. Under load, a task first yields to
-//! other tasks, so that they share the turn ([`Deferred`]).
+//! second case saves two thread switches, and one switch takes as long as many turns. It applies to
+//! connection readers, the WAL and store threads, and a caller whose call is the only one in
+//! flight. Under load, a task first yields to other tasks, so that one turn processes the items of
+//! all of them ([`Deferred`]).
 //!
 //! 1. *Order.* Only the holder of the core lock takes items from the inbox, and it processes them
 //!    before it releases the lock.
 //! 2. *No lost items.* A thread checks the inbox again after releasing the lock. A thread that
 //!    queues an item and finds the lock held does nothing more. At least one of the two sees the
 //!    other's action.
-//! 3. *Few turns.* Any other thread than the core thread runs one turn, or up to [`TURNS_MAX`] if
+//! 3. *Few turns.* A thread other than the core thread runs one turn, or up to [`TURNS_MAX`] if
 //!    more items arrive, and leaves the remainder to the core thread. Under load the core thread
 //!    therefore does the work, and connection tasks keep reading.
 //! 4. *The core thread runs the timers.* It is woken when another thread's turn moves a deadline
@@ -19,7 +20,7 @@
 //! 5. *No other lock* is held by the thread that runs core, and only the core thread blocks on the
 //!    core lock. Code called from a turn may therefore do anything, including queuing an item.
 //!
-//! A thread that is descheduled while it holds the core lock stalls core, as the core thread would.
+//! Core stalls while the holder of the core lock is descheduled, whichever thread that is.
 
 use std::sync::atomic::{AtomicUsize, Ordering, fence};
 use std::sync::{Arc, mpsc};
@@ -91,7 +92,7 @@ pub(crate) enum Item {
     },
     Resolved(Resolved),
     Look(Look),
-    /// Log output from a foreign thread.
+    /// Log output from a thread whose own output does not reach this node's logger.
     Log(Box<dyn FnOnce() + Send>),
     /// The node is about to close: respond to the waiting watches, then drop the sender.
     EndWaits(mpsc::Sender<()>),
@@ -102,7 +103,7 @@ pub(crate) enum Item {
 /// A callback that reads core's state. It must not block.
 pub(crate) type Look = Box<dyn FnOnce(View<'_>, Instant) + Send>;
 
-/// Core and its world, as seen by the threads that run it.
+/// The interface through which threads run core and carry out its outputs.
 pub(crate) trait Core: Send {
     /// Processes all queued items on the core thread.
     fn work(&mut self) -> Next;
@@ -166,7 +167,8 @@ impl Inbox {
         Ok(())
     }
 
-    /// Like `put`, but the caller is responsible for the turn.
+    /// Like `put`, but does not wake the core thread. The caller runs the turn through the returned
+    /// value.
     pub(crate) fn put_deferred(&self, item: Item, bytes: usize) -> Result<Deferred<'_>, Closed> {
         self.items.push_quietly(item, bytes)?;
         Ok(Deferred(Some(self)))
@@ -222,8 +224,8 @@ impl Inbox {
         let _: Result<(), Closed> = self.put(Item::RequestCommand(command), 0);
     }
 
-    /// Queues a handler's response. A lone handler runs the turn itself, as there is nothing to
-    /// batch.
+    /// Queues a handler's response. If no other handler is running, there is nothing to batch, so
+    /// this thread runs the turn.
     pub(crate) fn respond(&self, command: RequestCommand) -> Result<(), Closed> {
         let is_alone = self.handling.load(Ordering::Relaxed) <= 1;
         let item = Item::RequestCommand(command);
@@ -239,7 +241,7 @@ impl Inbox {
             match core.work() {
                 Next::Wait(until) => {
                     drop(core_lock);
-                    // As in `is_waited_for`.
+                    // Check the inbox only after releasing the lock, as `is_waited_for` does.
                     fence(Ordering::SeqCst);
                     self.items.wait(until);
                 }
@@ -288,7 +290,8 @@ impl Inbox {
         self.note_room(self.items.take_now(into))
     }
 
-    /// Takes all queued items, waiting until `until` for the first. For use without a core.
+    /// Takes all queued items, waiting until `until` for the first. For tests and benchmarks
+    /// that run without core.
     #[cfg(any(test, feature = "__bench"))]
     pub(crate) fn take(&self, into: &mut Vec<Item>, until: Option<std::time::Instant>) -> Taken {
         self.note_room(self.items.take(into, until))
@@ -312,15 +315,16 @@ impl Inbox {
         self.is_calm() && self.items.is_empty()
     }
 
-    /// Whether few requests are in flight. With many, it pays to wait and batch a turn or a write.
+    /// Whether few requests are in flight. With many in flight, batching turns and socket writes is
+    /// faster than running each immediately.
     fn is_calm(&self) -> bool {
         let few = |count: &AtomicUsize| count.load(Ordering::Relaxed) <= CALM_MAX;
         few(&self.asked) && few(&self.handling)
     }
 
-    /// Completes the watches that wait at this member with its current revision, and blocks until
-    /// that is done. A restarted replica has no history, so a watch can resume only from that
-    /// revision.
+    /// Responds to the watches that wait at this member with the current revision, and blocks until
+    /// that is done. A restarted replica has no change history, so a watch can resume there only
+    /// from that revision.
     pub(crate) fn end_waits(&self) {
         let (done, ended) = mpsc::channel();
         if self.put(Item::EndWaits(done), 0).is_ok() {

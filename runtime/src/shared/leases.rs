@@ -1,7 +1,8 @@
 //! The leases that this node holds (permits, locks and leaderships), with their validity.
 //!
-//! Core reports renewals and losses from its own thread. Holders check this table instead, so that
-//! a process that was paused sees from the clock alone that its lease has expired.
+//! Core records renewals and losses in this table. Holders compare the table with the clock instead
+//! of waiting for an event, so a process that was paused sees immediately that its lease has
+//! expired.
 
 use std::collections::HashMap;
 use std::sync::Arc;

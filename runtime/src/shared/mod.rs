@@ -58,7 +58,7 @@ pub(crate) struct Shared {
     pub(crate) keys: Option<watch::Sender<Keys>>,
     /// The keys' permission as an index into [`Right::ALL`], cached because each call reads it.
     right: AtomicUsize,
-    /// The distinct certificates of each member's last handshakes, the latest last.
+    /// The distinct certificates from each member's recent handshakes, oldest first.
     pub(crate) introduced: Mutex<BTreeMap<MemberId, Vec<Proof>>>,
     pub(crate) client_ids: ClientIds,
     pub(crate) logger: Logger,
@@ -70,7 +70,7 @@ pub(crate) struct Shared {
     pub(crate) advertised: OnceLock<String>,
     /// The address of the metrics endpoint, if any.
     pub(crate) metrics_address: OnceLock<SocketAddr>,
-    /// Unset if this node does not gossip.
+    /// The datagram transport. Unset if this node does not gossip.
     pub(crate) datagrams: OnceLock<Arc<Datagrams>>,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) calls: Calls,
@@ -83,9 +83,9 @@ pub(crate) struct Shared {
     pub(crate) start: u32,
     /// Set once writes to the data directory are forbidden.
     sealed: AtomicBool,
-    /// The data directory, of a member that has one.
+    /// The path of the data directory, if the node has one.
     pub(crate) root: OnceLock<PathBuf>,
-    /// The store in that directory.
+    /// A handle to the store in the data directory.
     pub(crate) store: OnceLock<Box<dyn StoreControl>>,
     /// Whether this run ended with no suspicion of data loss. See
     /// [`crate::data_dir::clean_shutdown`].
@@ -132,7 +132,8 @@ impl Shared {
         }
     }
 
-    /// Rejects a call that this node's certificate does not permit, which members would drop.
+    /// Rejects a call that this node's certificate does not permit. Members would drop the messages
+    /// of such a call.
     pub(crate) fn check_right(&self, needs: Right) -> Result<(), Error> {
         Right::ALL[self.right.load(Ordering::Relaxed)].check(needs).map_err(Error::Denied)
     }

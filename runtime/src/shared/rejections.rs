@@ -30,11 +30,11 @@ pub(crate) struct Rejection {
 /// Which side rejected the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// The peer, because it belongs to another cluster of the same name.
+    /// The peer rejected the connection because it belongs to another cluster of the same name.
     OtherCluster,
-    /// The peer, for any other reason.
+    /// The peer rejected the connection for any other reason.
     ByPeer,
-    /// This node, or neither: the TLS handshake failed.
+    /// The TLS handshake failed, and not because the peer rejected this node.
     Handshake,
 }
 
@@ -49,7 +49,8 @@ impl Rejections {
         all.insert(address.to_owned(), (now, rejection));
     }
 
-    /// Whether a foreign certificate is the last that was seen at each of these addresses.
+    /// Whether the latest rejection at each of these addresses was for a certificate of another CA
+    /// or cluster.
     pub(crate) fn are_all_foreign(&self, now: Instant, addresses: &[String]) -> bool {
         let recent = self.recent(now);
         addresses.iter().all(|address| recent.get(address).is_some_and(|last| last.is_foreign))

@@ -11,7 +11,7 @@ use super::stream_state::Ends;
 pub(crate) enum RequestCommand {
     Ask(Box<OutgoingRequest>),
     Cancel(RequestId),
-    /// `ends` belong to the streams that the response adds.
+    /// A handler's response. `ends` holds the local ends of the streams that the response adds.
     Respond {
         handle: HandleId,
         result: Result<core::Response, Fault>,
@@ -32,7 +32,7 @@ pub(crate) enum RequestCommand {
     },
 }
 
-/// A new outgoing request. Its caller waits in the node's [`PendingRequests`](super::AskingTable).
+/// A new outgoing request. Its caller waits in the node's `PendingRequests`.
 pub(crate) struct OutgoingRequest {
     pub(crate) request: RequestId,
     pub(crate) what: core::Request,

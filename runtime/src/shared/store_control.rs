@@ -2,10 +2,10 @@
 
 /// A store's size and full compaction, for other threads. It does not keep the store open.
 pub(crate) trait StoreControl: Send + Sync {
-    /// Bytes of all listed tables.
+    /// The total size of the tables in the manifest, in bytes.
     fn bytes(&self) -> u64;
 
-    /// Begins a full compaction, after the one that is running.
+    /// Starts a full compaction. If one is running, the new one follows it.
     fn compact(&self);
 
     /// Whether a full compaction is running, and its progress. `None` if the store has stopped.

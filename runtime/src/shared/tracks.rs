@@ -16,12 +16,12 @@ use crate::sys::locks::Mutex;
 /// A notification about a tracked key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tracked {
-    /// The key has left this member. This is the last notification.
+    /// This member no longer owns the key. This is the last notification.
     Left {
         /// The new owner. `None` if there is none or this node has stopped.
         to: Option<MemberId>,
     },
-    /// The next member in line has changed.
+    /// The next member in line, which would own the key if its owner failed, has changed.
     Next {
         /// The member that is now next in line.
         new: MemberId,
@@ -53,7 +53,8 @@ struct State {
     ended: bool,
 }
 
-/// The maximum number of queued changes of the next in line. Further ones are merged into the last.
+/// The maximum number of queued `Tracked::Next` notifications. Further ones are merged into the
+/// last.
 const WAITING: usize = 16;
 
 impl Queue {
@@ -105,7 +106,7 @@ impl Tracks {
         node.untrack(track);
     }
 
-    /// Routes an event to its track. Returns events that concern the whole member.
+    /// Queues an event for its track. An event that belongs to no track is returned instead.
     pub(crate) fn emit(&mut self, event: RingEvent) -> Option<RingEvent> {
         let (track, tracked) = match event {
             RingEvent::Move { .. } | RingEvent::Steal { .. } => return Some(event),

@@ -1,5 +1,6 @@
-//! Checks files of the crate `lsm-tree` without using it. The crate trusts lengths that no checksum
-//! covers, so a flipped bit can make it allocate gigabytes or misread a section.
+//! Validates the files of the crate `lsm-tree` before that crate reads them. The crate trusts
+//! lengths that no checksum covers, so a flipped bit can make it allocate gigabytes or misread a
+//! section.
 //!
 //! Each file is an *archive* of the crate `sfa`: sections, their table of contents, and a trailer
 //! with that table's checksum and offset. The sections of a table consist of *blocks*, each with
@@ -113,8 +114,8 @@ pub(super) fn put_number(to: &mut Vec<u8>, number: usize, len: usize) {
     to.extend_from_slice(&bytes[..len]);
 }
 
-/// Checks the blocks of a table, those with data only if `with_data` is set. Reports the first
-/// flaw.
+/// Checks the blocks of a table and reports the first flaw. Data blocks are skipped unless
+/// `with_data` is set.
 pub(super) fn check_table(file: &File, sections: &[Section], with_data: bool) -> Result<(), Flaw> {
     let mut file = BufReader::with_capacity(BUFFER, file);
     for (name, range) in sections {
@@ -202,6 +203,6 @@ pub(super) fn number(rest: &mut &[u8], len: usize) -> Option<u128> {
 const TRAILER: u64 = 38;
 const HEADER: usize = 33;
 const HEADER_LEN: u64 = 33;
-/// A table of contents lists about ten sections with short names.
+/// The maximum size of a table of contents, which lists about ten sections with short names.
 const CONTENTS_MAX: u64 = 64 << 10;
 const BUFFER: usize = 256 << 10;

@@ -1,5 +1,5 @@
-//! The merge thread, which runs merges, surveys and sweeps. A merge that is due precedes each
-//! sweep.
+//! The merge thread, which runs merges, surveys (`survey`) and sweeps (`sweep`). Merges that are
+//! due run before each sweep.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -84,8 +84,8 @@ pub(super) fn run(flusher: &Flusher) -> Result<(), StoreError> {
 }
 
 impl Compactor<'_> {
-    /// Sweeps the tables that are worth it. While the store is quiet, this repeats until none is
-    /// left, because a sweep makes the tombstones above it dead.
+    /// Sweeps the tables that a survey selects. While the store gets few writes, this repeats until
+    /// no table is left, because a sweep can make tombstones in newer runs dead.
     fn reclaim(&mut self, goal: Goal, mut recent: Recent) -> Result<(), StoreError> {
         let tables = &self.flusher.tables;
         loop {
@@ -141,8 +141,8 @@ impl Compactor<'_> {
         Ok(swept)
     }
 
-    /// Removes all entries that were dead when it started. The cheap sweeps run before and after
-    /// the flush, to make room on a full disk.
+    /// Runs a full compaction, which removes all entries that were dead at its start. The cheapest
+    /// sweeps run before and after the memtable flush, to make room on a full disk.
     fn compact(&mut self) -> Result<(), StoreError> {
         let goal = Goal { is_quiet: true, streaks: false };
         self.sweep_cheapest(goal)?;
@@ -167,7 +167,8 @@ impl Compactor<'_> {
         self.sweep_all(&findings.map_err(|e| tables.why_not_merged(&e))?.sweeps).map(drop)
     }
 
-    /// Has the store thread flush the memtable. Returns false if the disk has no room for it.
+    /// Asks the store thread to flush the memtable, and waits. Returns false if the disk has no
+    /// room for the flush.
     fn flush(&self) -> Result<bool, StoreError> {
         self.flusher.order(|orders| orders.full = Full::WantsFlush);
         self.flusher.merge_until(None, |state| match state.orders.full {

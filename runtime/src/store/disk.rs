@@ -32,7 +32,7 @@ pub(crate) struct DiskStore {
     recent: RefCell<Memtable>,
     /// The size in bytes at which the memtable is compacted in memory or frozen.
     room: usize,
-    /// Whether the last batch was a whole one.
+    /// Whether the writes so far end at a batch boundary, where the memtable may be frozen.
     whole: bool,
     early: Cell<EarlyFlush>,
     /// Keys and bytes written since the start.
@@ -114,8 +114,8 @@ impl DiskStore {
         len_u64(self.recent.borrow_mut().flush_bytes())
     }
 
-    /// Freezes the memtable if that needs no waiting, and returns the number of its flush.
-    /// Otherwise, call this again after the next wake.
+    /// Freezes the memtable if that is possible without waiting, and returns the number of its
+    /// flush. After `None`, call this again at the next `Wake` callback.
     pub(super) fn flush_early(&self) -> Result<Option<SyncNumber>, StoreError> {
         if let EarlyFlush::Begun(number) = self.early.replace(EarlyFlush::None) {
             return Ok(Some(number));

@@ -38,11 +38,13 @@ pub(super) struct State {
     pub(super) frozen: SyncNumber,
     pub(super) flushed: SyncNumber,
     pub(super) orders: Orders,
-    /// Snapshots that the flush thread must narrow to their ranges.
+    /// Range snapshots that the flush thread must reduce to the data in their ranges (see
+    /// `pinned`).
     ranged: Ranged,
     /// The tables have changed since the last merge.
     unmerged: bool,
-    /// An idle merge thread pauses until this time, or until this number of runs is unmerged.
+    /// Once idle, the merge thread pauses until this time, or until the number of unmerged runs
+    /// reaches this count.
     pause: Option<(Instant, usize)>,
     /// The runs that accumulated during a pause. They do not block writers.
     postponed: usize,
@@ -53,7 +55,7 @@ pub(super) struct State {
 impl Flusher {
     pub(super) fn new(tables: Tables, wake: Wake) -> Self {
         let levels = Arc::new(Levels::of(tables.present()));
-        // Their merge may have been postponed before this start.
+        // The previous process may have postponed the merge of these runs.
         let postponed = levels.tables.unmerged().min(POSTPONED_MAX);
         let state = State {
             levels,
@@ -304,8 +306,8 @@ mod tests {
 
     const RUNS: usize = UNMERGED_MAX + 4;
 
-    /// Postpones merges and writes more runs than the usual limit, one short of the number that
-    /// ends the pause. The runs must be merged after `release`.
+    /// Postpones merges, and writes more runs than `UNMERGED_MAX` but one fewer than would end the
+    /// pause. Then checks that the runs are merged after `release`.
     fn postpone_and(release: impl FnOnce(&Flusher)) {
         let dir = tempfile::tempdir().unwrap();
         let flusher = Arc::new(Flusher::new(tables(dir.path()), Box::new(|| ())));

@@ -17,7 +17,8 @@ pub(super) type Write = (Bytes, Option<Bytes>);
 pub(super) struct Front {
     writes: Vec<Write>,
     bytes: usize,
-    /// The index of each key's last write among the first `indexed`. Only a read builds it.
+    /// The index of each key's last write among the first `indexed` writes. It is built lazily, by
+    /// reads.
     places: HashMap<Bytes, usize>,
     indexed: usize,
 }

@@ -28,7 +28,7 @@ impl Levels {
         Self { frozen: Vec::new(), tables, skipped: Arc::default() }
     }
 
-    /// Another state of the same store.
+    /// Returns a new snapshot of the same store, with these memtables and tables.
     pub(super) fn with(&self, frozen: Vec<Arc<Recent>>, tables: Arc<Version>) -> Self {
         Self { frozen, tables, skipped: Arc::clone(&self.skipped) }
     }

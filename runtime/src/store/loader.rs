@@ -109,5 +109,5 @@ impl Drop for Writers {
 
 const TABLE_BYTES: usize = 8 << 20;
 const WAITING_MAX: usize = 32 << 20;
-/// Several writers, so that some work while others wait for their sync.
+/// The number of writer threads. With several, some can write while others wait for their sync.
 const WRITERS: usize = 3;

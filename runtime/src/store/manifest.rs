@@ -1,9 +1,9 @@
 //! The manifest, which lists a store's tables, and the check of its directory before a start.
 //!
 //! The file `current` holds the name and checksum of the current manifest, a file `v…`. A manifest
-//! has the layout of the crate `lsm-tree`, through which releases up to 0.2.0 read it. Those
-//! releases would delete value tables as unlisted, so the format marker changes before the first
-//! one is listed.
+//! has the layout of the crate `lsm-tree`, because releases up to 0.2.0 read it through that crate.
+//! Those releases would delete value tables (see `output`) as unlisted files. The store's format
+//! marker therefore changes before the first value table is listed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -315,7 +315,7 @@ pub(super) fn foreign(dir: &Path) -> Result<Vec<Problem>, Problem> {
     Ok(found)
 }
 
-/// Checks the parts of all listed tables that the crate trusts without a checksum.
+/// Checks the parts of all listed tables that `lsm-tree` trusts without a checksum.
 pub(super) fn check_frames(dir: &Path, list: &List) -> Result<(), Problem> {
     for id in list.tables.keys() {
         let (path, mut file) = open_table(dir, *id)?;
@@ -324,7 +324,7 @@ pub(super) fn check_frames(dir: &Path, list: &List) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Checks the blocks of a table, those with data only if `with_data` is set.
+/// Checks the blocks of a table. Data blocks are skipped unless `with_data` is set.
 pub(super) fn check_table(dir: &Path, id: u64, with_data: bool) -> Result<(), Problem> {
     let (path, mut file) = open_table(dir, id)?;
     let sections = archive::sections(&mut file).map_err(Problem::flaw(&path))?;
@@ -373,12 +373,12 @@ pub(super) const LAST_LEVEL: u8 = 6;
 const VALUES: &str = "value_tables";
 /// The checksum's type in `current`.
 const XXH3: u8 = 0;
-/// File names of the crate.
+/// The file that names the current manifest, as in `lsm-tree`.
 pub(super) const CURRENT: &str = "current";
 /// The names of temporary files begin with this.
 const ASIDE: &str = ".tmp";
 pub(super) const TABLES: &str = "tables";
-/// Names that the crate treats specially and that no store of this library has.
+/// File names that `lsm-tree` treats specially, and that a libring store never contains.
 const NEVER_THERE: [&str; 2] = ["version", "blobs"];
 
 #[cfg(test)]

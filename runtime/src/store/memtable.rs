@@ -13,8 +13,8 @@ pub(super) struct Memtable {
     map: Recent,
     /// The approximate memory that `map` holds.
     held: usize,
-    /// The memory that `map` would hold without overwritten values. Writes that arrived together
-    /// share one buffer, which any of them keeps alive.
+    /// The memory that `map` would hold without overwritten values. These are not freed at once,
+    /// because writes that arrived together share one buffer.
     live: usize,
 }
 

@@ -1,7 +1,8 @@
 //! Leveled merging: bounds the number of runs that a read goes through.
 //!
-//! Each flush adds a run to level 0. Every other level is one run. The last level has no limit, and
-//! each level above it may hold an eighth of the next. Levels that would be small stay empty.
+//! Each flush adds a sorted run to level 0. Every other level is one run. The last level has no
+//! size limit, and each level above it may hold an eighth of the size of the next. Levels that
+//! would be small stay empty.
 
 use lsm_tree::merge::Merger;
 use lsm_tree::{InternalValue, Table, UserKey};
@@ -27,7 +28,7 @@ impl Merge {
         let last = level_bytes(LAST_LEVEL);
         let share = |level: u8| last / RATIO.pow(u32::from(LAST_LEVEL - level));
         let limit = |level: u8| share(level).max(table_bytes * RATIO);
-        // In percent of the limit.
+        // The size of a level as a percentage of its limit.
         let load = |level: u8| match level {
             0 => ring_core::ids::len_u64(version.unmerged() * 100 / L0_RUNS),
             _ => level_bytes(level) * 100 / limit(level),
@@ -50,7 +51,8 @@ impl Merge {
         Self::with_overlap(version, inputs, level)
     }
 
-    /// Takes the table that overlaps the least of the next level, in relation to its size.
+    /// Plans the merge of the table that has the smallest overlap with the next level, relative to
+    /// its own size.
     fn of_one_table(version: &Version, level: u8) -> Option<Self> {
         let next = version.level(level + 1).unwrap_or_default();
         let cost = |table: &&Table| {

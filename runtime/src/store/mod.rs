@@ -10,6 +10,10 @@
 //! whose keys are overwritten repeatedly is compacted in memory from time to time, and is not
 //! flushed before a sync.
 //!
+//! An entry is *dead* once it is overwritten or deleted. Merges drop dead entries. In addition, a
+//! *survey* samples the tables to estimate their dead share, and a *sweep* rewrites one table
+//! without its dead entries.
+//!
 //! | module | contents |
 //! |---|---|
 //! | `disk`, `pinned` | [`DiskStore`]; its snapshots |
@@ -80,8 +84,8 @@ pub(crate) use read_only::ReadOnlyStore;
 use upkeep::Upkeep;
 pub(crate) use upkeep::Upkept;
 
-/// Runs until the mailbox is closed and empty, or the store fails. No task runs once the node is
-/// sealed.
+/// Runs the store thread until the mailbox is closed and empty, or the store fails. No task runs
+/// after `Shared::seal` has forbidden writes.
 pub(crate) fn run<S: Upkept>(
     mut worker: Worker<S>,
     place: &Path,

@@ -30,12 +30,13 @@ pub(super) struct Files {
     pub(super) ids: SequenceNumberCounter,
     /// The next sequence number. Of two entries of a key, the one with the greater number wins.
     pub(super) seqnos: SequenceNumberCounter,
-    /// A table ends when it has this many bytes.
+    /// The size in bytes at which a table is finished and the next one begins.
     pub(super) table_bytes: u64,
     cache: Arc<Cache>,
     descriptors: Arc<DescriptorTable>,
-    /// Whether filters and indexes stay in memory. The cache is sharded by CPU count and keeps
-    /// nothing larger than one shard, so each read would otherwise load them again.
+    /// Whether filters and indexes are pinned in memory. Otherwise each read would reload the large
+    /// ones, because the cache is partitioned by CPU count and keeps no item larger than one
+    /// partition.
     pins: bool,
 }
 
@@ -223,7 +224,7 @@ impl Drop for Unfinished {
     }
 }
 
-/// Stands for a value that is in a value table, under the same key.
+/// A reference to a value that is stored in a value table under the same key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Pointer {
     pub(super) generation: SeqNo,
@@ -268,7 +269,7 @@ pub(super) fn file_bytes(table: &Table) -> u64 {
 pub(super) const LARGE_BYTES: usize = 64 << 10;
 /// A value of this length or more shares no block, so a read of its neighbour does not load it.
 const OWN_BLOCK_BYTES: usize = 16 << 10;
-/// The default of the crate.
+/// The size of a data block, which is the default of `lsm-tree`.
 const BLOCK_BYTES: u32 = 4096;
 /// The overhead of an entry in a table, including its share of the filter.
 pub(super) const ENTRY_BYTES: usize = 8;

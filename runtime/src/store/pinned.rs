@@ -2,8 +2,8 @@
 //!
 //! A range snapshot holds only the tables of its range. It shares the store's memtables, which
 //! costs nothing while the store also holds them. When the store replaces its active memtable, the
-//! flush thread copies the range of each snapshot that is still open. A short scan therefore copies
-//! nothing, and the store thread never does.
+//! flush thread *narrows* each snapshot that is still open: it copies the snapshot's range out of
+//! the memtables. A short scan therefore causes no copy, and the store thread never makes one.
 
 use std::sync::{Arc, Weak};
 
@@ -65,7 +65,7 @@ impl View for DiskSnapshot {
     }
 }
 
-/// Snapshots that hold more than their ranges.
+/// Range snapshots that still share whole memtables.
 #[derive(Default)]
 pub(super) struct Ranged(Vec<Open>);
 
@@ -120,7 +120,8 @@ impl Ranged {
     }
 }
 
-/// Copies the bytes too, because a write shares its buffer with writes of other keys.
+/// Copies a range out of memtables. Keys and values are copied too, because a write shares its
+/// buffer with writes of other keys.
 fn copy(oldest_first: &[Arc<Recent>], from: &[u8], to: &[u8]) -> Recent {
     let mut copy = Recent::new();
     for (key, value) in oldest_first.iter().flat_map(|map| map.range(from, to, false)) {
@@ -129,5 +130,5 @@ fn copy(oldest_first: &[Arc<Recent>], from: &[u8], to: &[u8]) -> Recent {
     copy
 }
 
-/// The size of a memtable when it is frozen.
+/// The maximum bytes copied when snapshots are narrowed. It equals the size of a full memtable.
 const COPY_BYTES: usize = 16 << 20;

@@ -1,8 +1,9 @@
-//! Finds the tables that are worth a sweep.
+//! Surveys, which find the tables with enough dead entries to justify a sweep.
 //!
-//! A few keys of each table, sampled by bytes, estimate its dead share. Long streaks of tombstones
-//! slow scans down even when they are a small share, so they are searched for separately. None of
-//! this is persisted, so it also works after a restart and on tables of older releases.
+//! A survey estimates each table's dead share from a few keys, sampled in proportion to their size.
+//! A *streak*, a long sequence of consecutive tombstones, slows scans down even when its share is
+//! small, so streaks are searched for separately. A survey needs no persistent statistics, so it
+//! also works after a restart and on tables of older releases.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,7 +52,7 @@ pub(super) struct Survey {
 
 struct Sampled {
     samples: Vec<Sample>,
-    /// Every [`STREAK`]th tombstone, once it was needed.
+    /// Every [`STREAK`]th tombstone of the table. Collected on first use.
     probes: Option<Vec<UserKey>>,
 }
 
@@ -59,7 +60,7 @@ struct Sampled {
 struct Sample {
     key: UserKey,
     is_tombstone: bool,
-    /// Its value is large and not separated.
+    /// Whether the value is large but not stored in a value table.
     is_large: bool,
     is_dead: bool,
 }
@@ -94,7 +95,7 @@ impl Survey {
                 hidden += if soon >= worth { soon } else { 0 };
             }
         }
-        // The cheapest first: on a full disk they make room for the others.
+        // Sweep the cheapest tables first: on a full disk, they make room for the others.
         findings.sweeps.sort_by_key(|&(_, live)| live);
         if goal.streaks && findings.sweeps.is_empty() {
             let due = self.find_streaks(tables, &version)?;
@@ -146,7 +147,7 @@ impl Survey {
         Ok(())
     }
 
-    /// The tables that hold the key of a probe at which a streak begins.
+    /// Finds the probes at which a streak begins, and returns the tables that hold their keys.
     fn find_streaks(
         &mut self,
         tables: &Tables,
@@ -172,7 +173,7 @@ impl Survey {
     }
 }
 
-/// Picks the entries at [`SAMPLES`] random bytes, one in each equal part of the table.
+/// Samples the entries at [`SAMPLES`] random byte offsets, one in each equal part of the table.
 fn sample(Placed { table, run, .. }: Placed<'_>) -> lsm_tree::Result<Vec<Sample>> {
     let mut samples = Vec::new();
     if file_bytes(table) < SWEEP_BYTES_MIN {
@@ -258,9 +259,10 @@ fn has_streak(recent: &Recent) -> bool {
 }
 
 const SAMPLES: u64 = 32;
-/// A sweep must free this many bytes.
+/// The minimum number of bytes that a sweep must free.
 const SWEEP_BYTES_MIN: u64 = 32 << 10;
-/// An early flush must allow sweeps to free this many bytes.
+/// An early flush must let sweeps free at least this number of bytes.
 const FLUSH_BYTES_MIN: u64 = 1 << 20;
-/// This many tombstones in a row are a streak. One of twice that length is always found.
+/// The number of consecutive tombstones that form a streak. A streak of twice this length is always
+/// found.
 const STREAK: usize = 256;

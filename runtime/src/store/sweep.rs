@@ -1,8 +1,8 @@
 //! A sweep rewrites one table without its dead entries, in the same place of its run.
 //!
 //! An entry is dead when a newer run has its key. A tombstone is also dead when no older run has
-//! its key. A separated value is dead when the newest entry of its key does not point to it.
-//! A dead entry never becomes live again, so flushes go on during a sweep.
+//! its key. A value in a value table is dead when the newest entry of its key does not point to it.
+//! A dead entry never becomes live again, so flushes may continue during a sweep.
 //!
 //! A sweep needs free space only for the live part of one table, and none if nothing is live.
 
@@ -28,8 +28,8 @@ pub(super) struct Placed<'a> {
 }
 
 impl<'a> Placed<'a> {
-    /// All tables: the value tables, then the runs from the oldest. In this order one sweep of each
-    /// leaves nothing dead.
+    /// All tables: first the value tables, then the runs from oldest to newest. Sweeping each once
+    /// in this order leaves no dead entry.
     pub(super) fn all(version: &'a Version) -> impl Iterator<Item = Self> {
         let values = version.values.values().map(move |table| Self { version, table, run: None });
         let keys = version.runs.iter().enumerate().rev().flat_map(move |(index, run)| {
@@ -50,7 +50,7 @@ impl<'a> Placed<'a> {
             || (is_tombstone && find(&runs[run + 1..], key)?.is_none()))
     }
 
-    /// Whether a sweep would drop an entry or separate a value.
+    /// Whether a sweep would drop an entry or move a value to a value table.
     pub(super) fn needs_sweep(self, tables: &Tables) -> lsm_tree::Result<bool> {
         let Some(run) = self.run else {
             for block in blocks(self.table)? {

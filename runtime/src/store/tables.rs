@@ -47,9 +47,9 @@ pub(super) struct Tables {
     separates: AtomicBool,
     stopping: AtomicBool,
     fd_retry: Arc<FdRetry>,
-    /// The directory. Copies of this descriptor test how many are free.
+    /// The open directory. Duplicating this descriptor tests how many descriptors are free.
     handle: File,
-    /// Replaces the size of the disk.
+    /// A simulated disk capacity in bytes, for tests.
     #[cfg(test)]
     pub(super) capacity: std::sync::atomic::AtomicU64,
 }
@@ -151,7 +151,8 @@ impl Tables {
         self.separates.load(Ordering::Relaxed)
     }
 
-    /// Separates large values from now on. Release 0.2.0 cannot open the store after the first one.
+    /// Stores large values in value tables from now on. Release 0.2.0 cannot open a store that has
+    /// a value table.
     pub(super) fn allow_separation(&self) {
         self.separates.store(true, Ordering::Relaxed);
     }
@@ -282,7 +283,8 @@ impl Tables {
         output.finish()
     }
 
-    /// Runs work that reads `inputs` files at once, and repeats it while descriptors are missing.
+    /// Runs work that reads `inputs` files at once, and retries it while too few file descriptors
+    /// are free.
     pub(super) fn attempt<T>(
         &self,
         inputs: usize,
@@ -310,7 +312,8 @@ impl Tables {
             self.fd_retry.run(|| manifest::write_marker(&self.dir, MARKER_TEXT_VALUES))?;
             listing.is_marked = true;
         }
-        // Before the write, because the manifest may become current even if the write fails.
+        // Keep the new tables' files from now on, because the manifest may become current even if
+        // its write fails.
         version.tables().for_each(|table| table.is_deleted.store(false, Ordering::Release));
         let layout = version.layout();
         self.fd_retry.run(|| manifest::write(&self.dir, version.number, &layout))?;
@@ -465,7 +468,7 @@ fn why_not_opened(dir: &Path, list: &List, problem: &str) -> OpenError {
     }
 }
 
-/// Descriptors that writing tables needs at once, with a reserve.
+/// The number of file descriptors that writing tables needs at once, including a reserve.
 const WRITE_FILES: usize = 8;
 /// Compaction leaves this much space free.
 const RESERVE_BYTES: u64 = 1 << 20;

@@ -32,7 +32,7 @@ fn compact(store: &DiskStore) {
     Upkeep::new(Instant::now()).step(store, Instant::now(), false, |_| ()).unwrap();
 }
 
-/// One in sixteen is large.
+/// Builds a value from a number. One value in sixteen is large.
 fn value(number: u64) -> Bytes {
     let times = if number.is_multiple_of(16) { output::LARGE_BYTES / 8 } else { 16 };
     number.to_be_bytes().repeat(times).into()
@@ -71,7 +71,8 @@ fn everything(view: &impl View) -> Vec<(Bytes, Bytes)> {
 fn a_scan_visits_a_half_open_range_both_ways_until_stopped() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open(dir.path());
-    // In tables, in recent writes, in both, and removed above the tables.
+    // Place keys in tables only, in the memtable only, in both, and in tables with a deletion in
+    // the memtable.
     put(&mut store, &[("a", Some("1")), ("c", Some("0")), ("bb", Some("gone"))]);
     store.sync().unwrap();
     put(&mut store, &[("b", Some("2")), ("c", Some("3")), ("d", Some("4")), ("bb", None)]);
@@ -233,7 +234,7 @@ fn a_sync_runs_beside_the_writes_and_calls_the_waker() {
     assert_eq!(everything(&open(dir.path())), [(b("a"), b("1"))]);
 }
 
-/// The crate locks the list of tables while it syncs a new one, and while it syncs merged tables.
+/// Reads continue while a change of the manifest waits for the disk.
 #[test]
 fn reads_do_not_wait_for_syncs() {
     let dir = tempfile::tempdir().unwrap();
@@ -291,7 +292,7 @@ enum Step {
     SnapshotRange(Key, Key),
     Compact,
     Scan(Key, Key, bool),
-    /// Dropped without a sync, and opened again.
+    /// The store is dropped without a sync, and opened again.
     Crash,
 }
 
@@ -332,7 +333,7 @@ struct Pair {
     dir: tempfile::TempDir,
     room: usize,
     disk: Option<DiskStore>,
-    /// The states after each batch since the last sync, that sync's first.
+    /// The state at the last sync, followed by the state after each later batch.
     states: Vec<MemoryStore>,
 }
 
@@ -350,7 +351,8 @@ impl Pair {
         self.states.last().unwrap()
     }
 
-    /// Some state between two batches survives, at least the last one synced.
+    /// Simulates a crash. The surviving state must be at a batch boundary, and no older than the
+    /// last sync.
     fn crash(&mut self) -> Result<(), TestCaseError> {
         self.disk = None;
         let found = everything(self.disk());
@@ -453,7 +455,7 @@ fn a_killed_process_leaves_whole_batches() {
     let mut last = 0;
     for round in 0..12_u64 {
         let (mut child, lines) = start_child(dir.path());
-        // Killed a while after it has synced something.
+        // Kill the child shortly after its first sync.
         let mut synced = lines.recv_timeout(Duration::from_secs(120)).unwrap();
         if let Err(mpsc::RecvTimeoutError::Timeout) =
             lines.recv_timeout(Duration::from_millis(round * 7)).map(|number| synced = number)

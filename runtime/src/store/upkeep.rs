@@ -50,7 +50,7 @@ impl Upkeep {
         Self { next: Some(now + PERIOD), seen: (0, 0, SyncNumber(0)) }
     }
 
-    /// None for a store in memory.
+    /// Returns the upkeep of the worker's store, or `None` for an in-memory store.
     pub(super) fn of(worker: &Worker<impl Upkept>) -> Option<Self> {
         let store = worker.store().on_disk()?;
         worker.states().iter().for_each(|state| learn_format(store, state.version));
@@ -82,7 +82,7 @@ impl Upkeep {
         done.extend(stepped.err().map(|error| StoreDone::Failed { problem: error.to_string() }));
     }
 
-    /// When [`Upkeep::step`] is due without a task or a wake.
+    /// The time at which [`Upkeep::step`] must run if nothing wakes the store thread earlier.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.next
     }
@@ -150,7 +150,8 @@ impl Upkeep {
     }
 }
 
-/// An entry of this format proves that no member runs an older release any more.
+/// Enables value tables once a shard has applied an entry of a new enough format. Such an entry
+/// proves that no member runs an older release.
 fn learn_format(store: &DiskStore, format: u8) {
     let tables = &store.flusher().tables;
     if format >= VALUE_TABLES_SINCE && !tables.separates() {
@@ -201,10 +202,12 @@ impl StoreControl for std::sync::Weak<Flusher> {
 const VALUE_TABLES_SINCE: u8 = 6;
 /// The time between two surveys of a store that gets writes.
 pub(super) const PERIOD: Duration = Duration::from_secs(2);
-/// A store is quiet with at most this many keys and bytes written in a period.
+/// The store counts as quiet if at most these numbers of keys and bytes are written in one
+/// `PERIOD`.
 const QUIET_KEYS: u64 = 256;
 const QUIET_BYTES: u64 = 1 << 20;
-/// Skipping this many tombstones has cost scans about as much as the sweeps that remove them.
+/// The number of tombstones that scans may skip before sweeps are due. Skipping that many costs
+/// about as much as the sweeps.
 pub(super) const SKIPPED_MAX: usize = 1 << 20;
 /// An early flush leaves this much space free.
 const FLUSH_MARGIN_BYTES: u64 = 256 << 10;

@@ -26,7 +26,7 @@ use crate::sys::fd_retry::{FdRetry, IsFdExhausted};
 /// An immutable list of tables.
 ///
 /// Invariants:
-/// 1. Runs are ordered by level, and no level but 0 has more than one. No run is empty.
+/// 1. Runs are ordered by level, and only level 0 may have more than one run. No run is empty.
 /// 2. Of two entries of a key, the one in the earlier run has the greater sequence number.
 /// 3. If the newest entry of a key is a pointer, the value table of its generation has the key.
 #[derive(Clone)]
@@ -85,7 +85,8 @@ impl Version {
         let (runs, values) = Default::default();
         let mut version = Self { dir: dir.into(), number, runs, values, fd_retry };
         for (level, run) in layout.runs.iter().filter(|(_, run)| !run.is_empty()) {
-            // The format allows several runs in each level. In level 0 they keep their order.
+            // The manifest's format allows several runs in any level. If a level has several, move
+            // the earlier runs to level 0, where they keep their order.
             if version.runs.last().is_some_and(|last| last.level == *level) {
                 version.runs.iter_mut().for_each(|run| run.level = 0);
             }
@@ -143,7 +144,7 @@ impl Version {
         }
     }
 
-    /// Puts `new` in the place of each of these tables in a run, and removes these value tables.
+    /// Replaces each of the `old` tables in a run with `new`. Value tables in `old` are removed.
     pub(super) fn replace(&mut self, old: &BTreeSet<TableId>, new: &[Table]) {
         for run in &mut self.runs {
             let tables = run.tables.iter().flat_map(|table| {
@@ -177,7 +178,7 @@ impl Version {
         self.read(head)?.map_or_else(|| Ok(Map::new()), |bundle| self.open_bundle(head, &bundle))
     }
 
-    /// The value of a table's key.
+    /// Reads the value that the tables store under a key, without looking inside bundles.
     fn read(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let found = self.fd_retry.run(|| find(&self.runs, key)?.map_or(Ok(None), value_of));
         let found = found.map_err(|e| self.why_not_read(&e, key, None))?;
@@ -298,7 +299,7 @@ pub(super) fn entries(runs: &[Run], span: &Span, reverse: bool) -> Entries {
     if reverse { Box::new(entries.rev()) } else { Box::new(entries) }
 }
 
-/// None for a tombstone.
+/// The value of an entry, or `None` for a tombstone.
 fn value_of(entry: InternalValue) -> lsm_tree::Result<Option<Value<Bytes>>> {
     Ok(match Pointer::of(&entry)? {
         Some(pointer) => Some(Value::Separate(pointer)),
@@ -307,7 +308,7 @@ fn value_of(entry: InternalValue) -> lsm_tree::Result<Option<Value<Bytes>>> {
     })
 }
 
-/// The keys of tables that may hold keys in `from..to`.
+/// Converts `from..to` to a range of table keys, which includes the bundles that may hold its keys.
 fn span(from: &[u8], to: &[u8]) -> Span {
     // A bundle sorts like the least key that it may hold.
     let first = long::head(from).unwrap_or(from);

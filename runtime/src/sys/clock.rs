@@ -7,9 +7,9 @@ use ring_core::time::{Instant, Now};
 /// The wall clock, and monotonic time since this value was created.
 ///
 /// Where the system supports it, the monotonic clock keeps running during suspend, so that a
-/// resumed member knows that its peers have declared it dead. It does not count time during which a
-/// hypervisor pauses the machine. Elections and linearizable reads do not depend on it; the local
-/// validity of a lease does.
+/// resumed member knows that its peers have declared it dead. The clock does not count time during
+/// which a hypervisor pauses the machine. Such a pause cannot affect the safety of elections or
+/// linearizable reads, but a holder may then consider an expired lease valid.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     origin: u64,

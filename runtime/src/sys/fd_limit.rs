@@ -11,8 +11,8 @@
 //! | the top of the reserve | files of the WAL and the store |
 //!
 //! The operating system assigns the lowest free number. A connection that receives a number
-//! reserved for another use is closed immediately, so the reserves hold whatever else the process
-//! has open. No counting is needed, and a change of the limit takes effect immediately.
+//! reserved for another use is closed immediately, so the reserves work regardless of the process's
+//! other open files. No counting is needed, and a change of the limit takes effect immediately.
 
 use std::io;
 
@@ -86,7 +86,7 @@ impl Shares {
         len_usize(self.runs)
     }
 
-    /// The users that may keep this descriptor number.
+    /// Returns the permitted use of this descriptor number.
     pub(crate) fn room(self, descriptor: u64) -> Room {
         let left = self.limit.map_or(u64::MAX, |limit| limit.saturating_sub(descriptor));
         if left <= self.runs + LAST {

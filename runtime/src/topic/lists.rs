@@ -92,8 +92,8 @@ impl Node {
     }
 
     /// Waits until the named procs have all acked the last record of their topics at the same
-    /// moment. This includes records that they produce for each other. With no names, it waits for
-    /// all procs.
+    /// moment. The wait therefore covers records that the procs produce for each other. With no
+    /// names, it waits for all procs.
     ///
     /// A disabled or missing proc counts as done. A warning is logged if a named proc is missing or
     /// a disabled one has records left. The call waits through outages.
@@ -115,8 +115,8 @@ impl Node {
     async fn wait_for_procs_until(&self, names: &[&str], end: Instant) -> Result<(), Error> {
         let mut procs = self.procs_named(names).await?;
         let mut before = None;
-        // If two rounds find all procs done at the same positions, all were done at once between
-        // them.
+        // If two consecutive rounds find all procs done at the same positions, then all were done
+        // at one moment between the rounds.
         loop {
             let mut found = Vec::new();
             for proc in &mut procs {
@@ -172,7 +172,8 @@ impl Node {
     }
 
     /// Queries all shards. `take` receives each page, and returns the topic and query for the next
-    /// one. With an `end`, late shards are returned instead of causing an error.
+    /// one. If `end` is set, the shards that have not finished by then are returned instead of
+    /// causing an error.
     async fn list(
         &self,
         first: TopicQuery,

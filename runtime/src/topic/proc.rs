@@ -69,8 +69,8 @@ pub struct Claim {
 pub struct Subscription {
     proc: Proc,
     count: u32,
-    /// The call in flight. It outlives a future of `next`, so that a busy `select!` still makes
-    /// progress.
+    /// The claim call in flight. It survives when a future of `next` is dropped, so that a busy
+    /// `select!` loop still makes progress.
     claiming: Mutex<Option<Claiming>>,
     is_cancelled: bool,
 }

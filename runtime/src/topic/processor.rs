@@ -28,8 +28,8 @@ use crate::request::HandlerError;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessorOptions {
     /// The input topics. With one topic, the proc has the processor's name. With several, each has
-    /// a proc named `{name}__{topic}`. If a topic already has only the proc with the other of these
-    /// two names, the processor keeps using that one.
+    /// a proc named `{name}__{topic}`. If a topic has no proc with the expected name but has one in
+    /// the other naming scheme, the processor uses that proc.
     pub from: Vec<String>,
     /// The output topics. Each receives all of the output.
     pub to: Vec<String>,
@@ -197,8 +197,8 @@ impl Work {
         }
         let Err(problem) = self.run(&claim).await else { return };
         tracing::warn!(claim = %claim.token, log = %claim.logs[0].id, problem, "a processor failed");
-        // Keep the claim during the backoff, so that other nodes do not exhaust the retries at
-        // once.
+        // Keep the claim during the backoff. Otherwise other nodes would retry immediately and
+        // exhaust `max_reclaims`.
         let pause = PAUSE_FIRST * (1 << claim.reclaims.min(DOUBLINGS_MAX));
         sleep(claim.left().map_or(pause, |left| left.min(pause))).await;
         // Any remaining error means that the claim has ended or the node has stopped.
@@ -274,8 +274,8 @@ fn may_pass(error: &Error) -> bool {
     )
 }
 
-/// Whether an ack failed because of what the handler returned, and not because of an outage, the
-/// end of the claim or the end of the node.
+/// Whether an ack failed because of the handler's output. Other causes are an outage, the end of
+/// the claim, and a stopped node.
 fn is_fault_of_output(error: &Error) -> bool {
     let has_ended = matches!(
         error,

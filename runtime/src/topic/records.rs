@@ -47,7 +47,8 @@ enum Rest {
     Between(Bound<Position>, Bound<Position>),
     /// The remaining sequence numbers of a range, fixed by its first page.
     Seqs(Range<u64>),
-    /// All records from this `seq` on that come after the offset, which may lie in the future.
+    /// The rest of a tail: all records from this sequence number on that also come after the
+    /// offset. The offset may lie in the future.
     Tail(u64, Offset),
 }
 
@@ -93,7 +94,7 @@ impl Topic {
         Ok(Logs { resumes: true, ..self.logs(Rest::Tail(from, offset)) })
     }
 
-    /// The `ms` of the oldest retained record.
+    /// The timestamp (`ms`) in the id of the oldest retained record.
     async fn first_ms(&self) -> Result<u64, Error> {
         Ok(self.range(..).limit(1).next().await?.map_or(u64::MAX, |log| log.id.ms))
     }
@@ -186,7 +187,7 @@ impl Logs {
         if self.take_page(logs, rest) { Ok(()) } else { Err(TopicError::Collected.into()) }
     }
 
-    /// Returns false if records are missing before the page.
+    /// Buffers a fetched page. Returns false if records are missing before it.
     fn take_page(&mut self, mut logs: Vec<Log>, mut rest: Range<u64>) -> bool {
         let first = logs.first().map(|log| log.id.seq);
         let due = match self.rest {

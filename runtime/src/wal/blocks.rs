@@ -5,9 +5,9 @@
 //! blocks, so their syncs need not update the file's length.
 //!
 //! Zeros are prepared in proportion to recent small writes, up to [`AHEAD_MAX`]. An idle member
-//! prepares nothing. Neither do large writes, because writing their bytes twice costs more than
-//! updating the length. Preparing on another thread would not help: file systems lock a file while
-//! it grows, so the WAL would wait anyway.
+//! prepares nothing. Large writes prepare nothing either, because writing their blocks twice costs
+//! more than updating the file's length. Preparing on another thread would not help: file systems
+//! lock a file while it grows, so the WAL would wait anyway.
 //!
 //! # Power cuts
 //!
@@ -40,7 +40,7 @@ pub(super) struct Blocks {
     unwritten: usize,
     /// The file's length, zeros included.
     file_len: u64,
-    /// How far to prepare: the bytes of recent small writes minus those of large ones.
+    /// The number of bytes to prepare: the total of recent small writes minus that of large ones.
     ahead: usize,
 }
 
@@ -124,7 +124,7 @@ impl Blocks {
 pub(super) const BLOCK: usize = 4 << 10;
 /// The maximum number of zeros that one write prepares.
 const AHEAD_MAX: usize = 256 << 10;
-/// A larger write prepares nothing.
+/// The size of the largest write that prepares blocks.
 const SMALL_MAX: usize = 32 << 10;
 /// A buffer with a larger capacity is shrunk.
 const BUFFER_KEPT: usize = 2 * AHEAD_MAX;

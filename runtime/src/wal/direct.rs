@@ -14,7 +14,8 @@ pub(crate) struct DirectFile {
 }
 
 impl DirectFile {
-    /// Takes an open file, since an `open` that refuses `O_DIRECT` still creates the file.
+    /// Enables direct I/O on an open file, if possible. `O_DIRECT` is not passed to `open`, which
+    /// would create the file even if it then rejected the flag.
     pub(super) fn new(file: File) -> Self {
         let is_direct = set_direct(&file, true).is_ok();
         Self { file, is_direct }
@@ -22,7 +23,8 @@ impl DirectFile {
 
     pub(super) fn write(&mut self, bytes: &[u8], offset: u64) -> io::Result<()> {
         match self.file.write_all_at(bytes, offset) {
-            // The disk has larger blocks, or a short write ended inside a sector.
+            // Fall back to buffered I/O: the disk has larger blocks, or a short write ended inside
+            // a sector.
             Err(error) if self.is_direct && error.kind() == ErrorKind::InvalidInput => {
                 set_direct(&self.file, false)?;
                 self.is_direct = false;

@@ -46,8 +46,8 @@ pub(crate) enum WalTask {
     Discard { below: SegmentId },
 }
 
-/// Runs until the mailbox is closed and empty, or the WAL fails. Nothing is written once the node
-/// is sealed. Returns true if all submitted batches are durable.
+/// Runs the WAL thread until the mailbox is closed and empty, or the WAL fails. Nothing is written
+/// after `Shared::seal` has forbidden writes. Returns true if all submitted batches are durable.
 pub(crate) fn run(
     mut writer: Writer<impl Disk>,
     tasks: &Mailbox<WalTask>,

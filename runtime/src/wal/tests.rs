@@ -245,8 +245,8 @@ fn a_cleanly_closed_wal_has_no_zeros_and_matches_its_marker() {
     assert!(crate::data_dir::clean_shutdown::take(dir.path(), &tail).unwrap());
 }
 
-/// Any subset of a write's sectors is a torn write, even once the segment is no longer the last. A
-/// durable sector that reads as zeros is damage.
+/// Recovery treats any subset of a write's sectors as a torn write, even if the segment is no
+/// longer the last. It treats a durable sector that reads as zeros as damage.
 #[test]
 fn a_power_cut_in_prepared_blocks_is_distinguished_from_damage() {
     const SECTOR: usize = 512;

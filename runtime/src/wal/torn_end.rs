@@ -1,8 +1,8 @@
 //! Signs that the WAL once contained more than recovery has read.
 //!
-//! The batches that prove a batch durable often share its block. Damage to the last block therefore
-//! looks like a write torn by a power cut, after which a member must be able to start. These signs
-//! are therefore warnings, never errors.
+//! A batch is proven durable only by later batches, which often share its block. Damage to the last
+//! block therefore looks like a write torn by a power cut. A member must be able to start after a
+//! power cut, so these signs cause warnings and never errors.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
@@ -24,7 +24,7 @@ pub(crate) fn warn(dir: &Path, tail: &Tail) -> Result<(), OpenError> {
 /// One message for each sign in the data directory `dir`, whose WAL was recovered up to `tail`.
 pub(crate) fn warnings(dir: &Path, tail: &Tail) -> Result<Vec<String>, OpenError> {
     let (log, mut warnings) = (dir.join("log"), Vec::new());
-    // Segments after the last one have no valid first batch, and the length 0.
+    // Segments after `tail.last` have no valid first batch, so their valid length is 0.
     for &(segment, len) in tail.segments.iter().filter(|(id, _)| Some(*id) >= tail.last) {
         let path = log.join(wal::segment_name(segment));
         let count = count_non_zero(&path, len).map_err(OpenError::directory(&path, "read"))?;

@@ -31,7 +31,7 @@ impl World {
         Self { shared, net, gone, address, listening }
     }
 
-    /// Waits for the next items for core, at least one.
+    /// Waits until the inbox has at least one item, and takes all items.
     async fn items(&self) -> Vec<Item> {
         let shared = Arc::clone(&self.shared);
         let take = move || {
@@ -367,8 +367,8 @@ async fn an_awaited_message_is_confirmed_after_its_last_byte() {
     assert!(is_confirmed().await, "later messages do not count");
 }
 
-/// Dropping them is safe because their sender retransmits. Closing the connection would endanger
-/// the sender's leases.
+/// Large writes that exceed the queue's limit are dropped, which is safe because their sender
+/// retransmits them. Closing the connection instead would endanger the sender's leases.
 #[test]
 fn large_writes_beyond_the_queue_are_dropped_and_the_connection_stays() {
     let (link, _far) = open_link();
@@ -382,8 +382,8 @@ fn large_writes_beyond_the_queue_are_dropped_and_the_connection_stays() {
     assert_eq!((queued.len(), queued.last()), (10, Some(&bulk(1))));
 }
 
-/// With more than one write's worth queued, bulk messages keep their order regardless of length,
-/// and urgent messages overtake those not yet framed.
+/// When the queue holds more than one socket write can send, bulk messages keep their order
+/// regardless of length. Urgent messages overtake bulk messages that are not yet framed.
 #[tokio::test]
 async fn bulk_messages_keep_their_order_and_urgent_ones_overtake() {
     let (link, far) = open_link();

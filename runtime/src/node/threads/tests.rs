@@ -50,7 +50,7 @@ fn a_defect_stops_the_member_and_nothing_else() {
     let (shared, threads, _) = start(options(dir.path()), None).unwrap();
     wait_for(&shared, |phase| *phase == Phase::Up);
     put(&shared).unwrap().blocking_recv().unwrap().unwrap();
-    // An impossible input: core asserts that the batch was appended.
+    // Trigger an assertion in core by reporting a batch as stored that was never appended.
     shared.inbox.put(Item::Stored { upto: LogSeq(1 << 60) }, 0).unwrap();
     let halted = wait_for(&shared, |phase| matches!(phase, Phase::Halted(_)));
     let Phase::Halted(Halt::Defect { what }) = halted else { panic!("{halted:?}") };
@@ -73,7 +73,7 @@ fn a_defect_stops_the_member_and_nothing_else() {
     threads.stop();
 }
 
-/// A call in flight at the time of the panic also ends.
+/// A call that is in flight when the core thread panics still gets a result.
 #[test]
 fn a_defect_leaves_no_caller_waiting() {
     let (shared, threads, _) =

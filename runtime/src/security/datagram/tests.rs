@@ -153,7 +153,8 @@ fn a_part_of_a_datagram_is_dropped() {
     assert_eq!(open(&mut opener, &huge), Err(Dropped::Length));
 }
 
-/// Another key under the same id, and the same key in another cluster.
+/// A datagram opens neither with a different key that has the same id, nor with the same key in
+/// another cluster.
 #[test]
 fn only_the_clusters_own_key_opens() {
     let mut sealer = sealer();
@@ -274,7 +275,7 @@ fn a_rotation_loses_no_datagram() {
     }
     assert_eq!(steps, [Step::Added { id: 2 }, Step::Promoted { id: 2 }, Step::Dropped { id: 1 }]);
 
-    // A running sealer and a running opener take the new keys as they are.
+    // An existing sealer and opener switch to the new keys without a new introduction.
     let mut sealer = Sealer::new(&first, CLUSTER, ANN, start(1));
     let mut opener = Opener::new(first, CLUSTER);
     opener.introduce(NOW, ANN, sealer.introduction()).unwrap();
@@ -350,7 +351,8 @@ proptest! {
     #[test]
     fn the_window_matches_its_reference_model(
         begin in 0..50u64,
-        // Steps around the present end: near, far, and over the whole window.
+        // Offsets from the window's current end: small ones, and ones that can exceed the whole
+        // window.
         steps in prop::collection::vec((prop_oneof![-80..80i64, -2000..2000i64], 0..40u8), 1..300),
     ) {
         let mut window = Window::beginning_at(begin);
@@ -381,5 +383,6 @@ proptest! {
     }
 }
 
-/// Made by another implementation of HKDF and AES-GCM, from the description in the module.
+/// Computed by an independent implementation of HKDF and AES-GCM, following the module's
+/// documentation.
 const GOLDEN: &str = "692520e8511e7803c35254a8fba9143b5456792aea";

@@ -15,7 +15,7 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// Counters before `begin` are too old.
+    /// Creates a window that rejects counters below `begin` as too old.
     pub(super) fn beginning_at(begin: u64) -> Self {
         Self { begin, end: begin, bits: [0; WORDS] }
     }

@@ -1,4 +1,5 @@
-//! Certificates of an external CA: intermediates, several lists, profiles, a new root.
+//! Tests with an external CA: intermediates, several revocation lists, certificate profiles and a
+//! new root.
 
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{DnType, ExtendedKeyUsagePurpose};
@@ -246,7 +247,7 @@ rdltgz1qj2romHFP0R4rGjNvJAIgN27MP0XEkWlRqU9B56mD/RfbJOQ2OXcHYslS
 Qm0emI4=
 -----END X509 CRL-----
 ";
-/// The same, after a revocation with a reason.
+/// Like `VERSION_1`, but written after a revocation with a reason.
 const NO_EXTENSIONS: &str = "\
 -----BEGIN X509 CRL-----
 MIG6MGICAQEwCgYIKoZIzj0EAwIwDzENMAsGA1UEAwwEdGVzdBcNMjYxMjI1MjM0

@@ -23,7 +23,7 @@ fn full<T: std::fmt::Debug>(result: Result<T, Error>) -> u64 {
     limit
 }
 
-/// The request of the last call that reached the inbox.
+/// The id of the last call that reached the inbox.
 fn last_request(calls: &Calls) -> RequestId {
     let mut items = Vec::new();
     calls.inbox.take(&mut items, None);
@@ -65,7 +65,7 @@ fn a_result_for_an_unknown_call_is_dropped() {
     assert!(answers.is_empty());
 }
 
-/// A stuck core thread blocks no caller forever.
+/// A call times out even if the core thread is stuck.
 #[test]
 fn a_call_without_a_result_times_out_after_its_deadline() {
     let calls = calls(1, 100);

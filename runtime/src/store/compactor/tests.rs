@@ -32,7 +32,7 @@ fn key(number: u64) -> Bytes {
     format!("key {number:08}").into()
 }
 
-/// Values of `len` bytes under these keys; without a length, their deletion.
+/// Builds writes that set these keys to values of `len` bytes, or delete them if `len` is `None`.
 fn writes(numbers: impl IntoIterator<Item = u64>, len: Option<usize>) -> Writes {
     let value = |number: u64, len| Bytes::from(vec![number.to_le_bytes()[0]; len]);
     numbers.into_iter().map(|number| (key(number), len.map(|len| value(number, len)))).collect()
@@ -46,7 +46,7 @@ fn add(tables: &Tables, writes: Writes) {
     tables.add(&run).unwrap();
 }
 
-/// Empty tables that end at 256 KiB.
+/// Creates an empty store whose tables are limited to 256 KiB each.
 fn tables() -> (TempDir, Tables) {
     let dir = tempfile::tempdir().unwrap();
     Tables::make(dir.path()).unwrap();
@@ -115,7 +115,7 @@ impl Bench {
         }
     }
 
-    /// Until the store finds nothing more to reclaim.
+    /// Runs the store until it finds no more space to reclaim.
     fn settle(&mut self) {
         self.wal.set(None);
         self.until(|bench| bench.wal.get().is_some());
@@ -202,7 +202,8 @@ fn a_small_wal_is_compacted_only_after_deletions() {
     }
 }
 
-/// The deleted keys are 2 % of their table, far too few to be swept for their bytes.
+/// A long sequence of tombstones is swept, although the deleted keys are only 2 % of their table
+/// and would not justify a sweep by size.
 #[test]
 fn a_streak_of_tombstones_is_removed_from_a_quiet_store() {
     let mut bench = Bench::new();
@@ -284,7 +285,8 @@ fn a_full_disk_gets_room_from_the_tables_that_are_wholly_dead() {
     assert!(bench.bytes() < full * 2 / 5);
 }
 
-/// Release 0.1.0 kept the versions that an open scan needed, in one table.
+/// A sweep must not bring back an older version of a key. Release 0.1.0 kept such versions in the
+/// same table as the newest if an open scan needed them.
 #[test]
 fn a_sweep_does_not_revive_an_older_version_in_the_same_table() {
     let (dir, tables) = tables();
@@ -334,7 +336,8 @@ fn sweeps_leave_a_reserve_while_a_snapshot_holds_the_tables_that_they_replace() 
     assert!(!bench.compact().lacks_space);
 }
 
-/// Releases up to 0.2.0 open the store with the crate's tree.
+/// The merged levels must stay readable by the tree of `lsm-tree`, because releases up to 0.2.0
+/// open the store with it.
 #[test]
 fn merges_keep_all_data_in_levels_that_the_crate_reads_and_write_a_bounded_multiple() {
     let (dir, mut tables) = tables();

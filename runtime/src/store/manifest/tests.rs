@@ -159,7 +159,7 @@ fn a_foreign_file_is_named() {
         refuse_guest(dir.path(), &path);
         fs::remove_dir(&path).unwrap();
     }
-    // The crate ignores this file of macOS.
+    // `lsm-tree` ignores this file, which macOS creates.
     fs::write(tables.join(".DS_Store"), "").unwrap();
     assert_eq!(problems(dir.path()).problems, []);
     assert_eq!(read_all(dir.path()).unwrap(), held);
@@ -202,7 +202,8 @@ fn leftovers_of_a_crash_are_no_problem() {
     assert_eq!(files(dir.path()).len(), before - 3);
 }
 
-/// A table of another store passes its own checksums.
+/// A table copied from another store passes its own checksums, so only the checksum in the manifest
+/// reveals it.
 #[test]
 fn another_table_under_the_same_name_is_noticed_by_a_check() {
     let (dir, _) = filled();

@@ -25,7 +25,7 @@ fn pairs(all: &[(Bytes, Bytes)]) -> Vec<(&str, &str)> {
     all.iter().map(|(key, value)| (text(key).unwrap(), text(value).unwrap())).collect()
 }
 
-/// Tables that were written when the process died, and never listed.
+/// Tables that were written but not yet listed when the process died have no effect on the store.
 #[test]
 fn a_run_counts_as_a_whole_once_it_is_listed() {
     let dir = tempfile::tempdir().unwrap();
@@ -81,7 +81,8 @@ fn a_version_keeps_merged_tables_until_it_is_dropped() {
     assert_eq!(all(&tables).unwrap(), keys);
 }
 
-/// The cache cannot keep large filters and indexes. Unpinned, each read would load them again.
+/// Filters and indexes are pinned, because the cache cannot keep large ones and each read would
+/// reload them.
 #[test]
 fn filters_and_indexes_of_all_tables_stay_in_memory() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,5 +1,6 @@
-//! The runtime's locks: those of `parking_lot`, or with the feature `fork-safe` locks that also
-//! work in a child of `fork()`. The C library, and so Node.js and Python, enables the feature.
+//! The runtime's locks. The default is `parking_lot`. The feature `fork-safe` selects locks that
+//! also work in a child of `fork()`. The C library enables that feature, and so do the Node.js and
+//! Python packages.
 
 #[cfg(not(feature = "fork-safe"))]
 mod default;
