@@ -40,6 +40,8 @@ const { QUORUM_TIMEOUT, decideFate, judge, readFate } = require('./rank.js');
 
 /** Milliseconds after the first response at which an unfinished meeting fails. */
 const MEETING_TIMEOUT = 30_000;
+/** Milliseconds for which a member that has answered may be silent. */
+const REOPEN_TIMEOUT = 15_000;
 /** Milliseconds between two rounds. */
 const ROUND = 25;
 /** Milliseconds that a meeting still waits for silent addresses once one address is met. */
@@ -215,7 +217,7 @@ class Meeting {
       if (outcome === 'met' || outcome === 'self') return outcome;
       answering.add(address);
       // The other side is silent while it reopens.
-      silentAt = now + Math.max(timeout, JOIN_TIMEOUT);
+      silentAt = now + Math.max(timeout, REOPEN_TIMEOUT);
       end = Math.min(end, now + MEETING_TIMEOUT);
       if (outcome === 'no majority') end = Math.min(end, now + this.#host.opener.timeout);
       if (outcome === 'conflict' || now > end) throw meetingError(address, outcome);

@@ -39,8 +39,6 @@ const [SEAL, MOVE] = ['meeting/seal', 'meeting/move'];
 const [ANSWER_TIMEOUT, SEAL_TTL] = [2000, 12_000];
 /** Milliseconds after which a join is abandoned although the destination answers. */
 const JOIN_LIMIT = 20_000;
-/** Unanswered probes in a row that end a join. A single one may only mean a busy machine. */
-const SILENCES_MAX = 2;
 
 class Mover {
   #host;
@@ -51,6 +49,8 @@ class Mover {
   #seals = new Set();
   /** A random id of the current uninterrupted period in which this member is sealed. */
   #sealId = '';
+  /** Each failed join makes the next tolerate one more unanswered probe, for a busy machine. */
+  #failedJoins = 0;
 
   /**
    * @param {import('./meeting.js').Host} host
@@ -152,11 +152,15 @@ class Mover {
     this.#onMove(node, move);
     const { opener, signal } = this.#host;
     const open = () => this.#join(move.to, move.into).catch(() => opener.restart([], signal));
+    // The destination may seal the next node before this move ends. That seal must outlast the
+    // move, and needs its own id: two cargoes with one id would be restored as one.
+    const seals = this.#seals;
+    this.#seals = new Set();
     try {
       this.#carrier?.load(move.cargo, true);
       await this.#host.replace(open);
     } finally {
-      this.#unseal();
+      for (const end of seals) end();
     }
   }
 
@@ -177,7 +181,7 @@ class Mover {
     const ask = (/** @type {string} */ address) => probe(opener, address, async () => ({}), signal);
     const watch = async () => {
       const end = performance.now() + JOIN_LIMIT;
-      for (let silences = 0; silences < SILENCES_MAX && performance.now() < end;) {
+      for (let silences = 0; silences <= this.#failedJoins && performance.now() < end;) {
         await delay(500 + Math.random() * 1000, undefined, { signal });
         const rank = await Promise.any(to.slice(0, 3).map(ask)).catch(() => null);
         silences = rank === null ? silences + 1 : 0;
@@ -191,8 +195,11 @@ class Mover {
     closing.addEventListener('abort', abort);
     watch().then(abort, abort);
     try {
-      return await opener.restart(to, signal);
+      const node = await opener.restart(to, signal);
+      this.#failedJoins = 0;
+      return node;
     } catch (error) {
+      this.#failedJoins++;
       if (!successor) throw error;
     } finally {
       closing.removeEventListener('abort', abort);
@@ -208,13 +215,14 @@ class Mover {
    */
   async #seal() {
     const release = await this.#host.seal();
-    if (this.#seals.size === 0) this.#sealId = randomUUID();
+    const seals = this.#seals;
+    if (seals.size === 0) this.#sealId = randomUUID();
     const end = () => {
       clearTimeout(timer);
-      if (this.#seals.delete(end)) release();
+      if (seals.delete(end)) release();
     };
     const timer = setTimeout(end, SEAL_TTL).unref();
-    this.#seals.add(end);
+    seals.add(end);
     return this.#sealId;
   }
 

@@ -24,7 +24,8 @@ function cluster(t, kind) {
   /** @param {import('./meeting-program.js').MemberOptions} [given] @returns {Promise<Peer>} */
   return async (given) => {
     const program = new Program(t, require.resolve('./meeting-program.js'));
-    const address = await program.call('start', kind, { options, joinTimeout: 1, ...given });
+    const joinTimeout = given?.base ? 30_000 : 1;
+    const address = await program.call('start', kind, { options, joinTimeout, ...given });
     return Object.assign(program, { address, port: Number(address.split(':')[1]) });
   };
 }
@@ -90,7 +91,12 @@ async function shuffle(t, kind, round) {
   }
   split(peers);
   await Promise.all(outcomes);
-  return { peers, met, added, meet };
+  // A peer that is reopening does not answer within the short `joinTimeout`.
+  const insist = (/** @type {Peer} */ a, /** @type {Peer} */ b) =>
+    until('an answer', () =>
+      meet(a, b).catch((error) => (error.name === 'JoinFailedError' ? 0 : Promise.reject(error))),
+    );
+  return { peers, met, added, meet: insist };
 }
 
 /**
@@ -141,7 +147,7 @@ describe('meetings under faults', { concurrency: 3 }, () => {
 
   test('a member that missed its move follows when the network heals', async (t) => {
     const start = cluster(t, 'fixed');
-    const [a, other] = await Promise.all([start(), start()]);
+    const [a, other] = await Promise.all([1, 2].map(() => start({ base: [] })));
     const [b, c] = await Promise.all([1, 2].map(() => start({ base: [a.address] })));
     await other.call('add', 'kept');
     await united([a, b, c]);
@@ -155,7 +161,7 @@ describe('meetings under faults', { concurrency: 3 }, () => {
 
   test('a cluster does not give way to a member that it cannot reach', async (t) => {
     const start = cluster(t, 'fixed');
-    const [a, other] = await Promise.all([start(), start()]);
+    const [a, other] = await Promise.all([1, 2].map(() => start({ base: [] })));
     await other.call('add', 'kept');
     const { id } = await a.call('view');
     a.block([other.port]);

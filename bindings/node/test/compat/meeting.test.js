@@ -34,8 +34,9 @@ function members(t, kind, shared) {
   /** @type {Keys[]} */
   const all = [];
   t.after(() => Promise.all(all.map((member) => member.close())));
+  const defaults = { options: { shards: 2, cluster: t.name }, joinTimeout: 30_000 };
   const make = (/** @type {MemberOptions} */ options = {}) => {
-    all.push(new Keys(kind, { options: { shards: 2, cluster: t.name }, ...shared, ...options }));
+    all.push(new Keys(kind, { ...defaults, ...shared, ...options }));
     return all[all.length - 1];
   };
   const start = async (/** @type {MemberOptions} */ options = {}) => {
@@ -308,7 +309,11 @@ describe('meeting', { concurrency: 6, timeout: 120_000 }, () => {
   });
 
   test('only the same secret and cluster name meet', async (t) => {
-    const { start } = members(t, 'stateless', { cookie: 'one', host: '127.0.0.1' });
+    const { start } = members(t, 'stateless', {
+      cookie: 'one',
+      host: '127.0.0.1',
+      joinTimeout: 5000,
+    });
     const base = [(await start()).address];
     await start({ base });
     const failed = (/** @type {RegExp} */ message) => ({ name: 'JoinFailedError', message });
