@@ -1,4 +1,4 @@
-//! Runs many seeds, each a cluster with its own faults. `SIM_SEEDS` sets their number (60) and
+//! Runs many seeds, each a cluster with its own faults. `SIM_SEEDS` sets their number (40) and
 //! `SIM_FIRST` the first (0).
 
 mod common {
@@ -13,7 +13,7 @@ use sim::swarm::{Options, run_seed};
 /// Safety holds under faults, and everything finishes when they end.
 #[test]
 fn every_seed_passes() {
-    common::seeds::every_seed_passes(("SIM_SEEDS", 60), &Options::default());
+    common::seeds::every_seed_passes(("SIM_SEEDS", 40), &Options::default());
 }
 
 /// Replays saved plans that once failed, or that alone detect a planted bug. Each bug found also

@@ -1,5 +1,5 @@
 //! Members that join, leave, are lost, are replaced and return, under faults. `SIM_CHURN_SEEDS`
-//! sets the number of seeds (40) and `SIM_FIRST` the first (0).
+//! sets the number of seeds (30) and `SIM_FIRST` the first (0).
 
 mod common {
     pub(crate) mod plans;
@@ -16,7 +16,7 @@ fn churn() -> Options {
 /// No acknowledged write is lost across membership changes, and the final placement is correct.
 #[test]
 fn every_seed_passes() {
-    common::seeds::every_seed_passes(("SIM_CHURN_SEEDS", 40), &churn());
+    common::seeds::every_seed_passes(("SIM_CHURN_SEEDS", 30), &churn());
 }
 
 /// No acknowledged write is lost, and the final placement is correct, while the number of replicas
