@@ -1,5 +1,5 @@
-/* Made from ring.h by `make header`: its constants, structs and functions alone, for tools of other languages
- * that read C declarations (Python's cffi, say). Not for C compilers. */
+/* Made from ring.h by `make header`: only its constants, structs and functions, for tools
+ * that read C declarations, such as Python's cffi. Not for C compilers. */
 #define RING_UP 1
 #define RING_DOWN 2
 #define RING_EV_DONE 1
@@ -435,38 +435,24 @@ ring_status_t ring_node_open(const ring_options_t *o,
                              ring_node_t **out,
                              ring_error_t *err);
 ring_status_t ring_node_cancel_open(ring_cq_t *events);
-ring_status_t ring_node_close(ring_node_t *n,
-                              ring_cq_t *cq,
-                              uint64_t tag,
-                              int64_t timeout_ns);
+ring_status_t ring_node_close(ring_node_t *n, ring_cq_t *cq, uint64_t tag, int64_t timeout_ns);
 void ring_node_free(ring_node_t *n);
-ring_status_t ring_submit(ring_node_t *n,
-                          ring_cq_t *cq,
-                          const ring_op_t *op,
-                          ring_id_t *id);
+ring_status_t ring_submit(ring_node_t *n, ring_cq_t *cq, const ring_op_t *op, ring_id_t *id);
 ring_status_t ring_submit_explained(ring_node_t *n,
                                     ring_cq_t *cq,
                                     const ring_op_t *op,
                                     ring_id_t *id,
                                     ring_error_t *err);
 ring_status_t ring_cancel(ring_node_t *n, ring_id_t id);
-int64_t ring_lease_left(ring_node_t *n,
-                        ring_bytes_t holder);
-ring_status_t ring_call(ring_node_t *n,
-                        const ring_op_t *op,
-                        ring_event_t *out,
-                        ring_error_t *err);
+int64_t ring_lease_left(ring_node_t *n, ring_bytes_t holder);
+ring_status_t ring_call(ring_node_t *n, const ring_op_t *op, ring_event_t *out, ring_error_t *err);
 ring_status_t ring_stream_write(ring_node_t *n,
                                 ring_id_t s,
                                 ring_bytes_t chunk,
                                 uint32_t fin,
                                 size_t *taken);
-ring_status_t ring_stream_credit(ring_node_t *n,
-                                 ring_id_t s,
-                                 uint64_t bytes);
-ring_status_t ring_stream_reset(ring_node_t *n,
-                                ring_id_t s,
-                                uint32_t ways);
+ring_status_t ring_stream_credit(ring_node_t *n, ring_id_t s, uint64_t bytes);
+ring_status_t ring_stream_reset(ring_node_t *n, ring_id_t s, uint32_t ways);
 ring_status_t ring_backup_start(ring_node_t *n,
                                 ring_cq_t *cq,
                                 const ring_backup_t *job,
@@ -489,10 +475,7 @@ ring_status_t ring_transport_accept(ring_transport_t *t,
 void ring_transport_free(ring_transport_t *t);
 ring_status_t ring_core_open(const ring_core_options_t *o, ring_core_t **out, ring_error_t *err);
 ring_status_t ring_core_input(ring_core_t *c, uint64_t now_ns, const ring_input_t *input);
-ring_status_t ring_core_submit(ring_core_t *c,
-                               uint64_t now_ns,
-                               const ring_op_t *op,
-                               ring_id_t *id);
+ring_status_t ring_core_submit(ring_core_t *c, uint64_t now_ns, const ring_op_t *op, ring_id_t *id);
 int64_t ring_core_deadline(const ring_core_t *c);
 ring_status_t ring_core_next(ring_core_t *c, ring_effect_t *out);
 uint64_t ring_core_digest(const ring_core_t *c);
