@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
-// The Node.js driver for tests/conformance. It reads one call per input line and writes one response
-// per output line. tests/conformance/README.md lists the calls and their responses.
+// The Node.js driver for tests/conformance. It reads one call per input line and writes one
+// response per output line. tests/conformance/README.md lists the calls and their responses.
 
 const { once } = require('node:events');
 const readline = require('node:readline');

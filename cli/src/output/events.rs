@@ -52,13 +52,13 @@ impl Leaders {
             None => true,
             // Within a term, the only change of interest is that the leader becomes known. One
             // replica losing contact with the leader is not reported.
-            Some((known, node_name)) => {
-                term > known || (term == known && node_name.is_none() && leader.is_some())
+            Some((known, known_leader)) => {
+                term > known || (term == known && known_leader.is_none() && leader.is_some())
             }
         };
         if newer {
             self.known.insert(group, (term, leader));
-            self.changed.entry(group).or_insert(before.and_then(|(_, node_name)| node_name));
+            self.changed.entry(group).or_insert(before.and_then(|(_, known_leader)| known_leader));
         }
     }
 

@@ -275,7 +275,7 @@ impl Report {
                 }
             }
         }
-        problems.extend(self.data_loss_problems());
+        problems.extend(self.suspicion_problems());
         problems.extend(self.behind.iter().map(|(member, groups)| {
             let (name, shards) = (self.names.name(*member), events::shards(groups));
             format!(
@@ -288,16 +288,16 @@ impl Report {
     }
 
     /// Reports members that respond to this client but that other members do not consider alive.
-    fn data_loss_problems(&self) -> Vec<String> {
+    fn suspicion_problems(&self) -> Vec<String> {
         let reached = self.members.iter().filter(|(_, status)| status.is_ok());
-        let data_loss_problem = |(member, _): &(Member, Result<MemberStatus, String>)| {
-            let data_loss_problems = |said: &MemberStatus| {
+        let suspicion_problem = |(member, _): &(Member, Result<MemberStatus, String>)| {
+            let suspects = |said: &MemberStatus| {
                 let thought = said.members.iter().find(|(id, _)| *id == member.id)?;
                 let is_doubted = !matches!(thought.1, MemberState::Alive | MemberState::Left);
                 is_doubted.then(|| self.names.name(said.member))
             };
             let said = self.members.iter().filter_map(|(_, status)| status.as_ref().ok());
-            let doubters: Vec<String> = said.filter_map(data_loss_problems).collect();
+            let doubters: Vec<String> = said.filter_map(suspects).collect();
             (!doubters.is_empty()).then(|| {
                 let (name, doubters) = (&member.name, doubters.join(", "));
                 format!(
@@ -306,7 +306,7 @@ impl Report {
                 )
             })
         };
-        reached.filter_map(data_loss_problem).collect()
+        reached.filter_map(suspicion_problem).collect()
     }
 
     /// The number of additional members that the replication factor needs.
