@@ -3,13 +3,10 @@
 // The guarantee of libring/clusterluck, on processes that join, leave, die, pause and are cut off.
 
 const assert = require('node:assert/strict');
-const { execFile } = require('node:child_process');
 const { describe, test } = require('node:test');
-const { promisify } = require('node:util');
-const { findBuilt } = require('../nodes.js');
 const processes = require('./processes.js');
 
-const { ROUNDS, seeded, split, until } = processes;
+const { ROUNDS, seeded, settled, split, until } = processes;
 
 /** @typedef {import('node:test').TestContext} TestContext */
 /** @typedef {InstanceType<typeof processes.Program>} Program */
@@ -59,10 +56,7 @@ class Ring {
     await this.formed();
     for (const program of this.programs)
       await until('a replica of each group', () => program.call('isReplica').catch(() => false));
-    // Only the command shows whether the old replicas still have a vote.
-    const args = ['status', '--json', '--connect', `127.0.0.1:${this.programs[0].port}`];
-    const status = () => promisify(execFile)(findBuilt('ring', 'ring-cli'), args).catch(Object);
-    await until('no move', async () => /nothing on the move/.test((await status()).stdout));
+    await settled(this.programs[0]);
   }
 
   /** Waits until each kind of holder has had more turns. */

@@ -6,7 +6,7 @@ const assert = require('node:assert/strict');
 const { randomUUID } = require('node:crypto');
 const { describe, test } = require('node:test');
 const { setTimeout: delay } = require('node:timers/promises');
-const { Program, ROUNDS, seeded, split, until } = require('./processes.js');
+const { Program, ROUNDS, seeded, settled, split, until } = require('./processes.js');
 
 /** @typedef {import('node:test').TestContext} TestContext */
 /** @typedef {import('./meeting-program.js').Kind} Kind */
@@ -19,8 +19,8 @@ const STEPS = 24;
 const CLEAR = /^RING_(TIMEOUT|CONFLICT|CLOSED|OUTCOME_UNKNOWN)$/;
 
 /** @param {TestContext} t @param {Kind} kind */
-function cluster(t, kind) {
-  const options = { shards: 2, cluster: randomUUID() };
+function cluster(t, kind, name = randomUUID()) {
+  const options = { shards: 2, cluster: name };
   /** @param {import('./meeting-program.js').MemberOptions} [given] @returns {Promise<Peer>} */
   return async (given) => {
     const program = new Program(t, require.resolve('./meeting-program.js'));
@@ -146,12 +146,15 @@ describe('meetings under faults', { concurrency: 3 }, () => {
   }
 
   test('a member that missed its move follows when the network heals', async (t) => {
-    const start = cluster(t, 'fixed');
+    const name = randomUUID();
+    const start = cluster(t, 'fixed', name);
     const [a, other] = await Promise.all([1, 2].map(() => start({ base: [] })));
     const [b, c] = await Promise.all([1, 2].map(() => start({ base: [a.address] })));
     await other.call('add', 'kept');
     await united([a, b, c]);
-    await until('every member reads', () => c.call('keys'));
+    for (const peer of [b, c])
+      await until('replicas', async () => (await peer.call('groups')) === 3);
+    await settled(a, name);
     split([a, b, other], [c]);
     await b.call('meet', other.address);
     split([a, b, c, other]);

@@ -68,6 +68,7 @@ if (require.main === module) {
     add: (key) => keys.add(key),
     keys: () => keys.keys(),
     fate: async () => (await keys.use(readFate)) ?? 'none',
+    groups: () => keys.use(async (node) => (await node.status()).groups.length),
     view: () => keys.view(),
   });
 }

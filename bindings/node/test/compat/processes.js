@@ -5,12 +5,14 @@
 // A program ends with `serve({ name: async (...args) => result })`. A test starts it with
 // `new Program(t, file)` and calls `program.call('name', ...args)`.
 
-const { execFileSync, fork } = require('node:child_process');
+const { execFile, execFileSync, fork } = require('node:child_process');
 const { EventEmitter } = require('node:events');
 const fs = require('node:fs');
 const os = require('node:os');
 const path = require('node:path');
 const { setTimeout: delay } = require('node:timers/promises');
+const { promisify } = require('node:util');
+const { findBuilt } = require('../nodes.js');
 
 /** @typedef {import('node:test').TestContext} TestContext */
 /** @typedef {{ resolve: (value: any) => void, reject: (error: Error) => void }} Pending */
@@ -214,4 +216,15 @@ async function until(what, probe, limit = 60_000) {
   throw new Error(`not within ${limit} ms: ${what}`);
 }
 
-module.exports = { Program, ROUNDS, report, seeded, serve, split, until };
+/**
+ * Waits until no replica is moving. Before that, the loss of one member can cost a majority.
+ * @param {Program} program a member
+ * @param {string} [cluster] the cluster's name
+ */
+async function settled(program, cluster = 'ring') {
+  const args = ['status', '--json', '--cluster', cluster, '--connect', `127.0.0.1:${program.port}`];
+  const status = () => promisify(execFile)(findBuilt('ring', 'ring-cli'), args).catch(Object);
+  await until('no move', async () => /nothing on the move/.test((await status()).stdout));
+}
+
+module.exports = { Program, ROUNDS, report, seeded, serve, settled, split, until };
