@@ -57,9 +57,14 @@ impl Files {
         let Listed { id, checksum, seqno_offset } = listed;
         let (path, checksum) = (self.dir.join(id.to_string()), Checksum::from_raw(checksum));
         let (cache, descriptors) = (Arc::clone(&self.cache), Some(Arc::clone(&self.descriptors)));
-        let pins = self.pins;
-        let table =
-            Table::recover(path, checksum, seqno_offset, 0, cache, descriptors, pins, pins)?;
+        let table = Table::recover.call_with((
+            path,
+            checksum,
+            seqno_offset,
+            cache,
+            descriptors,
+            self.pins,
+        ))?;
         if table.id() != id {
             let problem = format!("the file {id} holds table {}", table.id());
             return Err(io::Error::new(ErrorKind::InvalidData, problem).into());
@@ -72,6 +77,37 @@ impl Files {
         let path = self.dir.join(id.to_string());
         let writer = Some(Writer::new(path.clone(), id, 0)?);
         Ok(Unfinished { writer, path: Some(path), bytes: 0 })
+    }
+}
+
+/// The path, checksum and sequence number offset of a table, the caches, and whether to pin.
+type Recovery = (PathBuf, Checksum, SeqNo, Arc<Cache>, Descriptors, bool);
+type Descriptors = Option<Arc<DescriptorTable>>;
+type Opened = lsm_tree::Result<Table>;
+
+/// Calls either form of `Table::recover`. It takes one more argument if another crate of the
+/// program enables the feature `metrics` of `lsm-tree`.
+trait Recover<Extra> {
+    fn call_with(self, recovery: Recovery) -> Opened;
+}
+
+impl<F> Recover<()> for F
+where
+    F: FnOnce(PathBuf, Checksum, SeqNo, u64, Arc<Cache>, Descriptors, bool, bool) -> Opened,
+{
+    fn call_with(self, recovery: Recovery) -> Opened {
+        let (path, checksum, offset, cache, descriptors, pins) = recovery;
+        self(path, checksum, offset, 0, cache, descriptors, pins, pins)
+    }
+}
+
+impl<F, M: Default> Recover<(M,)> for F
+where
+    F: FnOnce(PathBuf, Checksum, SeqNo, u64, Arc<Cache>, Descriptors, bool, bool, M) -> Opened,
+{
+    fn call_with(self, recovery: Recovery) -> Opened {
+        let (path, checksum, offset, cache, descriptors, pins) = recovery;
+        self(path, checksum, offset, 0, cache, descriptors, pins, pins, M::default())
     }
 }
 
