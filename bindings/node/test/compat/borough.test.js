@@ -12,7 +12,7 @@ const { describe, test } = require('node:test');
 const { promisify } = require('node:util');
 const Borough = require('../../compat/borough/index.js');
 const { open } = require('../../index.js');
-const { until } = require('./processes.js');
+const { settled, until } = require('./processes.js');
 const { deafAddress, outcome, runNode } = require('./upring-nodes.js');
 
 /** @typedef {import('node:test').TestContext} TestContext */
@@ -341,11 +341,12 @@ describe('borough', { concurrency: 4 }, () => {
     process.on('exit', () => fs.rmSync(location, { recursive: true }));
     const [node, other] = await boot(t, 2, {
       subnode: { skiff: { location } },
-      ring: { timeout: 2000 },
+      ring: { timeout: 2000, cluster: 'no-majority' },
     });
     const partition = node.on('request', () => {}).partition('p');
     const succeeds = (/** @type {Promise<any>} */ result) => result.catch(() => undefined);
     await until('two replicas', async () => (await succeeds(call(partition, 'info')))?.peers[1]);
+    await settled({ port: Number(node.whoami().split(':')[1]) }, 'no-majority');
     await call(other, 'stop'); // a node on disk keeps its replicas
     const [error] = await Promise.all([
       until('the leader steps down', () => call(partition, 'info').then(() => undefined, Object)),

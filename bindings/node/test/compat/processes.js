@@ -218,7 +218,7 @@ async function until(what, probe, limit = 60_000) {
 
 /**
  * Waits until no replica is moving. Before that, the loss of one member can cost a majority.
- * @param {Program} program a member
+ * @param {{ port: number }} program a member
  * @param {string} [cluster] the cluster's name
  */
 async function settled(program, cluster = 'ring') {
