@@ -5,9 +5,10 @@
 
 const { createHash } = require('node:crypto');
 const fs = require('node:fs');
-const { mkdir, open, rename, rm, writeFile } = require('node:fs/promises');
+const { mkdir, rename, rm, writeFile } = require('node:fs/promises');
 const path = require('node:path');
 const { failure, toError } = require('../shared/callbacks.js');
+const { sync } = require('../shared/directory.js');
 
 /**
  * @typedef {object} State
@@ -129,12 +130,6 @@ class Directory {
     const current = fs.readFileSync(path.join(location, 'CURRENT'), 'utf8');
     return { inode, location, created, manifest: Number(/\d+/.exec(current)) };
   }
-}
-
-/** @param {string} file */
-async function sync(file) {
-  const handle = await open(file, 'r');
-  await handle.sync().finally(() => handle.close());
 }
 
 exports.Directory = Directory;

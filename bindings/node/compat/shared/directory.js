@@ -1,7 +1,8 @@
 // @ts-check
 'use strict';
-// Makes a node wait until earlier nodes of this process have closed the same directory.
+// Data directories: the order of the nodes that use one in this process, and fsync.
 
+const fs = require('node:fs/promises');
 const path = require('node:path');
 
 /** For each directory, a promise of its pending closes. @type {Map<string, Promise<unknown>>} */
@@ -30,4 +31,14 @@ function earlierClosed(directory) {
   return closing.get(path.resolve(directory)) ?? Promise.resolve();
 }
 
-module.exports = { earlierClosed, markClosing };
+/**
+ * Calls fsync on a file or a directory.
+ * @param {string} file
+ * @returns {Promise<void>}
+ */
+async function sync(file) {
+  const handle = await fs.open(file);
+  await handle.sync().finally(() => handle.close());
+}
+
+module.exports = { earlierClosed, markClosing, sync };

@@ -15,6 +15,7 @@ const fs = require('node:fs/promises');
 const net = require('node:net');
 const path = require('node:path');
 const { failure } = require('./callbacks.js');
+const { sync } = require('./directory.js');
 
 /** @typedef {import('./opener.js').Notes} Notes */
 /** @typedef {{ name: string, port: number, generation: number, notes: Notes }} Saved */
@@ -141,12 +142,6 @@ async function readSaved(folder) {
     // Reported below.
   }
   throw damaged('damaged');
-}
-
-/** @param {string} file */
-async function sync(file) {
-  const handle = await fs.open(file);
-  await handle.sync().finally(() => handle.close());
 }
 
 exports.Seat = Seat;
