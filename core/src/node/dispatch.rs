@@ -113,6 +113,9 @@ impl Node {
             Message::Gather(report) => self.on_discovery_report(now, from, *report),
             Message::Raft(message) if self.is_void(from, message.group, message.from) => {}
             Message::Raft(message) => {
+                if matches!(message.body, Body::TimeoutNow) {
+                    self.on_leadership_offered(message.group);
+                }
                 self.with_group(now, message.group, |group, fx| {
                     group.raft.on_message(now, from, message, fx);
                 });

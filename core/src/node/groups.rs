@@ -490,11 +490,15 @@ impl Node {
             }
         }
         for (id, successor) in successors {
-            self.with_group(now, id, |group, fx| {
-                let handed = group.raft.transfer(now, successor, fx);
-                handed.expect("`could_hand_over` was checked above");
-            });
+            self.transfer_leadership(now, id, successor);
         }
+    }
+
+    /// Starts a leadership transfer that [`Raft::could_hand_over`] allows.
+    pub(super) fn transfer_leadership(&mut self, now: Instant, id: GroupId, to: ReplicaId) {
+        self.with_group(now, id, |group, fx| {
+            group.raft.transfer(now, to, fx).expect("the caller has checked `could_hand_over`");
+        });
     }
 
     /// A group's preferred leader, from the registry or else from the initial layout.

@@ -42,6 +42,8 @@
 //! | `semaphore.rs` | calls on semaphores, locks, elections and ephemeral keys |
 //! | `transaction.rs` | runs the steps of transactions |
 //! | `topic.rs` | calls on topics and procs |
+//! | `readiness.rs` | whether the node has a majority and has caught up |
+//! | `stopping.rs` | transfers leaderships before a clean shutdown |
 //! | `turn.rs` | ends a turn: timers, the WAL batch, outgoing messages |
 //! | `view.rs` | read-only accessors |
 
@@ -57,6 +59,7 @@ mod membership;
 mod names;
 mod peers;
 mod rate_limit;
+mod readiness;
 mod reads;
 mod registry;
 pub(crate) mod replica;
@@ -69,6 +72,7 @@ mod semaphore;
 mod shards;
 mod stale_reads;
 mod start;
+mod stopping;
 #[cfg(test)]
 mod tests;
 mod topic;
@@ -119,9 +123,12 @@ use replica::Group;
 use replication::Replicating;
 use responses::Responses;
 use rounds::Rounds;
+use stopping::Stopping;
 use transfer::Transfers;
 use version::Versions;
 
+pub(crate) use readiness::CatchUp;
+pub use readiness::Unready;
 pub use ring::Awaited;
 pub(crate) use stale_reads::Freshness;
 pub use start::{Restored, StartError};
@@ -228,6 +235,10 @@ pub struct Node {
     is_ready: bool,
     /// The connected or registered members have changed since readiness was computed.
     ready_due: bool,
+    /// [`Node::check_readiness`] has succeeded in this start.
+    has_been_ready: bool,
+    /// Set by [`Node::resign`].
+    stopping: Option<Stopping>,
     requests: Requests,
     ring: RingView,
     /// The set of live members may have changed since the ring was computed.

@@ -92,17 +92,24 @@ impl Node {
         {
             return;
         }
-        let registered: Vec<MemberId> = match (&self.table, &self.genesis) {
-            (Some(table), _) => table.members.iter().map(|member| member.id).collect(),
-            (None, Some(genesis)) => genesis.members.iter().map(|founder| founder.id).collect(),
-            (None, None) => return,
-        };
-        let is_here = |id: &&MemberId| **id == self.me || self.links.conn_of(**id).is_some();
-        let is_ready = registered.iter().filter(is_here).count() * 2 > registered.len();
+        let Some((connected, registered)) = self.count_connected() else { return };
+        let is_ready = connected * 2 > registered;
         if is_ready != self.is_ready {
             self.is_ready = is_ready;
             self.event(if is_ready { Event::Ready } else { Event::NotReady });
         }
+    }
+
+    /// The number of registered members that are connected or are this node, and the number of all
+    /// registered members. `None` if this node does not know them yet.
+    pub(super) fn count_connected(&self) -> Option<(usize, usize)> {
+        let registered: Vec<MemberId> = match (&self.table, &self.genesis) {
+            (Some(table), _) => table.members.iter().map(|member| member.id).collect(),
+            (None, Some(genesis)) => genesis.members.iter().map(|founder| founder.id).collect(),
+            (None, None) => return None,
+        };
+        let is_here = |id: &&MemberId| **id == self.me || self.links.conn_of(**id).is_some();
+        Some((registered.iter().filter(is_here).count(), registered.len()))
     }
 
     /// Pings idle links and closes those that stay silent. A network can lose a connection without

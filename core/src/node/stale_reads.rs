@@ -24,7 +24,7 @@ use crate::shard::command::Query;
 use crate::time::Instant;
 
 /// The maximum interval between a replica's read index requests.
-const CONFIRM_EVERY: Duration = Duration::from_secs(10);
+pub(super) const CONFIRM_EVERY: Duration = Duration::from_secs(10);
 
 /// A replica's staleness bound.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -128,7 +128,7 @@ impl Node {
     }
 
     /// Requests a read index, unless an earlier request is pending and has not timed out.
-    fn confirm(&mut self, now: Instant, id: GroupId) {
+    pub(super) fn confirm(&mut self, now: Instant, id: GroupId) {
         let patience = self.config.timers.election_max;
         let read = self.next_read;
         let Some(group) = self.groups.get(&id) else { return };

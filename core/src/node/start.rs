@@ -168,6 +168,8 @@ impl Node {
             is_up: recovered.founded,
             is_ready: false,
             ready_due: true,
+            has_been_ready: false,
+            stopping: None,
             requests: Requests::new(me, boot, &config.limits, rng.fork(3)),
             ring: RingView::new(me, config.limits.tracks),
             ring_due: false,

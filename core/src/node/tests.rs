@@ -15,6 +15,7 @@ mod copies;
 mod failover;
 mod membership;
 mod names;
+mod readiness;
 mod registry;
 mod requests;
 mod responses;
@@ -23,6 +24,7 @@ mod rounds;
 mod semaphore;
 mod shards;
 mod stale_reads;
+mod stopping;
 mod topic;
 mod transaction;
 mod version;
@@ -385,6 +387,17 @@ impl Cluster {
         let request = self.submit(member, "p", action);
         self.run(Duration::from_secs(11));
         self.members[member].replies.remove(&request).expect("answered by its deadline")
+    }
+
+    /// Cuts a member off, and closes its connections.
+    fn cut_off(&mut self, member: usize) {
+        self.net.isolated.insert(member);
+        self.break_links(|from, _| from == member);
+    }
+
+    /// Whether a member leads any group.
+    fn leads(&self, member: usize) -> bool {
+        self.members[member].node.groups.values().any(|group| group.raft.is_leader())
     }
 
     fn leaders(&self, group: GroupId) -> Vec<usize> {

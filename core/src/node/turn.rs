@@ -61,6 +61,7 @@ impl Node {
             self.drive_replication_calls(now);
             self.expire_early(now);
             self.drive_rounds(now);
+            self.drive_resignation(now);
             self.settle(now);
             self.load_next_chunk(now);
             self.drive_alive(now);

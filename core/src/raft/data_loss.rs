@@ -140,6 +140,8 @@ impl Raft {
         let next = self.log.last_index().next();
         let State::Leader(leader) = &mut self.state else { return };
         for progress in leader.progress.values_mut().filter(|p| p.replica.member == member) {
+            // Proposals must not wait for a successor that has probably stopped.
+            leader.transfer.take_if(|transfer| transfer.to == progress.replica.id);
             progress.confirmed = progress.confirmed.max(progress.matched);
             progress.matched = LogIndex(0);
             if !matches!(progress.mode, Mode::Snapshot(_)) {
@@ -208,7 +210,7 @@ impl Raft {
     }
 
     /// Rule 4: the time before which this replica neither votes nor campaigns.
-    pub(super) fn quiet_until(&self) -> Instant {
+    pub(crate) fn quiet_until(&self) -> Instant {
         self.data_loss.quiet_until
     }
 

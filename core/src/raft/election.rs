@@ -20,7 +20,7 @@ impl Raft {
             fx.leader_changed = true;
         }
         self.heard = None;
-        if self.may_stand(now, fx) {
+        if self.campaigns && self.may_stand(now, fx) {
             self.become_pre_candidate(now, fx);
         }
     }
@@ -44,6 +44,15 @@ impl Raft {
     pub fn stand_early(&mut self, now: Instant) {
         let (low, high) = (self.settings.election_min / 4, self.settings.election_min / 2);
         self.deadline = self.quiet_until().max(now) + self.rng.duration(low, high);
+    }
+
+    /// Prevents all further campaigns, because this replica's member is about to stop. The replica
+    /// still votes.
+    pub(crate) fn stop_campaigning(&mut self) {
+        self.campaigns = false;
+        if matches!(self.state, State::PreCandidate { .. }) {
+            self.state = State::Follower;
+        }
     }
 
     /// Sends pre-vote requests. Changes neither term nor vote.
@@ -295,7 +304,7 @@ impl Raft {
         // A leader of release 0.1.0 may assume that this replica has entries that its disk has
         // lost, so the data-loss rules are checked here too.
         let is_able = from_leader && !self.is_leader() && self.is_voter();
-        if is_able && self.may_stand(now, fx) {
+        if is_able && self.campaigns && self.may_stand(now, fx) {
             self.become_candidate(now, true, fx);
         }
     }

@@ -128,6 +128,8 @@ pub struct Raft {
     installing: Installing,
     data_loss: DataLossState,
     failover: Option<Failover>,
+    /// False once this replica's member is about to stop.
+    campaigns: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -283,6 +285,7 @@ impl Raft {
             installing: Installing::default(),
             data_loss: DataLossState::new(now),
             failover: None,
+            campaigns: true,
         };
         raft.reset_election_deadline(now);
         if raft.term > term {
@@ -551,7 +554,7 @@ impl Raft {
     }
 
     /// Whether this replica is a voter in the current membership.
-    fn is_voter(&self) -> bool {
+    pub(crate) fn is_voter(&self) -> bool {
         self.membership().all_voters().any(|voter| voter.id == self.id)
     }
 
@@ -713,7 +716,7 @@ impl Raft {
         }
     }
 
-    fn hears_leader(&self, now: Instant) -> bool {
+    pub(crate) fn hears_leader(&self, now: Instant) -> bool {
         self.is_leader()
             || self.heard.is_some_and(|heard| now.since(heard) < self.settings.election_min)
     }

@@ -14,7 +14,7 @@ use self::blocked::Blocked;
 use crate::ids::{
     GroupId, LogIndex, LogSeq, MemberId, ReadId, ReplicaId, Seq, SessionId, Term, len_u64,
 };
-use crate::node::Freshness;
+use crate::node::{CatchUp, Freshness};
 use crate::raft::message::EntryBody;
 use crate::raft::{Effects, ProposeRefused, Raft};
 use crate::shard::command::{Item, ItemOutcome, Payload, Query};
@@ -62,6 +62,8 @@ pub(crate) struct Group {
     clock: (u64, Instant),
     /// The staleness bound for local reads.
     pub(crate) freshness: Freshness,
+    /// The progress towards readiness.
+    pub(crate) catch_up: CatchUp,
     /// Local reads that wait for a newer staleness bound.
     pub(crate) confirming: BTreeSet<ReadId>,
     /// Reads that wait for an index to be handed to the store.
@@ -135,6 +137,7 @@ impl Group {
             blocked: Blocked::default(),
             clock: (0, Instant(0)),
             freshness: Freshness::default(),
+            catch_up: CatchUp::default(),
             confirming: BTreeSet::new(),
             reads: BTreeMap::new(),
             trail: None,

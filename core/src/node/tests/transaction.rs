@@ -114,11 +114,6 @@ impl Cluster {
         let Some(Ok(Reply::Held { token, .. })) = answer else { panic!("{answer:?}") };
         Op::Release { name: format!("{{{}}}lock", of(shard)).into(), holder: "a".into(), token }
     }
-
-    pub(super) fn cut_off(&mut self, member: usize) {
-        self.net.isolated.insert(member);
-        self.break_links(|from, _| from == member);
-    }
 }
 
 #[test]
