@@ -60,6 +60,32 @@ async fn acknowledged_writes_survive_a_blackout() {
     }
 }
 
+/// In a rolling restart each member gives up its leadership before it exits, and no write fails.
+#[madsim::test]
+async fn a_rolling_restart_transfers_leaderships_and_fails_no_write() {
+    let mut cluster = Cluster::start(3).await;
+    for n in 1..=6 {
+        cluster.settle().await;
+        let old = cluster.leader(GroupId(1)).expect("it settled");
+        let other = old % 3 + 1;
+
+        cluster.resign(old);
+        cluster.on(other).put("p", "a", n).await.expect("a majority is left");
+        cluster.until(secs(5), |sim| leader_is_not(sim, old)).await;
+
+        cluster.crash(old);
+        assert_eq!(cluster.on(other).get("p", "a").await, Some(Some(Value::Number(n))));
+        cluster.restart(old);
+    }
+    assert!(Linearizable::default().check(&cluster.history()).is_ok());
+}
+
+/// Whether the first shard has a leader other than `member`.
+fn leader_is_not(sim: &sim::world::Sim, member: usize) -> bool {
+    let leader = sim.oracle(|oracle| oracle.leader(GroupId(1)));
+    leader.is_some_and(|leader| usize::try_from(leader.0).ok() != Some(member))
+}
+
 /// A paused leader is replaced, and the cluster settles after it resumes.
 #[madsim::test]
 async fn a_paused_leader_is_replaced() {
@@ -68,11 +94,7 @@ async fn a_paused_leader_is_replaced() {
     let old = cluster.leader(GroupId(1)).expect("it settled");
 
     cluster.pause(old);
-    let replaced = |sim: &sim::world::Sim| {
-        let leader = sim.oracle(|oracle| oracle.leader(GroupId(1)));
-        leader.is_some_and(|leader| usize::try_from(leader.0).ok() != Some(old))
-    };
-    cluster.until(secs(20), replaced).await;
+    cluster.until(secs(20), |sim| leader_is_not(sim, old)).await;
 
     cluster.resume(old);
     cluster.settle().await;

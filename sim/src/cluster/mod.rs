@@ -163,6 +163,11 @@ impl Cluster {
         self.kill(member - 1, false);
     }
 
+    /// Makes a member transfer its leaderships, as before a clean shutdown.
+    pub fn resign(&mut self, member: usize) {
+        self.sim.machines[member - 1].inbox.push(Delivery::Resign);
+    }
+
     /// Cuts a machine's power.
     pub fn power_cut(&mut self, member: usize) {
         self.kill(member - 1, true);

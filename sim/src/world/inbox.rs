@@ -45,6 +45,8 @@ pub(crate) enum Delivery {
     Leave {
         force: bool,
     },
+    /// Begins a clean shutdown: the member transfers its leaderships.
+    Resign,
     /// Gives the node more addresses to dial.
     Join {
         addresses: Vec<String>,

@@ -617,6 +617,11 @@ impl Process {
                 self.world.sim.say(self.world.me, format!("is asked to leave{how}"));
                 self.node.leave(force);
             }
+            Delivery::Resign => {
+                let now = lock(&self.machine().clock).now(self.world.now);
+                self.world.sim.say(self.world.me, String::from("resigns"));
+                self.node.resign(now);
+            }
             Delivery::Join { addresses } => {
                 let now = lock(&self.machine().clock).now(self.world.now);
                 self.node.join(now, &addresses).expect("the addresses of members are valid");
