@@ -122,6 +122,7 @@ pub use logger::is_hidden;
 pub use net::listen::Listening;
 pub use net::{Connections, DatagramCounts};
 pub use node::Node;
+pub use node::activity::Activity;
 pub use node::compaction::{Compaction, DiskUsage};
 pub use node::diagnostics::Diagnostics;
 pub use node::metrics::Metrics;
@@ -183,6 +184,7 @@ pub use security::{Denied, Keys, KeysError, Right, Secret};
 pub use semaphore::{Election, Holding, Leader, Lease, Lock, Observer, Semaphore};
 pub use shared::calls::CallCounts;
 pub use shared::events::Events;
+pub use shared::meters::Histogram;
 pub use store::{DirectoryProblem, DirectoryReport, TableReport, inspect_directory};
 pub use sys::fd_limit::raise_descriptor_limit;
 pub use topic::{

@@ -6,7 +6,7 @@ mod common;
 use std::time::Duration;
 
 use common::{alone, client, members, open_all};
-use libring::{Event, Node, Options, Refused};
+use libring::{Activity, Event, Node, Options, Refused};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -56,6 +56,13 @@ async fn metrics_are_served_over_http() {
     assert_eq!(sample(&text, "ring_ready"), 1);
     assert_eq!(sample(&text, "ring_replicas_leading"), sample(&text, "ring_replicas"));
     assert!(sample(&text, "ring_log_bytes") > 0 && sample(&text, "ring_log_batches_total") > 0);
+    assert_eq!(sample(&text, "ring_call_duration_seconds_count{kind=\"write\"}"), 3);
+    assert_eq!(sample(&text, "ring_call_duration_seconds_count{kind=\"read\"}"), 0);
+    assert!(sample(&text, "ring_wal_sync_duration_seconds_count") >= 3);
+    assert!(sample(&text, "ring_commit_duration_seconds_count") >= 3);
+    assert_eq!(sample(&text, "ring_shards_under_replicated"), 0);
+    let version = concat!("ring_build_info{version=\"", env!("CARGO_PKG_VERSION"), "\"}");
+    assert_eq!(sample(&text, version), 1);
     let metrics = node.metrics().await.unwrap();
     assert_eq!((metrics.calls.answered, metrics.calls.open, metrics.registered), (3, 0, 1));
 
@@ -67,6 +74,51 @@ async fn metrics_are_served_over_http() {
     assert_eq!(status, "HTTP/1.1 431 Request Header Fields Too Large");
     node.close().await.unwrap();
     assert!(TcpStream::connect(address).await.is_err(), "the port is free again");
+}
+
+/// The sum of one value of [`Activity`] over the members, as a client reads it.
+async fn total(caller: &Node, members: &[Node], value: fn(Activity) -> u64) -> u64 {
+    let mut total = 0;
+    for member in members {
+        total += value(caller.activity(member.whoami()).await.unwrap());
+    }
+    total
+}
+
+#[tokio::test]
+async fn a_client_sees_the_work_of_the_members_and_the_loss_of_one() {
+    let options = members(3, None);
+    let mut nodes = open_all(&options).await;
+    let caller = Node::open(client(&options)).await.unwrap();
+    let p = caller.partition("p");
+    p.put("k", "v").await.unwrap();
+    let reads = total(&caller, &nodes, |activity| activity.reads_served).await;
+    let writes = total(&caller, &nodes, |activity| activity.writes_served).await;
+    let commits = total(&caller, &nodes, |activity| activity.commit.count()).await;
+    for _ in 0..20 {
+        p.put("k", "v").await.unwrap();
+        p.get("k").await.unwrap();
+    }
+    assert!(total(&caller, &nodes, |activity| activity.reads_served).await >= reads + 20);
+    assert!(total(&caller, &nodes, |activity| activity.commit.count()).await >= commits + 20);
+    // Followers apply the writes too, but do not count them.
+    let writes = total(&caller, &nodes, |activity| activity.writes_served).await - writes;
+    assert!((20..60).contains(&writes), "{writes}");
+    let text = caller.metrics_text().await.unwrap();
+    assert_eq!(sample(&text, "ring_call_duration_seconds_count{kind=\"read\"}"), 20);
+    assert_eq!(sample(&text, "ring_call_duration_seconds_count{kind=\"write\"}"), 21);
+
+    let leader = p.info().await.unwrap().leader.unwrap();
+    let leader = nodes.remove(nodes.iter().position(|node| node.whoami() == leader).unwrap());
+    let changes = total(&caller, &nodes, |activity| activity.leader_changes).await;
+    let shards = leader.metrics().await.unwrap().status.groups.len() - 1;
+    leader.close().await.unwrap();
+    let all_short = async {
+        let shards = u64::try_from(shards).unwrap();
+        while total(&caller, &nodes, |activity| activity.under_replicated).await != shards {}
+    };
+    tokio::time::timeout(Duration::from_secs(30), all_short).await.unwrap();
+    assert!(total(&caller, &nodes, |activity| activity.leader_changes).await > changes);
 }
 
 /// Addresses added later are dialled too. An invalid address is rejected.

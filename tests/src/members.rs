@@ -316,7 +316,8 @@ impl Members {
         }
     }
 
-    /// The metrics of a running member, by their Prometheus names including labels.
+    /// The metrics of a running member, by their Prometheus names including labels. The sums
+    /// of histograms, which are not whole numbers, are left out.
     ///
     /// # Panics
     /// When the member serves no metrics, which requires [`Members::with_metrics`].
@@ -331,6 +332,7 @@ impl Members {
         socket.read_to_string(&mut answer).expect("the response is text");
         let (_, body) = answer.split_once("\r\n\r\n").expect("the response has a header");
         let samples = body.lines().filter(|line| !line.starts_with('#'));
+        let samples = samples.filter(|line| !line.contains("_seconds_sum"));
         let sample = |line: &str| {
             let (name, value) = line.rsplit_once(' ').expect("a name and a value");
             (name.to_owned(), value.parse().expect("a whole number"))

@@ -108,7 +108,7 @@ async fn every_metric_is_in_the_table() {
     let listen = Some(String::from("127.0.0.1:0"));
     let options = Options { data: Data::Memory, listen, ..Options::default() };
     let node = Node::open(options).await.expect("a cluster of one");
-    let text = node.metrics().await.expect("the node is open").to_prometheus();
+    let text = node.metrics_text().await.expect("the node is open");
     node.close().await.expect("an in-memory node closes");
     let told = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
     let told = told.chain(["ring_certificate_expiry_timestamp_seconds"]);

@@ -9,16 +9,13 @@ use std::time::Duration;
 
 use ring_core::call::Failure;
 use ring_core::ids::MemberId;
-use ring_core::node::View;
-use tokio::sync::oneshot;
 
 use super::Node;
+use super::metrics::look;
 use crate::error::Error;
 use crate::request::{COMPACT, INFO, Request};
 use crate::shared::Shared;
-use crate::shared::inbox::Item;
 use crate::shared::store_control::Progress;
-use crate::sys::coop::on_any_executor;
 
 /// The size of a member's data directory. All fields are zero for a member without a data
 /// directory.
@@ -130,12 +127,8 @@ impl DiskState {
         let store = shared.store.get();
         let progress = store.map(|store| store.progress().ok_or_else(closed)).transpose()?;
         let (is_running, progress) = progress.unwrap_or_default();
-        let (answer, answered) = oneshot::channel();
-        let look = move |view: View<'_>, now| {
-            let _: Result<(), _> = answer.send((view.status(now).log_bytes, view.compacts_wal()));
-        };
-        shared.inbox.put(Item::Look(Box::new(look)), 0).map_err(|_| closed())?;
-        let (wal_bytes, compacts_wal) = on_any_executor(answered).await.map_err(|_| closed())?;
+        let (wal_bytes, compacts_wal) =
+            look(shared, |view, now| (view.status(now).log_bytes, view.compacts_wal())).await?;
         let usage = DiskUsage::of(shared, wal_bytes);
         Ok(Self { start: shared.start, usage, is_compacting: is_running || compacts_wal, progress })
     }
@@ -182,7 +175,7 @@ impl DiskState {
 
 /// Parses a number or boolean field of a flat JSON object. Text inside a string value cannot match
 /// the name, because its quotes are escaped.
-fn field<T: FromStr>(json: &str, name: &str) -> Option<T> {
+pub(super) fn field<T: FromStr>(json: &str, name: &str) -> Option<T> {
     let (_, rest) = json.split_once(&format!("\"{name}\":"))?;
     rest.split([',', '}']).next()?.parse().ok()
 }

@@ -14,17 +14,18 @@ use std::sync::{Arc, mpsc};
 use ring_core::Node;
 use ring_core::call::{Failure, Reply};
 use ring_core::event::{Event, Halt};
-use ring_core::ids::{ConnId, RequestId, SegmentId};
+use ring_core::ids::{ConnId, RequestId, SegmentId, len_u64};
 use ring_core::io::{Dial, Input, Outbox, World, carry_out};
 use ring_core::raft::Loss;
 use ring_core::request::Effect;
 use ring_core::rights::Right;
-use ring_core::shard::task::StoreTask;
-use ring_core::time::Instant;
+use ring_core::shard::task::{StoreDone, StoreTask};
+use ring_core::time::{Instant, Now};
 use ring_core::wal::record::Batch;
 use ring_core::wire::Message;
 use ring_core::wire::message::Refusal;
 
+use super::commit_timer::CommitTimer;
 use super::connection::Net;
 use crate::data_dir::quarantine;
 use crate::error::Error;
@@ -52,6 +53,7 @@ pub(crate) struct Engine {
     alarm: Option<Instant>,
     /// Held until core has completed the waiting watches. See [`Item::EndWaits`].
     ending_waits: Option<mpsc::Sender<()>>,
+    commit_timer: CommitTimer,
 }
 
 /// The destination of WAL batches.
@@ -119,6 +121,7 @@ impl Engine {
             wakeup: None,
             alarm: None,
             ending_waits: None,
+            commit_timer: CommitTimer::default(),
         }
     }
 
@@ -174,6 +177,7 @@ impl Engine {
                 }
                 Item::Stored { upto } => self.node.handle(now, Input::Stored { upto }),
                 Item::Store(done) => {
+                    self.world.count_served(&done);
                     for done in done {
                         self.node.handle(now, Input::Store(done));
                     }
@@ -207,7 +211,15 @@ impl Engine {
                 }
             }
         }
+        self.finish_turn(now);
+    }
+
+    /// Flushes core and carries out its outputs.
+    fn finish_turn(&mut self, now: Now) {
         self.node.flush(now, &mut self.outbox);
+        let commits = &self.world.shared.meters.commit;
+        self.commit_timer
+            .on_turn(self.node.view(), now.instant, |time| commits.lock().record(time));
         self.introduce_peers();
         carry_out(&mut self.outbox, &mut self.world);
         self.world.end_turn();
@@ -422,6 +434,9 @@ impl Host {
                 self.log(move || tracing::warn!("limits.clients = {most} is reached: raise it"));
             }
         }
+        if let Event::LeaderChanged { leader: Some(_), .. } = event {
+            self.shared.meters.leader_changes.fetch_add(1, Ordering::Relaxed);
+        }
         if let Event::Up { genesis } = &event
             && let Some(datagrams) = self.shared.datagrams.get()
         {
@@ -450,6 +465,19 @@ impl Host {
         if let Some(datagrams) = self.shared.datagrams.get() {
             datagrams.taken(count);
         }
+    }
+
+    fn count_served(&self, results: &[StoreDone]) {
+        let (mut reads, mut writes) = (0, 0);
+        for result in results {
+            reads += u64::from(matches!(result, StoreDone::Read { .. }));
+            // Only a leader asks the store for outcomes.
+            if let StoreDone::Applied { outcomes, .. } = result {
+                writes += len_u64(outcomes.iter().map(Vec::len).sum());
+            }
+        }
+        self.shared.meters.reads_served.fetch_add(reads, Ordering::Relaxed);
+        self.shared.meters.writes_served.fetch_add(writes, Ordering::Relaxed);
     }
 
     fn end_turn(&mut self) {

@@ -1,13 +1,6 @@
-//! Metrics: a snapshot, its Prometheus text format, and the HTTP endpoint.
-//!
-//! The HTTP server serves only `GET /metrics`. It has no encryption or authentication, so it is
-//! meant for a trusted network. Each connection gets one response. The time per connection, the
-//! size of the request head and the number of connections are bounded.
+//! Metrics: a snapshot, and the Prometheus text format.
 
-use std::fmt::Write as _;
-use std::io;
-use std::os::fd::AsRawFd;
-use std::sync::{Arc, Weak};
+use std::fmt::{Display, Write as _};
 use std::time::{Duration, UNIX_EPOCH};
 
 use ring_core::call::Failure;
@@ -20,11 +13,9 @@ use ring_core::shard::topic::ProcCounts;
 use ring_core::shard::transaction::TransactionCounts;
 use ring_core::time::Instant;
 use ring_core::wire::message::MemberStatus;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::sync::oneshot;
 
+use super::activity::Activity;
 use super::compaction::DiskUsage;
 use crate::error::Error;
 use crate::net::{Connections, DatagramCounts};
@@ -32,8 +23,8 @@ use crate::options::Options;
 use crate::shared::Shared;
 use crate::shared::calls::CallCounts;
 use crate::shared::inbox::Item;
+use crate::shared::meters::Histogram;
 use crate::sys::coop::on_any_executor;
-use crate::sys::fd_limit::{Room, Shares};
 
 /// A consistent snapshot of a node's metrics. Counters start at zero when the node starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,13 +97,30 @@ impl Measured {
     }
 }
 
-/// Queries core for its metrics and adds the runtime's counters.
-pub(crate) async fn measure(shared: &Shared) -> Result<Metrics, Error> {
+/// Runs `read` on core's state in the next turn, and returns its result.
+pub(super) async fn look<T: Send + 'static>(
+    shared: &Shared,
+    read: impl FnOnce(View<'_>, Instant) -> T + Send + 'static,
+) -> Result<T, Error> {
     let (answer, answered) = oneshot::channel();
     let closed = || Error::from(Failure::Closed { maybe: false });
-    let look = move |view: View<'_>, now| drop(answer.send(Measured::of(view, now)));
+    let look = move |view: View<'_>, now| drop(answer.send(read(view, now)));
     shared.inbox.put(Item::Look(Box::new(look)), 0).map_err(|_| closed())?;
-    let measured: Measured = on_any_executor(answered).await.map_err(|_| closed())?;
+    on_any_executor(answered).await.map_err(|_| closed())
+}
+
+/// Returns all metrics in the Prometheus text format.
+pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
+    let mut text = Text(measure(shared).await?.to_prometheus());
+    text.activity(&Activity::of(shared).await?);
+    text.head("ring_build_info", "gauge", "Always 1; the label is the library's version");
+    text.sample("ring_build_info", concat!("{version=\"", env!("CARGO_PKG_VERSION"), "\"}"), 1);
+    Ok(text.0)
+}
+
+/// Queries core for its metrics and adds the runtime's counters.
+pub(crate) async fn measure(shared: &Shared) -> Result<Metrics, Error> {
+    let measured = look(shared, Measured::of).await?;
     let Measured {
         status,
         registered,
@@ -152,6 +160,7 @@ fn value_of(limit: &Limit, options: &Options) -> u64 {
 
 impl Metrics {
     /// Formats the metrics in the Prometheus text exposition format, version 0.0.4.
+    /// [`Node::metrics_text`](crate::Node::metrics_text) also includes latencies and the version.
     #[must_use]
     pub fn to_prometheus(&self) -> String {
         let mut text = Text::default();
@@ -300,6 +309,42 @@ impl Metrics {
 struct Text(String);
 
 impl Text {
+    fn activity(&mut self, activity: &Activity) {
+        let name = "ring_wal_sync_duration_seconds";
+        self.head(name, "histogram", "Time to write and fsync a group commit of the WAL");
+        self.histogram(name, "", &activity.sync);
+        let name = "ring_commit_duration_seconds";
+        self.head(name, "histogram", "Time from a leader's append to its commit");
+        self.histogram(name, "", &activity.commit);
+        let name = "ring_call_duration_seconds";
+        self.head(name, "histogram", "Duration of this node's own reads and writes");
+        self.histogram(name, "kind=\"read\"", &activity.read_calls);
+        self.histogram(name, "kind=\"write\"", &activity.write_calls);
+        let served = [("read", activity.reads_served), ("write", activity.writes_served)];
+        self.counters("ring_served_total", "Reads and writes served for any node", "kind", &served);
+        let help = "New leaders seen by this member's replicas";
+        self.counter("ring_leader_changes_total", help, activity.leader_changes);
+        let help = "Shards that this member leads with too few connected voters";
+        self.gauge("ring_shards_under_replicated", help, activity.under_replicated);
+    }
+
+    /// Writes the samples of a histogram. `label` is empty, or one label with its value.
+    fn histogram(&mut self, name: &str, label: &str, histogram: &Histogram) {
+        let (before, only) = match label {
+            "" => (String::new(), String::new()),
+            label => (format!("{label},"), format!("{{{label}}}")),
+        };
+        let bounds = Histogram::BOUNDS.iter().map(|bound| bound.as_secs_f64().to_string());
+        let mut below = 0;
+        for (bound, count) in bounds.chain([String::from("+Inf")]).zip(histogram.counts()) {
+            below += count;
+            self.sample(name, &format!("_bucket{{{before}le=\"{bound}\"}}"), below);
+        }
+        let sum = format!("{:.9}", histogram.sum().as_secs_f64());
+        self.sample(name, &format!("_sum{only}"), sum);
+        self.sample(name, &format!("_count{only}"), below);
+    }
+
     fn gauge(&mut self, name: &str, help: &str, value: u64) {
         self.head(name, "gauge", help);
         self.sample(name, "", value);
@@ -323,112 +368,12 @@ impl Text {
         let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
     }
 
-    fn sample(&mut self, name: &str, labels: &str, value: u64) {
-        let _ = writeln!(self.0, "{name}{labels} {value}");
-    }
-}
-
-/// Serves the metrics endpoint until the task is aborted or the node is dropped.
-pub(crate) async fn serve(listener: TcpListener, shared: Weak<Shared>) {
-    let places = Arc::new(Semaphore::new(PLACES));
-    loop {
-        let socket = match listener.accept().await {
-            Ok((socket, _)) => socket,
-            Err(error) => {
-                let Some(shared) = shared.upgrade() else { return };
-                shared.cannot("cannot accept connections for metrics", &error);
-                drop(shared);
-                sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
-        // The last file descriptors are reserved for the WAL and the store.
-        let descriptor = u64::try_from(socket.as_raw_fd()).unwrap_or(0);
-        if Shares::now().room(descriptor) == Room::Files {
-            continue;
-        }
-        // At the connection limit, drop the socket to close it.
-        let Ok(place) = Arc::clone(&places).try_acquire_owned() else { continue };
-        let shared = Weak::clone(&shared);
-        tokio::spawn(async move {
-            // A scraper that times out or disconnects gets no response.
-            drop(timeout(RESPONSE_TIMEOUT, answer(socket, &shared)).await);
-            drop(place);
-        });
-    }
-}
-
-async fn answer(mut socket: TcpStream, shared: &Weak<Shared>) -> io::Result<()> {
-    let (status, body) = match head(&mut socket).await? {
-        Head::Scrape => match shared.upgrade() {
-            Some(shared) => match measure(&shared).await {
-                Ok(metrics) => ("200 OK", metrics.to_prometheus()),
-                Err(error) => ("503 Service Unavailable", format!("{error}\n")),
-            },
-            None => ("503 Service Unavailable", "the node has ended\n".into()),
-        },
-        Head::Refused(status) => (status, format!("{status}: only GET /metrics is served\n")),
-    };
-    let len = body.len();
-    let allow = if status.starts_with("405") { "Allow: GET\r\n" } else { "" };
-    let head = format!(
-        "HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4; charset=utf-8\r\n\
-         Content-Length: {len}\r\n{allow}Connection: close\r\n\r\n"
-    );
-    socket.write_all(head.as_bytes()).await?;
-    socket.write_all(body.as_bytes()).await?;
-    socket.shutdown().await
-}
-
-/// The result of parsing a request head.
-#[derive(Debug, PartialEq, Eq)]
-enum Head {
-    Scrape,
-    Refused(&'static str),
-}
-
-/// Reads and classifies the head of a request (RFC 9112, section 2.1). Reading stops once the head
-/// is complete.
-async fn head(socket: &mut TcpStream) -> io::Result<Head> {
-    let mut bytes = Vec::new();
-    while !bytes.windows(4).any(|end| end == b"\r\n\r\n") {
-        if bytes.len() >= HEAD_BYTES {
-            return Ok(Head::Refused("431 Request Header Fields Too Large"));
-        }
-        let mut part = [0; 1024];
-        match socket.read(&mut part).await? {
-            0 => return Ok(Head::Refused("400 Bad Request")),
-            len => bytes.extend_from_slice(&part[..len]),
-        }
-    }
-    Ok(classify(&bytes))
-}
-
-fn classify(head: &[u8]) -> Head {
-    let line = head.split(|byte| *byte == b'\r').next().unwrap_or_default();
-    let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
-    match words[..] {
-        [method, target, version] if version.starts_with(b"HTTP/1.") => {
-            let path = target.split(|byte| *byte == b'?').next().unwrap_or_default();
-            match (method, path) {
-                (b"GET", b"/metrics") => Head::Scrape,
-                (_, b"/metrics") => Head::Refused("405 Method Not Allowed"),
-                (_, _) => Head::Refused("404 Not Found"),
-            }
-        }
-        _ => Head::Refused("400 Bad Request"),
+    fn sample(&mut self, name: &str, suffix: &str, value: impl Display) {
+        let _ = writeln!(self.0, "{name}{suffix} {value}");
     }
 }
 
 const NANOS: u64 = 1_000_000_000;
-/// The maximum number of concurrent scraper connections.
-const PLACES: usize = 16;
-/// The timeout of a whole request and response.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum size of a request head.
-const HEAD_BYTES: usize = 8 << 10;
-/// The pause after a failed `accept`.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests {
@@ -437,14 +382,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_get_of_metrics_is_answered() {
-        let classify = |line: &str| classify(format!("{line}\r\nHost: a\r\n\r\n").as_bytes());
-        assert_eq!(classify("GET /metrics HTTP/1.1"), Head::Scrape);
-        assert_eq!(classify("GET /metrics?a=b HTTP/1.0"), Head::Scrape);
-        assert_eq!(classify("POST /metrics HTTP/1.1"), Head::Refused("405 Method Not Allowed"));
-        assert_eq!(classify("GET / HTTP/1.1"), Head::Refused("404 Not Found"));
-        for wrong in ["", "GET", "GET /metrics", "GET /metrics HTTP/2", "GET  /metrics HTTP/1.1"] {
-            assert_eq!(classify(wrong), Head::Refused("400 Bad Request"), "{wrong}");
+    fn the_buckets_of_a_histogram_are_cumulative() {
+        let mut histogram = Histogram::default();
+        for micros in [40, 2000, 11_000_000] {
+            histogram.record(Duration::from_micros(micros));
+        }
+        let mut text = Text::default();
+        text.histogram("h", "kind=\"a\"", &histogram);
+        text.histogram("h", "", &histogram);
+        for line in [
+            "h_bucket{kind=\"a\",le=\"0.00005\"} 1",
+            "h_bucket{kind=\"a\",le=\"0.0025\"} 2",
+            "h_bucket{le=\"10\"} 2",
+            "h_bucket{le=\"+Inf\"} 3",
+            "h_sum{kind=\"a\"} 11.002040000",
+            "h_count 3",
+        ] {
+            assert!(text.0.lines().any(|written| written == line), "no {line} in:\n{}", text.0);
         }
     }
 

@@ -7,15 +7,20 @@
 //! | `connection`, `access` | accepting, dialling and serving connections; permission checks |
 //! | `datagrams`, `resolve` | the tasks that carry UDP datagrams; repeated host name lookups |
 //! | `view`, `metrics`, `diagnostics` | the membership view, metrics, causes of failed calls |
+//! | `activity`, `commit_timer` | latencies and throughput; the timing of commits |
+//! | `http` | the HTTP endpoint for metrics |
 //! | `replication`, `compaction` | changing the replica count; disk usage and manual compaction |
 //! | `submit` | the callback interface for language bindings |
 
 mod access;
+pub(crate) mod activity;
+mod commit_timer;
 pub(crate) mod compaction;
 mod connection;
 mod datagrams;
 pub(crate) mod diagnostics;
 mod engine;
+mod http;
 pub(crate) mod metrics;
 mod replication;
 mod resolve;
@@ -283,6 +288,17 @@ impl Node {
     /// [`Failure::Closed`] if the node has stopped.
     pub async fn metrics(&self) -> Result<Metrics, Error> {
         measure(&self.inner.shared).await
+    }
+
+    /// Returns the body of `GET /metrics`: [`Node::metrics`], this node's [`Activity`] and the
+    /// library's version, in the Prometheus text format.
+    ///
+    /// # Errors
+    /// [`Failure::Closed`] if the node has stopped.
+    ///
+    /// [`Activity`]: crate::Activity
+    pub async fn metrics_text(&self) -> Result<String, Error> {
+        metrics::scrape(&self.inner.shared).await
     }
 
     /// Resolves with the cause if the node halts because it cannot continue safely. Otherwise it

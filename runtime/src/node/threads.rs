@@ -20,7 +20,7 @@ use tokio::task::AbortHandle;
 use super::connection::Net;
 use super::datagrams::{receive, scope_of, transmit};
 use super::engine::{Engine, Log};
-use super::metrics;
+use super::http;
 use crate::data_dir::clean_shutdown;
 use crate::data_dir::quarantine;
 use crate::data_dir::{Directory, Segments};
@@ -158,7 +158,7 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
         if let Ok(address) = scraped.local_addr() {
             shared.metrics_address.get_or_init(|| address);
         }
-        threads.spawn(metrics::serve(scraped, Arc::downgrade(&shared)));
+        threads.spawn(http::serve(scraped, Arc::downgrade(&shared)));
     }
     threads.spawn(watch_core(Arc::downgrade(&shared), Arc::downgrade(&threads.requests)));
     let Options { name, data, .. } = &shared.options;

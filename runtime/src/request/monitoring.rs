@@ -13,14 +13,15 @@ use ring_core::ring::slot_of;
 
 use super::{HandleError, Handler, HandlerError, Incoming, Response, StreamWriter};
 use crate::node::Inner;
+use crate::node::activity::Activity;
 use crate::node::compaction::DiskState;
 use crate::shared::Shared;
 use crate::sys::locks::Mutex;
 
 /// Reports the process's memory use in bytes: `{"resident":…,"virtual":…}`.
 const MEMORY: &str = "monitoring/memory";
-/// Reports the member's id, name, cluster, library version, address, number of routes and disk
-/// usage.
+/// Reports the member's id, name, cluster, library version, address, number of routes, disk usage
+/// and [`Activity`].
 pub(crate) const INFO: &str = "monitoring/info";
 /// Starts a full compaction or reports its progress.
 pub(crate) const COMPACT: &str = "monitoring/compact";
@@ -112,11 +113,12 @@ async fn compact(incoming: Incoming) -> Result<Response, HandlerError> {
 async fn info(incoming: Incoming) -> Result<Response, HandlerError> {
     let shared = shared_of(&incoming)?;
     let disk = DiskState::of(&shared).await?.json();
+    let activity = Activity::of(&shared).await?.json();
     let node = incoming.node().ok_or_else(gone)?;
     let address = node.address().map_or_else(|| "null".to_owned(), |a| quoted(&a.to_string()));
     Ok(Response::new(format!(
         "{{\"id\":{},\"name\":{},\"cluster\":{},\"version\":{},\"address\":{address},\
-         \"routes\":{},{disk}}}",
+         \"routes\":{},{disk},{activity}}}",
         quoted(&node.whoami().to_string()),
         quoted(&shared.options.name),
         quoted(&shared.options.cluster),

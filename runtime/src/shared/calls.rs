@@ -19,6 +19,7 @@ use ring_core::time::Instant;
 use tokio::sync::oneshot;
 
 use super::inbox::{Inbox, Item};
+use super::meters::Histogram;
 use crate::error::operation::Operation;
 use crate::error::{Error, SemaphoreError};
 use crate::sys::clock::Clock;
@@ -61,6 +62,9 @@ struct Table {
     /// The numbers of calls that have succeeded and failed since startup.
     answered: u64,
     failed: u64,
+    /// The durations of the timed calls.
+    reads: Histogram,
+    writes: Histogram,
     /// The error for new calls, set once the node accepts no more.
     ended: Option<Error>,
 }
@@ -75,6 +79,8 @@ struct Waiting {
     cancel: Option<fn(RequestId) -> Action>,
     quick: bool,
     bytes: usize,
+    /// When the call began. `None` unless the call [is timed](is_timed).
+    began: Option<Instant>,
     /// When the call times out if the core thread does not end it.
     guard: Instant,
 }
@@ -199,7 +205,8 @@ impl Calls {
         if action.may_hold() {
             self.holds.store(true, Ordering::Relaxed);
         }
-        let deadline = self.clock.instant() + deadline;
+        let now = self.clock.instant();
+        let (deadline, began) = (now + deadline, is_timed(&action).then_some(now));
         let (write, mut bytes) = (action.is_write(), action.weight());
         let cancel = cancel_of(&action);
         let quick = matches!(
@@ -239,9 +246,8 @@ impl Calls {
             _ => Concurrency::Quick,
         };
         table.quick += usize::from(quick);
-        table
-            .waiting
-            .insert(request, Waiting { answer, operation, write, cancel, quick, bytes, guard });
+        let waiting = Waiting { answer, operation, write, cancel, quick, bytes, began, guard };
+        table.waiting.insert(request, waiting);
         drop(table);
         let call = Call { deadline, partition: partition.to_owned(), action };
         Ok((request, Item::Call { request, call }, concurrency))
@@ -311,13 +317,13 @@ impl Calls {
         if answers.is_empty() {
             return failures;
         }
+        let now = self.clock.instant();
         let mut table = self.table.lock();
         self.rounds.fetch_add(1, Ordering::Relaxed);
         let mut ready = Vec::with_capacity(answers.len());
         for (request, answer) in answers.drain(..) {
             if let Some(waiting) = table.waiting.remove(&request) {
-                table.bytes -= waiting.bytes;
-                table.quick -= usize::from(waiting.quick);
+                table.on_ended(&waiting, now);
                 match &answer {
                     Ok(_) => table.answered += 1,
                     Err(_) => table.failed += 1,
@@ -348,6 +354,12 @@ impl Calls {
         }
     }
 
+    /// The durations of the timed reads, and of the timed writes.
+    pub(crate) fn latencies(&self) -> (Histogram, Histogram) {
+        let table = self.table.lock();
+        (table.reads, table.writes)
+    }
+
     /// Fails overdue calls. A call is overdue only if the core thread is stuck.
     pub(crate) fn fail_overdue(&self) {
         let now = self.clock.instant();
@@ -356,8 +368,7 @@ impl Calls {
             table.waiting.extract_if(|_, waiting| waiting.guard < now).collect();
         table.failed += len_u64(late.len());
         for (_, waiting) in &late {
-            table.bytes -= waiting.bytes;
-            table.quick -= usize::from(waiting.quick);
+            table.on_ended(waiting, now);
         }
         drop(table);
         if !late.is_empty() {
@@ -386,6 +397,28 @@ impl Calls {
             }
         }
     }
+}
+
+impl Table {
+    /// Accounts for a call that was removed from `waiting`.
+    fn on_ended(&mut self, call: &Waiting, now: Instant) {
+        self.bytes -= call.bytes;
+        self.quick -= usize::from(call.quick);
+        if let Some(began) = call.began {
+            let durations = if call.write { &mut self.writes } else { &mut self.reads };
+            durations.record(now.since(began));
+        }
+    }
+}
+
+/// Whether a call counts towards the latency metrics. Calls that wait for other callers by design,
+/// such as watches, acquires and claims, would hide the cluster's own latency.
+fn is_timed(action: &Action) -> bool {
+    let is_on_keys = matches!(
+        action,
+        Action::Get { .. } | Action::Scan { .. } | Action::ScanNext { .. } | Action::Key(_)
+    );
+    is_on_keys || (action.is_write() && !matches!(action, Action::Backup { .. }))
 }
 
 /// Returns the error that the caller sees for this result, or `None` if there is no error to log.

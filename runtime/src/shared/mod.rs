@@ -10,6 +10,7 @@
 //! | `tracks` | tracked keys of the hash ring |
 //! | `resolved` | results of host name lookups |
 //! | `client_ids`, `rejections` | client ids bound to certificates; recent rejected connections |
+//! | `meters` | latency histograms and throughput counters |
 //! | `store_control` | the store's size and full compaction |
 
 pub(crate) mod calls;
@@ -17,6 +18,7 @@ pub(crate) mod client_ids;
 pub(crate) mod events;
 pub(crate) mod inbox;
 pub(crate) mod leases;
+pub(crate) mod meters;
 pub(crate) mod rejections;
 pub(crate) mod request_command;
 pub(crate) mod resolved;
@@ -40,6 +42,7 @@ use self::calls::Calls;
 use self::client_ids::ClientIds;
 use self::events::Publisher;
 use self::inbox::Inbox;
+use self::meters::Meters;
 use self::rejections::Rejections;
 use self::store_control::StoreControl;
 use crate::error::Error;
@@ -64,6 +67,7 @@ pub(crate) struct Shared {
     pub(crate) logger: Logger,
     pub(crate) clock: Clock,
     pub(crate) counters: Counters,
+    pub(crate) meters: Meters,
     /// This node's id, set before its handle is returned.
     pub(crate) me: OnceLock<MemberId>,
     /// The address advertised since this start. Empty if there is none.
@@ -115,6 +119,7 @@ impl Shared {
             options,
             clock,
             counters: Counters::default(),
+            meters: Meters::default(),
             me: OnceLock::new(),
             advertised: OnceLock::new(),
             metrics_address: OnceLock::new(),

@@ -59,7 +59,9 @@ pub(crate) fn run(
             if shared.is_sealed() {
                 return Ok(false);
             }
+            let began = shared.clock.instant();
             if let Some(upto) = writer.work_off(&mut taken)? {
+                shared.meters.sync.lock().record(shared.clock.instant().since(began));
                 // The node may have stopped in the meantime.
                 let _: Result<(), Closed> = shared.inbox.put_here(Item::Stored { upto }, 0);
             }

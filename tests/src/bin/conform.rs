@@ -328,7 +328,7 @@ impl Open {
             }
             "status" => Ok(done.with("id", self.node.status(member()).await?.member.0)),
             "metrics" => {
-                let text = self.node.metrics().await?.to_prometheus();
+                let text = self.node.metrics_text().await?;
                 let line = text.lines().find(|line| line.starts_with("ring_"));
                 let name = line.and_then(|line| line.split([' ', '{']).next());
                 Ok(done.bytes("metric", &[name.unwrap_or_default().as_bytes()]))

@@ -259,7 +259,7 @@ impl Handle {
         sink: Sink,
     ) -> Result<u64, Fault> {
         let node = self.node.clone();
-        let measured = async move { Ok(node.metrics().await?.to_prometheus().into()) };
+        let measured = async move { Ok(node.metrics_text().await?.into()) };
         self.begin_task(about, sink, false, measured)
     }
 

@@ -1,0 +1,152 @@
+//! A node's latencies and throughput, and their form in the response to `monitoring/info`.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use ring_core::call::Failure;
+use ring_core::ids::{GroupId, MemberId, len_u64};
+use ring_core::node::View;
+
+use super::Node;
+use super::compaction::field;
+use super::metrics::look;
+use crate::error::Error;
+use crate::request::{INFO, Request};
+use crate::shared::Shared;
+use crate::shared::meters::Histogram;
+
+/// A node's latencies and throughput. Histograms and counters start at zero when the node starts.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Activity {
+    /// The time to write and fsync each group commit of the WAL.
+    pub sync: Histogram,
+    /// The time from appending Raft entries as a leader until they are committed.
+    pub commit: Histogram,
+    /// The duration of this node's own gets and scan pages, including failed ones.
+    pub read_calls: Histogram,
+    /// The duration of this node's own writes, including failed ones.
+    pub write_calls: Histogram,
+    /// The reads that this member's store has answered, for any node.
+    pub reads_served: u64,
+    /// The commands that this member has applied as a leader, for any node.
+    pub writes_served: u64,
+    /// The number of times that one of this member's replicas has learned of a new leader.
+    pub leader_changes: u64,
+    /// The shards that this member leads now with fewer connected voters than the replication
+    /// factor, or than the number of registered members if that is lower.
+    pub under_replicated: u64,
+}
+
+impl Node {
+    /// Returns the latencies and throughput of a member, which may be this one.
+    ///
+    /// # Errors
+    /// [`Failure::Older`] if the member runs release 0.2.0 or older. See also [`Node::request`].
+    pub async fn activity(&self, member: MemberId) -> Result<Activity, Error> {
+        let response = self.request_to(member, Request::new(INFO)).await?;
+        Activity::parse(&String::from_utf8_lossy(&response.body)).ok_or(Failure::Older.into())
+    }
+}
+
+impl Activity {
+    pub(crate) async fn of(shared: &Shared) -> Result<Self, Error> {
+        let replication = shared.events.replication().unwrap_or(0);
+        let under_replicated =
+            look(shared, move |view, _| under_replicated(view, replication)).await?;
+        let meters = &shared.meters;
+        let (read_calls, write_calls) = shared.calls.latencies();
+        let sync = *meters.sync.lock();
+        let commit = *meters.commit.lock();
+        Ok(Self {
+            sync,
+            commit,
+            read_calls,
+            write_calls,
+            reads_served: meters.reads_served.load(Ordering::Relaxed),
+            writes_served: meters.writes_served.load(Ordering::Relaxed),
+            leader_changes: meters.leader_changes.load(Ordering::Relaxed),
+            under_replicated,
+        })
+    }
+
+    /// Formats the values as the fields of a JSON object, without the braces.
+    pub(crate) fn json(&self) -> String {
+        let Self { reads_served, writes_served, leader_changes, under_replicated, .. } = self;
+        let histograms = [
+            ("sync", self.sync),
+            ("commit", self.commit),
+            ("read_call", self.read_calls),
+            ("write_call", self.write_calls),
+        ];
+        let histograms = histograms.map(|(name, histogram)| {
+            let (counts, micros) = (histogram.counts(), histogram.sum().as_micros());
+            format!("\"{name}_buckets\":{counts:?},\"{name}_micros\":{micros}")
+        });
+        format!(
+            "\"reads_served\":{reads_served},\"writes_served\":{writes_served},\
+             \"leader_changes\":{leader_changes},\"under_replicated\":{under_replicated},{}",
+            histograms.join(",")
+        )
+    }
+
+    fn parse(json: &str) -> Option<Self> {
+        let histogram = |name: &str| {
+            let (_, rest) = json.split_once(&format!("\"{name}_buckets\":["))?;
+            let counts = rest.split(']').next()?.split(',').map(|count| count.trim().parse().ok());
+            let sum = Duration::from_micros(field(json, &format!("{name}_micros"))?);
+            Histogram::of(&counts.collect::<Option<Vec<u64>>>()?, sum)
+        };
+        Some(Self {
+            sync: histogram("sync")?,
+            commit: histogram("commit")?,
+            read_calls: histogram("read_call")?,
+            write_calls: histogram("write_call")?,
+            reads_served: field(json, "reads_served")?,
+            writes_served: field(json, "writes_served")?,
+            leader_changes: field(json, "leader_changes")?,
+            under_replicated: field(json, "under_replicated")?,
+        })
+    }
+}
+
+/// Counts the shards that this member leads with too few connected voters.
+fn under_replicated(view: View<'_>, replication: u32) -> u64 {
+    let wanted = u64::from(replication).min(len_u64(view.registered().len()));
+    let reached: BTreeSet<MemberId> = view.connected().chain([view.me()]).collect();
+    let short = view.groups().filter(|(id, group)| {
+        let voters = group.raft().membership().voters.iter();
+        let voters = voters.filter(|voter| reached.contains(&voter.member));
+        // The registry has its own number of replicas.
+        *id != GroupId::DIRECTORY && group.raft().is_leader() && len_u64(voters.count()) < wanted
+    });
+    len_u64(short.count())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn activity_is_parsed_from_its_json_and_not_from_that_of_an_older_member() {
+        let of = |millis: u64| {
+            let mut histogram = Histogram::default();
+            histogram.record(Duration::from_millis(millis));
+            histogram
+        };
+        let activity = Activity {
+            sync: of(1),
+            commit: of(20),
+            read_calls: of(300),
+            write_calls: of(40_000),
+            reads_served: 5,
+            writes_served: 6,
+            leader_changes: 7,
+            under_replicated: 8,
+        };
+        let older = r#"{"id":"1","name":"\"sync_buckets\":[7]","version":"0.2.0","routes":3"#;
+        assert_eq!(Activity::parse(&format!("{older},{}}}", activity.json())), Some(activity));
+        assert_eq!(Activity::parse(&format!("{older}}}")), None);
+    }
+}

@@ -1,0 +1,167 @@
+//! The HTTP endpoint at [`Options::metrics`](crate::Options::metrics).
+//!
+//! It has no encryption or authentication, so it is meant for a trusted network. Each connection
+//! gets one response. The time per connection, the size of the request head and the number of
+//! connections are bounded.
+
+use std::io;
+use std::os::fd::AsRawFd;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use ring_core::ids::len_u64;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+
+use super::metrics::scrape;
+use crate::shared::Shared;
+use crate::sys::fd_limit::{Room, Shares};
+
+/// A resource that answers `GET`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Route {
+    Metrics,
+}
+
+/// The path of each route.
+const ROUTES: [(&str, Route); 1] = [("/metrics", Route::Metrics)];
+
+impl Route {
+    /// Returns the body of the response, or the reason why the service is unavailable.
+    async fn get(self, shared: &Shared) -> Result<String, String> {
+        match self {
+            Self::Metrics => scrape(shared).await.map_err(|error| error.to_string()),
+        }
+    }
+}
+
+/// Serves the endpoint until the task is aborted or the node is dropped.
+pub(super) async fn serve(listener: TcpListener, shared: Weak<Shared>) {
+    let places = Arc::new(Semaphore::new(PLACES));
+    loop {
+        let socket = match listener.accept().await {
+            Ok((socket, _)) => socket,
+            Err(error) => {
+                let Some(shared) = shared.upgrade() else { return };
+                shared.cannot("cannot accept connections for metrics", &error);
+                drop(shared);
+                sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        // The last file descriptors are reserved for the WAL and the store.
+        let descriptor = u64::try_from(socket.as_raw_fd()).unwrap_or(0);
+        if Shares::now().room(descriptor) == Room::Files {
+            continue;
+        }
+        // At the connection limit, drop the socket to close it.
+        let Ok(place) = Arc::clone(&places).try_acquire_owned() else { continue };
+        let shared = Weak::clone(&shared);
+        tokio::spawn(async move {
+            // A scraper that times out or disconnects gets no response.
+            drop(timeout(RESPONSE_TIMEOUT, answer(socket, &shared)).await);
+            drop(place);
+        });
+    }
+}
+
+async fn answer(mut socket: TcpStream, shared: &Weak<Shared>) -> io::Result<()> {
+    let (status, body) = match (read_route(&mut socket).await?, shared.upgrade()) {
+        (Ok(route), Some(shared)) => match route.get(&shared).await {
+            Ok(body) => ("200 OK", body),
+            Err(reason) => (UNAVAILABLE, format!("{reason}\n")),
+        },
+        (Ok(_), None) => (UNAVAILABLE, String::from("the node has ended\n")),
+        (Err(status), _) => {
+            let paths = ROUTES.map(|(path, _)| path).join(", ");
+            (status, format!("{status}: only GET {paths} is served\n"))
+        }
+    };
+    let len = body.len();
+    let allow = if status == WRONG_METHOD { "Allow: GET\r\n" } else { "" };
+    let response = format!(
+        "HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4; charset=utf-8\r\n\
+         Content-Length: {len}\r\n{allow}Connection: close\r\n\r\n{body}"
+    );
+    socket.write_all(response.as_bytes()).await?;
+    socket.shutdown().await
+}
+
+/// Reads the head of a request, and returns its route or the status that refuses it.
+async fn read_route(
+    socket: &mut (impl AsyncRead + Unpin),
+) -> io::Result<Result<Route, &'static str>> {
+    let mut bytes = Vec::with_capacity(HEAD_BYTES);
+    let mut socket = socket.take(len_u64(HEAD_BYTES));
+    while socket.read_buf(&mut bytes).await? > 0 {
+        let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
+        let mut request = httparse::Request::new(&mut headers);
+        match request.parse(&bytes) {
+            Ok(httparse::Status::Partial) => {}
+            Ok(httparse::Status::Complete(_)) => return Ok(route_of(&request)),
+            Err(httparse::Error::TooManyHeaders) => return Ok(Err(TOO_LARGE)),
+            Err(_) => return Ok(Err(MALFORMED)),
+        }
+    }
+    Ok(Err(if bytes.len() < HEAD_BYTES { MALFORMED } else { TOO_LARGE }))
+}
+
+fn route_of(request: &httparse::Request<'_, '_>) -> Result<Route, &'static str> {
+    let path = request.path.and_then(|target| target.split('?').next());
+    match ROUTES.iter().find(|(known, _)| Some(*known) == path) {
+        Some((_, route)) if request.method == Some("GET") => Ok(*route),
+        Some(_) => Err(WRONG_METHOD),
+        None => Err(NOT_FOUND),
+    }
+}
+
+const MALFORMED: &str = "400 Bad Request";
+const NOT_FOUND: &str = "404 Not Found";
+const WRONG_METHOD: &str = "405 Method Not Allowed";
+const TOO_LARGE: &str = "431 Request Header Fields Too Large";
+const UNAVAILABLE: &str = "503 Service Unavailable";
+
+/// The maximum number of concurrent connections.
+const PLACES: usize = 16;
+/// The timeout of a whole request and response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The maximum size of a request head.
+const HEAD_BYTES: usize = 8 << 10;
+/// The maximum number of header fields in a request.
+const HEADERS_MAX: usize = 100;
+/// The pause after a failed `accept`.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Reads a request that arrives in two parts.
+    async fn route(lines: &str) -> Result<Route, &'static str> {
+        let head = format!("{lines}\r\nHost: a\r\n\r\n");
+        let (first, rest) = head.as_bytes().split_at(5);
+        read_route(&mut first.chain(rest)).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn only_a_get_of_a_known_path_is_answered() {
+        assert_eq!(route("GET /metrics HTTP/1.1").await, Ok(Route::Metrics));
+        assert_eq!(route("GET /metrics?a=b HTTP/1.0").await, Ok(Route::Metrics));
+        assert_eq!(route("POST /metrics HTTP/1.1").await, Err(WRONG_METHOD));
+        assert_eq!(route("GET / HTTP/1.1").await, Err(NOT_FOUND));
+        for wrong in ["", "GET", "GET /metrics", "GET /metrics HTTP/2", "GET  /metrics HTTP/1.1"] {
+            assert_eq!(route(wrong).await, Err(MALFORMED), "{wrong}");
+        }
+        let cut = read_route(&mut &b"GET /metrics HTTP/1.1\r\n"[..]).await;
+        assert_eq!(cut.unwrap(), Err(MALFORMED));
+    }
+
+    #[tokio::test]
+    async fn the_head_is_bounded() {
+        for headers in ["\r\nA: b".repeat(HEADERS_MAX), format!("\r\nA: {:>HEAD_BYTES$}", "b")] {
+            assert_eq!(route(&format!("GET /metrics HTTP/1.1{headers}")).await, Err(TOO_LARGE));
+        }
+    }
+}
