@@ -150,6 +150,17 @@ impl Node {
         }
     }
 
+    /// Fails the waiting calls that `member`, which has just connected, is too old for.
+    pub(super) fn fail_calls_newer_than(&mut self, member: MemberId) {
+        if member.is_client() {
+            return;
+        }
+        let version = self.version_of(member);
+        for (request, _) in self.versions.early.extract_if(.., |_, call| call.since() > version) {
+            self.outputs.0.push(Output::Reply { request, result: Err(Failure::Older) });
+        }
+    }
+
     /// Whether a connected member is too old for a call.
     fn knows_older(&self, call: &Call) -> bool {
         let is_old =
@@ -167,10 +178,8 @@ impl Node {
             return;
         }
         let is_over = |_: &RequestId, call: &mut Call| call.deadline <= now;
-        let over: Vec<(RequestId, Call)> = self.versions.early.extract_if(.., is_over).collect();
-        for (request, call) in over {
-            let failure = if self.knows_older(&call) { Failure::Older } else { Failure::Deadline };
-            self.outputs.0.push(Output::Reply { request, result: Err(failure) });
+        for (request, _) in self.versions.early.extract_if(.., is_over) {
+            self.outputs.0.push(Output::Reply { request, result: Err(Failure::Deadline) });
         }
     }
 }

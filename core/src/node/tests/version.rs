@@ -84,6 +84,21 @@ fn a_call_waits_for_the_version_until_its_deadline() {
     assert_eq!(cluster.members[0].replies.get(&request), Some(&Err(Failure::Deadline)));
 }
 
+#[test]
+fn a_waiting_call_fails_as_soon_as_an_older_member_connects() {
+    let mut cluster = Cluster::start(3);
+    cluster.net.old.insert(2);
+    cluster.net.isolated.extend([1, 2]);
+    let request = cluster.submit(0, "s", create());
+    cluster.run(SECOND);
+    assert_eq!(cluster.members[0].replies.get(&request), None);
+
+    cluster.net.isolated.clear();
+    cluster.run(SECOND * 7);
+
+    assert_eq!(cluster.members[0].replies.get(&request), Some(&Err(Failure::Older)));
+}
+
 /// A node accepts a member's `Version` message before the link is up, while the member's start
 /// counter is still being persisted. The node ignores the same message from a client.
 #[test]
