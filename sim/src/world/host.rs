@@ -96,10 +96,16 @@ impl SimWorld {
     /// A random latency of about `usual`, sometimes much longer. It is multiplied by the machine's
     /// slowdown factor.
     pub(crate) fn latency(&mut self, usual: Nanos) -> Nanos {
-        let slow = lock(&self.sim.machines[self.me].state).slow;
-        let usual = usual * slow;
-        let drawn = usual / 2 + self.rng.below(usual.max(1));
-        if self.rng.chance(1, 100) { drawn + self.rng.below(usual * 20) } else { drawn }
+        let state = &mut *lock(&self.sim.machines[self.me].state);
+        let usual = usual * state.slow;
+        let mut drawn = usual / 2 + self.rng.below(usual.max(1));
+        if self.rng.chance(1, 100) {
+            drawn += self.rng.below(usual * 20);
+        }
+        if state.slow > 1 {
+            state.stalled_until = state.stalled_until.max(self.now + drawn);
+        }
+        drawn
     }
 
     /// The latency at the start or end of a store round: zero half of the time, unless the store is
@@ -109,7 +115,8 @@ impl SimWorld {
         if slow > 1 {
             let usual = self.sim.pace.store * slow;
             let stall = usual / 2 + self.rng.below(usual);
-            lock(&self.sim.machines[self.me].state).stalled_until = self.now + stall;
+            let state = &mut *lock(&self.sim.machines[self.me].state);
+            state.stalled_until = state.stalled_until.max(self.now + stall);
             return stall;
         }
         if self.rng.chance(1, 2) { 0 } else { self.latency(self.sim.pace.store) }

@@ -114,8 +114,8 @@ pub struct MachineState {
     pub slow: u64,
     /// The additional slowdown factor of the store.
     pub slow_store: u64,
-    /// When the last round of the slowed store ends. Healing the faults does not shorten that
-    /// round.
+    /// When the last slowed operation of the disk or the store ends. Healing the fault does not
+    /// shorten an operation that has begun.
     pub stalled_until: Nanos,
 }
 
