@@ -1,10 +1,11 @@
 //! Length limits for the lists in messages, and a decoder that enforces them.
 //!
-//! A list's length precedes its elements. If it were trusted, four bytes could reserve gigabytes,
-//! and an element of 2 bytes on the wire can take 90 in memory. A list is therefore rejected if its
-//! length exceeds its limit or the number of remaining bytes. At most [`RESERVE_BYTES_MAX`] are
-//! reserved up front. Beyond that, capacity grows with the decoded elements, to at most twice their
-//! size. A member's configuration must keep its messages within these limits.
+//! A list's length precedes its elements. If the decoder trusted that length, four bytes of input
+//! could make it reserve gigabytes. In addition, an element of 2 bytes on the wire can take 90
+//! bytes in memory. A list is therefore rejected if its length exceeds its limit or the number of
+//! remaining bytes. At most [`RESERVE_BYTES_MAX`] are reserved up front. Beyond that, capacity
+//! grows with the decoded elements, to at most twice their size. A member's configuration must keep
+//! its messages within these limits.
 
 use alloc::vec::Vec;
 use core::fmt;

@@ -45,7 +45,7 @@ pub enum Event {
         /// The peer's address, if known. A client has none.
         address: Option<String>,
     },
-    /// The connection to a peer was lost. The side that knows the other's address reconnects.
+    /// The connection to a peer was lost. The side that knows the other side's address reconnects.
     PeerDisconnected {
         /// The peer.
         member: MemberId,
@@ -105,8 +105,8 @@ pub enum Event {
         table: Box<Table>,
     },
     /// The replication factor has changed. At startup a node assumes the factor that the cluster
-    /// was created with. A restarted node therefore also emits this event for a change made before
-    /// the restart.
+    /// was created with. A restarted node therefore also emits this event if the factor was changed
+    /// before the restart.
     ReplicationChanged {
         /// The new number of replicas per shard.
         replicas: u32,
@@ -133,8 +133,8 @@ pub enum Event {
         change: MemberChange,
     },
     /// This node has lost a permit, a lock or leadership, or is about to lose it. Work that depends
-    /// on the lease must stop now. An empty name denotes the lease of the node's ephemeral keys,
-    /// which then expire.
+    /// on the lease must stop now. If the name is empty, the lost lease is the lease of the node's
+    /// ephemeral keys, and those keys expire.
     LeaseLost {
         /// The semaphore, lock or election.
         name: String,
@@ -214,11 +214,11 @@ pub struct Peer {
     pub tags: Vec<(String, String)>,
 }
 
-/// A change in a member's state. `Joined` alternates with `Failed` or `Left`. Intermediate states
-/// between two turns of the node are not reported.
+/// A change in a member's state. Between two `Joined` events of a member there is always a `Failed`
+/// or a `Left`. Intermediate states between two turns of the node are not reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum MemberChange {
-    /// The member is present, for the first time or again.
+    /// The member has joined for the first time, or has returned after `Failed` or `Left`.
     Joined,
     /// The member has failed to answer a probe. It still owns its slots.
     Suspect,

@@ -7,7 +7,8 @@
 //!    learns of a refusal immediately.
 //! 2. A member checks incoming messages ([`Right::of_message`]). Only this check protects the data.
 //!
-//! A call must need at least the permission of every message that it causes.
+//! The permission that a call needs must be at least as high as the permission of every message
+//! that the call causes.
 //!
 //! A read-only client may propose nothing, not even a transaction without changes. A proposal can
 //! name any session or transaction, so a client that could propose could corrupt the writes of

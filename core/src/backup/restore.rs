@@ -26,8 +26,8 @@ pub struct NewCluster {
     pub shards: u32,
     /// The number of replicas per shard, once the cluster has enough members.
     pub replication: u32,
-    /// A random number. The cluster id and the member id derive from it, so no node of the old
-    /// cluster is admitted.
+    /// A random number. The cluster id and the member id derive from this number, so the new
+    /// cluster admits no node of the old cluster.
     pub birth: u64,
     /// The current time in milliseconds since 1970.
     pub wall_ms: u64,
@@ -55,8 +55,8 @@ pub fn found(
     tails: BTreeMap<GroupId, Vec<Entry>>,
 ) -> Result<Founded, StoreError> {
     let birth = new.birth.max(1);
-    // The member gets the id of a joining member, so that it reads the shard count and the
-    // replication factor from its registry.
+    // The member gets the same kind of id as a member that joins a cluster. It therefore reads the
+    // shard count and the replication factor from its registry.
     let id = MemberId::joiner(birth);
     let genesis = Genesis {
         cluster: cluster_id(&new.cluster, iter::once((id, birth))),

@@ -1,8 +1,9 @@
 //! Recovers the newest state of a shard from the data directories of lost members.
 //!
-//! The newest Raft log is the one that would win an election (Raft, section 5.4.1). All its entries
-//! are kept, since any of them may have been acknowledged. That log has every committed entry if
-//! every majority of the voters includes a member whose data directory is available.
+//! The newest Raft log is the log that would win an election (Raft, section 5.4.1). All its entries
+//! are kept, since any of them may have been acknowledged. That log is guaranteed to have every
+//! committed entry if the available data directories include at least one member of every majority
+//! of the voters.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -40,8 +41,8 @@ pub struct Salvage {
     pub tail: Vec<Entry>,
     shard: GroupId,
     term: Term,
-    /// The group's latest memberships. Any of them may have committed entries that this replica
-    /// lacks.
+    /// The group's latest memberships. The voters of any of these memberships may have committed
+    /// entries that this replica lacks.
     memberships: Vec<Membership>,
     /// The epoch (key prefix in the store) from which the next piece is read; `None` after the last
     /// piece.

@@ -4,7 +4,8 @@
 //! shard, which makes the replicas keep a snapshot, and copies the snapshots. The caller's state is
 //! not durable. If the caller dies, its holds and snapshots expire.
 //!
-//! 1. No shard is held until all have responded, so an outage of one shard blocks no other.
+//! 1. No shard is held until all shards have responded, so an outage of one shard blocks no other
+//!    shard.
 //! 2. No shard is pinned until every shard is known to be held and to have no prepared transaction.
 //! 3. Each attempt has its own id, and only replies to the current stage count.
 //! 4. The last frame of the file is written only after all shards have been copied.

@@ -7,9 +7,9 @@
 //! number of members agree on a *genesis*, the initial configuration of a new cluster, by two-phase
 //! commit:
 //!
-//! 1. Connected members exchange their addresses, the members that they found at their `join`
-//!    addresses (their *seeds*), and the genesis that they hold. A set of members is *closed* if it
-//!    contains the seeds of all its members.
+//! 1. Each member reports three things to the members that it is connected to: its address, its
+//!    *seeds* (the members that it found at its `join` addresses), and the genesis that it holds. A
+//!    set of members is *closed* if it contains the seeds of all its members.
 //! 2. Given a closed set of the expected size in which no member holds a genesis, the member with
 //!    the lowest id is the *proposer*. It generates a genesis that lists the set, persists it and
 //!    proposes it.
@@ -18,17 +18,17 @@
 //! 4. When all other members hold the genesis, the proposer persists that the cluster exists, and
 //!    then announces its decision. Each holder that receives the announcement starts its replicas.
 //! 5. Until then the proposer may abort, because a member has disconnected or holds another
-//!    genesis. It persists the abort, and then responds to every holder that the genesis is *void*.
-//!    A member releases a genesis only after that response. Each genesis includes a fresh random
-//!    number, so a void genesis is never proposed again.
+//!    genesis. The proposer persists the abort, and then responds to every holder that the genesis
+//!    is *void*. A member releases a genesis only after that response. Each genesis includes a
+//!    fresh random number, so a void genesis is never proposed again.
 //!
 //! Guarantees:
 //!
 //! 1. **No member is in two clusters, and no two clusters share an initial member.** A cluster
 //!    exists only by its proposer's decision, which requires that all members hold the genesis
-//!    (step 4). A holder releases it only when the proposer declares it void (step 5). A proposer
-//!    never announces both that the cluster exists and that its genesis is void, even across
-//!    crashes, because each announcement follows from its durable state.
+//!    (step 4). A holder releases the genesis only when the proposer declares it void (step 5). A
+//!    proposer never announces both that the cluster exists and that its genesis is void, even
+//!    across crashes, because each announcement follows from its durable state.
 //! 2. **No cluster is created while an expected member is missing**, because all members must first
 //!    hold the genesis.
 //! 3. **Two sets of members do not create two clusters** if `join` addresses lead from one set to
@@ -45,8 +45,9 @@
 //!   whether the cluster exists. They keep the genesis and report the missing member. The operator
 //!   must empty their directories, which hold no other acknowledged data yet.
 //! - A member that restarts on an old *copy* of its directory may have forgotten its genesis or its
-//!   decision. Each holder therefore persists the process start (`Boot`) in which it saw each
-//!   listed member, and refuses a member whose recorded starts do not include it.
+//!   decision. Each holder therefore persists the `Boot` of each listed member, which identifies
+//!   that member's current process start. The holder refuses a member whose history of starts does
+//!   not include the persisted `Boot`.
 //!
 //! # Limits
 //!
@@ -75,7 +76,8 @@ pub(crate) struct Terms {
     pub(crate) cluster: String,
     /// The expected number of initial members.
     pub(crate) founders: usize,
-    /// The maximum number of initial members, if a host name stands for more than `founders`.
+    /// The maximum number of initial members, if a host name resolves to more than `founders`
+    /// members.
     pub(crate) initial_members_max: usize,
     pub(crate) shards: u32,
     pub(crate) replication: u32,
@@ -95,7 +97,7 @@ pub(crate) struct Discovery {
     seeds: BTreeMap<String, Option<BTreeSet<MemberId>>>,
     /// The connected members.
     peers: BTreeMap<MemberId, Peer>,
-    /// The genesis that this member holds durably.
+    /// The genesis that this member has persisted and holds.
     held: Option<Genesis>,
     writing: Option<Writing>,
     /// Incremented when a peer's address becomes known.
@@ -142,7 +144,7 @@ pub(crate) enum Step {
     /// Persist that no genesis is held, then call `on_stored`.
     Release,
     /// The cluster exists. Persist that fact atomically with the genesis, and start the replicas.
-    /// No peer is notified before it is durable.
+    /// No peer is notified before that write is durable.
     Found(Genesis),
 }
 
@@ -274,8 +276,9 @@ impl Discovery {
             return Step::Wait;
         }
         let may_leave = |held: &Genesis| {
-            // This member may drop its held genesis if it proposed that genesis, or if the peer
-            // did. A proposer that belongs to another cluster has aborted its proposal.
+            // This member may drop the genesis that it holds if the proposer of that genesis is
+            // this member or the peer. A proposer that belongs to another cluster has aborted its
+            // proposal.
             held.cluster == genesis.cluster || [self.own.id, from].contains(&held.proposer())
         };
         if self.held.as_ref().is_none_or(may_leave) { Step::Found(genesis) } else { Step::Wait }
@@ -412,9 +415,9 @@ impl Discovery {
         held.members.iter().all(|f| f.id == self.own.id || holds(f.id))
     }
 
-    /// Chooses a closed set of the expected size among the members that hold no genesis. It adds
-    /// members by ascending id, each with its seeds. Members with the same view choose the same
-    /// set.
+    /// Chooses a closed set of the expected size among the members that hold no genesis. Members
+    /// are added in ascending id order, each together with its seeds. Members with the same view
+    /// choose the same set.
     fn choose(&self) -> Option<BTreeSet<MemberId>> {
         let own_seeds = self.all_seeds()?;
         let mut free: BTreeMap<MemberId, (&str, &BTreeSet<MemberId>)> =

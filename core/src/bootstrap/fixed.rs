@@ -3,8 +3,8 @@
 //! 1. A new data directory generates a random number, its *birth*. The birth is durable before the
 //!    member sends anything.
 //! 2. An initial member that knows all births persists the *genesis*, the cluster's initial
-//!    configuration, whose cluster id is a hash of those births. Only when the genesis is durable
-//!    does the member announce that it *holds* it.
+//!    configuration, whose cluster id is a hash of those births. The member announces that it
+//!    *holds* the genesis only after the genesis is durable.
 //! 3. Once all initial members have announced that they hold the same genesis, the cluster exists.
 //!    The member persists that fact and starts its replicas.
 //!
@@ -80,8 +80,8 @@ impl Bootstrap {
         }
     }
 
-    /// Records an initial member's birth. It comes from that member's own handshake, so it is
-    /// current.
+    /// Records an initial member's birth. The birth comes from that member's own handshake, so it
+    /// is current.
     pub(crate) fn on_birth(&mut self, member: MemberId, birth: u64, cluster: Option<ClusterId>) {
         if self.genesis.is_none() {
             self.births.insert(member, birth);
@@ -104,8 +104,8 @@ impl Bootstrap {
         if self.genesis.is_none() && self.births.len() == members.len() {
             let cluster = cluster_id(name, self.births.iter().map(|(&m, &b)| (m, b)));
             // A peer holds a genesis with different births, so an initial member was wiped. If this
-            // member created its own genesis, it would be refused as a member of another cluster,
-            // and would never learn the real cause.
+            // member created its own genesis, the peers would refuse it as a member of another
+            // cluster, and this member would never learn the real cause.
             if self.named.values().flatten().any(|&theirs| theirs != cluster) {
                 return Step::Wait;
             }

@@ -108,8 +108,8 @@ pub enum Action {
         cursor: CursorId,
     },
     /// Waits for changes to a range of keys after a revision. Returns `Reply::Changes` as soon as
-    /// there is a change, an empty `Reply::Changes` after a few seconds without one, or
-    /// `Reply::Compacted`.
+    /// there is a change. The reply is empty if nothing changes for a few seconds. Returns
+    /// `Reply::Compacted` if the requested changes are no longer retained.
     Watch {
         /// First key (inclusive).
         from: Bytes,
@@ -118,8 +118,8 @@ pub enum Action {
         /// The revision from the previous reply. With `None` the call returns immediately, with
         /// only the current revision.
         after: Option<Revision>,
-        /// Maximum number of changes in one reply. 0 counts as 1, and marks the first call of a
-        /// watch.
+        /// Maximum number of changes in one reply. A limit of 0 counts as 1, and marks the first
+        /// call of a watch.
         limit: u32,
     },
     /// Reads the partition's statistics. Returns `Reply::Info`.
@@ -154,9 +154,9 @@ pub enum Action {
         /// The member; it may be this one.
         member: MemberId,
     },
-    /// Requests that a member leave the cluster. Its replicas move to other members, and then it
-    /// emits `Event::Left`. Returns `Reply::Status` as soon as the member has received the request.
-    /// The call's partition is ignored.
+    /// Requests that a member leave the cluster. Its replicas move to other members, and then the
+    /// leaving member emits `Event::Left`. Returns `Reply::Status` as soon as the member has
+    /// received the request. The call's partition is ignored.
     Leave {
         /// The member; it may be this one.
         member: MemberId,
@@ -189,7 +189,7 @@ pub enum SemaphoreAction {
     /// Reads the counters and holders. Returns `Reply::SemaphoreAnswer`.
     Read,
     /// Acquires a permit, a lock or leadership. Returns `Reply::Held`, or `Reply::Semaphore` with
-    /// `Taken` if none became free in time.
+    /// `Taken` if the lease could not be granted in time.
     Acquire {
         /// The name of the holder. A second call with the same holder gets the same lease.
         holder: Bytes,
@@ -227,8 +227,8 @@ pub enum SemaphoreAction {
     ReleaseAll,
     /// Removes a semaphore.
     Destroy,
-    /// Returns the leader of an election as soon as the leader differs from `known`, or after a few
-    /// seconds.
+    /// Returns the leader of an election as soon as the leader differs from `known`. Returns the
+    /// unchanged leader after a few seconds without a change.
     Leader {
         /// The token of the last known leader. `Some(None)` means that there was no leader, and
         /// `None` that the caller has no information yet.
@@ -239,9 +239,9 @@ pub enum SemaphoreAction {
         /// The shard.
         shard: GroupId,
     },
-    /// Ends an `Acquire` call with `Interrupted` and undoes its effect, even if it has already
-    /// returned. A lease that another call of the same holder shares is kept. Returns `Released`
-    /// immediately. The call's partition is ignored.
+    /// Ends an `Acquire` call with `Interrupted` and undoes its effect, even if that call has
+    /// already returned. The lease is kept if another call of the same holder also relies on it.
+    /// Returns `Released` immediately. The call's partition is ignored.
     Cancel(RequestId),
 }
 
@@ -280,7 +280,8 @@ pub struct Conflict {
     pub op: u32,
     /// The partition, or the semaphore of a release.
     pub partition: String,
-    /// The key, the first key of a range, or the holder of a release.
+    /// The key of the condition. For a range, this is the first key. For a release, it is the
+    /// holder.
     pub key: Bytes,
 }
 
@@ -408,7 +409,7 @@ pub enum Reply {
     /// A step that appends topic records succeeded. Only the node's internal calls receive this
     /// reply.
     Placed {
-        /// The wall-clock time of its Raft entry, in milliseconds since 1970.
+        /// The wall-clock time of the step's Raft entry, in milliseconds since 1970.
         wall_ms: u64,
         /// The id of the first record of each `Append`.
         ids: Vec<LogId>,
@@ -593,7 +594,8 @@ impl Action {
                 | SemaphoreAction::Leader { .. }
                 | SemaphoreAction::Busiest { .. }
                 | SemaphoreAction::Cancel(_)
-                // A caller that gets no reply holds nothing: the node releases any lease granted.
+                // If the caller gets no reply, it holds no lease, because the node releases any
+                // lease that was granted.
                 | SemaphoreAction::Acquire { .. } => false,
                 SemaphoreAction::Create { .. }
                 | SemaphoreAction::Renew { .. }

@@ -44,7 +44,8 @@ pub enum TopicAction {
     /// partition is ignored.
     Cancel(RequestId),
     /// Ends the node's `Claim` calls and subscriptions before it closes. Returns `Reply::Committed`
-    /// once the claims that reached no caller have been released, or at the deadline.
+    /// once all claims that were granted but never delivered to a caller have been released, or at
+    /// the deadline.
     Close,
     /// Like `Claim`, but the options in `given` also apply to existing procs. The node writes the
     /// options to each proc before it first claims from that proc. Returns `Reply::Delivered`, or

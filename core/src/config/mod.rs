@@ -34,14 +34,14 @@ pub struct Config {
     /// list, in any order. A client uses the addresses as seeds and ignores the names. On a member,
     /// an empty list means a single-member cluster.
     pub members: Vec<(String, String)>,
-    /// Seed addresses of an existing cluster to join. The member retries them until one responds,
-    /// and does not create a cluster. `members` must be empty, and the cluster's own shard count
-    /// and replication factor apply.
+    /// Seed addresses of an existing cluster to join. The member retries the addresses until one of
+    /// them responds, and does not create a cluster. `members` must be empty, and the cluster's own
+    /// shard count and replication factor apply.
     pub join: Vec<String>,
     /// The number of initial members, for bootstrapping without a `members` list. These members
     /// discover each other through `join`, and create the cluster once, when all are present. Later
-    /// members join that cluster. The value must be the same on all members. With `None` this
-    /// member only joins.
+    /// members join that cluster. The value must be the same on all members. With `None`, this
+    /// member does not take part in peer discovery.
     pub expect: Option<u16>,
     /// The address at which peers reach this member, if it joins a cluster.
     pub address: String,
@@ -89,9 +89,9 @@ pub struct Timers {
     pub handshake: Duration,
     /// The time after which a call without a response is sent again.
     pub retry: Duration,
-    /// A session that has been idle for half of this time is not reused, because its group may have
-    /// expired it. Groups expire sessions after 60 s on the shard's replicated clock, regardless of
-    /// this value.
+    /// A node does not reuse a session that has been idle for half of this time, because the
+    /// session's group may have expired the session. Groups expire sessions after 60 s on the
+    /// shard's replicated clock, regardless of this value.
     pub session_ttl: Duration,
     /// The idle time after which a scan's snapshot is closed.
     pub cursor_ttl: Duration,
@@ -238,7 +238,7 @@ pub struct Limits {
     /// Maximum number of commands in flight in one session.
     pub session_window: u64,
     /// Maximum bytes of unapplied proposals on a member, over all groups that it leads. A group
-    /// with no pending proposal always accepts one.
+    /// with no pending proposal always accepts one proposal.
     pub proposal_bytes: usize,
     /// Maximum bytes of entries in one append message.
     pub append_bytes: usize,
@@ -266,8 +266,8 @@ pub struct Limits {
     /// The rate limit, in bytes per second, for the snapshots that a member sends to moving
     /// replicas, over all groups that it leads. The limit is eight times higher while the member
     /// serves no calls. Throttling leaves CPU, disk and network capacity for calls, and determines
-    /// how long a move takes. It does not apply to a snapshot for a voter, or when the Raft log
-    /// grows too fast for a throttled transfer to catch up. At least 4 KiB.
+    /// how long a move takes. The limit does not apply to a snapshot for a voter. It also does not
+    /// apply when the Raft log grows too fast for a throttled transfer to catch up. At least 4 KiB.
     pub transfer_bytes: u64,
     /// Maximum number of scan snapshots open on this member.
     pub cursors: usize,

@@ -28,8 +28,8 @@ pub struct Config {
     /// Number of members asked to probe an unresponsive member indirectly (k in SWIM). 0 to 16.
     /// Default 3.
     pub indirect_probes: u32,
-    /// A suspect has at least `suspicion_min` * max(1, log10(n)) periods to refute (alpha in
-    /// Lifeguard). 1 to 100. Default 5.
+    /// A suspect has at least `suspicion_min` * max(1, log10(n)) periods to refute the suspicion
+    /// (alpha in Lifeguard). 1 to 100. Default 5.
     pub suspicion_min: u32,
     /// Multiplier for the suspicion timeout while no other member confirms the suspicion (beta in
     /// Lifeguard). 1 to 100. Default 6.
@@ -71,8 +71,8 @@ pub struct Config {
 }
 
 /// Maximum number of bytes that authentication adds to a datagram. Every datagram reserves this
-/// space. The overhead is small because the authentication header includes the fields of the
-/// datagram's [`Stamp`](super::Stamp), and so replaces the stamp.
+/// space. The overhead is small because the authentication header replaces the datagram's
+/// [`Stamp`](super::Stamp), whose fields the header already includes.
 pub const AUTHENTICATION_BYTES: usize = 7;
 /// Maximum number of seeds.
 pub const SEEDS_MAX: usize = 64;

@@ -21,7 +21,7 @@ pub struct Effects {
     /// stream, if a stream is open, and calls [`vouch`](super::Membership::vouch) for those that
     /// respond.
     pub asks: Vec<MemberId>,
-    /// Incarnations to persist; writing the highest suffices. Call
+    /// Incarnations to persist; it is enough to write the highest incarnation. Call
     /// [`on_persisted`](super::Membership::on_persisted) afterwards. An incarnation is not used
     /// until then.
     pub persist: Vec<Incarnation>,
@@ -29,8 +29,8 @@ pub struct Effects {
     pub events: Vec<Event>,
 }
 
-/// A membership event for the application. For each member, `Joined` alternates with `Failed` or
-/// `Left`.
+/// A membership event for the application. Between two `Joined` events of a member there is always
+/// a `Failed` or a `Left`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
     /// A member has joined the view.

@@ -1,5 +1,5 @@
-//! The queue of updates to gossip: the least transmitted first, and among those the newest (SWIM
-//! section 4.1).
+//! The queue of updates to gossip: the update with the fewest transmissions is sent first, and ties
+//! go to the newest update (SWIM section 4.1).
 //!
 //! Each update is transmitted a bounded number of times. Receiving an update that is still queued
 //! counts as a transmission, because its sender is spreading it too (Demers et al. 1987, section
@@ -22,7 +22,7 @@ pub(crate) struct News {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Place {
     sent: u32,
-    /// Counts down with each addition, so that the newest comes first.
+    /// A counter that decreases with each added update, so that the newest update sorts first.
     age: u64,
     member: MemberId,
 }

@@ -36,8 +36,8 @@ impl Incarnation {
         self.0 >> LIFE_SHIFT
     }
 
-    /// The first incarnation of the next start. If the start counter is exhausted, this is the next
-    /// incarnation instead, saturating at the maximum.
+    /// The first incarnation of the next start. If the start counter is exhausted, the result is
+    /// the next incarnation instead, which saturates at the maximum.
     #[must_use]
     pub fn following(self, drawn: u64) -> Self {
         let start = (self.0 >> START_SHIFT) + 1;

@@ -8,8 +8,8 @@
 //! 1. A member that receives an *accusation* (an update that marks it as suspect, dead or departed)
 //!    for its current incarnation refutes it with a higher incarnation.
 //! 2. A death received in a sync is treated as a suspicion if the member is present in the local
-//!    view. After a split each side considers the other dead, and the accused must get a chance to
-//!    refute.
+//!    view. After a split each side considers the other dead, and the accused member must get a
+//!    chance to refute the accusation.
 
 use core::cmp::Ordering;
 use core::net::SocketAddr;
@@ -120,8 +120,9 @@ impl Membership {
             if !newer {
                 self.emit(member, Event::Suspected);
             }
-            // The member was considered gone but is sending. It may have been on the other side of
-            // a split, together with other members.
+            // The member was considered dead or departed, but it has sent a datagram. It may have
+            // been on the other side of a split together with other members, so start a sync with
+            // it.
             if let Via::Datagram(sender, _) = via
                 && sender == member
             {
@@ -282,7 +283,7 @@ impl Membership {
             self.worsen_health(1);
             self.outrank(theirs);
         } else if accuses && !self.news.contains(self.me) {
-            // The sender has missed the refutation.
+            // The sender has missed this member's refutation, so gossip the refutation again.
             self.news.add(self.me);
         }
     }

@@ -12,11 +12,11 @@
 //! # Guarantees
 //!
 //! - *Completeness*: a crashed member is suspected by the next member that probes it, within two
-//!   rounds, and is declared dead if it does not refute. Members that the gossip reaches learn of
-//!   this in O(log n) periods.
+//!   rounds, and is declared dead if it does not refute. Gossip spreads the death to the reachable
+//!   members in O(log n) periods.
 //! - *Convergence*: a member's (incarnation, state) only increases (`merge`), so members that
-//!   receive the same updates in any order have the same view. Syncs deliver the updates that
-//!   datagrams lost.
+//!   receive the same updates in any order have the same view. Syncs deliver the updates that were
+//!   lost with datagrams.
 //! - *Refutation*: a running, reachable member overrides every report that it is suspect or dead.
 //!   Its incarnation never decreases. Increments within a run are kept only in memory. Each run
 //!   starts above all earlier incarnations, because the upper bits count the starts and are durable
@@ -26,10 +26,10 @@
 //!
 //! # Faults
 //!
-//! - Lost datagram: if a probe fails, other members probe. Updates are retransmitted, or arrive
-//!   with the next sync.
+//! - Lost datagram: if a direct probe fails, other members probe the target. Updates are
+//!   retransmitted, or arrive with the next sync.
 //! - Duplicate or old datagram: no effect. Each datagram is accepted once, and only if its sender
-//!   proves that it was sent during the receiver's current run (`replay`).
+//!   proves that the datagram was sent during the receiver's current run (`replay`).
 //! - Crash: the next run starts with a higher incarnation, so updates about the previous run no
 //!   longer apply.
 //! - This process is paused: a late timer reveals the pause. The paused time does not count against
@@ -147,7 +147,7 @@ enum Phase {
 struct Clock {
     /// The latest time seen, on this clock.
     now: Instant,
-    /// How far the world's clock is ahead of this one.
+    /// How far the world's clock is ahead of this clock.
     lost: Duration,
 }
 
@@ -223,7 +223,7 @@ impl Membership {
         })
     }
 
-    /// Notes that an incarnation returned by a flush is durable, along with all lower ones.
+    /// Notes that an incarnation returned by a flush is durable, along with all lower incarnations.
     pub fn on_persisted(&mut self, now: Instant, incarnation: Incarnation) {
         let t = self.clock(now);
         if self.pending.is_none_or(|pending| pending > incarnation) {

@@ -219,8 +219,8 @@ impl Membership {
         }
     }
 
-    /// Returns an update about the sender if the table has a higher incarnation for the sender than
-    /// the header does.
+    /// Returns an update about the sender if the sender's incarnation in the table is higher than
+    /// the incarnation in the datagram's header.
     fn outdated(&self, header: &Header) -> Option<Piece> {
         let known = self.table.get(header.sender);
         let later = known.is_some_and(|entry| entry.incarnation > header.incarnation);
@@ -272,8 +272,8 @@ impl Membership {
     }
 
     /// Handles a datagram from an earlier life of its sender. The sender may have been rolled back.
-    /// In that case the sender must be told of its later life, so that it can move to an even
-    /// higher life.
+    /// In that case the sender must be notified that a later life of it is known, so that it can
+    /// start a life that is higher still.
     fn on_stale(&mut self, from: SocketAddr, header: &Header, body: Body) {
         self.counters.stale += 1;
         match body {

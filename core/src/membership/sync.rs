@@ -1,9 +1,9 @@
 //! Anti-entropy: syncs of whole views, and probes of dead members.
 //!
-//! Datagrams carry recent updates. A sync delivers the updates that gossip lost or that predate the
-//! healing of a split. Two members first compare a hash of the whole view. If the hashes differ,
-//! the members compare the hashes of 64 buckets, and then exchange the entries of the buckets that
-//! differ. In an idle cluster a sync costs one hash.
+//! Datagrams carry recent updates. A sync delivers the updates that were lost in gossip, or that
+//! could not cross a network split. Two members first compare a hash of the whole view. If the
+//! hashes differ, the members compare the hashes of 64 buckets, and then exchange the entries of
+//! the buckets that differ. In an idle cluster a sync costs one hash.
 
 use alloc::vec::Vec;
 

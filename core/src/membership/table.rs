@@ -17,9 +17,9 @@ use crate::time::Instant;
 
 /// The table's entry for one member.
 ///
-/// Two values advance independently: the latest profile (`profile`, with its own incarnation), and
-/// the pair of incarnation and state, ordered by incarnation first. Both only increase, so the
-/// order in which updates arrive does not matter.
+/// Two values advance independently. The first is the latest profile (`profile`), which has its own
+/// incarnation. The second is the pair of incarnation and state, which is ordered by incarnation
+/// first. Both values only increase, so the order in which updates arrive does not matter.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Entry {
     /// The latest profile. `None` if an accusation arrived before any profile.
@@ -104,8 +104,8 @@ impl Entry {
         Some(Member { id, incarnation: self.incarnation, state: self.state(), profile })
     }
 
-    /// The member's state as an update. `None` for an alive member without a profile, which cannot
-    /// occur.
+    /// The member's state as an update. `None` for an alive member without a profile, a combination
+    /// that cannot occur.
     pub(crate) fn thought(&self, member: MemberId) -> Option<Claim<'_>> {
         let incarnation = self.incarnation;
         match &self.standing {
@@ -379,7 +379,8 @@ impl Table {
     /// Picks up to `count` distinct present members at random, other than this member and `except`.
     pub(crate) fn draw(&self, rng: &mut Rng, count: usize, except: MemberId) -> Vec<MemberId> {
         let mut drawn = Vec::with_capacity(count);
-        // A few tries suffice even if half of the list is stale. A short list yields fewer members.
+        // A few tries suffice even if half of the list is stale. If the list is short, fewer than
+        // `count` members may be returned.
         for _ in 0..count * 4 {
             if drawn.len() == count {
                 break;

@@ -34,7 +34,7 @@ pub(crate) const BUCKETS: usize = 64;
 const RECORDS_MAX: usize = 1 << 15;
 
 /// The leading fields of a datagram, which the authentication layer also carries. `seq` increases
-/// with each datagram that a process sends, and no process runs long enough for it to reach 2⁴⁰.
+/// with each datagram that a process sends, and no process runs long enough for `seq` to reach 2⁴⁰.
 /// `seq` can therefore be the nonce for authenticated encryption, if each start uses a new key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamp {

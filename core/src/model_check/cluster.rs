@@ -1,8 +1,8 @@
 //! One state of a search, and the events that can follow it.
 //!
 //! Messages arrive in any order. Due timers fire in any order, before or after the messages. When
-//! no timer is due, time may jump to the next one. Jumps are unlimited while no message can arrive.
-//! Any other jump is a *delay*, and the [`Budget`] allows only a few delays.
+//! no timer is due, time may jump to the next timer. Any number of jumps is allowed while no
+//! message can arrive. Any other jump is a *delay*, and the [`Budget`] allows only a few delays.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -191,7 +191,7 @@ impl<P: Program> Cluster<P> {
     }
 }
 
-/// The member id that represents a group's leader, whichever replica that is.
+/// The member id that represents a group's leader, regardless of which replica leads.
 pub(super) fn leader_of(group: GroupId) -> MemberId {
     MemberId(group.0.into())
 }
@@ -239,7 +239,7 @@ pub(super) struct Envelope {
 }
 
 /// A client or a group. The result of a turn must depend only on the actor's hashed state, the time
-/// and the input, because turns are cached.
+/// and the input, because the results of turns are cached.
 pub(super) trait Actor: Clone + Hash {
     fn turn(&mut self, now: Instant, input: &Input, send: &mut Vec<(MemberId, Message)>);
 

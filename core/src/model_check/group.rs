@@ -3,7 +3,7 @@
 //!
 //! A proposal is one entry, which is committed and applied when it arrives. Timestamps and ticks
 //! (empty entries that advance shard time) work as in `crate::node::replica`, except that a tick
-//! occurs at its exact time rather than with the next heartbeat. Each group's wall clock is a
+//! occurs at its exact time instead of waiting for the next heartbeat. Each group's wall clock is a
 //! constant, equal to the group's number.
 
 use alloc::collections::BTreeMap;

@@ -124,9 +124,9 @@ impl Program for Caller {
         is_busy
     }
 
-    /// Rounds the first caller's timers up to whole seconds. Otherwise that caller's dozens of
-    /// retries on a key locked by a crashed coordinator would multiply the states without adding
-    /// coverage.
+    /// Rounds the first caller's timers up to whole seconds. That caller retries dozens of times if
+    /// a crashed coordinator has left a key locked. Without rounding, these retries would multiply
+    /// the states without adding coverage.
     fn deadline(&self) -> Option<Instant> {
         let grain = if self.who == 0 { 1_000_000_000 } else { 1 };
         self.coordinator.deadline().map(|at| Instant(at.0.next_multiple_of(grain)))

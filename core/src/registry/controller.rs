@@ -20,8 +20,8 @@ use crate::time::Instant;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Director {
     settings: Settings,
-    /// The term in which this node leads. After a term change another controller may have written
-    /// the table.
+    /// The term in which this node leads. If the term changes, another controller may have written
+    /// the table in between.
     term: Option<Term>,
     stage: Stage,
     /// The replication factor stored with the table in `stage`, if it was ever set.
@@ -52,8 +52,8 @@ pub struct Settings {
     /// Time after which an unreachable member is declared lost, and an unsettled order is no longer
     /// waited for.
     pub replace_after: Duration,
-    /// Time after which a new member may take the name of an unreachable one. It is longer than a
-    /// broken link needs to reconnect.
+    /// Time after which a new member may take the name of an unreachable member. This time is
+    /// longer than the time needed to reconnect after a broken link.
     pub name_after: Duration,
     /// Maximum number of orders in progress at once.
     pub moving_max: u64,
@@ -173,7 +173,8 @@ impl Director {
         if !self.leads() {
             return;
         }
-        // A shard's replica count may have been waiting to shrink until this member was reachable.
+        // Plan again, because the reduction of a shard's replica count may have been waiting for
+        // this member to become reachable.
         if is_here
             && self.presence.get(&member) != Some(&None)
             && let Stage::Ready { is_idle, .. } = &mut self.stage
@@ -184,10 +185,10 @@ impl Director {
         *since = if is_here { None } else { since.or(Some(now)) };
     }
 
-    /// Notes that this node has seen a table of this version. If that table is newer than the table
-    /// that was read, a write by the previous controller took effect after that read, so the table
-    /// is read again. Without this check, a controller with nothing to write would keep its stale
-    /// table.
+    /// Notes that this node has seen a table of this version. If that version is newer than the
+    /// table that this controller has read, a write by the previous controller took effect after
+    /// the read. The controller then reads the table again. Without this check, a controller with
+    /// nothing to write would keep its stale table.
     pub fn on_version(&mut self, version: u64) {
         if let Stage::Ready { table, .. } = &self.stage
             && table.version < version
@@ -293,7 +294,7 @@ impl Director {
         if let Some(advanced) = next.advanced(&placed, self.settings.moving_max, &self.stalled) {
             next = advanced;
         }
-        // The cluster's first table has not been written yet.
+        // Revision 0 means that the cluster's first table has not been written yet.
         if next != *table || *revision == Revision(0) {
             self.stage = Stage::Writing { next, on: *revision, asked: false };
         } else {
@@ -301,9 +302,9 @@ impl Director {
         }
     }
 
-    /// Writes the requested replication factor if its serial is the next one. The table's version
-    /// also increases, so that a controller that read the table before this write detects the
-    /// change (see [`Director::on_version`]).
+    /// Writes the requested replication factor if its serial directly follows the serial of the
+    /// current setting. The table's version also increases, so that a controller that read the
+    /// table before this write detects the change (see [`Director::on_version`]).
     fn apply_requested_replication(&mut self) {
         if let Stage::Ready { table, revision, .. } = &self.stage
             && let Some(requested) = self.requested.take()

@@ -93,8 +93,8 @@ pub enum Duty {
 impl Table {
     /// Whether a replica is permanently removed: its id was assigned before this table was written,
     /// and the table does not list it. A member started on an old copy of its data directory may
-    /// still act as that replica, although it lacks the writes that it acknowledged later (mutation
-    /// test R22).
+    /// still act as that replica, although the member lacks the writes that it acknowledged after
+    /// the copy was made (mutation test R22).
     #[must_use]
     pub fn is_void(&self, group: GroupId, replica: Replica) -> bool {
         let names = |assignment: &Assignment| assignment.replicas().any(|named| named == replica);

@@ -140,7 +140,7 @@ impl Layout<'_> {
         let founders = &self.genesis.members;
         let ids = founders.iter().map(|founder| founder.id);
         let members: Vec<MemberId> = match group {
-            // With two members the second is a learner.
+            // In a cluster of two members, the second member is a learner.
             GroupId::DIRECTORY if founders.len() == 2 => ids.collect(),
             GroupId::DIRECTORY => ids.take(registry_voters(founders.len())).collect(),
             _ => self.shards.replicas(group).to_vec(),

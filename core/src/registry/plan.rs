@@ -140,7 +140,7 @@ impl<F: Fn(GroupId) -> Vec<MemberId>> Placement for F {
 
 impl Table {
     /// Returns the table with the change applied, or `None` if it already reflects the change.
-    /// `is_gone` reports whether a registered member may be replaced by a new one with the same
+    /// `is_gone` reports whether a registered member may be replaced by a new member with the same
     /// name.
     ///
     /// # Errors
@@ -274,7 +274,8 @@ impl Table {
     /// there cannot move, so the member cannot be drained.
     pub(super) fn is_bound(&self, member: MemberId, is_here: impl Fn(MemberId) -> bool) -> bool {
         let votes = |group: &&Assignment| group.voters.iter().any(|v| v.member == member);
-        // While an order is in progress, the group's actual voters may differ.
+        // Only settled groups count. While an order is in progress, the group's actual voters may
+        // differ from the voters in the table.
         self.groups.iter().filter(|group| group.settled).filter(votes).any(|group| {
             let here = group.voters.iter().filter(|voter| is_here(voter.member)).count();
             here * 2 <= group.voters.len()
@@ -379,8 +380,8 @@ impl Table {
         Wanted { voters, learners: Vec::new() }
     }
 
-    /// Adds the group's lost voters to `voters` where they have no replacement, because an
-    /// unreachable replica is better than none. There are two exceptions:
+    /// Adds the group's lost voters to `voters` if they have no replacement, because an unreachable
+    /// replica is better than no replica. There are two exceptions:
     ///
     /// - If the reachable members have a majority now, they must keep it. A membership without a
     ///   reachable majority could neither take effect nor be undone.
@@ -412,8 +413,8 @@ impl Table {
     fn wanted_for_registry(&self, assignment: &Assignment) -> Wanted {
         let place = |member: &MemberId| assignment.voters.iter().position(|v| v.member == *member);
         let mut there: Vec<MemberId> = self.active().map(|(member, _)| member).collect();
-        // Current voters stay, in their current order. The sort is stable, so the others follow by
-        // id.
+        // Current voters stay, in their current order. The sort is stable, so the other members
+        // follow in id order.
         there.sort_by_key(|member| place(member).unwrap_or(usize::MAX));
         let lost = assignment.voters.iter().map(|r| r.member);
         let lost = lost.filter(|&member| assignment.settled && self.is_lost(member));

@@ -9,7 +9,7 @@ use super::table::{Assignment, Table};
 use crate::config::REPLICAS;
 use crate::ids::{GroupId, MemberId, len_usize};
 
-/// A current or requested replication factor that overrides the one in the genesis.
+/// A current or requested replication factor that overrides the factor in the genesis.
 ///
 /// It is stored in the same value as the table, so each table is planned with the factor in effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -54,9 +54,10 @@ impl<P: Placement> Placement for Limited<P> {
 /// A placement that reduces a shard's replica count only while all members that keep the shard are
 /// reachable.
 ///
-/// Without this, a shard with five voters, two of which have just failed, could shrink to the two
-/// failed voters and one live voter, and lose its majority. The shard's leader cannot prevent that,
-/// because it counts a failed voter as reachable for one election timeout.
+/// Consider a shard with five voters, two of which have just failed. Without this rule, the shard
+/// could shrink to the two failed voters and one live voter, and would lose its majority. The
+/// shard's leader cannot prevent that, because it counts a failed voter as reachable for one
+/// election timeout.
 pub(super) struct Cautious<'a, P, H> {
     pub(super) placement: P,
     pub(super) table: &'a Table,

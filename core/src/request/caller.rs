@@ -45,7 +45,7 @@ struct OutgoingRequest {
     rounds: u32,
     /// The members found unreachable in this round.
     skipped: Vec<MemberId>,
-    /// The members that responded `NotOwner` since a member was last skipped.
+    /// The members that responded `NotOwner` since the request last skipped a member.
     refused: Vec<MemberId>,
     /// The owner suggested by a `NotOwner` response.
     hint: Option<MemberId>,
@@ -422,8 +422,8 @@ impl Requests {
         Some(part)
     }
 
-    /// Sends `Stop` for each incoming stream that the caller cancelled while the request was still
-    /// unsent. Call this after the request has been sent.
+    /// Sends `Stop` for each incoming stream that the caller cancelled before the request was sent.
+    /// Call this after the request has been sent.
     fn stop_unread(&mut self, via: Via, request: RequestId) {
         let Some(asked) = self.callers.requests.get(&request) else { return };
         let side = Side::Caller(request);
@@ -597,7 +597,8 @@ impl Requests {
         }
     }
 
-    /// Removes a request and emits its result, unless it has already been responded to.
+    /// Removes a request and emits its result, unless the request has already received its
+    /// response.
     fn end(&mut self, request: RequestId, result: Result<Response, Failure>) {
         let Some(asked) = self.callers.requests.remove(&request) else { return };
         match asked.at {

@@ -27,7 +27,7 @@ pub(super) struct Lanes {
     full: BTreeMap<ConnId, Full>,
     /// Connections whose peer violates the protocol, with a description of the violation.
     stuck: BTreeMap<ConnId, &'static str>,
-    /// Connections whose peer is due an acknowledgement.
+    /// Connections on which this node must send an acknowledgement.
     untold: BTreeSet<ConnId>,
 }
 

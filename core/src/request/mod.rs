@@ -10,16 +10,17 @@
 //! 2. *At most one delivery per connection.* Each message of this protocol (a *part*) carries its
 //!    offset in the connection's traffic (`lanes.rs`), and the receiver accepts only increasing
 //!    offsets. So nothing is handled twice if a connection duplicates or reorders messages, and a
-//!    lost message affects no other.
+//!    lost message does not affect other messages.
 //! 3. *A rejection is definite.* The receiver sends [`Fault::NotOwner`], [`Fault::NoRoute`],
 //!    [`Fault::Busy`] or [`Fault::TooLarge`] before it invokes the handler, so these errors mean
 //!    that the request was not handled. If the connection is lost after a request was sent, the
 //!    outcome is unknown: the request ends with [`Failure::OutcomeUnknown`] unless a later attempt
 //!    gets a response. A request that never left this node was not handled.
-//! 4. *Only a [`Kind::Retried`] request without streams is retried after an unknown outcome.* It
-//!    goes to the next candidate with the same request number and a higher attempt count, which its
-//!    handler sees. It may be handled twice: by two members, or by the same member after a broken
-//!    connection. After a definite rejection, a request of any kind is tried elsewhere.
+//! 4. *Only a [`Kind::Retried`] request without streams is retried after an unknown outcome.* The
+//!    retry goes to the next candidate, with the same request number and a higher attempt count.
+//!    The handler can read that count. Such a request may be handled twice: by two members, or by
+//!    the same member after a broken connection. After a definite rejection, a request of any kind
+//!    is tried elsewhere.
 //! 5. *Only the response to the current attempt counts.* An earlier attempt has lost its connection
 //!    or was rejected, so the caller accepts nothing further from it.
 //! 6. *The receiver checks that it is the owner*, using its own ring. The *candidates* for a key
@@ -28,12 +29,12 @@
 //!    members to which it cannot connect within 500 ms. While two members' rings differ, both may
 //!    handle requests for a key: unlike a partition, the ring provides no mutual exclusion.
 //! 7. *A stream neither loses nor repeats bytes.* Data carries its offset, and a gap ends the
-//!    stream with an error. The streams of a rejected request never start, because their first
-//!    bytes wait for the credit that is granted when the request is accepted.
+//!    stream with an error. The streams of a rejected request never start, because a stream sends
+//!    nothing without credit, and the first credit is granted only when the request is accepted.
 //! 8. *Memory is bounded.* Limits apply to the number and bytes of outgoing requests, and of
 //!    requests being handled. A connection carries at most 4 MiB plus one message without
-//!    acknowledgement ([`WINDOW`]), and each stream at most [`STREAM_WINDOW`] unread bytes. So
-//!    requests never fill a connection's queue, which also carries the cluster's own messages.
+//!    acknowledgement ([`WINDOW`]), and each stream holds at most [`STREAM_WINDOW`] unread bytes.
+//!    So requests never fill a connection's queue, which also carries the cluster's own messages.
 //!
 //! | file | what it is |
 //! |---|---|
@@ -157,9 +158,9 @@ pub struct Handle {
     pub handle: HandleId,
     /// Identifies the request across all its attempts.
     pub id: RequestName,
-    /// The number of this attempt, from 1. Attempts rejected as misdirected or for lack of room
-    /// count too. So 1 guarantees that the request was not handled before. With a higher number, an
-    /// earlier attempt may have been handled.
+    /// The number of this attempt, from 1. Attempts also count if they were rejected because the
+    /// receiver was not the owner or was busy. A value of 1 guarantees that the request was not
+    /// handled before. With a higher number, an earlier attempt may have been handled.
     pub attempt: u32,
     /// The target that the caller specified.
     pub target: Target,
@@ -213,8 +214,8 @@ pub enum Side {
 pub struct StreamId {
     /// The request and the side that this end belongs to.
     pub side: Side,
-    /// The stream's index. The request's streams are numbered from 0, followed by those of the
-    /// response.
+    /// The stream's index. The request's streams are numbered from 0, followed by the streams of
+    /// the response.
     pub index: u16,
 }
 
@@ -740,7 +741,7 @@ impl Requests {
         Some(StreamId { side, index: of.index })
     }
 
-    /// Forgets a request that has been responded to and has no open streams.
+    /// Forgets a request that already has its response and has no open streams.
     fn forget_if_done(&mut self, side: Side) {
         if self.streams.is_open(side) {
             return;

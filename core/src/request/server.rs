@@ -39,7 +39,7 @@ struct Handling {
     one_way: bool,
     streams: usize,
     bytes: usize,
-    /// `None` once the request has been responded to and only its streams remain open.
+    /// `None` once the handler has responded and only the request's streams remain open.
     deadline: Option<Instant>,
 }
 
@@ -89,7 +89,7 @@ impl Server {
         }
     }
 
-    /// Forgets a request that was responded to or cancelled.
+    /// Forgets a request after its handler has responded or its caller has cancelled it.
     fn forget(&mut self, handle: HandleId) {
         let Some(handling) = self.handled.remove(&handle) else { return };
         if let Some(via) = handling.caller {

@@ -11,12 +11,12 @@
 //!
 //! Slots are placed by weighted rendezvous hashing with bounded loads, computed as a stable
 //! matching. Each pair of slot and member has a distance that does not depend on other members
-//! (`ranking.rs`). Without load bounds, each slot goes to its nearest member. With load bounds, the
-//! nearest pairs are matched first, as long as the member has room. Slots and members rank each
-//! other by the same distance, so this is the unique stable matching (Gale and Shapley 1962). The
-//! bound, 1.10 times the fair share, follows consistent hashing with bounded loads (Mirrokni,
-//! Thorup and Zadimoghaddam 2016). Apart from the slots that the new member takes, a join displaces
-//! only the furthest slots of members that are full.
+//! (`ranking.rs`). Without load bounds, each slot goes to its nearest member. With load bounds,
+//! pairs of slot and member are matched in order of distance, and a pair is skipped if its member
+//! is full. Slots and members rank each other by the same distance, so this is the unique stable
+//! matching (Gale and Shapley 1962). The bound, 1.10 times the fair share, follows consistent
+//! hashing with bounded loads (Mirrokni, Thorup and Zadimoghaddam 2016). Apart from the slots that
+//! the new member takes, a join moves only the most distant slots of the members that are full.
 //!
 //! The matching is computed from the members' side: each member proposes to slots in the order of
 //! its own ranking. This takes about 15 proposals per slot for any number of members, whereas
@@ -24,9 +24,9 @@
 //!
 //! The table compares algorithms over 20 member sets of equal weight, with 10, 100 and 1,000
 //! members. "Busiest" is the highest load in any set divided by the fair share. "Leave" is the
-//! average number of slots moved by a departure, divided by the number that the departing member
-//! owned. "ms" is the time to compute a placement. `bench ring` gives current figures for the
-//! chosen algorithm.
+//! average number of slots moved by a departure, divided by the number of slots that the departing
+//! member owned. "ms" is the time to compute a placement. `bench ring` gives current figures for
+//! the chosen algorithm.
 //!
 //! | | busiest, 10 | 100 | 1,000 | leave, 10 | 100 | 1,000 | ms, 1,000 |
 //! |---|---|---|---|---|---|---|---|
@@ -37,7 +37,7 @@
 //! | multi-probe with 21 probes | 1.21 | 1.22 | 1.60 | 1.00 | 1.00 | 1.00 | 70 |
 //! | Maglev | 1.00 | 1.00 | 1.01 | 1.02 | 1.56 | 6.71 | 7 |
 //!
-//! Multi-probe hashing is from Appleton and O'Reilly 2015, and Maglev from Eisenbud and
+//! Multi-probe hashing is from Appleton and O'Reilly 2015, and Maglev is from Eisenbud and
 //! others 2016.
 //!
 //! For more than 99% of slots, the second member in the slot's order takes over when the owner

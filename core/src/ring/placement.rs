@@ -21,8 +21,8 @@ use crate::ids::MemberId;
 /// 3. The matching is stable: no slot and member would both prefer each other to their current
 ///    matches. A member that has reached its bound *refuses* all slots that are further away than
 ///    the furthest slot that it owns.
-/// 4. After the owner, a slot's order lists the members that do not refuse it and then the others,
-///    each group by distance.
+/// 4. After the owner, a slot's order lists the members that do not refuse the slot, and then the
+///    members that refuse it. Each of the two groups is sorted by distance.
 #[derive(Clone)]
 pub struct Placement {
     /// The members that own slots, sorted by id.
@@ -226,9 +226,9 @@ impl Matching {
 
     /// Runs the matching, and determines the second member of each slot's order.
     ///
-    /// Matches within the limit are final, because any later proposal is further than all earlier
-    /// ones. A slot's two nearest proposals are from its owner and from the next member that does
-    /// not refuse it.
+    /// Matches within the limit are final, because any later proposal has a greater distance than
+    /// all earlier proposals. A slot's two nearest proposals are from its owner and from the next
+    /// member that does not refuse it.
     fn finish(mut self) -> Placement {
         while self.open_slots > 0 {
             let willing = |place: &usize| self.has_room(*place) && self.proposed[*place] < SLOTS;
@@ -343,8 +343,8 @@ fn able(set: impl IntoIterator<Item = (MemberId, u16)>) -> Vec<(MemberId, u16)> 
 /// depending on `rounding`. The bound is at least the share rounded up, so that there is always
 /// room for all slots.
 ///
-/// If all members rounded alike, one join would lower all their bounds by one, and every full
-/// member would lose a slot at once.
+/// If all members used the same rounding, a single join could lower the bounds of all members by
+/// one, and every full member would lose a slot at once.
 fn bound(slots: u32, weight: u16, total: u64, rounding: u16) -> u32 {
     let share = u64::from(slots) * u64::from(weight);
     let most = ((share * 11) << 16) / (total * 10) + u64::from(rounding);

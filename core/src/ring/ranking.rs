@@ -3,11 +3,11 @@
 //!
 //! Each member ranks all slots by a permutation that depends only on its id. The *distance* of the
 //! slot with rank k is the expected value of the k-th smallest of 65,536 exponential samples,
-//! divided by the member's weight. Among several exponential variables, each is the minimum with a
-//! probability proportional to its rate. So a slot is nearest to a member with a probability
-//! proportional to the member's weight, and the distance does not change when other members join or
-//! leave (rendezvous hashing: Thaler and Ravishankar 1998; with weights: Schindelhauer and
-//! Schomaker 2005).
+//! divided by the member's weight. The probability that one of several exponential variables is the
+//! smallest is proportional to that variable's rate. So a slot is nearest to a member with a
+//! probability proportional to the member's weight, and the distance does not change when other
+//! members join or leave (rendezvous hashing: Thaler and Ravishankar 1998; with weights:
+//! Schindelhauer and Schomaker 2005).
 //!
 //! The permutation is invertible. Mapping rank to slot enumerates a member's nearest slots, which
 //! makes a placement cheap. Mapping slot to rank orders the members for one slot. All arithmetic is
@@ -32,7 +32,7 @@ pub(super) struct Ranking {
 }
 
 /// One round of the permutation: multiply and add modulo 2^16, then XOR the upper byte into the
-/// lower one.
+/// lower byte.
 #[derive(Clone, Copy, Debug)]
 struct Round {
     factor: u16,

@@ -15,8 +15,8 @@ use crate::ids::{GroupId, MemberId, len_u64};
 /// A pure function of the set of members and weights, the number of shards and the replication
 /// factor. A shard's distance from a member is the distance of the shard's first slot.
 ///
-/// 1. Each shard has the requested number of replicas on distinct members, or one on each member if
-///    there are too few members.
+/// 1. Each shard has the requested number of replicas on distinct members, or one replica on each
+///    member if there are too few members.
 /// 2. Every member holds between 0.90 and 1.10 times its share of the replicas, both rounded down.
 ///    The upper bound is at least the share rounded up. A share is capped at one replica of each
 ///    shard, and a heavy member's excess is divided among the others.
@@ -123,7 +123,7 @@ impl<'a> Order<'a> {
 
 /// Assigns each shard's replicas. Pairs of shard and member are matched nearest first, as long as
 /// the shard needs a replica and the member has room. The first pass fills members to their
-/// minimum, the second to their maximum.
+/// minimum, and the second pass fills them to their maximum.
 fn hold(order: &Order<'_>, replicas: usize) -> Vec<Vec<u16>> {
     let shards = order.slots.len();
     let candidates: Vec<_> = (0..shards).map(|shard| order.nearest(shard, CANDIDATES)).collect();
@@ -139,7 +139,7 @@ fn hold(order: &Order<'_>, replicas: usize) -> Vec<Vec<u16>> {
 }
 
 /// Chooses each shard's leader among its holders, nearest pairs first. The first pass gives every
-/// member its share rounded down, and the second gives some members one more.
+/// member its share rounded down, and the second pass gives some members one more shard.
 fn lead(order: &Order<'_>, held: &[Vec<u16>]) -> Vec<u16> {
     let pairs = order.pairs(held);
     let holders = |shard: usize| order.sorted(shard, held[shard].iter().copied());
@@ -147,8 +147,8 @@ fn lead(order: &Order<'_>, held: &[Vec<u16>]) -> Vec<u16> {
     seats.fill(&pairs, holders);
     seats.widen();
     seats.fill(&pairs, holders);
-    // No exchange can find a leader for the remaining shards. Each of them is led by whichever of
-    // its replica holders exceeds its share of leaderships the least.
+    // No exchange can find a leader for the remaining shards. For each of these shards, choose the
+    // replica holder that is least above its share of leaderships.
     let mut beyond = vec![0_u32; order.members.len()];
     for (shard, holders) in held.iter().enumerate() {
         let least = |&place: &u16| (beyond[usize::from(place)], order.distance(shard, place));
@@ -162,8 +162,8 @@ fn lead(order: &Order<'_>, held: &[Vec<u16>]) -> Vec<u16> {
     seats.taken.into_iter().filter_map(|leader| leader.first().copied()).collect()
 }
 
-/// Orders each shard's holders with the leader first. The second is the member that has been second
-/// to that leader least often so far, with ties broken by distance.
+/// Orders each shard's holders with the leader first. The second position goes to the member that
+/// has so far been second least often in the shards of that leader. Ties are broken by distance.
 fn line_up(order: &Order<'_>, held: Vec<Vec<u16>>, leaders: &[u16]) -> Vec<Vec<MemberId>> {
     let mut behind: BTreeMap<(u16, u16), u32> = BTreeMap::new();
     let mut placed = Vec::with_capacity(held.len());

@@ -15,7 +15,7 @@ use crate::ids::MemberId;
 /// The current placement and the tracked names.
 ///
 /// Ownership is by slot, so names in the same slot move together. When members A and B see the same
-/// membership change, the slots in A's `Move` to B are exactly those in B's `Steal` from A.
+/// membership change, the slots in A's `Move` to B are exactly the slots in B's `Steal` from A.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RingView {
     me: MemberId,

@@ -24,8 +24,8 @@ pub(super) struct Ask {
     pub(super) what: What,
     pub(super) turn: usize,
     pub(super) target: Option<MemberId>,
-    /// The member to try next, as suggested by the last target. That target suggests the leader, or
-    /// itself if the query is pending there.
+    /// The member to try next, as suggested by the last target. A target suggests itself if it
+    /// still holds the query, and otherwise suggests the leader.
     pub(super) hint: Option<MemberId>,
     pub(super) begun: Instant,
     pub(super) due: Instant,
@@ -261,8 +261,9 @@ impl Router {
                     (ask.hint, ask.due) = (Some(leader), now);
                 }
                 self.ask_due.insert((ask.due, id));
-                // Remember the leader. Otherwise a reader that never writes would get each page
-                // twice: from this replica and from the leader.
+                // Remember the leader. A node that never writes has no other way to learn the
+                // leader. It would get each page twice: once from this replica and once from the
+                // leader.
                 if let What::Query { group, query: Query::Topic { .. }, .. } = ask.what
                     && let Some(leader) = ask.hint
                 {
@@ -329,7 +330,7 @@ impl Router {
                 let cursor = self.note_cursor(now, from, &ask.what, &page);
                 Ok(Reply::Page { page, cursor, age })
             }
-            // No other query is sent as a local read.
+            // Only gets and scans are sent as local reads, so these responses are unexpected.
             Answer::Info(_)
             | Answer::Changes { .. }
             | Answer::Compacted { .. }

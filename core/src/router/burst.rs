@@ -1,13 +1,13 @@
 //! Paces large writes.
 //!
-//! Each route has at most about [`ROUTE_BYTES`] in flight. Further bytes would only wait in the
-//! shard's Raft log, where they delay lease renewals. Or the leader would refuse them, and they
-//! would be sent again.
+//! Each route has at most about [`ROUTE_BYTES`] in flight. Further writes would either wait in the
+//! shard's Raft log and delay lease renewals, or be refused by the leader and have to be sent
+//! again.
 //!
-//! A connection drops large writes once 80 MiB are queued, and they must then be resent. With
-//! `limits.calls_bytes` at or below its default of 64 MiB, that cannot happen. With a higher value,
-//! all routes also share a limit on the bytes in flight, and further writes wait in their route's
-//! queue.
+//! A connection drops large writes once 80 MiB are queued, and the dropped writes must then be
+//! resent. With `limits.calls_bytes` at or below its default of 64 MiB, that cannot happen. With a
+//! higher value, all routes also share a limit on the bytes in flight, and further writes wait in
+//! their route's queue.
 
 use super::Router;
 use super::route::Lane;
@@ -26,8 +26,8 @@ impl Router {
         if lane.never_waits { room.max(STEP_BYTES) } else { room }
     }
 
-    /// The bytes that remain of the limit that all routes share. The limit applies only if
-    /// `limits.calls_bytes` is above its default.
+    /// The number of bytes still available under the limit that all routes share. The limit applies
+    /// only if `limits.calls_bytes` is above its default.
     fn shared_room(&self, lane: Lane) -> usize {
         if self.calls_bytes_max <= UNPACED_BYTES || self.calls_bytes <= SHARED_BYTES {
             return usize::MAX;
@@ -42,8 +42,8 @@ impl Router {
     }
 }
 
-/// The bytes in flight at which a route sends no further command. This exceeds the default maximum
-/// value size, so that two values of that size can be in flight together.
+/// The bytes in flight at which a route sends no further command. This limit exceeds the default
+/// maximum value size, so that two values of that size can be in flight together.
 const ROUTE_BYTES: usize = 9 << 20;
 const UNPACED_BYTES: usize = 64 << 20;
 const SHARED_BYTES: usize = 16 << 20;

@@ -64,7 +64,8 @@ pub(super) struct Route {
     pub(super) pause_until: Instant,
     /// When the unanswered commands are resent.
     pub(super) retry_at: Instant,
-    /// When the route last went from having no outstanding response to having one.
+    /// The start of the current wait for responses: the time at which the route last sent a message
+    /// while no response was outstanding.
     awaited_since: Instant,
     /// When the group last answered.
     pub(super) used: Instant,
@@ -140,7 +141,8 @@ impl Router {
                     call.at = At::Window(lane, seq);
                 }
                 if route.window.is_empty() {
-                    // There is no room, and no pending response will drive this route again.
+                    // The route has no room to send, and no response will arrive to wake it. Retry
+                    // after a pause.
                     route.pause_until = now + PAUSE;
                 }
                 let idle = !route.awaits();
@@ -295,8 +297,8 @@ impl Router {
     /// Backs off because the leader has no room for proposals.
     pub(crate) fn on_busy(&mut self, now: Instant, from: MemberId, group: GroupId) {
         // Retry the `never_waits` lane first. Otherwise a write that waits for a lock could
-        // repeatedly fill the leader's proposal buffer and keep out the step that releases the
-        // lock.
+        // repeatedly fill the leader's proposal buffer, so that the leader would never accept the
+        // step that releases the lock.
         let mut pause = PAUSE;
         for route in self.routes_to_change(group).rev() {
             if route.target == Some(from) && route.awaits() {

@@ -4,12 +4,12 @@
 //! The shard stores one *row* for each holder or waiter. An acquire that finds no free permit takes
 //! a place in the replicated queue, and the shard responds immediately. This state machine then
 //! waits for the grant with a query. It renews queue places and leases with one command per group,
-//! and computes locally for how long each lease is guaranteed. Crashes and lost messages are
+//! and computes locally how long each lease is guaranteed to last. Crashes and lost messages are
 //! handled as follows:
 //!
-//! 1. A lease is counted from the time at which its last confirmed command was sent, never from the
-//!    response ([`countable`]). This node therefore stops using the lease before the shard grants
-//!    the permit to another holder.
+//! 1. The duration of a lease is measured from the time at which its last confirmed command was
+//!    sent, never from the arrival of the response ([`countable`]). This node therefore stops using
+//!    the lease before the shard grants the permit to another holder.
 //! 2. An acquire that fails or is cancelled may have left a row in the shard. The node undoes the
 //!    effect of that call only (`undo.rs`).
 //! 3. If a queue place expires, the acquire is repeated at the end of the queue. If the semaphore
@@ -122,8 +122,8 @@ struct Lease {
     until: Instant,
     /// The deadline for the shard's response.
     deadline: Instant,
-    /// When the last confirmed or pending command was sent. `at` is the shard time at which the
-    /// last confirmed command was applied.
+    /// The time at which the pending command, or else the last confirmed command, was sent. `at` is
+    /// the shard time at which the last confirmed command was applied.
     sent: Instant,
     at: u64,
     stage: Stage,
@@ -441,7 +441,7 @@ impl Leases {
     }
 
     /// Merges two calls of this node that hold the same row. The later call takes over the
-    /// guarantees of the earlier one.
+    /// guarantees of the earlier call.
     fn merge(&mut self, earlier: u64, later: u64) {
         let old = self.remove(earlier).expect("an indexed token has a lease");
         let new = self.all.get_mut(&later).expect("the lease exists");
@@ -587,7 +587,7 @@ impl Leases {
         keeping.under_way = Some((now, tokens.clone()));
         let command = Command::Semaphore(SemaphoreCommand::Keep { tokens });
         // Time out after one renewal interval, because a newer renewal then extends the leases
-        // further than this one would.
+        // further than this renewal would.
         let deadline = now + every.max(KEEP_MIN);
         self.steps.push(Step::Write { group, command, deadline, what: CallPurpose::Keep(group) });
     }
@@ -605,7 +605,8 @@ impl Leases {
             let lease = self.all.get_mut(&id).expect("an indexed token has a lease");
             match lease.stage {
                 Stage::Waiting(_) if is_lost => self.ask_again(now, id),
-                // The outcome of the transaction determines whether the lease was lost or released.
+                // A pending transaction releases this lease. The outcome of that transaction
+                // determines whether the lease counts as lost or as released.
                 Stage::Held(..) if is_lost && self.transacted.iter().any(|&(_, of)| of == id) => {
                     (lease.sent, lease.at) = (sent, at);
                 }
@@ -739,6 +740,6 @@ const CHECKED: usize = 64;
 const LIFE: u64 = PLACE.as_secs() * 1_000_000_000;
 /// The minimum interval between retries of a renewal.
 const KEEP_MIN: Duration = Duration::from_millis(50);
-/// The maximum safety margin. An automatically renewed lease is reported as lost ahead of its
-/// expiry, by a tenth of its duration or by this margin, whichever is less.
+/// The maximum safety margin. An automatically renewed lease is reported as lost before it expires.
+/// The margin is a tenth of the lease's duration, but at most this value.
 const MARGIN_MAX: Duration = Duration::from_secs(1);

@@ -37,9 +37,10 @@ pub(crate) enum Undo {
 }
 
 impl Undo {
-    /// Chooses the undo for a cluster below version 6. `Release` is safe for a generated holder
-    /// name, which the runtime and the Node.js and Python packages use for leases that they renew.
-    /// Such a name is the node's name, a slash, and random hexadecimal digits.
+    /// Chooses the undo for a cluster below version 6. `Release` is safe if the holder name was
+    /// generated. The runtime and the Node.js and Python packages generate the holder names of the
+    /// leases that they renew. A generated name consists of the node's name, a slash, and random
+    /// hexadecimal digits.
     pub(crate) fn without_call_ids(node: &str, holder: &[u8], keep: bool) -> Self {
         let random = holder.strip_prefix(node.as_bytes()).and_then(|rest| rest.strip_prefix(b"/"));
         let digits = random.and_then(|random| random.get(..8));
@@ -111,8 +112,8 @@ impl Leases {
         self.steps.push(Step::Write { group, command, deadline: now + time, what });
     }
 
-    /// Handles the reply to an undo. An undo is retried for as long as the node runs, because a
-    /// lease may last a day.
+    /// Handles the reply to an undo. An undo is retried for as long as the node runs, because the
+    /// lease that it removes could otherwise last for up to a day.
     pub(super) fn on_undone(&mut self, now: Instant, id: u64, result: &Result<Reply, Failure>) {
         let Some((_, command)) = self.undoing.get(&id) else { return };
         if matches!(result, Err(Failure::Deadline | Failure::OutcomeUnknown))
@@ -126,8 +127,8 @@ impl Leases {
         }
     }
 
-    /// Releases all leases that this node renews or waits for. Replies when the shards have
-    /// responded, including to earlier undos, or at the deadline.
+    /// Releases all leases that this node renews or waits for. Replies once the shards have
+    /// responded to these releases and to all earlier undos, or at the deadline.
     pub(crate) fn release_all(&mut self, now: Instant, request: RequestId, deadline: Instant) {
         self.end_release_all();
         self.releasing = Some((request, deadline));
@@ -135,8 +136,8 @@ impl Leases {
             let Lease { group, acquire_request, stage, .. } = &self.all[&id];
             let closed = Failure::Closed { maybe: acquire_request.undo == Undo::LeaveQueue };
             match *stage {
-                // Keep a lease that the application renews itself, because its holder may continue
-                // in another process.
+                // Do not release a lease that the application renews itself, because its holder may
+                // continue in another process.
                 Stage::Held(..) if !acquire_request.keep => {}
                 Stage::Held(token, _) => {
                     let (name, holder) =
@@ -177,8 +178,8 @@ fn undo_command(lease: &Lease) -> Option<SemaphoreCommand<Bytes>> {
     }
 }
 
-/// Whether an undo is retried after a timeout. An undo that leaves a queue is not retried, because
-/// a queue place that is not renewed expires within seconds.
+/// Whether an undo is retried after a timeout. An undo that removes a waiter from a queue is not
+/// retried, because a queue place that is not renewed expires within seconds.
 fn is_repeatable(command: &SemaphoreCommand<Bytes>) -> bool {
     !matches!(command, SemaphoreCommand::Acquire(_))
 }

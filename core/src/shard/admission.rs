@@ -1,8 +1,8 @@
 //! Backpressure for reads: decides whether a read runs now or is deferred.
 //!
 //! 1. Each peer has two budgets of [`Limits::response_bytes`] for responses that have not been
-//!    sent: one for large responses, one for small ones. A read is admitted while its budget is
-//!    not used up, so the budget is exceeded by at most one response.
+//!    sent: one budget for large responses and one for small responses. A read is admitted while
+//!    its budget is not used up, so the budget is exceeded by at most one response.
 //! 2. One call of `Worker::run` (a *run*) produces about [`RUN_BYTES`] of responses. Further large
 //!    reads continue in the next run, behind the tasks that have arrived meanwhile.
 //! 3. The deferred reads of one peer resume in order, and peers take turns.
@@ -37,7 +37,7 @@ pub(super) type Peer = Option<MemberId>;
 pub(super) struct Admission {
     budget: usize,
     unsent: BTreeMap<MemberId, Unsent>,
-    /// Peers for which the run may have to emit a `StoreDone::AwaitSent`.
+    /// Peers for which the current run may have to emit a `StoreDone::AwaitSent`.
     charged: BTreeSet<MemberId>,
     /// The deferred reads of each peer. An empty queue is removed.
     deferred: BTreeMap<Peer, BTreeMap<ReadId, Deferred>>,
@@ -45,8 +45,8 @@ pub(super) struct Admission {
     turn: Peer,
     /// The total size in bytes of the responses produced in this run.
     produced: usize,
-    /// Whether this run has resumed a read. Every run may resume one, however many small reads it
-    /// has answered.
+    /// Whether this run has resumed a read. Every run may resume at least one read, even if its
+    /// responses have already reached `RUN_BYTES`.
     has_resumed: bool,
 }
 
@@ -54,8 +54,8 @@ pub(super) struct Admission {
 #[derive(Clone, Debug)]
 pub(super) struct Deferred {
     pub(super) read: Read,
-    /// Whether the read is a long poll that timed out while it was deferred. It then must not wait
-    /// for a change when it resumes.
+    /// Whether the read is a long poll that timed out while it was deferred. Such a read must not
+    /// wait for a change when it resumes.
     pub(super) is_closed: bool,
 }
 
@@ -127,7 +127,7 @@ impl Admission {
     }
 
     /// Requests confirmation that responses were sent. Small responses cause a request only once
-    /// they fill half of their budget.
+    /// they fill half of the budget for small responses.
     pub(super) fn await_sent(&mut self, answers: &mut Vec<StoreDone>) {
         for peer in mem::take(&mut self.charged) {
             let Some(unsent) = self.unsent.get_mut(&peer) else { continue };
@@ -136,8 +136,8 @@ impl Admission {
                 answers.push(StoreDone::AwaitSent { peer });
             }
         }
-        // Bound the table as peers come and go. Each removed peer had used less than half of its
-        // budget, and those charges are discarded.
+        // Keep the table bounded as peers connect and disconnect. Each removed peer has used less
+        // than half of its budget, so only small charges are discarded.
         if self.unsent.len() > PEERS_MAX {
             self.unsent.retain(|_, unsent| unsent.awaited.is_some());
         }

@@ -1,6 +1,6 @@
-//! Applies a Raft entry, as a pure function of the group's state, a view of its data and the entry.
-//! This module handles entry order, sessions and the digest. Each feature implements its commands
-//! in its own file, such as `partition.rs`.
+//! Applies a Raft entry. The result is a pure function of three inputs: the group's state, a view
+//! of the group's data, and the entry. This module handles entry order, sessions and the digest.
+//! Each feature implements its commands in its own file, such as `partition.rs`.
 //!
 //! The result must be the same on every replica, however the entries are batched, and in every
 //! release that supports the payload's version. Any change of behaviour here therefore needs a new
@@ -43,8 +43,8 @@ impl From<StoreError> for Stop {
 /// given. Stops after an entry that requests a snapshot for a backup, and returns the remaining
 /// entries.
 ///
-/// Panics if the entries do not directly follow the last applied one. That is a bug, and applying
-/// them would corrupt the state.
+/// Panics if the entries do not directly follow the last applied entry. Such a gap is a bug, and
+/// applying the entries would corrupt the state.
 pub(super) fn apply<'e>(
     state: &mut State,
     view: &impl View,

@@ -30,8 +30,8 @@ use crate::ids::{CursorId, GroupId, LogIndex, MemberId, Revision, Seq, SessionId
 /// milliseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Payload<B> {
-    /// The format version. A member that does not support it halts. It never decreases along a Raft
-    /// log.
+    /// The format version. A member halts if it does not support this version. The version never
+    /// decreases along a Raft log.
     pub version: u8,
     /// Shard time in nanoseconds: the total time for which the group has had a leader. It never
     /// decreases.
@@ -76,7 +76,7 @@ pub enum Item<B> {
     Open {
         /// The member that owns the session.
         member: MemberId,
-        /// Identifies this attempt among those of the member.
+        /// Identifies this attempt among the member's attempts to open a session.
         nonce: u64,
     },
     /// A command of a session; applied once, in order of `seq`.
@@ -86,7 +86,7 @@ pub enum Item<B> {
         /// The sequence number of the command in its session.
         seq: Seq,
         /// The client has the replies to all commands before `first`, so the shard may discard
-        /// them.
+        /// those replies.
         first: Seq,
         /// An encoded [`Command`].
         command: B,
@@ -196,8 +196,8 @@ pub enum Command<B> {
 
 impl<B: AsRef<[u8]>> Command<B> {
     /// Returns the entry version that introduced this command. In an entry of an earlier version,
-    /// the command has the outcome `Malformed`, as it does on replicas of an older release that
-    /// cannot decode it.
+    /// the command has the outcome `Malformed`. Replicas of an older release, which cannot decode
+    /// the command, reach the same outcome.
     #[must_use]
     pub fn since(&self) -> u8 {
         match self {
@@ -263,7 +263,8 @@ pub enum Outcome {
     Deleted {
         /// Whether the key existed.
         existed: bool,
-        /// The revision of the change, or of the shard's last change if the key did not exist.
+        /// The revision of the change. If the key did not exist, this is the revision of the
+        /// shard's last change.
         revision: Revision,
     },
     /// A compare-and-set was evaluated.
@@ -307,10 +308,10 @@ pub enum Outcome {
 pub enum ItemOutcome {
     /// A session was opened.
     Opened(SessionId),
-    /// The command was applied, by this item or by an earlier copy of it.
+    /// The command was applied, by this item or by an earlier copy of the item.
     Done(Outcome),
-    /// The command was not applied because earlier ones are missing; the client must resend from
-    /// `next`. A write that a transaction's lock blocks also gets this outcome, with its own
+    /// The command was not applied because earlier commands are missing; the client must resend
+    /// from `next`. A write that a transaction's lock blocks also gets this outcome, with its own
     /// sequence number as `next`.
     Gap {
         /// The sequence number that the session expects.
@@ -434,8 +435,9 @@ pub struct Watch {
     /// Requests the changes after this revision. With `None`, the response has no changes and only
     /// reports the current revision.
     pub after: Option<Revision>,
-    /// The maximum number of changes. The replica may return fewer, or more to avoid splitting a
-    /// revision. A limit of 0 counts as 1, and marks the first query of a watch.
+    /// The maximum number of changes. The replica may return fewer changes. It may also return
+    /// more, to avoid splitting a revision. A limit of 0 counts as 1, and marks the first query of
+    /// a watch.
     pub limit: u32,
     /// Whether to wait up to a few seconds for a change if there is none yet.
     pub wait: bool,
@@ -492,7 +494,7 @@ pub enum Answer {
     Topic(Box<TopicAnswer>),
     /// Part of a backup's snapshot.
     Pairs {
-        /// Encoded pairs, each a key without its group and epoch prefix and a value.
+        /// Encoded key-value pairs. Each key omits its group and epoch prefix.
         pairs: Bytes,
         /// Whether more pairs follow.
         more: bool,

@@ -1,9 +1,9 @@
 //! The recent changes of a group, retained for watches.
 //!
 //! Every replica keeps the history in memory. It is not replicated state: replicas that have
-//! applied the same entries may retain different amounts. A watch needs the history to start at a
-//! past revision or to continue at another replica. Once started, a watch reads from the backlog of
-//! its range (`watches.rs`).
+//! applied the same entries may retain different amounts. A watch needs the history in two cases:
+//! when it starts at a past revision, and when it moves to another replica. Once started, a watch
+//! reads from the backlog of its range (`watches.rs`).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -26,8 +26,8 @@ pub(super) struct History {
     first: Revision,
     /// The revision at which the history began.
     begun: Revision,
-    /// The revision of the newest evicted change, by hash of the partition name. Empty until the
-    /// first eviction.
+    /// The revision of the newest evicted change, indexed by the hash of the partition name. The
+    /// list is empty until the first eviction.
     forgotten: Vec<Revision>,
     /// The buffer from which short `Past::text` values are allocated. Changes are evicted in order,
     /// so they can share allocations.
@@ -68,8 +68,8 @@ pub(super) struct Memory {
 
 impl Memory {
     pub(super) fn new(limits: &Limits) -> Self {
-        // An application that has lowered `history_bytes` relies on that limit to bound each
-        // watch's lag.
+        // If an application has lowered `history_bytes`, it relies on that limit to bound how far
+        // each watch can lag.
         let is_lowered = limits.history_bytes < Limits::default().history_bytes;
         Self {
             bytes: limits.history_bytes,

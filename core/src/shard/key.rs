@@ -21,10 +21,10 @@
 //! | `02 group:4 epoch:4 0c len:1 topic:len generation:8 00 key` | a deduplication key's receipt |
 //! | `02 group:4 epoch:4 0c len:1 topic:len generation:8 01 end:8 key` | empty: that key's expiry |
 //!
-//! An *epoch* numbers one copy of a group's state; each installed snapshot gets a new epoch. Each
-//! epoch is one key range, as is each partition within it. The bytes after the first nine are the
-//! key's *suffix*. Suffixes are the same on all replicas, and snapshots carry them in place of full
-//! keys.
+//! An *epoch* numbers one copy of a group's state; each installed snapshot gets a new epoch. The
+//! keys of an epoch form one contiguous range, and so do the keys of each partition in that epoch.
+//! The bytes after the first nine are the key's *suffix*. Suffixes are the same on all replicas,
+//! and snapshots carry them in place of full keys.
 
 use alloc::vec::Vec;
 
@@ -38,7 +38,8 @@ pub(super) const REVISION: usize = 8;
 /// The maximum length of a partition name in bytes. The length is stored in one byte.
 pub(super) const NAME_MAX: usize = 255;
 
-/// This constant and the following ones, up to `DEDUPE`, are the possible first bytes of a suffix.
+/// This constant and the following constants, up to `DEDUPE`, are the possible first bytes of a
+/// suffix.
 pub(super) const META: u8 = 0;
 pub(super) const SESSION: u8 = 1;
 pub(super) const DATA: u8 = 2;
@@ -61,7 +62,7 @@ const STATE: u8 = 2;
 pub(super) struct Pointer {
     /// The epoch of the current state; 0 if the group has no state.
     pub(super) current: Epoch,
-    /// The next epoch to use: higher than every one under which a key was ever written.
+    /// The next epoch to use: higher than every epoch under which a key was ever written.
     pub(super) next: Epoch,
 }
 
@@ -115,7 +116,7 @@ pub(super) fn epoch(group: GroupId, epoch: Epoch) -> [u8; PREFIX] {
     key
 }
 
-/// The least key after this one.
+/// The least key that is greater than the given key.
 pub(super) fn next(mut key: Vec<u8>) -> Vec<u8> {
     key.push(0);
     key

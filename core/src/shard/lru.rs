@@ -17,7 +17,7 @@ impl<K: Ord + Copy, V> Lru<K, V> {
         Self { max, clock: 0, items: BTreeMap::new() }
     }
 
-    /// Inserts a value, replacing any other under the same key.
+    /// Inserts a value, replacing any existing value under the same key.
     pub(super) fn insert(&mut self, key: K, value: V) {
         self.items.remove(&key);
         while !self.items.is_empty() && self.items.len() >= self.max {

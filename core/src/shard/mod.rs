@@ -2,9 +2,9 @@
 //! topics, backups and client sessions. It runs on the store thread.
 //!
 //! The node passes committed entries as [`StoreTask`](crate::store::StoreTask)s to the *world*, the
-//! code that performs its I/O. The world runs the tasks through a [`Worker`] over its
-//! [`Store`](crate::store::Store), and passes the results back. The state is a function of the
-//! entries alone, so all replicas agree.
+//! code that performs its I/O. The world passes the tasks to a [`Worker`], which executes them on
+//! the world's [`Store`](crate::store::Store). The world then returns the results to the node. The
+//! state is a function of the entries alone, so all replicas agree.
 //!
 //! These modules use the following terms:
 //!
@@ -51,15 +51,15 @@
 //! nothing.
 //!
 //! A session expires 60 s of shard time after its last command. A group keeps at most 4096 sessions
-//! and 262,144 replies, and a session at most its last 4096 replies. Shard time is recorded in the
-//! entries, so all replicas expire a session at the same entry.
+//! and 262,144 replies, and each session keeps at most its last 4096 replies. Shard time is
+//! recorded in the entries, so all replicas expire a session at the same entry.
 //!
 //! # Installing a snapshot
 //!
 //! A group's keys are prefixed with an *epoch*. A received snapshot is written under a new epoch,
 //! which nothing reads, and made durable. One pointer update then switches the applied index, the
-//! sessions and the data together, so a crash leaves either the old state or the new one. The keys
-//! of obsolete epochs are deleted incrementally, at the end of each [`Worker::run`].
+//! sessions and the data together, so a crash leaves either the old state or the new state. The
+//! keys of obsolete epochs are deleted incrementally, at the end of each [`Worker::run`].
 //!
 //! # Limits
 //!

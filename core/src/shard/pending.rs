@@ -14,11 +14,11 @@ use crate::store::{StoreError, View, WriteBatch};
 pub(super) struct Pending {
     writes: Vec<(Bytes, Option<Bytes>)>,
     bytes: usize,
-    /// A shared buffer for small writes, because two allocations would dominate the cost of such a
-    /// write. Each key and value keeps the whole buffer alive.
+    /// A shared buffer for small writes, because separate allocations for the key and the value
+    /// would dominate the cost of such a write. Each key and value keeps the whole buffer alive.
     chunk: BytesMut,
-    /// The position of each key's last write, among the first `indexed` writes. It is built lazily
-    /// on a read, because most batches hold only puts.
+    /// The position of each key's last write, among the first `indexed` writes. The index is built
+    /// lazily on a read, because most batches hold only puts.
     index: BTreeMap<Bytes, usize>,
     indexed: usize,
 }

@@ -138,8 +138,8 @@ impl<S: Store> Reader<S> {
                 Break(Answer::Semaphore(Box::new(about_semaphore(state, store, pending, query)?)))
             }
         };
-        // A later page cannot be retried, so it is never refused. The cursor limit bounds such
-        // jobs.
+        // A later page of a scan cannot be retried, so its job is never refused. The limit on
+        // cursors bounds the number of such jobs.
         let may_refuse = !matches!(read.query, Query::ScanNext { .. });
         Ok(match step {
             Break(answer) => Progress::Done(answer),

@@ -10,8 +10,9 @@ use super::command::Outcome;
 use super::state::COUNTER_MAX;
 use crate::ids::{Seq, SessionId, len_u64};
 
-/// Limits that must be equal on all replicas of a group, or they would apply an entry differently.
-/// They are written into the group's state at its creation, and snapshots carry them.
+/// Limits that must be equal on all replicas of a group, because the replicas would otherwise apply
+/// an entry differently. The limits are written into the group's state when the group is created,
+/// and snapshots carry them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Rules {
     /// The maximum number of sessions. The longest-idle session is evicted first.
@@ -76,7 +77,7 @@ impl Session {
         self.replies.get(place)
     }
 
-    /// Drops the replies to commands before `first`, and returns their number.
+    /// Drops the replies to commands before `first`, and returns the number of dropped replies.
     fn forget_below(&mut self, first: Seq) -> usize {
         let oldest = self.next.0 - len_u64(self.replies.len());
         let below = usize::try_from(first.0.saturating_sub(oldest)).unwrap_or(usize::MAX);

@@ -1,6 +1,6 @@
-//! The in-memory state of one group on the store thread. Changes to this state are included in
-//! every write batch that a crash can roll back to (`WriteBatch::whole`), so a crash never
-//! separates them from the corresponding data.
+//! The in-memory state of one group on the store thread. A crash rolls the store back to a whole
+//! write batch (`WriteBatch::whole`). Every whole batch includes the changes to this state, so a
+//! crash never separates those changes from the corresponding data.
 
 use alloc::format;
 use alloc::vec::Vec;

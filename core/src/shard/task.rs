@@ -96,9 +96,9 @@ pub enum StoreTask {
     Persist,
     /// Reads a chunk of a group's state. Answered with [`StoreDone::Loaded`].
     ///
-    /// Chunk 0 opens the snapshot `id`, replacing any other with that id. A later request may name
-    /// the last chunk returned or the one after it. If the request names any other chunk, or the
-    /// snapshot was closed or evicted, the result is chunk 0 of a new snapshot.
+    /// Chunk 0 opens the snapshot `id`, replacing any other snapshot with that id. A later request
+    /// may name the last chunk returned or the chunk after it. If the request names any other
+    /// chunk, or the snapshot was closed or evicted, the result is chunk 0 of a new snapshot.
     Load {
         /// The group.
         group: GroupId,
@@ -113,11 +113,11 @@ pub enum StoreTask {
         id: SnapshotId,
     },
     /// Writes a chunk of a received snapshot under a new epoch. Chunk 0 restarts the installation
-    /// and discards any unfinished one. Every chunk but the last is answered with
+    /// and discards any unfinished installation. Every chunk but the last is answered with
     /// [`StoreDone::Staged`].
     ///
     /// The last chunk makes the snapshot and its applied index current. It is answered with
-    /// [`StoreDone::Installed`] once they are durable, possibly long after later tasks. Until then,
+    /// [`StoreDone::Installed`] once both are durable, possibly long after later tasks. Until then,
     /// no entry may be applied to the group, and reads see the group's old state. A duplicate chunk
     /// that arrives afterwards is also answered with `Installed`.
     Install {
@@ -242,8 +242,8 @@ pub enum StoreDone {
     },
 }
 
-/// The effects of an apply that the group's leader acts on. Every replica receives them, so that a
-/// new leader already has them.
+/// The effects of an apply that the group's leader acts on. Every replica receives these effects,
+/// so that a newly elected leader already has them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub struct News {
     /// The greatest entry version among the group's applied entries.

@@ -204,7 +204,8 @@ impl Filling {
         let end = key::after(&from[..key::PREFIX]);
         let paused = view.scan_step(from, &end, false, tombstones_max, &mut |full, value| {
             let suffix = &full[key::PREFIX..];
-            // The two lengths take less than 10 bytes. An oversized pair gets its own chunk.
+            // The encoded lengths of the suffix and the value take less than 10 bytes together. An
+            // oversized pair gets its own chunk.
             let size = suffix.len() + value.len() + 10;
             if data.len() > *begin && data.len() + size > chunk_bytes {
                 stopped_at = Some(full.to_vec());
@@ -247,8 +248,8 @@ pub(super) struct Checker {
     pub(super) last: Vec<u8>,
     /// The number of sessions so far.
     sessions: u32,
-    /// The last token that the group issued. Its key sorts before the holders' rows, so the token
-    /// is known when the rows are checked.
+    /// The last token that the group issued. The store key of this token sorts before the holders'
+    /// rows, so the token is known when the rows are checked.
     last_token: Token,
 }
 

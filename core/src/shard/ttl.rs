@@ -1,9 +1,9 @@
 //! Key expiry: keys with a TTL expire at a shard time, and ephemeral keys when their lease ends.
 //!
 //! Such a key has an expiry row in addition to its value. A later write of the key removes the row,
-//! unless it keeps the expiry. An expired key is deleted like any other, at its own revision, so
-//! that watchers see the deletion. A key is never deleted early. Its deletion may be delayed until
-//! the next entry, or until no transaction has it locked.
+//! unless the write keeps the expiry. An expired key is deleted like any other key, and the
+//! deletion has its own revision, so that watchers see the deletion. A key is never deleted early.
+//! Its deletion may be delayed until the next entry, or until no transaction has it locked.
 //!
 //! An entry removes a bounded number of keys. While expired keys remain, the leader keeps proposing
 //! entries, and no read returns those keys. From entry version 6 on, a get reports such a key as
@@ -200,7 +200,8 @@ impl State {
             && self.transactions.locks.holders(name).next().is_none()
     }
 
-    /// Whether commands treat an expired key as absent, so that a get may do so too.
+    /// Whether commands treat an expired key as absent, so that a get may also report the key as
+    /// absent.
     pub(super) fn hides_expired(&self) -> bool {
         self.meta.version >= 6
     }
@@ -227,8 +228,8 @@ impl<V: View> Applier<'_, V> {
         self.state.next_expired().is_some()
     }
 
-    /// Removes an expired key now, without waiting for `expire_keys`, if a get may have reported it
-    /// as absent.
+    /// Removes an expired key now, without waiting for `expire_keys`. The key is removed only if a
+    /// get may have reported it as absent.
     pub(super) fn expire_key(&mut self, name: &[u8]) {
         if self.has_hidden_keys && self.state.is_expired(name) {
             self.remove_expired(name);

@@ -1,8 +1,8 @@
 //! Long polls: queries that wait for a semaphore grant, a change of leader or new records.
 //!
 //! A long poll is answered when an applied entry satisfies it. If it times out, it gets the current
-//! state, and the caller polls again. A replica keeps long polls only in memory. Losing one is
-//! harmless, because a caller that gets no response also polls again.
+//! state, and the caller polls again. A replica keeps long polls only in memory. Losing a long poll
+//! is harmless, because a caller that gets no response also polls again.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};

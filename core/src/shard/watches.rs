@@ -1,21 +1,21 @@
 //! The watches of one group, indexed by partition and key range.
 //!
-//! A watch is a series of queries, each of which continues after the revision that the previous one
-//! reached. The `after` revision of a watch's last query is the watch's *position*. For each
+//! A watch is a series of queries, each of which continues after the revision that the previous
+//! query reached. The `after` revision of a watch's last query is the watch's *position*. For each
 //! watched range, a replica keeps a *backlog*: the changes after the lowest position. A watch
 //! therefore depends on the group's [`History`] only for its first query at a replica, and changes
-//! outside its range neither end it nor wake it.
+//! outside its range neither end nor wake the watch.
 //!
 //! Invariants:
 //! 1. A range's backlog has every change of the range after `complete`, in order.
 //! 2. A range's `complete` is at most the lowest position among its watches.
 //!
 //! # Limits
-//! Watches have no identity. A query that is not marked as the first of its watch is assumed to
-//! continue an existing watch: any watch from the same node that has reached the query's `after`
-//! revision. The replica is not notified when a watch is closed, so the position stays until
-//! [`Watches::shed`] or a periodic sweep removes it. A watch without a position falls back to the
-//! history.
+//! Watches have no identity. Unless a query is marked as the first query of its watch, the replica
+//! assumes that the query continues an existing watch. The replica picks any watch from the same
+//! node that has reached the query's `after` revision. The replica is not notified when a watch is
+//! closed, so the position stays until [`Watches::shed`] or a periodic sweep removes it. A watch
+//! without a position falls back to the history.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -79,7 +79,7 @@ struct Sweep {
 }
 
 impl Watches {
-    /// Opens a query, or rechecks an open one, and returns its current response.
+    /// Opens a query, or rechecks an open query, and returns its current response.
     pub(super) fn poll(
         &mut self,
         (read, peer): (ReadId, Peer),
@@ -142,8 +142,8 @@ impl Watches {
         Some(Answer::Changes { changes: Vec::new(), upto })
     }
 
-    /// Copies newly applied changes to the backlogs, before the history evicts any. Returns the
-    /// queries that they wake.
+    /// Copies newly applied changes to the backlogs, before the history evicts any of them. Returns
+    /// the waiting queries that these changes wake.
     pub(super) fn on_applied(&mut self, state: &State, memory: &Memory) -> Vec<Read> {
         let mut woken = Vec::new();
         for past in state.history.after(self.revision) {
@@ -196,8 +196,9 @@ impl Watches {
         self.ranges.is_empty()
     }
 
-    /// Frees at least `excess` bytes, or all backlogs if they are smaller. Drops the positions of
-    /// the watches that lag most, starting with the range that has the largest backlog.
+    /// Frees at least `excess` bytes, or all backlogs if their total size is less than `excess`.
+    /// Drops the positions of the watches that lag most, starting with the range that has the
+    /// largest backlog.
     pub(super) fn shed(&mut self, excess: usize) {
         let target = self.bytes.saturating_sub(excess);
         let all = self.ranges.values_mut().flat_map(BTreeMap::values_mut).flatten();
@@ -217,7 +218,8 @@ impl Watches {
         ranges.iter_mut().find(|range| (&range.from, &range.to) == (&watch.from, &watch.to))
     }
 
-    /// Creates a range or extends its backlog into the past, from a history that covers `after`.
+    /// Creates a range, or adds earlier changes to the backlog of an existing range. The changes
+    /// come from the history, which must cover `after`.
     fn fill(&mut self, watch: &Watch, after: Revision, history: &History) {
         if self.find(watch).is_none() {
             let by_prefix = self.ranges.entry(watch.partition.clone()).or_default();
@@ -279,7 +281,7 @@ impl Range {
         *key >= self.from[..] && self.to.as_ref().is_none_or(|to| *key < to[..])
     }
 
-    /// Appends a change. Returns the memory that this reference to it takes.
+    /// Appends a change. Returns the memory that this backlog's reference to the change takes.
     fn push(&mut self, changed: &Arc<Changed>) -> usize {
         if changed.revision <= self.complete {
             return 0; // All watches of this range are ahead of this replica.

@@ -12,10 +12,10 @@
 //! 5. Epochs are never reused: the pointer's `next` is advanced in the first batch that uses an
 //!    epoch.
 //! 6. The pointer to a completely received snapshot is written after the snapshot's keys, so the
-//!    pointer is never durable without them. The snapshot is read and reported only after a sync
-//!    has covered both. The sync runs concurrently with other groups' work, so a joining member
-//!    serves its first groups while others are still arriving. One sync covers all snapshots that
-//!    are complete when it starts.
+//!    pointer is never durable without those keys. The snapshot is read and reported only after a
+//!    sync has covered both the keys and the pointer. The sync runs concurrently with other groups'
+//!    work, so a joining member serves its first groups while others are still arriving. One sync
+//!    covers all snapshots that are complete when it starts.
 
 mod backups;
 #[cfg(test)]
@@ -79,8 +79,9 @@ pub struct Worker<S: Store> {
     garbage: VecDeque<(Vec<u8>, Vec<u8>)>,
     /// The expiry indexes of obsolete states, which are freed in steps.
     discarded: Vec<Endings>,
-    /// The number of keys and bytes written since the last garbage collection step. The next step
-    /// raises its limits by these amounts, so that deletion keeps up with writing.
+    /// The number of keys and bytes written since the last garbage collection step. The limits of
+    /// the next garbage collection step are raised by these amounts, so that deletion keeps up with
+    /// writing.
     written: (usize, usize),
     failed: bool,
 }
@@ -129,8 +130,8 @@ impl<S: Store> Worker<S> {
                 return Err(StoreError(String::from(problem)));
             };
             let Pointer { current, next } = pointer;
-            // An installation that was interrupted by a crash or by a later installation has left
-            // keys under its own epoch.
+            // If a crash or a later installation interrupted an installation, the keys under the
+            // interrupted installation's epoch are garbage.
             let start = |epoch: Epoch| key::epoch(group, epoch).to_vec();
             garbage.push_back((start(Epoch(0)), start(current)));
             garbage.push_back((start(current.next()), start(next)));
@@ -470,7 +471,7 @@ impl<S: Store> Worker<S> {
             for closing in ready {
                 self.close(closing, done)?;
             }
-            // One sync covers all snapshots that were completed during the previous one.
+            // One sync covers all snapshots that were completed during the previous sync.
             let waits = self.closing.iter().any(|closing| closing.sync.is_none());
             if !waits || self.closing.iter().any(|closing| closing.sync.is_some()) {
                 return Ok(());

@@ -321,7 +321,8 @@ impl<V: Clone> Node<V> {
 }
 
 impl<V: Clone> Keyed<Node<V>> {
-    /// Removes a child that has become empty, or merges one that has become small with a neighbour.
+    /// Removes a child that has become empty, or merges a child that has become small with a
+    /// neighbour.
     fn rebalance(&mut self, place: usize) {
         let len = self.pairs[place].1.len();
         if len == 0 {
@@ -405,7 +406,7 @@ impl<T: Clone> Keyed<T> {
         }
     }
 
-    /// Replaces the first key with a smaller one.
+    /// Replaces the first key with a smaller key.
     fn lower(&mut self, key: Bytes) {
         let fits = key.starts_with(self.shared());
         if fits {
@@ -471,7 +472,8 @@ impl<T: Clone> Keyed<T> {
             self.shared = 0;
             return;
         };
-        // In sorted keys, the common prefix of the first and the last is common to all.
+        // The keys are sorted, so all of them share the common prefix of the first key and the last
+        // key.
         let shared = first.iter().zip(last.iter()).take_while(|(a, b)| a == b).count();
         self.shared = shared;
         let kept = shared.min(PREFIX_MAX);

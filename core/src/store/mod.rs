@@ -147,8 +147,9 @@ pub trait Store: View {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct SyncNumber(pub u64);
 
-/// Writes that are applied atomically. A later write of a key overrides an earlier one. Many writes
-/// may share one buffer, so a store should copy any key or value that it retains for a long time.
+/// Writes that are applied atomically. A later write of a key overrides an earlier write. Many
+/// writes may share one buffer, so a store should copy any key or value that it retains for a long
+/// time.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct WriteBatch {
     /// Keys with their new values; `None` removes the key.

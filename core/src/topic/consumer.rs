@@ -7,8 +7,9 @@
 //! None of this state is durable. If this node dies, its claims time out. Invariants:
 //!
 //! 1. A call claims only records that it has already fetched, and has at most one claim in flight.
-//! 2. A claim that reaches no caller is released.
-//! 3. A call returns no records only if each proc had none to offer at some point during the call.
+//! 2. A claim is released if it was granted but cannot be delivered to a caller.
+//! 3. A call returns no records only if each proc had no records to offer at some point during the
+//!    call.
 //! 4. The node has one waiting query per idle proc, regardless of the number of calls.
 //! 5. Except for the release of a claim, no step outlives its call by more than `STEP_TIME`.
 //! 6. A call skips a disabled proc only after the node has reported it with `Event::ProcDisabled`.
@@ -49,7 +50,7 @@ pub(crate) type ProcKey = (Bytes, Bytes);
 pub(crate) struct Consumer {
     all: BTreeMap<RequestId, Claiming>,
     due: BTreeSet<(Instant, RequestId)>,
-    /// The procs with a waiting query, and the calls that need its response.
+    /// The procs that have a waiting query, each with the calls that need that query's response.
     watches: BTreeMap<ProcKey, BTreeSet<Place>>,
     /// The number of polls and claim releases in flight for each proc.
     looks: BTreeMap<ProcKey, usize>,
@@ -101,8 +102,8 @@ pub(crate) enum CallPurpose {
     Watch(ProcKey),
     /// Creates a proc, stores its options, or dead-letters a record. The call then polls again.
     Repair(Place),
-    /// Claims an offer. `is_fresh` is set if this call's own poll returned the offer, rather than a
-    /// waiting query that may predate the call.
+    /// Claims an offer. `is_fresh` is set if this call's own poll returned the offer. It is not set
+    /// if the offer came from a waiting query, which may have begun before the call.
     Claim {
         place: Place,
         proc: ProcKey,
@@ -139,13 +140,14 @@ struct Claiming {
     look_at: Instant,
     /// The procs with a poll or a repair in flight.
     busy: BTreeSet<usize>,
-    /// The procs that have not yet been seen empty.
+    /// The procs that this call has not yet found to be empty.
     unseen: BTreeSet<usize>,
     /// The offers that were no longer available when the call tried to claim them.
     missed: BTreeMap<usize, ClaimId>,
     /// The reply to the caller if the claim in flight succeeds.
     taking: Option<Box<Delivery>>,
-    /// The timeout of that claim, during which the call tries no other proc.
+    /// The timeout of the transaction that makes a claim. The call tries no other proc while that
+    /// transaction is in flight.
     patience: Duration,
     due: Option<Instant>,
 }
@@ -255,8 +257,8 @@ impl Consumer {
         match what {
             CallPurpose::Look(place, proc) => {
                 self.on_heard(&proc);
-                // If the poll found an offer, a waiting query for this proc should have returned it
-                // too. Treat that query as lost.
+                // If the poll found an offer, a waiting query for this proc should have returned
+                // that offer too. Treat that query as lost.
                 let is_overtaken = matches!(&result, Ok(Reply::TopicAnswer(answer))
                     if matches!(**answer, TopicAnswer::Offer(_) | TopicAnswer::Offered { .. }));
                 self.on_looked(now, place, result);
@@ -352,7 +354,7 @@ impl Consumer {
 
     /// Notes that the application is creating a proc, as a processor does when it starts. If the
     /// proc exists and is disabled, it is reported as disabled again. The creation may replace
-    /// options that claims have stored.
+    /// options that earlier claim calls have stored in the proc.
     pub(crate) fn on_creating(&mut self, proc: &ProcKey) {
         self.applied.remove(proc);
         self.disabled.remove(proc);
@@ -515,7 +517,7 @@ impl Consumer {
         }
         let proc = key(&call.wish.procs[place.1]);
         // Use the timeout that this call specified, even if another node has stored a different
-        // one, because the caller relies on it.
+        // timeout, because the caller relies on its own value.
         let given = call.given.get(&proc).and_then(|given| given.options.reclaim_timeout);
         let timeout = given.unwrap_or(timeout);
         if let Some(topic) = dead_letter {
@@ -650,7 +652,7 @@ pub(crate) fn ops_of((topic, name): ProcKey, op: ProcOp<Bytes>) -> Vec<Op<Bytes>
         | ProcOp::Return { .. }
         | ProcOp::End { .. } => None,
     };
-    // Unless a seek goes to the start of the topic, its target may depend on records that a
+    // The position of `Offset::Live` or of a seek to `Offset::After` may depend on records that a
     // prepared transaction has yet to append.
     let reads_end = offset == Some(Offset::Live) || matches!(op, ProcOp::Seek(Offset::After(_)));
     let ops = [
@@ -700,6 +702,6 @@ const LOOK_PATIENCE: Duration = Duration::from_millis(50);
 /// The initial timeout of a claim in a call with several procs. The call then tries its other
 /// procs.
 const CLAIM_PATIENCE: Duration = Duration::from_secs(2);
-/// Maximum number of procs in each of `served`, `disabled`, `applied` and `demands`. A full
-/// collection is cleared.
+/// Maximum number of procs in each of `served`, `disabled`, `applied` and `demands`. A collection
+/// is cleared when it reaches this size.
 const REMEMBERED_MAX: usize = 65_536;

@@ -11,7 +11,8 @@ use crate::ids::RequestId;
 use crate::shard::topic::command::{SUBSCRIPTION_LEASE, TopicError};
 use crate::time::Instant;
 
-/// This node's subscriptions. They are renewed together, so that those of one shard share an entry.
+/// This node's subscriptions. They are renewed together, so that the renewals in one shard share a
+/// Raft entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Subscriptions {
     /// Each subscription, and whether it is known to exist.

@@ -1,6 +1,6 @@
 //! The two-phase-commit coordinator, which runs on the caller's node. It prepares all participants
-//! but one, and then sends `Decide` to the remaining one, the *deciding shard*, whose Raft log
-//! records the outcome. After a lock conflict it retries. `docs/internals/transactions.md`
+//! but one, and then sends `Decide` to the remaining participant, the *deciding shard*, whose Raft
+//! log records the outcome. After a lock conflict it retries. `docs/internals/transactions.md`
 //! describes the protocol.
 //!
 //! No coordinator state is durable. If this node dies, the prepared participants ask the deciding
@@ -11,7 +11,7 @@
 //! 3. A transaction is retried only after such an abort, so it commits at most once.
 //! 4. `Decide` goes only to a shard that has responded recently, and nothing is prepared while one
 //!    of the shards is unresponsive. Otherwise one shard's outage would lock more and more keys in
-//!    the others.
+//!    the other shards.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -75,7 +75,7 @@ struct Running {
     stage: Stage,
     /// When the current attempt began.
     begun: Instant,
-    /// The number of attempts that hit a lock. `slow` counts those that timed out.
+    /// The number of attempts that hit a lock. `slow` counts the attempts that timed out.
     locked: u32,
     slow: u32,
     due: Option<Instant>,
@@ -443,7 +443,7 @@ impl Coordinator {
         self.look_at(request, Some(now));
     }
 
-    /// Aborts an attempt that hit a lock, and schedules the next one after a random backoff.
+    /// Aborts an attempt that hit a lock, and schedules the next attempt after a random backoff.
     fn pause(&mut self, now: Instant, request: RequestId) {
         self.abort(now, request);
         let running = &self.all[&request];
@@ -520,8 +520,8 @@ impl Running {
 }
 
 impl Part {
-    /// The participant's priority for becoming the deciding shard, which is never prepared. The
-    /// operations that suffer most from being prepared rank highest.
+    /// The participant's priority for becoming the deciding shard, which is never prepared. A
+    /// participant ranks higher if holding its operations in the prepared state would do more harm.
     fn need_to_decide(&self) -> (bool, bool, bool) {
         let has = |is_it: fn(&Op<Bytes>) -> bool| self.ops.iter().any(is_it);
         (
@@ -578,8 +578,8 @@ pub(crate) fn outcome_of(result: Result<Reply, Failure>) -> Result<TransactionOu
 const PATIENCE: Duration = Duration::from_secs(2);
 /// A shard needs no probe if it responded at most this long before the attempt began.
 const LATELY: Duration = Duration::from_millis(200);
-/// A session that has been idle for longer than this may have been replaced, so the shard is probed
-/// first.
+/// If a session has been idle for longer than this, the router may have replaced it. The shard is
+/// then probed before the attempt begins.
 const SESSION_KNOWN: Duration = Duration::from_secs(20);
 /// How long the router retries a step that no caller waits for.
 pub(crate) const STEP_TIME: Duration = Duration::from_secs(10);

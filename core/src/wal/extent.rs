@@ -100,8 +100,9 @@ impl Extent {
         Ok(change)
     }
 
-    /// Notes a compaction up to `index`. Later entries are kept if the WAL has the entry (`index`,
-    /// `term`), or had it in a segment that has since been discarded (see [`Change::ambiguous`]).
+    /// Notes a compaction up to `index`. The entries after `index` are kept if the WAL has the
+    /// entry (`index`, `term`), or if that entry was in a segment that has since been discarded
+    /// (see [`Change::ambiguous`]).
     pub(super) fn on_compaction(
         &mut self,
         index: LogIndex,

@@ -16,8 +16,8 @@ use crate::wal::record::{Batch, Checkpoint, Opening, Record};
 /// 1. Sequence numbers of sealed batches increase by one; batches in a segment have no gaps or
 ///    overlaps.
 /// 2. No batch is ever placed in a segment found by recovery: the first batch opens a new one.
-/// 3. A segment is discarded only when the opening batch of a later segment is durable, as is every
-///    WAL record that made the discarded segment's entries obsolete.
+/// 3. A segment is discarded only when two things are durable: the opening batch of a later
+///    segment, and every WAL record that made the discarded segment's entries obsolete.
 #[doc(alias = "WAL")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Log {
@@ -38,7 +38,8 @@ pub struct Log {
     segments: BTreeMap<SegmentId, u64>,
     bytes: u64,
     groups: BTreeMap<GroupId, Extent>,
-    /// Batches that are not durable yet, with the oldest segment that each makes obsolete.
+    /// The batches that are not durable yet, each with the oldest segment that the batch makes
+    /// obsolete.
     freeing: VecDeque<(LogSeq, SegmentId)>,
     /// For each segment that contains an ambiguous compaction (`Change::ambiguous`), the oldest
     /// segment that must be kept until a later segment has been opened.
@@ -50,13 +51,13 @@ pub struct Log {
 }
 
 impl Log {
-    /// Creates a WAL that continues after the recovered tail, or an empty one. A segment is full
+    /// Creates a WAL that continues after the recovered tail, or an empty WAL. A segment is full
     /// once it has reached `segment_bytes`.
     ///
     /// Recovered data counts as stored. However, the writes of a killed process may be readable
-    /// without being durable. They are known to be durable only once the first batch of this run is
-    /// stored, because the previous segment is synced before that batch is written. So a member
-    /// sends no message before then.
+    /// without being durable. Those writes are known to be durable only once the first batch of
+    /// this run is stored, because the previous segment is synced before that batch is written. So
+    /// a member sends no message before then.
     #[must_use]
     pub fn new(tail: &Tail, segment_bytes: u64) -> Self {
         let next_seq = tail.next_seq.max(LogSeq(1));
@@ -84,9 +85,9 @@ impl Log {
     /// Stages a WAL record in the current batch, and returns that batch's sequence number.
     ///
     /// # Panics
-    /// If no segment has been opened yet, or if the WAL record contradicts earlier ones (a gap
-    /// between entries, or one index compacted with two terms). Writing such a record would make
-    /// the WAL unreadable.
+    /// If no segment has been opened yet, or if the WAL record contradicts earlier WAL records (a
+    /// gap between entries, or one index compacted with two terms). Writing such a record would
+    /// make the WAL unreadable.
     pub fn push(&mut self, record: Record) -> LogSeq {
         let opening = matches!(record, Record::Checkpoint(_));
         assert!(!opening, "a checkpoint only opens a segment");
@@ -174,7 +175,8 @@ impl Log {
                 None => Extent::new(says.replica),
             };
             match extent.on_compaction(says.cut_index, says.cut_term) {
-                // Not ambiguous: the checkpoint itself records where the Raft log ends.
+                // This compaction is never ambiguous, because the checkpoint itself records where
+                // the Raft log ends.
                 Ok(change) => self.free(segment, Change { ambiguous: false, ..change }),
                 Err(what) => panic!("{what}: {group}"),
             }
@@ -296,7 +298,7 @@ impl Log {
         self.next_seq
     }
 
-    /// Returns the group's extent. A replica that is new to the WAL starts with an empty one.
+    /// Returns the group's extent. A replica that is new to the WAL starts with an empty extent.
     fn extent(&mut self, group: GroupId, replica: ReplicaId) -> &mut Extent {
         let other = self.groups.get(&group).filter(|extent| extent.replica != replica);
         if let Some(other) = other.cloned() {

@@ -23,14 +23,14 @@
 //! in any order. Recovery therefore applies these rules along the chain:
 //!
 //! 1. A segment ends at the length stated in the next segment's opening batch. All data before that
-//!    point was durable, because a segment is synced before the next one is created. A bad byte
+//!    point was durable, because a segment is synced before the next segment is created. A bad byte
 //!    there is damage.
 //! 2. In the last segment, the first bad batch marks the point of the crash. If a later batch
 //!    records the bad batch as durable, recovery reports damage instead.
 //! 3. A file with a bad opening batch is ignored, unless a later batch in the file records the
 //!    opening batch as durable. Bytes past a segment's recorded end (rule 1) are ignored too.
 //! 4. Recovery writes nothing, so it can be interrupted and repeated. The member continues in a new
-//!    file with an id above all existing ones. Nothing is ever written after a torn tail, because a
+//!    file with an id above all existing ids. Nothing is ever written after a torn tail, because a
 //!    stale batch could then appear to follow the new data.
 //! 5. Any subset of the deleted files may reappear after a crash, so segments older than a gap in
 //!    the chain are ignored. Recovery finally checks that each group's entries are complete. That
@@ -40,17 +40,17 @@
 //!
 //! - Corruption of batches that no later batch records as durable is indistinguishable from a torn
 //!   tail. This affects the last batch, and the batches that were in flight at the same time.
-//!   Corruption that also destroys the later batches looks the same: the last 4 KiB block can hold
-//!   about 30 small writes. If the only remaining opening batch is corrupted, the directory looks
-//!   empty, and only the member's peers can detect the loss.
+//!   Corruption also looks like a torn tail if it destroys all later batches too. For example, the
+//!   last 4 KiB block can hold about 30 small writes. If the only remaining opening batch is
+//!   corrupted, the directory looks empty, and only the member's peers can detect the loss.
 //! - After a failed sync the kernel may return bytes that are not on disk, and mark them clean. The
 //!   member halts. If the member is restarted without a reboot, recovery trusts the bytes that it
 //!   reads. So at startup the caller must rewrite and sync the data that no batch records as
 //!   durable ([`unsure_from`]).
 //! - A stored value could contain bytes that form a valid batch for their exact position on disk.
 //!   If that value is in a torn tail, recovery may report damage. An attacker who can predict a
-//!   member's offsets can use this to prevent that member from starting, but can do no other harm
-//!   with it.
+//!   member's offsets can use this to prevent that member from starting, but cannot cause any other
+//!   harm this way.
 
 pub mod codec;
 pub mod extent;

@@ -114,8 +114,8 @@ impl Record {
     }
 }
 
-/// A member's whole state except its entries. It supersedes all earlier WAL records except the
-/// uncompacted entries.
+/// A member's whole state except its entries. A checkpoint supersedes all earlier WAL records,
+/// except for the uncompacted entries.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Checkpoint {
     /// The data directory's random id.
@@ -161,7 +161,7 @@ pub struct GroupCheckpoint {
 
 /// WAL records that become durable together. The core assigns the position. The world (the runtime
 /// or the simulator) encodes the batch and writes it at exactly that position. See
-/// [`crate::wal::encode_batch`] for the rules that it must follow.
+/// [`crate::wal::encode_batch`] for the rules that the world must follow.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Batch {
     /// The sequence number, which increases by one per batch.

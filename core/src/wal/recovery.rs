@@ -36,9 +36,9 @@ pub trait SegmentSource {
     /// The segment could not be read. The error describes the I/O failure.
     fn read(&mut self, segment: SegmentId) -> Result<Bytes, String>;
 
-    /// Returns at least the first `len` bytes of a segment, or all of a shorter one. Overriding
-    /// this method is worthwhile, because recovery examines the start of each file before it reads
-    /// the files in full.
+    /// Returns at least the first `len` bytes of a segment, or the whole segment if it is shorter.
+    /// Overriding this method is worthwhile, because recovery examines the start of each file
+    /// before it reads the files in full.
     ///
     /// # Errors
     /// As [`Self::read`].
@@ -297,7 +297,8 @@ fn find_chain(
 }
 
 /// The offset from which the WAL's last segment may be readable without being durable. `len` is the
-/// segment's valid length. No batch from that offset on is recorded as durable by a later batch.
+/// segment's valid length. No later batch confirms that the batches from this offset on are
+/// durable.
 #[must_use]
 pub fn unsure_from(bytes: &[u8], segment: SegmentId, len: u64) -> u64 {
     let (mut offset, mut durable, mut batches) = (0, LogSeq(0), Vec::new());

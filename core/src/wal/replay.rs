@@ -33,7 +33,7 @@ impl Replay {
             }
             Record::PeerBoot { member, boot } => {
                 // The last admitted boot wins. Before the cluster exists, that boot may be lower
-                // than the previous one, if the peer restarted on an older copy of its data
+                // than the previous boot, if the peer restarted on an older copy of its data
                 // directory.
                 self.facts.peers.insert(member, boot);
             }

@@ -120,7 +120,7 @@ impl Assembler {
 }
 
 impl Partial {
-    /// Switches to a new stream, and opens it if this is its first chunk.
+    /// Switches to a new stream, and opens the stream if the received chunk is its first.
     fn begin(&mut self, chunk: &Chunk<'_>, limit: usize) -> Result<(), WireError> {
         self.stream = Some(chunk.stream);
         self.data = Vec::new();

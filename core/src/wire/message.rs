@@ -48,7 +48,7 @@ pub enum Message {
     Open {
         /// The group.
         group: GroupId,
-        /// Identifies this attempt among those of the sender.
+        /// Identifies this attempt among the sender's attempts to open a session.
         nonce: u64,
     },
     /// The response to an `Open`: the session is open.
@@ -249,7 +249,7 @@ pub struct Identity {
     pub boot: Boot,
     /// The random numbers that the node generated at its earlier starts from this data directory,
     /// oldest first. To detect a rolled-back directory, a peer checks that the list contains the
-    /// number that it last saw from this node.
+    /// last random number that the peer received from this node.
     #[serde(deserialize_with = "bounded::list::<{ Boot::EARLIER_MAX }, _, _>")]
     pub earlier: Vec<u32>,
     /// The random number generated when the node's data directory was created (its *birth number*).
@@ -336,7 +336,8 @@ pub struct Gather {
     pub told: Vec<MemberId>,
     /// Whether `told` covers all of the sender's join addresses.
     pub is_complete: bool,
-    /// Other connected members and their addresses, except those already reported.
+    /// Other connected members and their addresses, except the members that were already reported
+    /// to the receiver.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub others: Vec<(MemberId, String)>,
     /// The cluster id of the genesis (the initial cluster configuration) that the sender has
@@ -344,8 +345,8 @@ pub struct Gather {
     pub holds: Option<ClusterId>,
     /// The genesis that the sender proposes to the receiver.
     pub proposal: Option<Genesis>,
-    /// Declares that the sender will never bootstrap the cluster with this id, whose genesis the
-    /// receiver has persisted. The receiver discards that genesis if the sender was its proposer.
+    /// The id of a cluster that the sender will never bootstrap. The receiver has persisted that
+    /// cluster's genesis, and discards the genesis if the sender was its proposer.
     pub void: Option<ClusterId>,
     /// The genesis of the cluster that the sender belongs to, if any.
     pub cluster: Option<Genesis>,

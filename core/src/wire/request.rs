@@ -66,7 +66,7 @@ pub struct StreamOf {
     pub by_caller: bool,
     /// The caller's number for the request.
     pub number: u64,
-    /// The stream's index: the request's own streams from 0, then those of its response.
+    /// The stream's index: the request's own streams from 0, then the streams of its response.
     pub index: u16,
 }
 
@@ -82,8 +82,8 @@ pub struct Ask {
     pub kind: Kind,
     /// The target that should handle the request.
     pub target: Target,
-    /// The members that the caller could not reach and that precede the receiver in the order of
-    /// preference.
+    /// The members that precede the receiver in the preference order, but that the caller could not
+    /// reach.
     #[serde(deserialize_with = "bounded::list::<SKIPPED_MAX, _, _>")]
     pub skipped: Vec<MemberId>,
     /// Nanoseconds until the caller's deadline.
@@ -143,7 +143,7 @@ pub struct Response {
     pub headers: Vec<(String, Bytes)>,
     /// The body.
     pub body: Bytes,
-    /// The streams that the response opens in addition to those of the request.
+    /// The streams that the response opens in addition to the streams of the request.
     #[serde(deserialize_with = "bounded::list::<STREAMS_MAX, _, _>")]
     pub streams: Vec<(String, Way)>,
 }

@@ -203,7 +203,8 @@ impl Net {
         self.machine(id).present().map(|member| member.id.0).collect()
     }
 
-    /// Runs until exactly these members see each other, for at most `most`.
+    /// Runs until the view of each given member contains exactly the given members. `most` is the
+    /// time limit.
     pub(super) fn settle(&mut self, ids: &[u64], most: Duration) {
         let end = self.now + most;
         while !self.agree(ids) {

@@ -449,7 +449,8 @@ fn an_accused_member_refutes_with_a_greater_incarnation() {
     assert_eq!(bench.machine.incarnation(), mine.next(), "an old accusation needs no refutation");
 }
 
-/// A member whose disk was rolled back learns of an incarnation from one of its own later runs.
+/// A member whose disk was rolled back learns of an incarnation that it used in a run after the
+/// state on that disk.
 #[test]
 fn an_incarnation_above_a_later_life_is_used_only_once_durable() {
     let mut bench = Bench::among(&[2]);

@@ -35,8 +35,9 @@ fn g1_later_evidence_always_raises() {
     }
 }
 
-/// A restarted member's first incarnation overrides all updates about its earlier life, however
-/// often it refuted in that life, and even if those incarnations were never persisted.
+/// A restarted member's first incarnation overrides all updates about its earlier life, no matter
+/// how many refutations raised its incarnation in that life. This holds even if those incarnations
+/// were never persisted.
 #[test]
 fn g2_a_restart_outranks_everything_said_before() {
     let mut restored = Incarnation::default();
@@ -53,8 +54,8 @@ fn g2_a_restart_outranks_everything_said_before() {
     }
 }
 
-/// An accusation against an unknown member is gossiped on, and its sender is asked for the member's
-/// profile.
+/// An accusation against an unknown member is forwarded by gossip, and its sender is asked for the
+/// member's profile.
 #[test]
 fn g3_an_accusation_against_a_stranger_is_passed_on_and_asked_about() {
     let mut bench = Bench::among(&[2, 3]);
@@ -163,8 +164,8 @@ fn g6_a_stopped_member_gives_no_verdict_when_it_wakes() {
     assert_eq!(bench.state(5), Some(State::Alive));
 }
 
-/// A suspicion that had nearly expired when the process paused waits until the socket has been
-/// read.
+/// If a suspicion had nearly expired when the process paused, it does not expire until the socket
+/// has been read.
 #[test]
 fn g6_a_suspicion_does_not_end_right_after_a_pause() {
     let mut bench = Bench::among(&[2, 3]);

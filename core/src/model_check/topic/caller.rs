@@ -21,7 +21,7 @@ use crate::time::Instant;
 use crate::topic::consumer::{self, Consumer, Failing};
 use crate::transaction::coordinator::{self, Coordinator};
 
-/// One step of a script. Each step begins when the previous one has ended.
+/// One step of a script. Each step begins when the previous step has ended.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) enum Act {
     /// Claims one record of topic `in`, waiting at most this long. If no record arrives, the script
@@ -76,7 +76,7 @@ impl Caller {
             coordinator: Coordinator::new(Rng::new(who as u64)),
             asked: BTreeMap::new(),
         };
-        // A transaction over both groups opens the sessions.
+        // Warm up with a transaction over both groups, which opens a session with each group.
         let op = Op::Delete { partition: "other".into(), key: caller.name.into() };
         let ops = [1, 2].map(|group| (GroupId(group), op.clone()));
         let request = note_call(&mut caller.asked, Purpose::WarmUp);
@@ -226,7 +226,8 @@ impl Program for Caller {
         is_busy
     }
 
-    /// Rounds retries of transactions up to whole seconds, which limits the number of states.
+    /// Rounds the retry times of transactions up to whole seconds, which limits the number of
+    /// states.
     fn deadline(&self) -> Option<Instant> {
         let again = self.coordinator.deadline().map(|at| Instant(at.0.next_multiple_of(SECOND)));
         [again, self.consumer.deadline(), self.wakes].into_iter().flatten().min()

@@ -22,8 +22,8 @@ pub(super) struct Rules {
     is_destroyed: bool,
 }
 
-/// The state of one group's topic, proc and proc name. Each of the three has a flag that is set if
-/// a query for it would wait for a lock.
+/// The state of one group's topic, proc and proc name. Each of the three has a flag, which is set
+/// if a query for that item would wait for a lock.
 #[derive(Clone, Hash)]
 struct Shown {
     /// The hash of the group.

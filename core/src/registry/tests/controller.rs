@@ -304,8 +304,8 @@ fn an_order_is_not_waited_for_forever() {
     assert_eq!(orders, [(0, 1), (10, 2), (20, 3)]);
 }
 
-/// A briefly broken link does not cost a member its name, unless the new member listens on the same
-/// address.
+/// A member keeps its name while its link is briefly broken, unless the new member that requests
+/// the name listens on the same address.
 #[test]
 fn a_name_outlives_a_broken_link() {
     let twin = |id: u64, address: &str| {

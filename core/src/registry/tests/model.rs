@@ -299,7 +299,8 @@ impl Cluster {
             Event::Decide { group, commits } => {
                 let group = &mut self.groups[usize::try_from(group % GROUPS).unwrap()];
                 let leaves_joint = group.committed().is_joint();
-                // The next leader also leaves a committed joint membership.
+                // A committed joint membership is always left, because the next leader would also
+                // complete the change.
                 if commits || leaves_joint { group.commit() } else { group.appended = None }
             }
             Event::Settle { controller, group, back } => self.settle(controller, group, back),

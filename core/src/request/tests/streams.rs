@@ -43,7 +43,7 @@ fn a_stream_to_the_handler_begins_when_the_request_is_handled() {
     assert_eq!(one.asked().0, A);
     let early = one.machine.stream_write(caller(0), Bytes::from("x"), false);
     assert!(matches!(early, Err(Refused::Invalid { .. })));
-    // A rejected request has lost no stream data.
+    // No stream data is lost when the request is rejected, because none has been sent yet.
     one.comes(A, not_owner(Some(B))).unwrap();
     assert_eq!(one.asked().0, B);
     one.machine.on_credit(ConnId(3), of(0), STREAM_WINDOW);
@@ -183,7 +183,8 @@ fn a_cancelled_direction_breaks_at_the_other_end() {
     one.drive();
     let parts = [Part::Stop { of: of(0) }, Part::Abort { of: of(0) }];
     assert_eq!(one.sent(), parts.map(|part| (ConnId(2), part)));
-    // Data that was already in flight gets another `Stop`.
+    // Data that was already in flight arrives after the cancellation. The reader responds with
+    // another `Stop`.
     one.comes(A, data(of_caller(0), 0, "late", false)).unwrap();
     assert_eq!(one.effects(), []);
     assert_eq!(one.sent(), [(ConnId(2), Part::Stop { of: of(0) })]);

@@ -147,7 +147,7 @@ fn equal_distances_go_to_the_lower_id() {
     assert_same(&placement, &Twin::of(twins));
 }
 
-/// The placement depends only on the remaining members, even if one or none remains.
+/// The placement depends only on the remaining members, even if one member or no member remains.
 #[test]
 fn a_leave_of_the_last_but_one_is_a_new_placement() {
     let (two, one, none) = (place(&equal(2)), place(&equal(1)), place(&vec![]));

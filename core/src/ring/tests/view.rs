@@ -179,8 +179,8 @@ fn close_ends_every_track() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// The slots that one member reports as moved to another are exactly those that the other
-    /// reports as stolen from it.
+    /// The slots that one member reports as moved to another are exactly the slots that the second
+    /// member reports as stolen from the first.
     #[test]
     fn members_agree_on_what_moves(old in sets(6), new in sets(6)) {
         let everyone: BTreeSet<MemberId> = old.iter().chain(&new).map(|m| m.0).collect();

@@ -4,7 +4,7 @@
 //!    decides no transaction.
 //! 2. All snapshots of one backup are taken at the same entry, so any replica can continue a read
 //!    that another replica began.
-//! 3. A replica keeps a snapshot no longer than the shard keeps the backup's record.
+//! 3. A replica keeps a snapshot only for as long as the shard keeps the backup's record.
 //!
 //! | file | what it is |
 //! |---|---|

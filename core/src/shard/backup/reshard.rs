@@ -9,8 +9,8 @@
 //! | shard time | all shards begin at [`STAMP`]; stored times shift by the same amount |
 //! | sessions, holders, decisions, backups in progress | none: every restore drops them |
 //!
-//! The result depends on the backup and the number of shards alone, not on the order in which the
-//! pieces of different shards arrive.
+//! The result depends only on the backup and the number of shards. It does not depend on the order
+//! in which the pieces of different shards arrive.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -69,8 +69,8 @@ impl Resharder {
         Ok(Self { placer, pending: Pending::default() })
     }
 
-    /// Whether each new shard is a subset of one old shard. Only then do keys ascend across all the
-    /// pieces that [`split`](Self::split) returns for a shard.
+    /// Whether each new shard is a subset of one old shard. Keys ascend across all the pieces that
+    /// [`split`](Self::split) returns for a shard only in that case.
     #[must_use]
     pub fn keeps_order(&self) -> bool {
         self.placer.shards.is_multiple_of(self.placer.old_shards)
@@ -150,7 +150,8 @@ impl Placer {
     }
 
     /// Places a pair that is neither a partition's key nor topic metadata. Returns `None` for a
-    /// pair that no backup should contain, because dropping that pair could lose data.
+    /// pair that no backup should contain. Such a pair is not silently dropped, because that could
+    /// lose data.
     fn place_other(
         &mut self,
         stamp: u64,

@@ -90,7 +90,8 @@ impl<'a, S: Store> Shard<'a, S> {
         self.write()
     }
 
-    /// Resolves all prepared participants, and returns those that had no decision.
+    /// Resolves all prepared participants, and returns the transactions for which no decision was
+    /// found.
     fn resolve(&mut self, decided: &BTreeSet<TxnId>) -> Result<Vec<TxnId>, StoreError> {
         let mut parts: Vec<TxnId> = self.state.transactions.prepared().collect();
         let mut applier = Applier::new(&mut self.state, self.store, &mut self.pending);
@@ -146,7 +147,7 @@ fn raise(counter: &mut u64, wall_ms: u64) {
 
 /// Returns the initial value of a new counter in a shard at this revision. In a restored shard the
 /// counter starts at the revision, because the old cluster may have created the same counter after
-/// the backup and issued low values from it.
+/// the backup was taken. Callers may then have seen low values of that counter.
 pub(in crate::shard) fn first_number(revision: Revision) -> u64 {
     if revision.0 >= GAP { revision.0 } else { 0 }
 }

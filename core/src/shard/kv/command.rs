@@ -80,7 +80,7 @@ pub enum KeyCommand<B> {
         key: B,
         /// The amount to add; it may be negative.
         by: i64,
-        /// When the key expires, if it is new. An existing key keeps its expiry.
+        /// The expiry of the key if the increment creates it. An existing key keeps its expiry.
         expiry: Expiry,
     },
 }
@@ -105,8 +105,8 @@ pub enum Write<B> {
 }
 
 impl<B> KeyCommand<B> {
-    /// Iterates over the keys that the command may change, each with the value that the command
-    /// carries for it, if any, and its expiry.
+    /// Iterates over the keys that the command may change. Each item also has the key's expiry, and
+    /// the key's new value if the command carries one.
     pub fn writes(&self) -> impl Iterator<Item = (&B, Option<&B>, Expiry)> {
         let (one, many) = match self {
             Self::Put { key, value, expiry } | Self::CompareAndSet { key, value, expiry, .. } => {

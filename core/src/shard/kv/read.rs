@@ -16,8 +16,8 @@ use crate::shard::state::State;
 use crate::shard::ttl::End;
 use crate::store::{StoreError, View};
 
-/// Answers a query. A listing does not see `pending`, so the group must have no pending writes. It
-/// skips at most `tombstones_max` tombstones in one seek.
+/// Answers a query. A listing does not see `pending`, so the group must have no pending writes. A
+/// listing skips at most `tombstones_max` tombstones in one seek.
 pub(in crate::shard) fn answer(
     state: &State,
     store: &impl View,
@@ -123,7 +123,7 @@ fn keys(
     Ok(KeyAnswer::Names { names, next: next.or(paused) })
 }
 
-/// Lists the partitions whose names start with `prefix`, with one seek for each.
+/// Lists the partitions whose names start with `prefix`, with one seek per partition.
 fn partitions(
     state: &State,
     store: &impl View,

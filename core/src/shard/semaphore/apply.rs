@@ -178,8 +178,9 @@ impl<V: View> Applier<'_, V> {
             return self.gone(name, token);
         };
         row.lease = row.lease.max(lease);
-        // The renewing caller now relies on the lease, but may have no call id in the row: it could
-        // have read the token from the list of holders. So the row can no longer be withdrawn.
+        // The renewing caller now relies on the lease, so no `Withdraw` may remove the row. The row
+        // may have no call id of that caller, because the caller could have read the token from the
+        // list of holders.
         row.calls.clear();
         semaphores.touched.insert(token);
         let row = semaphores.renew(token, at).expect("just found");
@@ -223,7 +224,7 @@ impl<V: View> Applier<'_, V> {
         if later { SemaphoreOutcome::Fenced } else { SemaphoreOutcome::NotHeld }
     }
 
-    /// Whether a prepared transaction will release the holder's lease on commit. The transaction
+    /// Whether a prepared transaction releases the holder's lease if it commits. The transaction
     /// may already have committed, so the lease must not be granted or renewed.
     fn is_being_released(&self, name: &[u8], holder: &[u8]) -> bool {
         let (queues, transactions) = (&self.state.semaphores.queues, &self.state.transactions);

@@ -2,8 +2,9 @@
 //! the wire. Frozen since entry version 2, and covered by golden-byte tests.
 //!
 //! Times are nanoseconds of shard time. A grant carries two times: `at`, when the command was
-//! applied, and `ends`. The sender may rely on the lease for `ends - at`, less an allowance for
-//! clock drift, counted from when it sent the command ([`countable`]).
+//! applied, and `ends`. The sender may rely on the lease for the duration `ends - at`, minus an
+//! allowance for clock drift ([`countable`]). That duration starts when the sender sends the
+//! command.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -36,7 +37,7 @@ pub enum SemaphoreCommand<B> {
         holder: B,
         /// The token from `Held`.
         token: Token,
-        /// The new duration of the lease. The current duration is kept if it is longer.
+        /// The new duration of the lease. If the current duration is longer, it is kept.
         lease: u64,
     },
     /// Renews leases, each for its requested duration, and keeps waiters in their queues. Answered
@@ -163,8 +164,8 @@ pub enum SemaphoreOutcome {
     },
     /// The lease is held.
     Held {
-        /// The fencing token. It increases with each grant, even across destroying and recreating
-        /// the semaphore.
+        /// The fencing token. It increases with each grant, even if the semaphore is destroyed and
+        /// recreated.
         token: Token,
         /// The shard time at which the command was applied.
         at: u64,
@@ -251,7 +252,7 @@ pub enum SemaphoreAnswer {
     Info(Option<SemaphoreInfo>),
     /// The leader, if there is one.
     Leader(Option<Holder>),
-    /// The busiest names, those with the most waiters first.
+    /// The busiest names, in descending order of their number of waiters.
     Busiest(#[serde(deserialize_with = "bounded::list::<HOLDERS_MAX, _, _>")] Vec<SemaphoreInfo>),
 }
 
@@ -281,8 +282,8 @@ pub struct Holder {
     /// The fencing token.
     pub token: Token,
     /// The remaining duration of the lease in nanoseconds, as of the shard's last entry. The value
-    /// may be out of date by the age of that entry, which is at most a tenth of the lease or 1 s,
-    /// whichever is greater.
+    /// does not account for the time since that entry. That time is at most a tenth of the lease or
+    /// 1 s, whichever is greater.
     pub left: u64,
     /// The value that the holder published.
     pub value: Bytes,

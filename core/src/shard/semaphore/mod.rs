@@ -9,8 +9,8 @@
 //! 2. A row expires in the first entry whose shard time has reached the row's `ends`, and never
 //!    earlier.
 //! 3. Expiries and grants are decided while an entry is applied, so all replicas agree on them.
-//! 4. The state is in memory and is written to the store only with whole batches (see
-//!    `WriteBatch::whole`), as sessions are. The exception is a semaphore's permit count, which is
+//! 4. Like the sessions, this state is kept in memory and is written to the store only with whole
+//!    batches (see `WriteBatch::whole`). The exception is a semaphore's permit count, which is
 //!    written at once and read on demand, because there may be many unused semaphores.
 
 pub mod command;
@@ -74,8 +74,8 @@ pub(super) struct Row {
     value: Bytes,
     want: Want,
     /// How long the lease lasts after each renewal. This duration never decreases: the holder
-    /// relies on the last duration that it received, and a response with a shorter duration could
-    /// be lost.
+    /// relies on the last duration that it received, and would not learn of a shorter duration if
+    /// that response were lost.
     lease: u64,
     ends: u64,
     is_held: bool,
@@ -209,7 +209,7 @@ impl Semaphores {
     }
 
     /// Whether this token holds a lease. Ephemeral keys can be bound only to a held lease, because
-    /// a waiter may be removed without expiring any keys.
+    /// the removal of a waiter does not expire any keys.
     pub(super) fn is_held(&self, token: Token) -> bool {
         self.rows.get(&token).is_some_and(|row| row.is_held)
     }
@@ -229,9 +229,9 @@ impl Semaphores {
         mem::take(&mut self.news)
     }
 
-    /// Calls `put` with the token and the encoding of every changed row, or with `None` as the
-    /// encoding if the row was removed. If the token counter has changed, also calls `put` for the
-    /// counter, with `None` as the token.
+    /// Calls `put` with the token and the encoding of every changed row. The encoding is `None` if
+    /// the row was removed. If the token counter has changed, `put` is also called for the counter,
+    /// with `None` as the token.
     pub(super) fn write(&mut self, mut put: impl FnMut(Option<Token>, Option<Vec<u8>>)) {
         for token in mem::take(&mut self.touched) {
             put(Some(token), self.rows.get(&token).map(Row::encode));
@@ -396,8 +396,8 @@ impl Semaphores {
         calls.is_empty()
     }
 
-    /// Sets the permit count of a semaphore. 0 means that it was destroyed, and removes all
-    /// waiters.
+    /// Sets the permit count of a semaphore. A count of 0 means that the semaphore was destroyed.
+    /// All waiters are then removed.
     fn set_permits(&mut self, name: &Bytes, permits: u32, now: u64, granted: &mut Vec<Token>) {
         let Some(queue) = self.queues.get_mut(name) else { return };
         queue.permits = permits;

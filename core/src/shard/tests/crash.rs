@@ -102,9 +102,9 @@ proptest! {
         ..ProptestConfig::default()
     })]
 
-    /// After any prefix of the batches, each group is consistent at some applied index, no lower
-    /// than the last one reported as durable. Applying the remaining entries gives the same state
-    /// as on other replicas.
+    /// After any prefix of the batches, each group is consistent at some applied index. That index
+    /// is at least the last index that was reported as durable. Applying the remaining entries
+    /// gives the same state as on other replicas.
     #[test]
     fn a_power_cut_leaves_some_applied_index_and_nothing_else(
         history in any_history(60),

@@ -159,8 +159,8 @@ fn the_write_permission_covers_the_commands_but_no_unknown_one() {
         Right::of_message(&Message::Propose { group: GROUP, session, first, commands })
     };
     for variant in 0..32 {
-        // A known variant fails only if its fields are missing. An unknown variant gives a
-        // different error.
+        // A known variant either decodes or fails because its fields are missing. An unknown
+        // variant gives a different error.
         let decoded = postcard::from_bytes::<Command<Bytes>>(&[variant]);
         let is_known = matches!(decoded, Ok(_) | Err(postcard::Error::DeserializeUnexpectedEnd));
         let expected = if is_known && variant != 9 { Right::Write } else { Right::Admin };

@@ -292,8 +292,8 @@ proptest! {
         prop_assert_eq!(&contents(&mut reopened.worker), &contents(&mut other.worker));
     }
 
-    /// A replica that installed a snapshot equals one that applied every entry, and produces the
-    /// same snapshot.
+    /// A replica that installed a snapshot equals a replica that applied every entry, and produces
+    /// the same snapshot.
     #[test]
     fn a_replica_from_a_snapshot_is_like_any_other(
         history in any_history(120),

@@ -109,7 +109,7 @@ fn revisions(shard: &mut Shard, id: u64, after: Option<u64>) -> Result<Vec<u64>,
     }
 }
 
-/// An open watch receives every change of its range, although each change exceeds the history's
+/// An open watch receives every change of its range, even though each change exceeds the history's
 /// size limit and is applied between two of the watch's queries.
 #[test]
 fn an_open_watch_gets_every_large_write_and_outlasts_those_of_other_ranges() {

@@ -132,8 +132,9 @@ impl<V: View> Applier<'_, V> {
         first
     }
 
-    /// Appends records with the timestamp `ms`, or the topic's last timestamp if that is later.
-    /// `headers` is either empty or has one element per record. Returns the id of the first record.
+    /// Appends records with the timestamp `ms`. If the topic's last timestamp is later than `ms`,
+    /// that timestamp is used instead. `headers` is either empty or has one element per record.
+    /// Returns the id of the first record.
     pub(super) fn append(
         &mut self,
         topic: &[u8],
@@ -161,8 +162,9 @@ impl<V: View> Applier<'_, V> {
         id
     }
 
-    /// Applies the retention policies that are due. A topic is scheduled again only if a remaining
-    /// record will become removable by age, so an idle topic causes no further entries.
+    /// Applies the retention policies that are due. Another retention run is scheduled for a topic
+    /// only if a remaining record will become removable by age, so an idle topic causes no further
+    /// entries.
     pub(in crate::shard) fn collect_due(&mut self) -> Result<(), Stop> {
         let now = self.state.meta.stamp;
         for _ in 0..COLLECTIONS_MAX {
@@ -241,8 +243,8 @@ impl Topics {
         TopicOutcome::Done
     }
 
-    /// After the records `first..end` were appended, advances the procs whose starting offset the
-    /// topic had not reached (see `Proc::is_early`).
+    /// Advances the procs whose starting offset lay beyond the end of the topic (see
+    /// `Proc::is_early`). Call it after the records `first..end` were appended.
     fn move_early_procs(&mut self, topic: &[u8], first: LogId, end: u64) {
         let begin = Bytes::from(key::name(topic, &[]));
         let early = self.early.range(begin.clone()..).take_while(|both| both.starts_with(&begin));
@@ -254,8 +256,8 @@ impl Topics {
     }
 }
 
-/// The maximum number of retention policies that one entry applies. Each needs a search in the
-/// store.
+/// The maximum number of retention policies that one entry applies. Each policy needs a search in
+/// the store.
 const COLLECTIONS_MAX: usize = 64;
 /// An event is emitted if a topic's timestamps are at least this number of milliseconds ahead of
 /// the leader's wall clock.

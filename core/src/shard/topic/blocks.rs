@@ -3,7 +3,7 @@
 //!
 //! A block is keyed by the `seq` of its last record, so a scan from any `seq` starts at the block
 //! that holds it. `seq`, `ms`, shard time and the byte offset are all monotonic within a topic, so
-//! one binary search finds a record by any of them.
+//! one binary search finds a record by any of these four values.
 //!
 //! A record is stored as its headers followed by its body. If any record of a block has headers,
 //! the block ends with the length of each record's headers. Version 6 introduced such blocks.
@@ -194,7 +194,8 @@ impl<V: View> Blocks<'_, V> {
             found = decode(stored);
             false
         })?;
-        // Pending blocks hold later records than all blocks in the store.
+        // A block in the pending writes holds later records than any block in the store, so the
+        // pending writes are searched last.
         let found = found.or_else(|| decode(self.pending.first_written(&from, &to)?));
         found.filter(|header| header.seqs().contains(&seq)).ok_or_else(|| self.damaged(seq))
     }
@@ -255,6 +256,6 @@ pub(in crate::shard) fn moved_block(stored: &[u8], moved: impl Fn(u64) -> u64) -
     Some([&encode(&header)[..], bodies].concat())
 }
 
-/// The maximum size of a block in bytes, unless it holds a single larger record. It bounds the
-/// bytes copied to read one small record.
+/// The maximum size of a block in bytes, unless it holds a single larger record. This limit bounds
+/// the bytes copied to read one small record.
 const BLOCK_BYTES: usize = 32 << 10;

@@ -4,7 +4,7 @@
 //! A *proc* is a durable consumer of a topic. A caller *claims* the proc's next records, processes
 //! them, and *acks* the claim. The records of a failed claim are delivered again. A *subscription*
 //! is a temporary proc that expires unless it is renewed. A *serial* proc has one open claim at a
-//! time, and a *shared* proc has many.
+//! time, and a *shared* proc can have many open claims.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -16,8 +16,8 @@ use super::id::{ClaimId, LogId, Offset, ScheduleId, needs_version_6};
 use super::options::GivenOptions;
 use crate::bounded;
 
-/// A write to one topic outside a transaction. It waits while a prepared transaction holds the lock
-/// on the topic's end. Every prepared append takes that lock.
+/// A write to one topic outside a transaction. The write waits while a prepared transaction holds
+/// the lock on the topic's end. Every prepared append takes that lock.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound(deserialize = "B: Deserialize<'de>"))]
 pub enum TopicCommand<B> {
@@ -115,7 +115,7 @@ pub enum ProcStep {
     Release {
         /// The `holder` of the `Take`.
         holder: u64,
-        /// Claims with a lower number stay open.
+        /// The lowest claim number to release. Claims with a lower number stay open.
         from: u64,
     },
     /// Delays the timeout of an open claim to at least `time` from now. Answered with `Done`.
@@ -151,7 +151,7 @@ pub enum Ending {
     /// The records are delivered again at once. This does not count as a failed attempt.
     Return,
     /// The records are finished, but the claim does not count as acked. The same transaction
-    /// appends them to the dead-letter topic.
+    /// appends the records to the dead-letter topic.
     Bury,
 }
 
@@ -181,8 +181,8 @@ pub struct Retention {
 pub enum TopicOp<B> {
     /// Appends records.
     Append {
-        /// The records' timestamp; `None` uses the entry's wall clock. The coordinator sets it, so
-        /// that all shards agree.
+        /// The records' timestamp; `None` uses the entry's wall clock. The coordinator sets the
+        /// timestamp, so that all shards agree.
         ms: Option<u64>,
         /// The record bodies; at least one.
         #[serde(deserialize_with = "bounded::list::<LOGS_MAX, _, _>")]
@@ -243,8 +243,8 @@ pub enum ProcOp<B> {
         count: u32,
         /// A random id that the caller generates, for use in `Return`.
         holder: u64,
-        /// The claim's timeout. It is copied from the offer, because the caller relies on that
-        /// value even if the proc's rules have changed.
+        /// The claim's timeout. The timeout is copied from the offer, because the caller relies on
+        /// the offered value even if the proc's rules have changed since the offer.
         timeout: Option<u64>,
     },
     /// Claims the next record and acks it at once. The same transaction appends the record to the
@@ -258,8 +258,8 @@ pub enum ProcOp<B> {
     Return {
         /// The claim.
         id: ClaimId,
-        /// If set, the claim is returned only if it was made with this `holder`. A caller sets the
-        /// field when it does not know whether its own `Claim` succeeded.
+        /// If set, the claim is returned only if it was created with this `holder`. A caller sets
+        /// the field when it does not know whether its own `Claim` succeeded.
         holder: Option<u64>,
     },
     /// Sets the given options, and leaves the other options unchanged. Since version 6.
@@ -339,9 +339,8 @@ pub enum TopicError {
     Disabled,
     /// The claim has ended.
     Fenced,
-    /// The claim was already acked. The error becomes `Fenced` once a later claim has ended without
-    /// an ack and 64 further claims have been issued, because the proc then no longer records the
-    /// ack.
+    /// The claim was already acked. The proc forgets the ack once a later claim has ended without
+    /// an ack and 64 further claims have been issued. From then on, the error is `Fenced`.
     Acked,
     /// The proc never issued this claim.
     NoClaim,
@@ -483,8 +482,8 @@ impl core::error::Error for TopicError {}
 
 /// The maximum number of records in one append, claim or page.
 pub const LOGS_MAX: usize = 65_536;
-/// The maximum number of `Append`s in one transaction. The transaction's outcome carries an id for
-/// each.
+/// The maximum number of `Append`s in one transaction. The transaction's outcome carries one id per
+/// `Append`.
 pub const APPENDS_MAX: usize = 256;
 /// The minimum claim timeout and the minimum retention interval, in nanoseconds.
 pub const PERIOD_MIN: u64 = 100_000_000;

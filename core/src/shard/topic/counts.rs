@@ -76,7 +76,8 @@ impl Topics {
         {
             let (head, (mut counts, oldest)) = (self.head(topic), self.counts_of(topic));
             if head.kept().contains(&oldest) {
-                // The two common cases need no read from the store.
+                // Read the timestamp from the store only if the oldest unfinished record has
+                // changed and is not the topic's last record.
                 counts.oldest_ms = Some(match tally.topics.get(topic) {
                     Some(&(ProcCounts { oldest_ms: Some(ms), .. }, seq)) if seq == oldest => ms,
                     _ if oldest + 1 == head.next => head.ms,

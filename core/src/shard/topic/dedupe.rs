@@ -111,6 +111,7 @@ const BY_END: u8 = 1;
 const REMOVED_MAX: usize = 1000;
 /// Searching one topic counts towards `REMOVED_MAX` as at least this number of removed keys.
 const SEARCH_COST: usize = 16;
-/// The delay in nanoseconds between the earliest expiry of a topic's keys and their removal. A
-/// topic with a steady stream of keys is thus searched once per second, instead of in every entry.
+/// The delay in nanoseconds between the expiry of a topic's oldest key and the removal of the
+/// topic's expired keys. A topic with a steady stream of keys is thus searched once per second,
+/// instead of in every entry.
 pub(super) const REMOVAL_DELAY: u64 = 1_000_000_000;

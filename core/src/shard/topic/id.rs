@@ -58,7 +58,8 @@ pub enum Offset {
 /// Identifies one claim of a proc. It is unique even across later procs of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClaimId {
-    /// The proc's number among those created for the topic. The top bit is set for a shared proc.
+    /// The sequence number of the proc among all procs created for the topic. The top bit is set
+    /// for a shared proc.
     pub proc: u64,
     /// The claim's number within the proc, from 1.
     pub number: u64,

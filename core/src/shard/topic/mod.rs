@@ -3,7 +3,7 @@
 //!
 //! 1. The store has every record of a topic from `Head::first` up to, but excluding, `Head::next`.
 //!    Earlier records are garbage that awaits deletion.
-//! 2. No unfinished record of a proc is below its topic's `first`.
+//! 2. Every unfinished record of a proc has a `seq` of at least its topic's `first`.
 //! 3. A serial proc's `next` advances only on an ack, on a seek, or past records that its offset
 //!    excludes.
 //! 4. A claim does not time out while a prepared participant has it locked.
@@ -68,7 +68,7 @@ use super::key::{self, TOPIC};
 use super::records::{Records, decode};
 use super::state::COUNTER_MAX;
 
-/// All topics and procs of one group, and the proc names that hash to it.
+/// All topics and procs of one group, and the proc names that hash to the group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Topics {
     heads: Records<TOPIC, HEAD, Bytes, Head>,
@@ -89,14 +89,14 @@ pub(super) struct Topics {
     /// The procs whose starting offset is a timestamp or id that their topic has not reached.
     early: BTreeSet<Bytes>,
     /// The topics whose records or procs changed. `garbage` holds the ranges of records to delete.
-    /// The worker takes both after an apply.
+    /// The worker takes both collections after an apply.
     pub(super) changed: BTreeSet<Bytes>,
     pub(super) garbage: Vec<(Bytes, Range<u64>)>,
     /// Deleted topics, each with its current generation. The worker deletes the schedules and
     /// deduplication keys of all earlier generations.
     pub(super) deleted: Vec<(Bytes, u64)>,
     /// A topic whose `ms` is ahead of the leader's wall clock, and the difference in milliseconds.
-    /// The worker takes it after an apply.
+    /// The worker takes this value after an apply.
     pub(super) ahead: Option<(Bytes, u64)>,
     /// The shard time before which `ahead` is not reported again.
     quiet_until: u64,
@@ -104,8 +104,8 @@ pub(super) struct Topics {
     tally: Option<Tally>,
 }
 
-/// The metadata of one topic. A topic that has never had a record has a head only while it has
-/// procs or a retention policy.
+/// The metadata of one topic. If a topic has never had a record, its head is stored only while the
+/// topic has procs or a retention policy.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Head {
     /// The `seq` of the first retained record. `next` is the `seq` of the next record to be

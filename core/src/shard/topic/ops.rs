@@ -20,9 +20,9 @@ use crate::shard::ttl::LIFE_MAX;
 use crate::store::View;
 
 /// Returns the name of the lock that an operation takes. The name starts with a zero byte (an empty
-/// partition name), so it differs from the lock name of every key. The second byte is a letter, so
-/// the name also differs from the lock name of every lease, which has the top byte of a token in
-/// that position.
+/// partition name), so it differs from the lock name of every key. The second byte is a letter. The
+/// lock name of a lease has the top byte of a token in that position, so the name also differs from
+/// the lock name of every lease.
 pub(in crate::shard) fn lock_of(topic: &[u8], op: &TopicOp<&[u8]>) -> Vec<u8> {
     match op {
         TopicOp::Append { .. } | TopicOp::Publish { .. } | TopicOp::ReadEnd => end_lock(topic),
@@ -42,15 +42,15 @@ pub(super) fn proc_lock(topic: &[u8], name: &[u8]) -> Vec<u8> {
     [b"\0p", name, b"@", topic].concat()
 }
 
-/// The lock on all claims of a proc. Ending a claim of a shared proc takes it for reading. `Seek`
-/// and `Destroy` take it for writing. Other changes to the proc do not take this lock, so prepared
-/// acks never block those changes.
+/// The lock on all claims of a proc. An operation that ends a claim of a shared proc takes a read
+/// lock. `Seek` and `Destroy` take a write lock. Other changes to the proc do not take this lock,
+/// so prepared acks never block those changes.
 pub(in crate::shard) fn claims_lock(topic: &[u8], name: &[u8]) -> Vec<u8> {
     [b"\0s", name, b"@", topic].concat()
 }
 
-/// Whether this is the name of a [`claims_lock`]. Unlike with other locks, a transaction that holds
-/// it for reading also changes state: it ends a claim.
+/// Whether this is the name of a [`claims_lock`]. This lock is a special case: a transaction that
+/// holds it only for reading still changes state, because the transaction ends a claim.
 pub(in crate::shard) fn is_claims_lock(name: &[u8]) -> bool {
     name.starts_with(b"\0s")
 }
@@ -209,7 +209,8 @@ impl<V: View> Applier<'_, V> {
         for (_, both) in due.cloned().collect::<Vec<_>>() {
             let (topic, name) = key::split_name(&both).expect("the names were checked");
             let proc = self.state.topics.take_proc(&both).expect("a proc that is due exists");
-            // The transaction that acks the claim may have committed already.
+            // Postpone the timeout of a locked proc, because the transaction that acks its claim
+            // may have committed already.
             let proc = match self.state.transactions.locks.writer(&proc_lock(topic, name)) {
                 Some(_) => Some(proc.postpone(now.saturating_add(POSTPONED))),
                 None => proc.time_out(now),

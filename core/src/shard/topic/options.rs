@@ -21,19 +21,19 @@ pub struct GivenOptions {
     /// As in [`ProcRules`]. A shared proc cannot be disabled by failures, and defaults to the
     /// dead-letter topic `{topic}-dead`.
     pub on_max_reclaims: Option<OnMaxReclaims<Bytes>>,
-    /// Whether the proc delivers different records to many workers at once, in any order. It is
-    /// fixed when the proc is created. Default: false.
+    /// Whether the proc delivers different records to many workers at once, in any order. This
+    /// option is fixed when the proc is created. Default: false.
     pub shared: Option<bool>,
     /// The maximum number of records in the open claims of a shared proc: 1 to
     /// [`UNFINISHED_MAX`]. Default: 10,000.
     pub max_pending: Option<u32>,
     /// The delay before failed records are delivered again. Default: [`Backoff::SHARED`] for a
-    /// shared proc, and none for a serial one.
+    /// shared proc, and none for a serial proc.
     pub backoff: Option<Backoff>,
 }
 
-/// The delay after a failure, in nanoseconds. It doubles with each further failure, from `min` to
-/// `max`. The default value is no delay.
+/// The delay after a failure, in nanoseconds. The delay doubles with each further failure, from
+/// `min` to `max`. The default value is no delay.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Backoff {
     /// The delay after the first failure.
@@ -85,8 +85,9 @@ impl GivenOptions {
         }
     }
 
-    /// Returns these options with the default for each field of [`ProcRules`] that is not given.
-    /// Applied to an existing proc, the result resets those fields, as `create` does.
+    /// Returns these options, with the default filled in for each field of [`ProcRules`] that is
+    /// not given. Applying the result to an existing proc resets those fields to their defaults, as
+    /// `create` does.
     #[must_use]
     pub fn with_default_rules(self, topic: &[u8]) -> Self {
         let rules = self.over(&self.default_rules(topic));

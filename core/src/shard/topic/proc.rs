@@ -13,7 +13,7 @@ use crate::shard::state::COUNTER_MAX;
 /// The stored state of a proc, a named durable consumer of a topic.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::shard) struct Proc {
-    /// The proc's number among those created for the topic.
+    /// The sequence number of the proc among all procs created for the topic.
     number: u64,
     offset: Offset,
     pub(super) rules: ProcRules<Bytes>,
@@ -21,18 +21,20 @@ pub(in crate::shard) struct Proc {
     /// The `seq` of the first record that is not acked. For a shared proc, the `seq` of the first
     /// record that was never claimed.
     pub(super) next: u64,
-    /// Whether the starting offset is a timestamp or id that no record of the topic has passed yet.
+    /// Whether the starting offset is a timestamp or an id, and the topic has no record after that
+    /// position yet.
     pub(super) is_early: bool,
     /// The number of the last claim.
     claims: u64,
     /// Bit n is set if claim `claims - n` was acked.
     acked: u64,
-    /// The number of the newest unacked claim that is older than the 64 claims that `acked` covers.
-    /// For a shared proc this is the *floor*: the newest claim whose outcome may be forgotten.
+    /// The number of the newest unacked claim among the claims that are too old for the 64 bits of
+    /// `acked`. For a shared proc, this field is the *floor*: the proc may have forgotten the
+    /// outcome of any claim up to this number.
     unacked: u64,
     claim: Option<Claim>,
     pub(super) reclaims: u32,
-    /// Records before this `seq` are delivered one at a time, to identify the one that fails.
+    /// Records before this `seq` are delivered one at a time, to identify the record that fails.
     suspect_until: u64,
     /// The shard time at which a subscription expires; `None` for any other proc.
     lease: Option<u64>,
@@ -254,8 +256,8 @@ impl Proc {
         self.lease.is_none().then_some(self)
     }
 
-    /// Advances a proc with `is_early` set past the new records in `first..end` that its starting
-    /// offset excludes.
+    /// Advances the proc past those records in `first..end` that precede its starting offset. The
+    /// proc must have `is_early` set.
     pub(super) fn pass_over(&mut self, first: LogId, end: u64) {
         self.next =
             (first.seq..end).find(|&seq| self.offset.takes(LogId { seq, ..first })).unwrap_or(end);

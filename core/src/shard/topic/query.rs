@@ -16,7 +16,7 @@ use crate::bounded;
 /// A query about the topic that [`Query::Topic`](crate::shard::command::Query::Topic) names.
 ///
 /// A long poll is answered when an applied entry satisfies it, or with `Again` after a few seconds.
-/// It does not wait for prepared transactions, so it may miss a very recent commit.
+/// A long poll does not wait for prepared transactions, so it may miss a very recent commit.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TopicQuery {
     /// One page of a range. Answered with `Logs`.
@@ -46,8 +46,8 @@ pub enum TopicQuery {
         name: Bytes,
         /// The maximum number of records.
         count: u32,
-        /// If set, the query is a long poll, which waits for as long as the response would be
-        /// `Idle` with this reason.
+        /// If set, the query is a long poll. It waits for as long as the proc is idle for this
+        /// reason.
         known: Option<Idle>,
     },
     /// The state of a proc. Answered with `Proc`.
@@ -63,8 +63,8 @@ pub enum TopicQuery {
     /// Lists the shard's topics whose names sort after the topic named in the query. An empty name
     /// starts at the first topic. Answered with `Topics`.
     Topics,
-    /// Lists the shard's procs that follow the proc `after` of the named topic. Answered with
-    /// `Procs`.
+    /// Lists the shard's procs, starting after the proc `after` of the topic named in the query.
+    /// Answered with `Procs`.
     Procs {
         /// The name of the last proc received; empty to start at the topic's first proc.
         after: Bytes,
@@ -118,8 +118,8 @@ pub enum TopicQuery {
         /// The number of claims.
         claims: u32,
     },
-    /// The record of an open claim, if a failure would move it to the dead-letter topic. Answered
-    /// with `Claims`, which is empty otherwise.
+    /// Reads the record of an open claim if one more failure would move the record to the
+    /// dead-letter topic. Answered with `Claims`. In any other case the list of claims is empty.
     LastAttempt {
         /// The name of the proc.
         name: Bytes,
@@ -212,7 +212,8 @@ pub struct RecordPage {
 pub struct OpenClaim {
     /// The claim's number.
     pub number: u64,
-    /// The number of failed attempts. In the response to `LastAttempt`, it includes this claim.
+    /// The number of failed attempts. In the response to `LastAttempt`, the number also counts this
+    /// claim as failed.
     pub attempts: u32,
     /// Set if the record has no attempts left and must move to this dead-letter topic.
     pub dead_letter: Option<Bytes>,
@@ -225,7 +226,7 @@ pub struct OpenClaim {
 pub struct ScheduleInfo {
     /// The number of scheduled records.
     pub records: u64,
-    /// When the first of them is due, in milliseconds since 1970.
+    /// When the first scheduled record is due, in milliseconds since 1970.
     pub next_due_ms: Option<u64>,
 }
 
@@ -258,8 +259,8 @@ pub struct Log {
     pub body: Bytes,
 }
 
-/// The next records of a proc. If several callers receive the offer, the first to claim it gets
-/// them.
+/// The next records of a proc. If several callers receive the offer, the first caller to claim it
+/// gets the records.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Offer {
     /// The id that the claim will have.
@@ -291,7 +292,7 @@ pub struct TopicInfo {
     pub topic: Bytes,
     /// The number of retained records, which are the newest ones.
     pub length: u64,
-    /// The total size of their bodies in bytes.
+    /// The total size of the bodies of the retained records in bytes.
     pub bytes: u64,
     /// The id of the last appended record, even if it was removed.
     pub last: LogId,

@@ -3,7 +3,7 @@
 //! Invariants:
 //!
 //! 1. The `seq` ranges of a proc's claims and retries are disjoint, and all lie below the proc's
-//!    `next`. A record below `next` that is in no range is finished.
+//!    `next`. A record below `next` is finished if none of these ranges contains it.
 //! 2. A claim that ended without an ack has a row in `unacked`, or its number is at most the
 //!    proc's floor. Any other ended claim was acked.
 
@@ -49,8 +49,8 @@ pub(in crate::shard) struct Open {
     pub(super) count: u32,
     /// The number of earlier failed attempts. It is 0 if the claim has several records.
     pub(super) attempts: u32,
-    /// Whether the record has no attempts left, so that its holder must move it to the dead-letter
-    /// topic.
+    /// Whether the record has no attempts left, so that the claim's holder must move the record to
+    /// the dead-letter topic.
     pub(super) is_dead: bool,
     pub(super) holder: u64,
     /// The shard time at which the claim times out.
@@ -276,7 +276,7 @@ impl Open {
 }
 
 impl Row {
-    /// Whether the row is within the bounds that keep arithmetic on it from overflowing.
+    /// Whether the row's values are within bounds, so that arithmetic on them cannot overflow.
     pub(super) fn is_sound(self, number: u64) -> bool {
         let (counter, count) = match self {
             Self::Claim(claim) => (claim.first, claim.count),

@@ -155,7 +155,8 @@ pub(in crate::shard) fn locks_of(state: &State, topic: &[u8], query: &TopicQuery
         | TopicQuery::Info
         | TopicQuery::Schedule => Vec::from([end_lock(topic)]),
         // A poll waits for a prepared ack only if the ack would make room for further claims. It
-        // always waits for a prepared `Destroy`, which blocks the `Take` that would follow.
+        // always waits for a prepared `Destroy`, because the `Destroy` would block the `Take` that
+        // follows the poll.
         TopicQuery::Poll { name, .. } if let Some((both, proc)) = shared => {
             let claims = claims_lock(topic, name);
             match topics.shared_idle(both, proc, end, state.meta.stamp) {

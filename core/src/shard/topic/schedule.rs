@@ -62,7 +62,7 @@ impl Head {
 
 impl State {
     /// The wall-clock time at which the next scheduled record can be appended. A topic is ignored
-    /// while a transaction locks its end, because the `Resolve` that releases the lock appends the
+    /// while a transaction locks the topic's end. The `Resolve` that releases the lock appends that
     /// topic's due records.
     pub(in crate::shard) fn schedule_due(&self) -> Option<u64> {
         self.unlocked_schedules().next().map(|&(due, _)| due)
@@ -118,7 +118,8 @@ impl<V: View> Applier<'_, V> {
     }
 
     /// Appends the records that are due, within the entry's budget. The topics share the budget.
-    /// Their order rotates with each entry, because one large record may use up the whole budget.
+    /// The order of the topics rotates with each entry, because one large record may use up the
+    /// whole budget.
     pub(in crate::shard) fn append_all_due(&mut self) -> Result<(), Stop> {
         let due = self.state.unlocked_schedules().take_while(|&&(at, _)| at <= self.wall_ms);
         let mut topics: Vec<&Bytes> = due.map(|(_, topic)| topic).collect();
@@ -225,6 +226,6 @@ fn split_row(row: &[u8]) -> Option<(&[u8], &[u8])> {
 
 /// The length in bytes of a schedule id at the end of a key.
 const ID_BYTES: usize = 16;
-/// The maximum number of topics whose due records one entry appends. Each needs a search in the
-/// store.
+/// The maximum number of topics whose due records one entry appends. Each topic needs a search in
+/// the store.
 const TOPICS_MAX: usize = 64;

@@ -148,7 +148,8 @@ impl<V: View> Applier<'_, V> {
         (topic, name): (&[u8], &[u8]),
         step: ProcStep,
     ) -> Result<Outcome, Stop> {
-        // A prepared `Seek` or `Destroy` may have committed already.
+        // Refuse the step while a `Seek` or a `Destroy` is prepared, because that transaction may
+        // have committed already. A `Release` is still allowed.
         let is_release = matches!(step, ProcStep::Release { .. });
         if !is_release && self.has_writer(|| claims_lock(topic, name)) {
             return Ok(Outcome::Skipped);
@@ -183,7 +184,8 @@ impl<V: View> Applier<'_, V> {
                 self.state.topics.queues.take_claim(&key); // Only a faulty snapshot has such a row.
                 continue;
             };
-            // The transaction that acks the claim may have committed already.
+            // Postpone the timeout of a locked claim, because the transaction that acks the claim
+            // may have committed already.
             if self.is_claim_locked(&key, &proc) {
                 self.postpone(key.clone(), now.saturating_add(POSTPONED));
             } else {
@@ -260,7 +262,8 @@ impl<V: View> Applier<'_, V> {
         if after <= limit {
             return Ok(seqs);
         }
-        // The record that crosses the limit precedes the first one that begins beyond it.
+        // Find the first record that begins beyond the limit. The record before it is the record
+        // that crosses the limit.
         let beyond = blocks.search(seqs.clone(), |mark| mark.before > limit)?;
         let crossing = beyond.map_or(seqs.end, |mark| mark.id.seq) - 1;
         Ok(seqs.start..crossing.max(seqs.start + 1))
@@ -321,7 +324,8 @@ fn after_failure(claim: Open, proc: &Proc, delay: Option<u64>, now: u64) -> Retr
     let delay = match delay {
         _ if counts && is_dead(proc, attempts) => 0,
         Some(delay) => delay,
-        // Even if the proc has no backoff, a failing move must not be retried in a busy loop.
+        // Even if the proc has no backoff, a failed move to the dead-letter topic must not be
+        // retried in a busy loop.
         None if claim.is_dead => proc.backoff().delay(attempts).max(POSTPONED),
         None => proc.backoff().delay(attempts),
     };

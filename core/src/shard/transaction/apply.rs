@@ -91,8 +91,8 @@ impl<V: View> Applier<'_, V> {
         {
             ids = self.state.topics.place(ops, self.wall_ms, self.state.meta.revision);
         }
-        // Store the `Prepare` with the timestamps that `place` assigned, so that on commit its
-        // records get the ids that are returned now.
+        // Store the `Prepare` with the timestamps that `place` assigned, so that the commit gives
+        // its records the same ids that this step returns.
         let is_placed = !ids.is_empty() && matches!(command, TransactionCommand::Prepare { .. });
         let placed = is_placed.then(|| records::encode(&Command::Transaction(command.clone())));
         let outcome = self.step(command, session, placed.as_deref().unwrap_or(encoded))?;
@@ -200,7 +200,8 @@ impl<V: View> Applier<'_, V> {
         if let Some(refusal) = self.expiry_refusal(ops) {
             return Ok(refusal);
         }
-        // Remove expired keys before locking them. A lock would make such a key visible again.
+        // Remove expired keys before locking them. A locked key does not count as expired, so the
+        // lock would make the key visible again.
         for claim in &claims {
             if let Claim::Write(name) = claim {
                 self.expire_key(name);
@@ -230,7 +231,8 @@ impl<V: View> Applier<'_, V> {
         if transactions.decisions.len() >= OPEN_MAX {
             return Ok(TransactionOutcome::Locked);
         }
-        // An abort needs no record: an attempt has one `Decide`, and its session applies it once.
+        // An abort is not recorded. Each attempt has only one `Decide`, and the session applies
+        // that `Decide` only once, so an aborted attempt cannot commit later.
         let outcome = self.transact(ops)?;
         if outcome == TransactionOutcome::Committed {
             self.state.transactions.decisions.insert(txn, decision);
@@ -362,7 +364,7 @@ impl<V: View> Applier<'_, V> {
 
 impl Transactions {
     /// Checks whether a command may be applied now. A blocked write reserves the locked keys,
-    /// because each retry could otherwise meet the next transaction's lock.
+    /// because otherwise each retry could be blocked by the lock of yet another transaction.
     pub(in crate::shard) fn pass(&mut self, command: &Command<&[u8]>, now: u64) -> LockCheck {
         if self.parts.is_empty() && self.reserved_keys.is_empty() {
             return LockCheck::Free;
@@ -411,8 +413,8 @@ impl Transactions {
     }
 
     /// Whether an existing lock conflicts with any of the locks in `claims`. If only read locks
-    /// block a write, the key is added to `wanted_keys` and rejects new readers for a while.
-    /// Overlapping readers could otherwise starve the writer.
+    /// block a write, the key is added to `wanted_keys`, and new read locks on it are rejected for
+    /// a while. Overlapping readers could otherwise starve the writer.
     fn meet_locks(&mut self, claims: &[Claim], now: u64) -> bool {
         let is_locked = claims.iter().any(|claim| self.meets_lock(claim));
         if !is_locked && self.wanted_keys.is_empty() {
@@ -479,7 +481,8 @@ fn written_by(command: &Command<&[u8]>) -> Vec<Name> {
     }
 }
 
-/// Iterates over the keys that get an expiry or keep one, each with its partition.
+/// Iterates over the keys that get an expiry or keep their existing expiry, each with its
+/// partition.
 fn expiries<'a>(ops: &[Op<&'a [u8]>]) -> impl Iterator<Item = (&'a [u8], &'a [u8], Expiry)> {
     ops.iter().filter_map(|op| {
         let Op::PutWith { partition, key, expiry, .. } = *op else { return None };
@@ -492,8 +495,8 @@ fn cut(name: &[u8]) -> &[u8] {
     name.get(..RESERVED_BYTES).unwrap_or(name)
 }
 
-/// The time in nanoseconds for which a key in `wanted_keys` rejects new readers. It is longer than
-/// a caller's backoff.
+/// The time in nanoseconds for which new read locks on a key in `wanted_keys` are rejected. It is
+/// longer than a caller's backoff.
 const WANTED: u64 = 250_000_000;
 /// The maximum number of prepared participants in a group. The same limit applies to decisions.
 const OPEN_MAX: usize = 65_536;

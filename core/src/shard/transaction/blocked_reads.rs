@@ -2,12 +2,13 @@
 //! committed, so the value in the store may be stale.
 //!
 //! 1. A get waits only for the participant that first blocked it. Any later participant was
-//!    prepared after the get began, so the value under that participant's lock was current at some
-//!    point during the get.
+//!    prepared after the get began, so the stored value that the later participant has locked was
+//!    current at some point during the get.
 //! 2. A scan waits until its whole range is free of write locks. Keys read at different times could
-//!    show one transaction and miss an earlier one. A get of many keys waits in the same way.
-//! 3. A query about a topic or a proc, and a listing of partitions, waits for the participants that
-//!    were prepared before it arrived.
+//!    show the writes of one transaction and miss the writes of an earlier transaction. A get of
+//!    many keys waits in the same way.
+//! 3. Queries about topics and procs, and listings of partitions, wait for the participants that
+//!    were prepared before the query arrived.
 //!
 //! Reads also wait here if they would return expired keys that are not yet removed.
 
@@ -82,7 +83,8 @@ impl LockedReads {
                     KeyQuery::Ttl { .. } => txn != locked.txn,
                     KeyQuery::Partitions { .. } => state.transactions.since(txn) > locked.since,
                     KeyQuery::Many { .. } | KeyQuery::Keys { .. } => {
-                        // `txn` is the oldest writer, so if it is not stuck, no writer is.
+                        // `txn` is the oldest participant that blocks the read. If `txn` is not
+                        // stuck, none of the other blocking participants is stuck.
                         let waited = now.saturating_sub(locked.since);
                         if waited >= SCAN_PATIENCE && !state.transactions.is_stuck(txn, now) {
                             state.transactions.want_reserved(partition, waited);

@@ -30,8 +30,9 @@ pub enum Op<B> {
         /// The expected state of the key.
         expect: Expect<B>,
     },
-    /// A condition that a range is unchanged since a scan. A later put is detected by its greater
-    /// revision, and a later delete by the lower number of keys.
+    /// A condition that a range is unchanged since a scan. A put after the scan is detected because
+    /// the key's revision exceeds `revision`. A delete is detected because the range has fewer than
+    /// `keys` keys.
     ExpectRange {
         /// The partition.
         partition: B,
@@ -132,8 +133,10 @@ impl<B: AsRef<[u8]>> Op<B> {
         }
     }
 
-    /// Returns the operation's target: partition and key, partition and first key, or semaphore and
-    /// holder. For a topic operation, both values are the name that determines its shard.
+    /// Returns the operation's target as a pair. The pair is the partition and the key for an
+    /// operation on a key, the partition and the first key for a range, and the semaphore and the
+    /// holder for a release. For a topic operation, both values are the name that determines the
+    /// operation's shard.
     #[must_use]
     pub fn subject(&self) -> (&B, &B) {
         match self {
@@ -241,7 +244,8 @@ pub enum TransactionCommand<B> {
         /// The transaction.
         txn: TxnId,
     },
-    /// Removes decisions that all their participants have applied. Answered with `Done`.
+    /// Removes decisions that every participant of the transaction has applied. Answered with
+    /// `Done`.
     Forget {
         /// The transactions.
         #[serde(deserialize_with = "bounded::list::<OPS_MAX, _, _>")]
@@ -270,8 +274,8 @@ pub enum TransactionOutcome {
         /// hold.
         op: u32,
     },
-    /// A lock or a reservation conflicts, a backup is blocking transactions, or the shard has
-    /// reached a limit. Nothing changed.
+    /// The step conflicts with a lock or a reservation, a backup is blocking transactions, or the
+    /// shard has reached a limit. Nothing changed.
     Locked,
     /// This attempt has not committed and never will.
     Aborted,

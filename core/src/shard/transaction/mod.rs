@@ -6,8 +6,8 @@
 //!    resolved.
 //! 2. Only `Resolve` ends a participant. A timeout only makes the shard inquire about the decision.
 //! 3. A transaction has committed if and only if its decision was recorded. The record stays until
-//!    all participants are resolved, so an inquiry that finds no record proves that the transaction
-//!    has not committed.
+//!    all participants are resolved. If an inquiry finds no record, the transaction has therefore
+//!    not committed.
 //! 4. After such an inquiry the transaction can never commit. Either the inquiry records the
 //!    transaction's number as aborted, or the transaction's session has already expired.
 //! 5. Outcomes depend only on stored records. The schedule of resolver tasks (`reminders`) and the
@@ -47,12 +47,14 @@ pub(super) struct Transactions {
     /// For each session, the greatest `TxnId::number` that an inquiry has aborted. No attempt up to
     /// that number can commit.
     aborted: Records<ABORTED, SessionId, u64>,
-    /// Keys that a plain write waits for, with the time until which they reject prepares.
+    /// The keys that a plain write waits for. The value is the time until which prepares of the key
+    /// are rejected.
     reserved_keys: Records<RESERVED_KEY, Name, u64>,
-    /// Partitions that a scan waits for, with the time until which they reject prepares.
+    /// The partitions that a scan waits for. The value is the time until which prepares that write
+    /// to the partition are rejected.
     reserved_partitions: Records<RESERVED_PARTITION, Vec<u8>, u64>,
-    /// Keys whose read locks have blocked a writing transaction, with the time until which they
-    /// reject new readers.
+    /// The keys whose read locks have blocked a writing transaction. The value is the time until
+    /// which new read locks on the key are rejected.
     wanted_keys: Records<WANTED_KEY, Name, u64>,
     pub(super) locks: Locks,
     /// The total size of all prepared participants in bytes.
@@ -93,8 +95,8 @@ pub struct TransactionCounts {
     pub turned_away: u64,
 }
 
-/// A resolver task: a step that a member takes without a caller. It is reissued for as long as it
-/// is needed, so it is safe to drop.
+/// A resolver task: a step that a member takes without a caller. The shard reissues the task until
+/// the task is no longer needed, so a task may safely be dropped.
 #[doc(alias = "ResolverTask")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Chore {
@@ -199,16 +201,16 @@ impl Transactions {
         }
     }
 
-    /// Schedules all decisions for delivery. A new leader does not know which ones its predecessor
-    /// delivered.
+    /// Schedules all decisions for delivery. A new leader does not know which decisions its
+    /// predecessor delivered.
     pub(super) fn on_new_leader(&mut self) {
         for txn in self.decisions.keys().copied().collect::<Vec<_>>() {
             self.remind(txn, Some(0));
         }
     }
 
-    /// Requests a reservation for a scan that has waited `waited` nanoseconds. The reservation
-    /// grows with the wait, to suit slow clusters.
+    /// Requests a reservation for a scan that has waited `waited` nanoseconds. A longer wait gives
+    /// a longer reservation, so that the reservation is long enough in a slow cluster.
     pub(super) fn want_reserved(&mut self, partition: &Bytes, waited: u64) {
         if !self.reserved_partitions.contains_key(&partition[..]) {
             let time = waited.saturating_mul(2).min(command::RESERVED_MAX);

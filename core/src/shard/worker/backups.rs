@@ -11,7 +11,7 @@ use crate::shard::task::StoreDone;
 use crate::store::Store;
 
 impl<S: Store> Worker<S> {
-    /// Applies entries, and takes a snapshot after each one that pins a backup.
+    /// Applies entries, and takes a snapshot after each entry that pins a backup.
     pub(super) fn apply_and_pin(
         &mut self,
         group: GroupId,

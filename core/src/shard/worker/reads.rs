@@ -107,8 +107,8 @@ impl<S: Store> Worker<S> {
     }
 
     fn answer(&mut self, read: Read, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
-        // Gets and watches see pending writes, so a read between two puts need not split their
-        // batch.
+        // Gets and watches see pending writes, so they need no flush, and the puts before and after
+        // such a read can share a batch.
         let is_get = matches!(&read.query, Query::Key { query, .. } if !query.keys().is_empty());
         if !is_get && !matches!(read.query, Query::Get { .. } | Query::Watch(_)) {
             self.flush(done)?;
@@ -240,7 +240,7 @@ impl<S: Store> Worker<S> {
 
     /// Trims a group's history. The newest revision is kept even if it exceeds the size limit, so
     /// that a watch can start just before it. This exception applies to at most `OVERSIZED_MAX`
-    /// groups: those with the most recent oversized revisions.
+    /// groups, namely the groups that most recently applied an oversized revision.
     fn bound_history(&mut self, group: GroupId) {
         let state = state_of(&mut self.groups, group);
         state.history.forget(&self.memory, state.meta.stamp, Some(state.meta.revision));

@@ -31,8 +31,8 @@ impl<S: Store> Worker<S> {
     }
 
     /// Marks a block of records as garbage once its last record has been removed. The block is
-    /// deleted in a later batch than the one that applies the removal, and a crash rolls back to a
-    /// whole batch. A topic's metadata therefore never refers to a deleted block.
+    /// deleted in a later batch than the batch that applies the removal, and a crash rolls back to
+    /// a whole batch. A topic's metadata therefore never refers to a deleted block.
     pub(super) fn take_removed_logs(&mut self, group: GroupId) {
         let state = state_of(&mut self.groups, group);
         for (topic, seqs) in state.topics.garbage.drain(..) {

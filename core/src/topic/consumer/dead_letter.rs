@@ -2,8 +2,8 @@
 //! topic.
 //!
 //! One transaction ends the claim and appends the dead letter. If that transaction does not commit,
-//! the claim is reported as an ordinary failure. The proc then redelivers the record, marked as
-//! dead, and the receiving node retries the move.
+//! the claim is reported as an ordinary failure. The proc then redelivers the record with a flag
+//! that marks it as a dead letter, and the node that receives the record retries the move.
 
 use alloc::string::String;
 use alloc::vec::Vec;

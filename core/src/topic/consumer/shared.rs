@@ -8,7 +8,7 @@
 //! 1. At most one `Take`, one poll and one waiting query are in flight.
 //! 2. A granted claim reaches a call, is moved to the dead-letter topic, or is released without
 //!    counting an attempt. If this node dies first, the claim times out.
-//! 3. A call counts the proc as empty only after a poll that began during the call.
+//! 3. A call treats the proc as empty only after a poll that began during the call.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -215,7 +215,8 @@ impl Consumer {
             }
             return;
         };
-        // Claims that are being read may serve the waiting calls, which then need no poll.
+        // The claims whose records are being read may be enough for the waiting calls. Those calls
+        // then need no poll.
         let polls = !demand.is_polling
             && demand.reading == 0
             && !demand.change(Waiter::New, Waiter::Polled).is_empty();

@@ -502,8 +502,8 @@ fn another_replica_begins_anew() {
     assert_eq!(recovered.groups, [(G, group)].into());
 }
 
-/// Recovery reports intact batches that contradict earlier ones. The WAL itself never writes such
-/// batches.
+/// Recovery reports intact batches that contradict earlier batches. The WAL itself never writes
+/// such batches.
 #[test]
 fn intact_batches_that_contradict_one_another_are_reported() {
     let mut writer = Writer::new(&Tail::default());

@@ -177,7 +177,7 @@ fn handshakes() -> Vec<Golden> {
             "0001020472696e6701ac02020374776f0702ac0201e807ffffffffffffffffff01ac02",
         ),
         (
-            "welcome of a founded cluster",
+            "welcome after bootstrap",
             Message::Welcome(Box::new(Welcome {
                 version: 1,
                 who: identity(),
@@ -187,7 +187,7 @@ fn handshakes() -> Vec<Golden> {
              01036f6e6503683a31054003",
         ),
         (
-            "welcome of an unfounded cluster",
+            "welcome before bootstrap",
             Message::Welcome(Box::new(Welcome { version: 1, who: identity(), genesis: None })),
             "01010472696e6701ac02020374776f0702ac0201e807ffffffffffffffffff01ac0200",
         ),
@@ -257,9 +257,9 @@ fn raft_logs() -> Vec<Golden> {
 
 fn raft_rest() -> Vec<Golden> {
     vec![
-        ("beat", raft(Body::Beat(Beat { commit: LogIndex(8), round: 4 })), "04030a0bc801070804"),
+        ("Beat", raft(Body::Beat(Beat { commit: LogIndex(8), round: 4 })), "04030a0bc801070804"),
         (
-            "beat answer",
+            "heartbeat response",
             raft(Body::BeatAnswer(BeatAnswer { round: 4, last_index: LogIndex(8) })),
             "04030a0bc801080408",
         ),
@@ -280,7 +280,7 @@ fn raft_rest() -> Vec<Golden> {
             raft(Body::SnapshotNext { id: SnapshotId(6), chunk: 2 }),
             "04030a0bc8010a0602",
         ),
-        ("time-out now", raft(Body::TimeoutNow), "04030a0bc8010b"),
+        ("timeout now", raft(Body::TimeoutNow), "04030a0bc8010b"),
         ("read index", raft(Body::ReadIndex { read: 77 }), "04030a0bc8010c4d"),
         (
             "read index answer",
@@ -288,12 +288,12 @@ fn raft_rest() -> Vec<Golden> {
             "04030a0bc8010d4d0108",
         ),
         (
-            "beats",
+            "heartbeats",
             Message::Beats(vec![beat_of(Beat { commit: LogIndex(8), round: 4 })]),
             "0501030a0bc8010804",
         ),
         (
-            "beat answers",
+            "heartbeat responses",
             Message::BeatAnswers(vec![beat_of(BeatAnswer { round: 4, last_index: LogIndex(8) })]),
             "0601030a0bc8010408",
         ),
@@ -423,7 +423,7 @@ fn answers() -> Vec<Golden> {
         ),
         ("answer busy", Message::Answer { call: 200, result: Err(AskError::Busy) }, "0ec8010102"),
         ("ask status", Message::AskStatus { call: 200, leave: Leave::Drained }, "0fc80101"),
-        ("tell to leave", Message::AskStatus { call: 200, leave: Leave::Forced }, "0fc80102"),
+        ("ask to leave", Message::AskStatus { call: 200, leave: Leave::Forced }, "0fc80102"),
         (
             "status",
             Message::Status { call: 200, status: Box::new(status()) },
@@ -464,7 +464,7 @@ fn directory() -> Vec<Golden> {
             "13ac020d01020374776f03683a32e80701010103c801010a01010b02010c0300",
         ),
         ("table version", Message::TableVersion(300), "14ac02"),
-        ("wish", Message::SetReplication(Replication { serial: 300, replicas: 5 }), "21ac0205"),
+        ("factor", Message::SetReplication(Replication { serial: 300, replicas: 5 }), "21ac0205"),
         ("replicas", Message::Replication(Replication { serial: 300, replicas: 5 }), "22ac0205"),
         ("register", Message::Register { address: text("h:2"), weight: 1 }, "1503683a3201"),
         ("leave", Message::Leave { force: true }, "1601"),

@@ -119,7 +119,8 @@ proptest! {
                 let crc = crc32fast::hash(&changed[8..]);
                 changed[4..8].copy_from_slice(&crc.to_le_bytes());
             } else if changed[4..] != at.get(&good)[4..] {
-                // The comparison above is needed because a second change may undo the first.
+                // The condition above checks that the frame really differs, because a second change
+                // may undo the first change.
                 let mut out = Vec::new();
                 prop_assert!(decode_frame(&changed, &mut Assembler::new(), &mut out).is_err());
                 prop_assert!(out.is_empty());
@@ -205,9 +206,9 @@ fn a_chunk_is_held_at_its_own_size() {
 #[test]
 fn lists_over_their_bound_are_refused() {
     let append = |count: usize| {
-        // The bytes are the tag `Raft`, group, from and to, term, the tag `Append`, `prev_index`,
-        // `prev_term` and commit. The count follows, and then each entry as index, term and the tag
-        // `Noop`.
+        // The bytes are, in order: the tag `Raft`, the group, `from`, `to`, the term, the tag
+        // `Append`, `prev_index`, `prev_term` and the commit index. The number of entries follows.
+        // Each entry consists of an index, a term and the tag `Noop`.
         let mut body = vec![4, 1, 1, 1, 1, 4, 0, 0, 0];
         body.extend(postcard::to_allocvec(&count).unwrap());
         body.resize(body.len() + 3 * count, 0);
@@ -345,7 +346,7 @@ fn a_standalone_frame_must_have_its_declared_length() {
     }
 }
 
-/// On a stream every chunk must follow the one before it, and messages of one lane must not mix.
+/// On a stream every chunk must follow the previous chunk, and messages of one lane must not mix.
 #[test]
 fn chunks_out_of_order_end_a_stream() {
     let frames = frames_of(&[bulk(1, 200_000), bulk(2, 200_000)]);
@@ -375,8 +376,8 @@ fn a_stranger_may_send_small_whole_messages_only() {
     let chunk = forge(VERSION, CHUNK, LAST, &[0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 17]);
     assert_eq!(decode(Decoder::accepted(), &chunk), Err(WireError::ChunkTooEarly));
 
-    // A call of `authenticated` between two messages lifts the limits for the second, even if both
-    // arrived together.
+    // A call of `authenticated` between two messages lifts the limits for the second message, even
+    // if both messages arrived together.
     let mut decoder = Decoder::accepted();
     decoder.feed(&[small, larger].concat());
     assert!(decoder.next().unwrap().is_some());

@@ -46,7 +46,8 @@ fn backup() -> Vec<Piece> {
         }
         piece(shard, stamp, pairs)
     };
-    // The last shard's time is as large as that of a shard that was resharded before.
+    // The last shard has a very large shard time, like a shard that resulted from an earlier
+    // resharding.
     [(1, 0, 5, 2), (2, 9_000, 90, 1), (3, 50, 3, 40), (4, 2_000_000_000, 1, 0)].map(shard).into()
 }
 

@@ -68,8 +68,8 @@ impl Bench {
         let twin = (self.has_twin && index > 1).then(|| copy_of(&mut self.worker));
         let mut done = run(&mut self.worker, [task.clone()]);
         if let Some(mut twin) = twin {
-            // The copy counts all procs afresh, while the original worker recounts only the procs
-            // of changed topics. The results must agree.
+            // The copy counts all procs from scratch, while the original worker recounts only the
+            // procs of changed topics. The results must agree.
             assert_eq!(counts_in(&run(&mut twin, [task])), counts_in(&done));
             assert_eq!(standing(&twin), standing(&self.worker));
         }

@@ -43,8 +43,8 @@ fn any_command() -> impl Strategy<Value = Command<Bytes>> {
         1 => id().prop_map(|id| step("p", ProcStep::Extend { id, time: 2 * SECOND })),
         1 => Just(step("p", ProcStep::Release { holder: HOLDER, from: 0 })),
         3 => ops.clone().prop_map(transact),
-        // The test ends before `patience` elapses, because the time of the next inquiry is local to
-        // each replica.
+        // `patience` is so long that the test ends before it elapses. The time of the next inquiry
+        // is local to each replica, so the replicas could otherwise differ.
         1 => ops.prop_map(|ops| {
             let patience = PATIENCE_MAX;
             Command::Transaction(TransactionCommand::Prepare { txn: FOREIGN, patience, ops })

@@ -399,8 +399,8 @@ impl Run {
         self.durable = self.written;
     }
 
-    /// Discards segments, and checks that no needed one is discarded and, once everything is
-    /// durable, that no obsolete one is kept.
+    /// Discards segments, and checks that no needed segment is discarded. Once everything is
+    /// durable, also checks that no obsolete segment is kept.
     fn discard(&mut self) {
         let below = self.log.discardable();
         assert_eq!(self.log.discardable(), None);

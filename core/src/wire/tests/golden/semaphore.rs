@@ -34,11 +34,11 @@ pub(super) fn semaphores() -> Vec<Golden> {
     let leader = |known| SemaphoreQuery::Leader { name: b(b"e"), known };
     vec![
         ("version", Message::Version(2), "2002"),
-        ("await a turn", asked(SemaphoreQuery::Await { token }), "0dc801030600ac0201"),
+        ("await a grant", asked(SemaphoreQuery::Await { token }), "0dc801030600ac0201"),
         ("read a semaphore", asked(SemaphoreQuery::Read { name: b(b"s") }), "0dc801030601017301"),
-        ("who leads", asked(leader(None)), "0dc80103060201650001"),
-        ("who else leads", asked(leader(Some(Some(token)))), "0dc80103060201650101ac0201"),
-        ("what is busy", asked(SemaphoreQuery::Busiest), "0dc80103060301"),
+        ("leader", asked(leader(None)), "0dc80103060201650001"),
+        ("leader change", asked(leader(Some(Some(token)))), "0dc80103060201650101ac0201"),
+        ("busiest names", asked(SemaphoreQuery::Busiest), "0dc80103060301"),
         ("held", answered(SemaphoreAnswer::Held { ends: 300 }), "0ec801000600ac02"),
         ("waiting", answered(SemaphoreAnswer::Waiting), "0ec801000601"),
         ("over", answered(SemaphoreAnswer::Over), "0ec801000602"),

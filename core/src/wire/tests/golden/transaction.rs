@@ -20,7 +20,7 @@ pub(super) fn transactions() -> Vec<Golden> {
     };
     let result = Err(AskError::Locked { leader: MemberId(2) });
     vec![
-        ("what is open", ask(Query::Transactions), "0dc801030701"),
+        ("open transactions", ask(Query::Transactions), "0dc801030701"),
         (
             "open transactions",
             answer(Answer::Transactions(open.into())),
