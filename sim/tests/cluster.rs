@@ -20,8 +20,8 @@ async fn a_write_is_seen_everywhere() {
     assert!(Linearizable::default().check(&cluster.history()).is_ok());
 }
 
-/// The majority continues without the minority, which returns no wrong result and catches up
-/// afterwards.
+/// The majority continues without the minority. The minority returns no wrong result, and catches
+/// up after the split.
 #[madsim::test]
 async fn a_majority_goes_on_across_a_split() {
     let mut cluster = Cluster::start(5).await;

@@ -70,7 +70,7 @@ fn a_long_stop_is_a_death_and_the_process_comes_back() {
 }
 
 /// 25 of 30 members restart at once, repeatedly and with loss. Each new incarnation overrides the
-/// gossip about the previous one.
+/// gossip about the previous incarnation.
 #[test]
 fn mass_restarts_settle() {
     let mut world = World::new(config(), 5);

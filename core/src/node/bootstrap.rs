@@ -24,7 +24,7 @@ const DISCOVERY_RNG: u64 = 4;
 /// The node's bookkeeping for peer discovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct DiscoveryState {
-    /// The WAL batch that persists the last step of the discovery protocol.
+    /// The WAL batch that persists the most recent step of the discovery protocol.
     asked_at: Option<LogSeq>,
     /// The WAL batch that persists this member's membership in a cluster. Until the batch is
     /// durable, no peer is notified, and an initial member does not emit `Event::Up`.
@@ -106,8 +106,8 @@ impl Node {
         if let Some(discovery) = &mut self.discovery {
             discovery.on_found_at(&address, peer);
         }
-        // If the address is a host name that has been resolved, the seeds become all members behind
-        // the name, not only the one that answered.
+        // If the address is a host name that has been resolved, every member behind the name
+        // becomes a seed, not only the member that answered.
         self.note_member_at(&address, peer);
     }
 
@@ -156,9 +156,9 @@ impl Node {
             Step::Wait => return,
             Step::Hold(genesis) => {
                 // From now on this member relies on the durable state of the listed members,
-                // especially that of the proposer. It therefore records their start counters to
-                // detect a rollback. For a disconnected member, forget any earlier start, and
-                // record the start from its next handshake.
+                // especially the proposer's state. This member therefore records their start
+                // counters, so that it can detect a rollback. For a disconnected member, forget any
+                // earlier start counter, and record the counter from that member's next handshake.
                 for founder in &genesis.members {
                     if let Some(conn) = self.links.conn_of(founder.id) {
                         self.boots.insert(founder.id, self.links.boot_of(conn));

@@ -53,8 +53,8 @@ impl Cause {
 /// A member halts after peers have rejected it as a duplicate for this number of election timeouts.
 const REJECTED_TIMEOUTS_MAX: u32 = 10;
 
-/// A shard is reported after it has had no leader for this number of election timeouts. Before
-/// that, an election may still be in progress.
+/// A shard is reported after it has had no leader for this number of election timeouts. During that
+/// time an election may still be in progress.
 const LEADERLESS: u32 = 10;
 
 impl Node {
@@ -123,7 +123,7 @@ impl Node {
 
     /// Handles a peer's report that the peer is connected to another start (run) of this member.
     /// Returns true once these reports have continued for `REJECTED_TIMEOUTS_MAX` election
-    /// timeouts. Until then the other start may be about to exit.
+    /// timeouts. The delay allows for another start that is about to exit.
     ///
     /// `by` is only the member expected at the dialled address; the responder is not identified. A
     /// copy of this member that runs at a dead member's address would send the same report. A

@@ -16,8 +16,8 @@ impl Node {
         self.links.on_heard(now, conn, &message);
         match self.links.member_of(conn) {
             // The accepting side considers the handshake complete when it sends `Welcome`. The
-            // dialler validates the peer only when it receives the `Welcome`, so a `Refuse` can
-            // still follow.
+            // dialling side validates its peer only on receiving that `Welcome`, and may then still
+            // send a `Refuse`.
             Some(from) if let Message::Refuse(reason) = message => {
                 if from.is_client() {
                     self.peer_fault(Some(from), "a client refused its member");
@@ -144,7 +144,8 @@ impl Node {
                 self.router.on_proposed(now, group, session, outcomes, &mut self.outputs.0);
             }
             Message::NotLeader { group, hint } => {
-                // Without a link to the leader, following the hint would loop.
+                // Ignore the hint if this node has no link to the leader that the hint names.
+                // Following such a hint would cause a retry loop.
                 let hint = hint.filter(|&hint| self.links.conn_of(hint).is_some());
                 self.router.on_not_leader(now, from, group, hint);
             }

@@ -27,7 +27,8 @@ use crate::wire::message::{BeatOf, Message};
 const APPLYING_MAX: usize = 8;
 /// Approximate bytes of entries in one apply task.
 const APPLY_BYTES: usize = 1 << 20;
-/// Once this many acknowledgements wait for one WAL batch, further duplicates are dropped.
+/// Once this many acknowledgements wait for one WAL batch, further duplicate acknowledgements are
+/// dropped.
 const HELD_MAX: usize = 256;
 /// Maximum number of leadership transfers to preferred members that start together.
 const HAND_OVERS: usize = 4;
@@ -74,7 +75,7 @@ impl Node {
         let genesis = self.genesis.clone().expect("a bootstrapped node has a genesis");
         let layout = genesis.layout();
         for (id, log) in mem::take(&mut recovered.groups) {
-            // Until its first compaction, a group's base membership is the initial membership from
+            // Until its first compaction, a group's base membership is the initial membership in
             // the genesis.
             let membership = match log.cut_index {
                 LogIndex(0) => layout.membership(id),
@@ -381,8 +382,8 @@ impl Node {
         }
     }
 
-    /// Runs `step` on the group that is sending a snapshot, or closes the snapshot if no group is
-    /// sending it.
+    /// Runs `step` on the group that is sending the given snapshot. If no group is sending that
+    /// snapshot, closes the snapshot instead.
     pub(super) fn on_group_of_snapshot(
         &mut self,
         now: Instant,

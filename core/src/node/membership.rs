@@ -17,12 +17,13 @@
 //! datagram address, use links alone.
 //!
 //! If a gossiping node loses the link to a member that is known only by its link, the member stays
-//! alive for a grace period of the minimum suspicion timeout. The reason is that two members that
-//! dial each other close one connection once the other is up, and one side may see the close first.
+//! alive for a grace period of the minimum suspicion timeout. The grace period is needed when two
+//! members dial each other. They close one connection once the second connection is up, and one
+//! member may see the first connection close before it sees the second come up.
 //!
-//! Members with equal tables and views agree on the set of live members. No guarantee that needs a
-//! majority depends on this set. The set determines only where requests go and which events the
-//! application receives.
+//! Members with equal registry tables and equal failure detector views agree on the set of live
+//! members. No guarantee that needs a majority depends on this set. The set determines only where
+//! requests go and which events the application receives.
 //!
 //! # Incarnations
 //!
@@ -72,7 +73,7 @@ use crate::wire::message::Message;
 pub(super) struct Alive {
     /// `None` if this node does not gossip, or has not started yet.
     gossip: Option<Membership>,
-    /// The registered members that are alive, sorted, this one included, as of the last turn.
+    /// The registered members that are alive, sorted, including this member, as of the last turn.
     members: Vec<MemberId>,
     /// Incremented when `members` changes.
     version: u64,
@@ -90,7 +91,8 @@ pub(super) struct Alive {
     is_touched: bool,
     /// The value of `is_touched` in the previous turn.
     was_touched: bool,
-    /// The member that was pinged over its link after it missed a datagram probe, and when.
+    /// The member that was pinged over its link after it missed a datagram probe, and the time of
+    /// that ping.
     asked: Option<(MemberId, Instant)>,
     /// Disconnected members that were known only by their link, each with the end of its grace
     /// period.
@@ -237,8 +239,9 @@ impl Node {
             }
             let mut effects = Effects::default();
             gossip.flush(&mut effects);
-            // The detector asks to persist an incarnation only to refute an accusation against a
-            // later start, which the node must not do. See "Incarnations" above.
+            // The detector asks to persist an incarnation only in order to refute a report about a
+            // later start of this member. The node must not refute such a report; see
+            // "Incarnations" above.
             effects.persist.clear();
             self.carry_out_gossip(now, effects);
         }
@@ -392,8 +395,8 @@ impl Node {
         }
     }
 
-    /// The current state of a member, or `None` if it has no gossip state or link and was not last
-    /// reported as present.
+    /// The current state of a member. Returns `None` if the member has neither gossip state nor a
+    /// link, and was not last reported as present.
     fn known(&self, id: MemberId, name: String, before: Option<&Known>) -> Option<Known> {
         let (state, life) = match self.alive.opinion(id) {
             Some((state, life)) => (state, Some(life)),

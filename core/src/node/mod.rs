@@ -154,7 +154,7 @@ pub struct Node {
     rng: Rng,
     /// Members by id: name and address.
     members: BTreeMap<MemberId, (String, String)>,
-    /// The start in which each peer was last admitted.
+    /// For each peer, the start (run) in which that peer was last admitted.
     boots: BTreeMap<MemberId, Boot>,
     /// The WAL batch that persists the latest change to `boots`.
     boots_at: LogSeq,
@@ -167,7 +167,7 @@ pub struct Node {
     /// Set during peer discovery for bootstrap.
     discovery: Option<Discovery>,
     discovery_state: DiscoveryState,
-    /// The number of shards until there is a genesis. Never 0.
+    /// The number of shards that this node assumes until there is a genesis. Never 0.
     bootstrap_shards: u32,
     genesis: Option<Genesis>,
     log: Log,
@@ -189,7 +189,7 @@ pub struct Node {
     held: BTreeMap<LogSeq, Vec<(MemberId, Message)>>,
     /// Groups that wait for a WAL batch to become durable.
     unstored: BTreeMap<LogSeq, GroupSet>,
-    /// Messages of this node to itself.
+    /// Messages that this node has sent to itself.
     local: VecDeque<Message>,
     heartbeats: BTreeMap<MemberId, Vec<BeatOf<Beat>>>,
     heartbeat_responses: BTreeMap<MemberId, Vec<BeatOf<BeatAnswer>>>,
@@ -202,7 +202,7 @@ pub struct Node {
     /// When the replicas next request a read index, to bound their staleness.
     next_confirm: Instant,
     transfers: Transfers,
-    /// Scans that the store may keep a snapshot for.
+    /// Scans for which the store may be keeping a snapshot.
     cursors: BTreeMap<CursorId, OpenScan>,
     /// WAL batches that are not yet durable, with their sizes in bytes.
     unstored_batches: VecDeque<(LogSeq, u64)>,
@@ -311,7 +311,7 @@ enum Departure {
     Leaves {
         /// Leave even if that requires declaring unreachable members dead.
         force: bool,
-        /// The time since which this member has lacked connections to a majority of the registry's
+        /// The time at which this member stopped being connected to a majority of the registry's
         /// voters.
         unheard: Option<Instant>,
     },

@@ -177,20 +177,20 @@ impl Node {
                 let is_listed =
                     self.table.as_ref().is_some_and(|table| table.member(peer.member).is_some());
                 if !peer.member.is_client() {
-                    // Record the identity even of a registered member, because the member may be
-                    // removed while the link is up and then register again.
+                    // Record the identity even if the member is registered, because the member may
+                    // be removed while the link is up and then register again.
                     let (name, birth, boot) = (peer.name.clone(), peer.birth, peer.boot);
                     let connected_peer = ConnectedPeer { name, birth, boot, version };
                     self.connected_peers.insert(peer.member, connected_peer);
                 }
                 if peer.member.is_joiner() && !is_listed {
                     // An unregistered member has acknowledged nothing, so its start is not
-                    // persisted yet. Keep its latest start in memory, because that start may be
-                    // assigned replicas.
+                    // persisted yet. Keep its latest start in memory, because the member may be
+                    // assigned replicas during that start.
                     self.boots.insert(peer.member, peer.boot);
                 }
-                // A client persists nothing, and gives no guarantee that a peer's rollback could
-                // break.
+                // A client persists nothing. It gives no guarantee that a rollback of a peer's disk
+                // could break.
                 if let Some(boot) = new_boot.filter(|_| !self.config.client) {
                     self.boots.insert(peer.member, boot);
                     self.note_boot(peer.member);
@@ -218,7 +218,7 @@ impl Node {
                     None
                 };
                 // Wait until all recorded starts are durable, because an earlier connection may
-                // have recorded this peer's start. A client has no start to persist.
+                // have recorded this peer's start. A client has no start counter to persist.
                 let is_client = peer.member.is_client();
                 let seq = if is_client { self.log.stored() } else { self.boots_at };
                 self.links.hold(conn, (peer.member, peer.boot, version), seq, answer);
@@ -227,8 +227,8 @@ impl Node {
         }
     }
 
-    /// Whether this start may connect, because no other start of the member is connected and
-    /// responsive. See [`DuplicateCheck`].
+    /// Whether this start of a member may connect. It may if no other start of that member is
+    /// connected and responsive. See [`DuplicateCheck`].
     fn passes_duplicate_check(
         &mut self,
         now: Instant,
@@ -326,7 +326,8 @@ impl Node {
         if met_itself && !by_us {
             self.note_found_at(conn, self.me);
             // This node has dialled itself. The address may be a host name that later resolves to
-            // another member, so keep dialling it until a registry table supplies other addresses.
+            // another member, so keep dialling the address until a registry table supplies other
+            // addresses.
             if self.table.is_some() {
                 self.links.on_dialled_itself(conn);
             }
@@ -362,7 +363,7 @@ impl Node {
         }
         // All members may share one address list, so a node that dials itself normally reports
         // nothing. The node does report the refusal if another member is expected at that address,
-        // unless this node is that member's replacement.
+        // except when this node has replaced the expected member.
         let is_other = |name: &String| !is_called(name, &self.config.name);
         let is_anothers =
             peer.filter(|peer| *peer != self.me).is_some_and(|peer| match &self.table {
@@ -482,8 +483,8 @@ impl Node {
             let founder = births.and_then(|founders| founders.iter().find(|f| f.id == *id));
             listed.map(|listed| listed.birth).or_else(|| founder.map(|founder| founder.birth))
         };
-        // An initial member that was removed while it was down is still known, and may register
-        // again.
+        // Include the initial members, because an initial member that was removed while it was down
+        // may register again.
         let founders =
             births.into_iter().flatten().map(|f| (f.id, (f.name.clone(), Some(f.birth))));
         let known = self.members.iter().map(|(&id, (name, _))| (id, (name.clone(), birth(&id))));

@@ -184,7 +184,7 @@ impl Node {
             self.send(read.asker, Message::Answer { call: read.call, result });
         }
         // End the queries that have waited `WATCH_WAIT` for a change. The caller repeats its query,
-        // which makes a replica confirm again that it is up to date.
+        // and the repeated query makes the replica confirm again that the replica is up to date.
         self.close_waits(|read| now.since(read.since) >= WATCH_WAIT);
     }
 
@@ -226,8 +226,9 @@ impl Node {
         }
     }
 
-    /// Redirects a caller to the leader, because its query waits for a future entry. A follower may
-    /// learn that the entry has committed a full heartbeat interval later than the leader.
+    /// Redirects a caller to the leader, because the caller's query waits for a future entry. A
+    /// follower may learn that the entry has committed a full heartbeat interval later than the
+    /// leader.
     fn name_leader(&mut self, asker: MemberId, call: u64, group: GroupId) {
         let leader = self.groups.get(&group).and_then(|group| group.raft.leader());
         if let Some(leader) = leader.map(|leader| leader.member).filter(|&at| at != self.me)
@@ -239,8 +240,8 @@ impl Node {
 
     /// Times out the reads that wait for a lock. After two heartbeat intervals, a local read
     /// returns the value from before the lock. After a further `retry` interval, any other read
-    /// fails with `Busy` and its router retries it, so that a stuck transaction does not use up the
-    /// limit on reads.
+    /// fails with `Busy` and the caller's router retries the read. Reads that wait for a stuck
+    /// transaction therefore cannot use up the limit on reads.
     pub(super) fn time_out_locked_reads(&mut self, now: Instant) {
         let short = self.config.timers.heartbeat * 2;
         let long = short + self.config.timers.retry;
@@ -327,7 +328,7 @@ pub(super) struct PendingRead {
     /// Whether the store has deferred the read, because the response budget is used up or the read
     /// takes several steps.
     pub(super) is_deferred: bool,
-    /// When the store last deferred the read, or the caller last repeated it.
+    /// When the store last deferred the read, or when the caller last repeated its query.
     pub(super) repeated: Instant,
     /// The staleness bound of a local read: it sees all writes that were acknowledged before this
     /// time.
@@ -362,7 +363,7 @@ pub(super) enum ReadStage {
 }
 
 /// All pending reads. Reads that wait for changes have a separate limit, because they wait for
-/// seconds and there is one for each watch.
+/// seconds and each watch has one such read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Reads {
     all: BTreeMap<ReadId, PendingRead>,

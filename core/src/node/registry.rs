@@ -35,8 +35,8 @@ const PARTITION: &[u8] = b"directory";
 const KEY: &[u8] = b"table";
 
 impl Node {
-    /// Runs on each tick. Repeats this member's requests to the registry that the table does not
-    /// reflect yet, and advances the membership changes of the groups that this member leads.
+    /// Runs on each tick. Repeats each of this member's registry requests that the table does not
+    /// reflect yet. Also advances the membership changes of the groups that this member leads.
     pub(super) fn registry_tick(&mut self, now: Instant) {
         if self.config.client {
             return;
@@ -83,7 +83,8 @@ impl Node {
 
     /// Reports each member's presence to the registry controller. A member without a link to the
     /// controller is absent, regardless of gossip, because replication runs over links. If the
-    /// member is cut off only from the controller, replicas move needlessly, but no data is lost.
+    /// member is cut off only from the controller, its replicas move needlessly, but no data is
+    /// lost.
     fn note_presence(&mut self, now: Instant) {
         self.controller.on_lead(self.registry_term());
         let Some(table) = self.table.as_ref().filter(|_| self.controller.leads()) else { return };
@@ -170,7 +171,7 @@ impl Node {
     }
 
     /// Decodes the result of a registry read, and adopts the stored state if it is newer than this
-    /// node's.
+    /// node's copy.
     pub(super) fn take_stored(
         &mut self,
         now: Instant,
@@ -226,7 +227,8 @@ impl Node {
             self.on_change(from, Change::Settle { group, order });
         } else if let Message::ChangeRefused(reason) = message {
             // Only `LastMember` and `NoMajority` refuse a request to leave; other reasons refer to
-            // an earlier request. If the leave has since been forced, `NoMajority` is ignored.
+            // an earlier request. If the request to leave has since been forced, `NoMajority` is
+            // ignored.
             let is_answer = match self.departure {
                 Departure::Leaves { force, .. } => {
                     reason == ChangeRefused::LastMember
@@ -254,8 +256,8 @@ impl Node {
             // This node is not the registry's leader. The sender repeats the message on its next
             // tick.
         } else {
-            // The sender may have a stale table. Comparing versions lets it find the current
-            // leader.
+            // The sender may have a stale table. Comparing versions lets the sender find the
+            // current leader.
             self.send(from, Message::TableVersion(self.table_version()));
         }
     }
@@ -264,11 +266,11 @@ impl Node {
     /// current table or in the received table. Trusting the received table lets this node catch up
     /// if it knows no current member: the node may be new, or may have been down while all other
     /// members were replaced. A table from any other sender is rejected, because that table could
-    /// name arbitrary members. A correct node sends a table only if it believes that it meets this
-    /// condition; see [`Node::on_table_version`].
+    /// name arbitrary members. A correct node sends a table only if it believes that it is an
+    /// initial member or is registered; see [`Node::on_table_version`].
     fn on_table(&mut self, now: Instant, from: MemberId, table: Table) {
-        // A member that lost its genesis in a crash may receive a table before it has the genesis
-        // again.
+        // A member that lost its genesis in a crash may receive a table before it has received the
+        // genesis again.
         let Some(genesis) = &self.genesis else { return };
         if !table.is_of(genesis) {
             return self.peer_fault(Some(from), "a registry table of another cluster");
@@ -312,7 +314,7 @@ impl Node {
     }
 
     /// Adopts a table if it is newer than the current one. The registry's leader also broadcasts
-    /// it.
+    /// the table.
     pub(super) fn take_table(&mut self, now: Instant, table: Table) {
         if table.version <= self.table_version() || !table.is_sound() {
             return;
@@ -343,8 +345,8 @@ impl Node {
     }
 
     /// Adds the table to the current WAL batch. If several tables arrive in one turn, the newest
-    /// replaces the first in place. A batch is atomic, so no consequence of an earlier table
-    /// becomes durable without the newest table.
+    /// table replaces the first table at the same position in the batch. A batch is atomic, so no
+    /// consequence of an earlier table becomes durable without the newest table.
     fn record_table(&mut self, table: &Table) {
         let staged = self.records.iter_mut().find_map(|record| match record {
             Record::Table(staged) => Some(staged),
@@ -372,8 +374,8 @@ impl Node {
         let table = self.table.clone().expect("the table was just adopted");
         for member in before.iter().flat_map(|table| &table.members) {
             // Keep dialling removed initial members, whose addresses are in the genesis. Otherwise
-            // a member that waits to be dialled could neither register again nor learn of its
-            // removal.
+            // a removed member that waits to be dialled could neither register again nor learn of
+            // its removal.
             if table.member(member.id).is_none() && !self.is_initial_member(member.id) {
                 self.members.remove(&member.id);
                 self.links.readdress(now, member.id, None);
@@ -575,8 +577,8 @@ impl Node {
                 else {
                     return;
                 };
-                // Raft refuses during another change or a leadership transfer. The next tick
-                // retries.
+                // Raft refuses the change during another membership change or a leadership
+                // transfer. The next tick retries.
                 let _ =
                     group.raft.change_membership(now, next.voters, next.learners, next.order, fx);
             });

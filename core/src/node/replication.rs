@@ -5,9 +5,9 @@
 //!    number. The call repeats the request until it sees a setting with that serial or higher.
 //! 2. If another call has used the serial for a different factor, the request can never apply, and
 //!    the call sends a new request.
-//! 3. If the call sees a later serial without having seen its own, it succeeds. The later setting
-//!    was requested while this call ran, so this call can be ordered just before it. A new request
-//!    could apply this call twice.
+//! 3. If the call sees a later serial without having seen its own serial, the call succeeds. The
+//!    later setting was requested while this call ran, so this call can be ordered just before that
+//!    setting. The call sends no new request, because a new request could apply the call twice.
 //!
 //! # Limits
 //!
@@ -134,7 +134,7 @@ impl Node {
             self.controller.request_replication(requested);
             self.registry_due = true;
         }
-        // The sender may have missed the outcome.
+        // Send the stored setting, because the sender may have missed the outcome of its request.
         self.send_replication(from);
     }
 
@@ -146,7 +146,7 @@ impl Node {
         }
     }
 
-    /// Adopts a stored setting if it is newer. The registry's leader also broadcasts it.
+    /// Adopts a stored setting if it is newer. The registry's leader also broadcasts the setting.
     pub(super) fn take_replication(&mut self, now: Instant, setting: Option<Replication>) {
         let known = self.replicating.known;
         let is_news = |new: &Replication| known.is_none_or(|known| known.serial < new.serial);

@@ -81,8 +81,8 @@ impl Node {
         self.requests.cancel(request);
     }
 
-    /// Starts passing the requests that this node is responsible for to the application. Until then
-    /// they fail with [`Fault::NoRoute`].
+    /// Starts passing the requests that this node is responsible for to the application. Before
+    /// this call, these requests fail with [`Fault::NoRoute`].
     pub fn serve_requests(&mut self) {
         self.requests.serve();
     }
@@ -97,8 +97,8 @@ impl Node {
     /// Writes to a stream, and ends it if `last` is set. Does nothing if the stream has ended.
     ///
     /// # Errors
-    /// `data` is longer than [`STREAM_CHUNK_MAX`](crate::request::STREAM_CHUNK_MAX), or than the
-    /// last [`Effect::Credit`](crate::request::Effect::Credit) allows. Nothing changed.
+    /// `data` is longer than [`STREAM_CHUNK_MAX`](crate::request::STREAM_CHUNK_MAX), or longer than
+    /// the last [`Effect::Credit`](crate::request::Effect::Credit) allows. Nothing changed.
     pub fn stream_write(
         &mut self,
         stream: StreamId,

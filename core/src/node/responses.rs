@@ -7,10 +7,10 @@
 //!
 //! A caller that gets no response within `timers.retry` normally repeats its query at the next
 //! replica. A replica that has deferred the query, or is sending a large response, prevents this by
-//! sending [`AskError::Pending`]. The caller then repeats the query at the same replica, which does
-//! not run it again. The replica repeats `Pending` only while its store or the connection makes
-//! progress, so callers move away from a stuck replica. Callers older than protocol version 6 do
-//! not support `Pending`; each replica that they try runs the query once.
+//! sending [`AskError::Pending`]. The caller then repeats the query at the same replica, and that
+//! replica does not run the query again. The replica repeats `Pending` only while its store or the
+//! connection makes progress, so callers move away from a stuck replica. Callers older than
+//! protocol version 6 do not support `Pending`; each replica that they try runs the query once.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -38,7 +38,7 @@ struct Outgoing {
     /// The connection for which `Input::Sent` is awaited, and the calls whose responses that input
     /// will confirm.
     awaited: Option<(ConnId, BTreeSet<u64>)>,
-    /// Calls that were answered after that confirmation was requested.
+    /// Calls that were answered after the confirmation in `awaited` was requested.
     later: BTreeSet<u64>,
 }
 
@@ -124,8 +124,8 @@ impl Node {
         self.outputs.0.push(Output::Store(StoreTask::Sent { peer }));
     }
 
-    /// Whether this query is already being run or answered. If it is making progress, the caller is
-    /// sent `Pending`.
+    /// Whether this query is already being run or answered. If the query is making progress, the
+    /// caller is sent `Pending`.
     pub(super) fn absorb_repeat(&mut self, now: Instant, asker: MemberId, call: u64) -> bool {
         let outgoing = self.responses.by_peer.get(&asker);
         let is_pending = if outgoing.is_some_and(|outgoing| outgoing.has(call)) {
@@ -144,7 +144,7 @@ impl Node {
     }
 
     /// Runs on each heartbeat. Releases the budget of closed connections, and cancels deferred
-    /// reads whose caller has disconnected or has stopped repeating them.
+    /// reads whose caller has disconnected or has stopped repeating the query.
     pub(super) fn drive_responses(&mut self, now: Instant) {
         let is_closed = |(&peer, outgoing): (&MemberId, &Outgoing)| {
             (self.links.conn_of(peer) != Some(outgoing.awaited_conn()?)).then_some(peer)

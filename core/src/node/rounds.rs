@@ -1,11 +1,11 @@
 //! Group commit across shards: under load, all leaders on a member create their entries together,
 //! in *rounds*.
 //!
-//! Commands from many clients arrive one or two at a time. A separate entry for each command would
-//! cost a socket write and a response per follower, and part of a WAL sync on every replica. A
-//! round therefore admits a few commands as they arrive, and later commands wait until the round's
-//! first entry is committed. The waiting commands then form the next round, with one entry per
-//! group, one socket write per follower and one WAL batch.
+//! Commands from many clients arrive one or two at a time. Creating a separate entry for each
+//! command would cost a socket write and a response per follower, and part of a WAL sync on every
+//! replica. A round therefore admits a few commands as they arrive, and later commands wait until
+//! the round's first entry is committed. The waiting commands then form the next round, with one
+//! entry per group, one socket write per follower and one WAL batch.
 //!
 //! This member's follower replicas also wait for the end of the round before they hand committed
 //! entries to the store. The store then runs once per round for all groups.
@@ -44,8 +44,8 @@ struct Round {
 }
 
 impl Rounds {
-    /// Ends the running round if the round has timed out, or if its first entry is no longer
-    /// awaited (`is_awaited` returns false). Returns the groups that may now proceed.
+    /// Ends the running round if the round has timed out, or if `is_awaited` returns false for the
+    /// round's first entry. Returns the groups that may now proceed.
     pub(super) fn begin_turn(
         &mut self,
         now: Instant,

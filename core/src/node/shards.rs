@@ -1,11 +1,12 @@
 //! The number of shards, and how the initial members agree on it when it is not configured.
 //!
-//! A handshake carries the number only inside a hash, so a peer's number can be tested but not
-//! read. An initial member without a configured number offers [`SHARDS_DEFAULT`]. A member of
-//! release 0.1.0 offers [`SHARDS_0_1`] instead, and any genesis stored by that release keeps that
-//! number. An initial member with neither a configured number nor a genesis therefore adapts:
+//! A handshake carries the number only inside a hash, so a node can test whether its peer uses a
+//! given number but cannot read the peer's number. An initial member without a configured number
+//! offers [`SHARDS_DEFAULT`]. A member of release 0.1.0 offers [`SHARDS_0_1`] instead, and any
+//! genesis stored by that release keeps that number. An initial member with neither a configured
+//! number nor a genesis therefore adapts:
 //!
-//! 1. It adopts the 0.1.0 default from a peer whose `Hello` or `Welcome` uses it.
+//! 1. It adopts the 0.1.0 default from a peer whose `Hello` or `Welcome` uses that default.
 //! 2. A refusal does not state the peer's number, so the next `Hello` to that peer offers the 0.1.0
 //!    default. Only a second refusal halts the member.
 //! 3. On adopting the 0.1.0 default, the member closes its other connections. The cluster id does
@@ -24,7 +25,7 @@ use crate::wire::message::Message;
 /// The default of release 0.1.0.
 const SHARDS_0_1: u32 = 64;
 
-/// The number of shards with which a starting member would bootstrap a cluster.
+/// The number of shards that this member, at startup, would use to bootstrap a cluster.
 pub(super) fn at_start(config: &Config, recovered: &Recovered) -> u32 {
     match config.shards {
         0 => recovered.genesis.as_ref().map_or(SHARDS_DEFAULT, |genesis| genesis.shards),

@@ -3,11 +3,12 @@
 //! A replica requests a read index from its leader (Raft dissertation, section 6.4) and records the
 //! time of the request. Once the replica has applied that index, it has every write that was
 //! acknowledged before the request was *sent*. The leader confirms its quorum after the request, so
-//! a leader that was unknowingly deposed cannot respond. Only the replica's own clock is used.
+//! a leader that has been deposed without knowing it cannot respond. Only the replica's own clock
+//! is used.
 //!
-//! A response counts only for the request that it names, so lost, late or duplicated messages can
-//! only loosen the bound. None of this state is durable: after a restart the staleness is unknown
-//! until the leader responds again.
+//! A response counts only for the request whose number it carries, so lost, late or duplicated
+//! messages can only loosen the bound. None of this state is durable: after a restart the staleness
+//! is unknown until the leader responds again.
 //!
 //! A local read reports the age of the last confirmed request as its staleness bound. If that age
 //! exceeds the election timeout and there is a leader, the read waits briefly for a newer

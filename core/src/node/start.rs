@@ -269,8 +269,8 @@ fn controller(config: &Config) -> Director {
     })
 }
 
-/// The members and addresses in the recovered registry table. An initial member omits itself,
-/// because its configured address takes precedence.
+/// The members and addresses in the recovered registry table. If this node is an initial member, it
+/// is omitted, because its configured address takes precedence.
 fn listed(
     recovered: &Recovered,
     me: MemberId,

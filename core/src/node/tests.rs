@@ -93,7 +93,7 @@ struct Net {
     unlinked: BTreeSet<usize>,
     /// Whether all datagrams are dropped. Connections still work.
     no_datagrams: bool,
-    /// Members that present themselves as an older release.
+    /// Members that claim to run an older release.
     old: BTreeSet<usize>,
     /// The protocol version of the members in `old`. `None` means 1.
     old_version: Option<u16>,

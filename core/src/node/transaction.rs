@@ -154,7 +154,8 @@ pub(super) fn check(ops: &[Op<Bytes>], limits: &Limits) -> Result<usize, Refused
                 kv::check_expiry(*expiry)?;
             }
             Op::ExpectRange { to, keys, .. } => {
-                // The exclusive bound after the longest key is one byte longer than that key.
+                // Allow one extra byte, because the exclusive end of a range that includes a key of
+                // maximum length is one byte longer than that key.
                 within("key", to.as_ref().map_or(0, Bytes::len), limits.key_bytes + 1)?;
                 range_keys = range_keys.saturating_add(len_usize(u64::from(*keys)));
             }

@@ -6,15 +6,15 @@
 //! at a time. On an idle member a chunk is charged only one eighth of its size, so that an idle
 //! cluster moves its data quickly.
 //!
-//! The oldest snapshot has priority. That snapshot finishes soonest, and its group's Raft log can
-//! then be compacted again. If the snapshots advanced together, each would finish late, and all
-//! their Raft logs would grow meanwhile.
+//! The oldest snapshot has priority, so that it finishes as early as possible and its group's Raft
+//! log can then be compacted again. If the snapshots advanced together, each would finish late, and
+//! all their Raft logs would grow meanwhile.
 //!
 //! Two kinds of snapshot neither wait nor are charged:
 //!
 //! 1. A snapshot of a group whose Raft log fills half of the memory limit. If the log is compacted
 //!    past the snapshot before the snapshot arrives, the transfer must start again. With a budget
-//!    that is too small for the load, that would repeat forever.
+//!    that is too small for the load, the transfer would restart forever.
 //! 2. A snapshot for a voter. The group may be unable to commit until the snapshot has arrived.
 //!
 //! Raft log replication is not rate limited. The entries that a learner needs after its snapshot
@@ -47,7 +47,7 @@ pub(super) struct Transfers {
     /// order.
     open: BTreeMap<SnapshotId, (GroupId, u64)>,
     begun: u64,
-    /// Snapshots that wait for a free slot in `open`.
+    /// Snapshots that wait for room in `open`.
     waiting: VecDeque<(SnapshotId, GroupId)>,
     /// Chunks to read, at most one per snapshot.
     chunks: BTreeMap<SnapshotId, u64>,
@@ -64,7 +64,7 @@ const CALLED: Duration = Duration::from_millis(100);
 /// The rate multiplier for an idle member.
 const IDLE_RATE_FACTOR: usize = 8;
 /// Maximum number of snapshots sent concurrently. The value is below the store's limit of 16 open
-/// snapshots, beyond which snapshots would evict each other.
+/// snapshots, because beyond that limit the snapshots would evict each other.
 const SENDING_MAX: usize = 8;
 
 impl Transfers {
@@ -96,7 +96,7 @@ impl Transfers {
         self.open.get(&snapshot).map(|&(group, _)| group)
     }
 
-    /// Queues a chunk for sending. A snapshot's first chunk waits for a free slot.
+    /// Queues a chunk for sending. A snapshot's first chunk waits until there is room in `open`.
     pub(super) fn want_chunk(&mut self, group: GroupId, snapshot: SnapshotId, chunk: u64) {
         if self.open.contains_key(&snapshot) {
             self.chunks.insert(snapshot, chunk);
@@ -212,7 +212,8 @@ mod tests {
         false
     }
 
-    /// One chunk is read at a time, and the next waits until the budget has covered it.
+    /// One chunk is read at a time, and the next chunk waits until the budget has been repaid for
+    /// the previous chunk.
     #[test]
     fn a_chunk_waits_for_the_store_and_for_the_budget() {
         let mut transfers = Transfers::new(1000);
@@ -233,8 +234,8 @@ mod tests {
         assert_eq!(transfers.next_chunk(paid, no_group), Some((SnapshotId(7), GroupId(1), 1)));
     }
 
-    /// The oldest snapshot goes first, unless another snapshot's Raft log is too large. That
-    /// snapshot never waits and is not charged.
+    /// The oldest snapshot goes first, unless another snapshot's Raft log is too large. The
+    /// snapshot with the large Raft log never waits and is not charged.
     #[test]
     fn a_snapshot_that_its_log_outruns_does_not_wait() {
         let mut transfers = Transfers::new(1000);
@@ -277,7 +278,8 @@ mod tests {
         }
     }
 
-    /// A ninth snapshot starts when one of eight has ended. An ended snapshot is not read.
+    /// A ninth snapshot starts when one of the first eight has ended. An ended snapshot is not
+    /// read.
     #[test]
     fn few_snapshots_are_open_at_once() {
         let mut transfers = Transfers::new(u64::MAX);

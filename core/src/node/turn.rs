@@ -190,7 +190,8 @@ impl Node {
     }
 
     /// Passes this turn's WAL records to the WAL. If that fills the segment, the next segment is
-    /// opened immediately, because its checkpoint must describe exactly the records written so far.
+    /// opened immediately, because the new segment's checkpoint must describe exactly the records
+    /// written so far.
     fn seal(&mut self) {
         for record in self.records.drain(..) {
             self.log.push(record);
@@ -285,8 +286,8 @@ impl Node {
     }
 
     /// Ensures that every known member is dialled. In each pair, the member with the lower id dials
-    /// first. The other member also dials, after a delay, in case its address is unknown to the
-    /// first.
+    /// first. The member with the higher id also dials, after a delay, in case the member with the
+    /// lower id does not know its address.
     ///
     /// A client dials every member in the registry.
     pub(super) fn keep_links(&mut self, now: Instant) {

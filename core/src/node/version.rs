@@ -5,11 +5,11 @@
 //!    that version in the registry's group.
 //! 2. A member that applies an entry of a greater version adopts it as the cluster version, and
 //!    sends the version to all its peers. From then on every leader writes entries of that version,
-//!    and members reject peers that do not support it. Older clients are still admitted.
+//!    and members reject peers that do not support that version. Older clients are still admitted.
 //! 3. Versions never decrease along a Raft log (`Group::on_lead`), so a restarted member learns the
 //!    version from its own store.
 //! 4. A new cluster starts with the greatest version that all initial members announced in their
-//!    handshakes. This avoids an initial upgrade, which one stopped member could block.
+//!    handshakes. A new cluster thus needs no upgrade, which a single stopped member could block.
 //!
 //! The decision is made once for the whole cluster, for two reasons. If each call checked the
 //! members' versions, one dead member could make a new kind of call fail long after an upgrade. If
@@ -172,7 +172,8 @@ impl Node {
         self.versions.early.values().map(|call| call.deadline).min()
     }
 
-    /// Ends calls that have waited for the cluster's version or shards until their deadline.
+    /// Ends the calls whose deadline has passed while they waited for the cluster version or the
+    /// number of shards.
     pub(super) fn expire_early(&mut self, now: Instant) {
         if self.versions.early.is_empty() {
             return;

@@ -34,8 +34,8 @@ impl WalCompaction {
 }
 
 impl Node {
-    /// Removes all applied entries from the WAL, if it has grown by at least `bytes_min` since the
-    /// last compaction. A member that lacks those entries then needs a snapshot.
+    /// Removes all applied entries from the WAL, if the WAL has grown by at least `bytes_min` since
+    /// the last compaction. A member that lacks those entries then needs a snapshot.
     pub fn compact_wal(&mut self, bytes_min: u64) {
         let wal = &mut self.persist.compaction;
         let grown = self.log.bytes().saturating_sub(wal.left_bytes);

@@ -44,8 +44,8 @@ impl Node {
         };
         let version = self.versions.cluster;
         for command in commands {
-            // The command needs a newer cluster version than this member knows. The sender retries,
-            // by which time this member should have learned of the upgrade.
+            // The command needs a newer cluster version than this member knows. The sender retries
+            // later, and by then this member should have learned of the upgrade.
             if version < PAYLOAD_VERSION && version_of(&command.1) > version {
                 self.send(from, Message::Busy { group: id });
                 break;

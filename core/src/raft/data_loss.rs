@@ -11,19 +11,21 @@
 //!    probes the peer's log again ([`Raft::on_peer_lost`]) and counts none of the peer's entries
 //!    until the peer responds. Earlier acknowledgements are used only to detect a loss.
 //! 2. **A replica that has lost entries stops responding to a leader that still counts them.**
-//!    Leaders of earlier releases do not implement rule 1. Without responses they step down, and
-//!    the next leader probes again. The replica resumes responding after a timeout. Because of
-//!    these older leaders, a follower also takes the commit index from a heartbeat only if its own
-//!    entry at that index is of the current term, so that it cannot commit a stale entry.
+//!    Leaders of earlier releases do not implement rule 1. Without responses those leaders step
+//!    down, and the next leader probes again. The replica resumes responding after a timeout. These
+//!    older leaders require a second precaution. A follower takes the commit index from a heartbeat
+//!    only if the follower's own entry at that index is of the current term. The follower therefore
+//!    cannot commit a stale entry.
 //! 3. **A log that ends before a known commit index gets no vote**, and a replica with such a log
 //!    does not campaign. If no acknowledged write was lost, such a candidate could not win anyway.
 //! 4. **After an unclean shutdown a replica leaves the election to the others.** For one election
 //!    timeout it neither votes nor campaigns. For three more timeouts it votes only for the most
 //!    up-to-date candidate log seen since startup. When it campaigns, it skips the terms that it
 //!    may have used before the restart. A replica without other voters is exempt.
-//! 5. **Terms are also compared below the replica's own commit index.** If they differ, the group
-//!    has lost entries that were committed here. This replica may hold the only copy, so it is
-//!    quarantined and takes no further part.
+//! 5. **Terms are also compared below the replica's own commit index.** If the leader's term and
+//!    this replica's term for an entry differ, the group has lost entries that this replica has
+//!    committed. This replica may hold the only copy, so it is quarantined and takes no further
+//!    part.
 //!
 //!    The quarantine survives a restart: the node restores it at startup ([`Raft::rest`]).
 //!
@@ -49,7 +51,7 @@ pub enum Loss {
         member: MemberId,
         /// The last index that the follower had acknowledged.
         had: LogIndex,
-        /// The last index at which its log may agree with the leader's.
+        /// The last index at which the follower's log may agree with the leader's.
         has: LogIndex,
     },
     /// No leader can be elected until the last leader returns, because no other replica has all
@@ -92,8 +94,8 @@ pub(super) struct DataLossState {
     is_cast_off: bool,
 }
 
-/// The number of terms that rule 4 skips. A lost WAL tail is assumed to hold this replica's votes
-/// for fewer terms than this.
+/// The number of terms that rule 4 skips. The rule assumes that the votes in a lost WAL tail span
+/// fewer terms than this.
 const TERMS_LOST_MAX: u64 = 16;
 
 impl DataLossState {

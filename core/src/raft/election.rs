@@ -28,10 +28,10 @@ impl Raft {
     /// Returns this replica if it may campaign. It must be a voter in the current membership, or in
     /// an earlier membership whose replacement is not known to be committed.
     ///
-    /// In the second case this replica may be the only one with the new membership entry. No other
-    /// replica can then be elected, because each needs this replica's vote but has a shorter log
-    /// (dissertation 4.2.2, figure 4.6). The current membership still determines which replicas are
-    /// asked and which votes count.
+    /// In the second case this replica may be the only replica that has the new membership entry.
+    /// No other replica can then be elected, because every other candidate needs this replica's
+    /// vote but has a shorter log (dissertation 4.2.2, figure 4.6). The current membership still
+    /// determines which replicas are asked and which votes count.
     fn as_candidate(&self) -> Option<Replica> {
         let mut memberships = self.log.memberships_since(self.commit);
         memberships.find_map(|membership| {
@@ -40,7 +40,7 @@ impl Raft {
     }
 
     /// Makes the preferred leader campaign shortly before the other replicas would. If there is a
-    /// leader already, pre-vote makes this harmless.
+    /// leader already, pre-vote makes the early campaign harmless.
     pub fn stand_early(&mut self, now: Instant) {
         let (low, high) = (self.settings.election_min / 4, self.settings.election_min / 2);
         self.deadline = self.quiet_until().max(now) + self.rng.duration(low, high);
@@ -70,8 +70,8 @@ impl Raft {
         }
     }
 
-    /// Starts an election. The vote requests are sent, and this replica's own vote counts, once
-    /// that vote is durable.
+    /// Starts an election. Once this replica's vote for itself is durable, that vote counts and the
+    /// vote requests are sent.
     pub(super) fn become_candidate(&mut self, now: Instant, transfer: bool, fx: &mut Effects) {
         assert!(!self.is_leader(), "a leader does not campaign");
         self.reset_election_deadline(now);

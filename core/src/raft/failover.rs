@@ -6,8 +6,8 @@
 //! 1. A follower whose connection to the leader closes forgets the leader and grants pre-votes.
 //! 2. It waits two *slots*, each a tenth of `election_min`, so that a live leader can reconnect.
 //! 3. Then the remaining voters campaign in turn, one per slot, in repeated rounds for
-//!    `election_max`. A voter may have to try twice, because the others may notice the failure
-//!    later.
+//!    `election_max`. A voter may have to try twice, because the other voters may notice the
+//!    failure later.
 //! 4. If two voters campaign at once, the voter that is later in the order withdraws. A split vote
 //!    would cost a full timeout.
 //!

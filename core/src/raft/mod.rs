@@ -182,8 +182,8 @@ struct Progress {
     replica: Replica,
     /// The highest index that the replica has acknowledged as durable on the current connection.
     matched: LogIndex,
-    /// The highest index acknowledged on earlier connections. Kept until the replica has reported
-    /// its log again.
+    /// The highest index acknowledged on earlier connections. It is kept until the replica has
+    /// reported the state of its log again.
     confirmed: LogIndex,
     /// The next index to send.
     next: LogIndex,
@@ -240,8 +240,8 @@ impl Raft {
     /// Rebuilds a replica from its durable log and the state of its store.
     ///
     /// The store may be ahead of the log. Entries are applied once a quorum has them, which may be
-    /// before this member has persisted them, and a snapshot is installed before the log records
-    /// it. In that case the store takes precedence.
+    /// before this member has persisted them, and a snapshot is installed before the WAL records
+    /// the installation. In that case the store takes precedence.
     ///
     /// # Panics
     /// If the store is behind the log's compaction point. The node rejects such a data directory
@@ -605,9 +605,9 @@ impl Raft {
     }
 
     /// Rejects a message with a lower term, and responds so that the sender learns the current
-    /// term. Without the response, this replica could be stuck in its higher term: it would ignore
-    /// the leader, and pre-vote would keep it from deposing that leader (a pitfall known from
-    /// etcd).
+    /// term. Without the response, this replica could be stuck in its higher term: this replica
+    /// would ignore the leader, and pre-vote would keep this replica from deposing that leader (a
+    /// pitfall known from etcd).
     fn answer_lower_term(&mut self, sender: Replica, message: &Message, fx: &mut Effects) {
         match message.body {
             Body::Append { .. } | Body::Snapshot { .. } | Body::Beat(_) => {
@@ -623,7 +623,7 @@ impl Raft {
                 self.send(sender, Body::ReadIndexAnswer { read, index: None }, fx);
             }
             // A read index from the leader of an earlier term is still valid: the index was correct
-            // when the leader issued it, and the read was requested before that.
+            // when the leader issued it, and the read was requested before the index was issued.
             Body::ReadIndexAnswer { read, index } => fx.reads.push((read, index)),
             Body::PreVoteAnswer { .. }
             | Body::VoteAnswer { .. }
@@ -766,8 +766,8 @@ impl Raft {
     }
 
     fn await_entries(&mut self, last: LogIndex, term: Term) {
-        // Entries of one term never replace each other, so waiting for the later entry also covers
-        // the earlier entry.
+        // Entries of one term never replace each other. Once the later entry is durable, the
+        // earlier entry is durable too, so it is enough to wait for the later entry.
         if let Some((None, Waiting::Entries { last: before, term: same })) =
             self.unstored.back_mut()
             && *same == term

@@ -22,8 +22,8 @@ impl Membership {
         let majority = |voters: &[Replica]| {
             let mut indexes: Vec<LogIndex> = voters.iter().map(|voter| reached(voter.id)).collect();
             indexes.sort_unstable();
-            // With n indexes in ascending order, the voters from position (n - 1) / 2 on form a
-            // majority.
+            // With n indexes in ascending order, the voters at position (n - 1) / 2 and above form
+            // a majority.
             indexes.get((indexes.len().saturating_sub(1)) / 2).copied().unwrap_or_default()
         };
         let index = majority(&self.voters);
@@ -85,8 +85,8 @@ mod tests {
         ids.iter().map(|&id| Replica { id: ReplicaId(id), member: MemberId(id) }).collect()
     }
 
-    /// The definition, by counting: an index is reached by a quorum if a majority of each set has
-    /// it.
+    /// Computes the quorum index directly from its definition: a quorum has reached an index if a
+    /// majority of each voter set has that index.
     fn slow_quorum_index(membership: &Membership, reached: &BTreeMap<u64, u64>) -> u64 {
         let has = |voters: &[Replica], index: u64| {
             let mut count = 0;

@@ -30,8 +30,8 @@ impl Raft {
         let State::Leader(leader) = &self.state else {
             return Err(ProposeRefused::NotLeader);
         };
-        // A leader that removes itself needs a successor with its whole log, so the log must not
-        // grow.
+        // A leader that removes itself needs a successor that has the leader's whole log, so the
+        // log must not grow.
         if leader.transfer.is_some() || !self.is_voter() {
             return Err(ProposeRefused::Transferring);
         }
@@ -202,7 +202,8 @@ impl Raft {
         if self.is_silent(now) {
             return;
         }
-        // An entry of another term may be a stale entry that reappeared when the WAL tail was lost.
+        // Take the commit index only if the local entry at that index is of the current term. An
+        // entry of another term may be a stale entry that reappeared when the WAL tail was lost.
         if self.log.term_at(beat.commit) == Some(self.term) {
             self.commit = self.commit.max(beat.commit);
             self.forget_ahead();
@@ -263,7 +264,8 @@ impl Raft {
     }
 
     /// Sends an empty append to check whether the follower has the log up to `prev_index`. If that
-    /// index has been compacted, lost entries cannot be resent, and a snapshot is sent instead.
+    /// index has been compacted, the missing entries cannot be resent, so a snapshot is sent
+    /// instead.
     fn send_probe(&mut self, to: Replica, prev_index: LogIndex, fx: &mut Effects) {
         let Some(prev_term) = self.log.term_at(prev_index) else {
             self.begin_snapshot(to.id, fx);
@@ -540,8 +542,8 @@ impl Raft {
                 fx.unloads.push(sending.id);
             }
         }
-        // Rounds that waited for a removed voter may now have a quorum, and no further response
-        // would complete them.
+        // Read rounds that waited for a removed voter may now have a quorum. Complete them here,
+        // because no further response may arrive.
         self.finish_reads(fx);
     }
 }

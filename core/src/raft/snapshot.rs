@@ -187,7 +187,7 @@ impl Raft {
             progress.mode = Mode::Probe { sent: false };
         }
         // Otherwise the follower lacks the current chunk. The next tick resends the chunk, unless
-        // the original arrives first.
+        // the chunk that was already sent arrives first.
     }
 
     pub(super) fn on_snapshot(

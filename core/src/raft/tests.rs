@@ -562,7 +562,7 @@ fn a_change_of_voters_is_joint_and_is_left_when_committed() {
     assert_eq!(raft.commit(), LogIndex(3));
 }
 
-/// Reads wait for a voter that is then removed. The remaining voter is a quorum alone, so their
+/// Reads wait for a voter that is then removed. The remaining voter is a quorum alone, so the read
 /// rounds complete without a response.
 #[test]
 fn reads_under_way_end_when_their_voters_are_removed() {
@@ -606,7 +606,7 @@ fn a_removed_leader_hands_over() {
 }
 
 /// Section 4.2.2, figure 4.6: a removed leader must still campaign if no other replica has the
-/// entry that completes the removal, because nobody else can be elected.
+/// entry that completes the removal, because no other replica can be elected.
 #[test]
 fn a_removed_voter_campaigns_until_its_removal_is_committed() {
     let mut raft = leader(membership(&[1, 2], &[]), &[]);
@@ -619,7 +619,8 @@ fn a_removed_voter_campaigns_until_its_removal_is_committed() {
     raft.on_quorum_check_timeout(at(5000), &mut Effects::default());
     assert!(!raft.is_leader(), "no follower responded");
 
-    // Replica 2 has only the joint membership, so it needs replica 1's vote, which is denied.
+    // Replica 2 has only the joint membership, so replica 2 needs replica 1's vote, and replica 1
+    // denies that vote.
     let vote = Body::PreVote { last_index: LogIndex(2), last_term: Term(2) };
     let fx = step(&mut raft, at(9000), from(2, 3, vote));
     assert_eq!(fx.sends, [to(2, 2, Body::PreVoteAnswer { granted: false })]);

@@ -120,9 +120,9 @@ impl Chaos {
         true
     }
 
-    /// Copies a data directory, provided that each group in it has at least three voters. If the
-    /// copied replica were a quorum by itself, no peer could distinguish its messages from those of
-    /// the real group.
+    /// Copies a data directory, provided that each group with a replica in the directory has at
+    /// least three voters. If the copied replica were a quorum by itself, no peer could distinguish
+    /// the copy's messages from the real group's messages.
     fn copy(&mut self, cluster: &Cluster, m: usize) -> bool {
         let machine = &cluster.sim.machines[m];
         let state = machine.state();
@@ -152,8 +152,9 @@ impl Chaos {
     /// Restarts a departed member from an earlier copy of its data. The cluster must refuse the
     /// member or give it new replicas, and must not count its old state.
     ///
-    /// A peer whose registry table still names the old replicas would trust them. The restart is
-    /// therefore skipped until all peers have durably stored a table without those replicas.
+    /// A peer whose registry table still names the old replicas would trust those replicas. The
+    /// restart is therefore skipped until all peers have durably stored a table without those
+    /// replicas.
     fn restore(&mut self, cluster: &mut Cluster, m: usize) -> bool {
         let state = cluster.sim.machines[m].state();
         let may = state.idle && state.founded && !state.gone;
@@ -194,7 +195,8 @@ impl Chaos {
 
     /// Returns `machine` if it is a member whose disk can be lost within the fault budget.
     fn may_lose(&self, cluster: &Cluster, machine: Option<usize>) -> Option<usize> {
-        // The plan may change any shard to three replicas, which tolerate only one undetected loss.
+        // The plan may reduce any shard to three replicas, and three replicas tolerate only one
+        // undetected loss of a member.
         if cluster.plan().replicates() && cluster.sim.oracle(|oracle| oracle.is_lost_linked()) {
             return None;
         }
@@ -256,7 +258,7 @@ fn empty(cluster: &mut Cluster, m: usize) {
 }
 
 /// Whether the remaining members keep their majorities after the member on machine `m` leaves. The
-/// registry checks this too, but may not yet have detected a recent loss.
+/// registry controller makes the same check, but may not yet have detected a recent loss.
 fn may_leave(cluster: &Cluster, m: usize) -> bool {
     let leaves = |other: usize| other == m || cluster.sim.machines[other].state().leaving;
     cluster.sim.oracle(|oracle| oracle.may_lose(None, leaves))

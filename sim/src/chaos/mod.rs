@@ -412,7 +412,7 @@ impl Chaos {
 
     /// Rolls a member's disk back. Peers can detect this only from the member's later messages, so
     /// the fault waits until every other member has heard from the current process. Each of those
-    /// members is then able to detect the rollback, and must do so.
+    /// members is then able, and required, to detect the rollback.
     fn roll_back(&mut self, cluster: &mut Cluster, m: usize, backup: Box<Backup>) {
         let now = cluster.sim.now();
         let others = cluster.sim.members - 1;

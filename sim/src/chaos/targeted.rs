@@ -45,7 +45,8 @@ pub(super) fn is_there(cluster: &Cluster, scenario: Scenario) -> bool {
     match scenario {
         Scenario::Unseat => cluster.sim.tracker(|tracker| tracker.writing_controller()).is_some(),
         Scenario::Strand => leader_to_strand(cluster).is_some(),
-        // Do not wait: if a group with three replicas exists, it exists throughout the run.
+        // Do not wait for this scenario. If a group with three replicas exists at all, the group
+        // exists throughout the run.
         Scenario::Overtake => true,
     }
 }

@@ -129,7 +129,7 @@ mod tests {
     }
 
     /// A page is rejected if its keys are out of range, too many, out of order, duplicated or newer
-    /// than the snapshot, or if it is empty and announces more.
+    /// than the snapshot, or if the page is empty but reports that more items follow.
     #[test]
     fn odd_pages_are_found() {
         let empty = Done::Page { items: Vec::new(), more: true, revision: Some(1) };

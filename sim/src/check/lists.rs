@@ -16,7 +16,7 @@ use super::{Verdict, Violation};
 pub struct Lists {
     /// The transactions, in the order in which they began.
     transactions: Vec<Transaction>,
-    /// Counts beginnings and ends.
+    /// A logical clock that advances whenever a transaction begins or ends.
     clock: u64,
 }
 
@@ -138,7 +138,8 @@ impl Lists {
 }
 
 impl Transaction {
-    /// The lists after this transaction, if it can be the next among the transactions in `left`.
+    /// The lists after this transaction, if this transaction can run before all other transactions
+    /// in `left`.
     fn after(&self, state: &State, longest: &State, left: &[&Self]) -> Option<State> {
         let mut state = state.clone();
         for access in &self.accesses {

@@ -1,5 +1,5 @@
-//! Checks local reads. They may be stale, but each must return a value that was written, at the
-//! revision of that write, and not before the write was invoked.
+//! Checks local reads. A local read may be stale, but it must return a value that was written, with
+//! the revision of that write. The read must not return the value before the write was invoked.
 
 use std::collections::BTreeMap;
 

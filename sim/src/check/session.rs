@@ -1,7 +1,7 @@
-//! Checks session guarantees. A process never sees the revision of a key decrease. Its writes
-//! follow everything that it has seen of their partition, and its scans include everything that it
-//! has seen. Linearizability implies this, but the separate check needs no search and names the
-//! process.
+//! Checks session guarantees. A process never sees the revision of a key decrease. A process's
+//! write is ordered after everything that the process has seen in the same partition, and a
+//! process's scan includes everything that the process has seen. Linearizability implies these
+//! guarantees, but the separate check needs no search and names the process.
 
 use std::collections::BTreeMap;
 
@@ -196,7 +196,7 @@ mod tests {
         assert!(verdict(&script).contains("saw a snapshot of v4 after it had seen v5"));
     }
 
-    /// A change must get a higher revision than any that its process has seen.
+    /// A change must get a higher revision than any revision that its process has seen.
     #[test]
     fn a_change_below_what_was_seen_is_found() {
         let mut script = Script::new();

@@ -77,7 +77,8 @@ impl Cluster {
         }
     }
 
-    /// Describes a way in which the idle, healed cluster does not yet satisfy the registry's rules.
+    /// Describes one registry rule that the idle, healed cluster does not yet satisfy, if there is
+    /// such a rule.
     pub(super) fn unrest(&self, statuses: &[MemberStatus]) -> Option<String> {
         let there: BTreeSet<MemberId> = (0..self.sim.members)
             .filter(|m| {

@@ -471,8 +471,8 @@ impl Cluster {
         self.pass(self.sim.now() + nanos(POLL)).await.map_err(broken)
     }
 
-    /// Waits until every group has a leader, its replicas on running members have applied the same
-    /// entries, and all running members are connected to each other.
+    /// Waits until every group has a leader, each group's replicas on running members have applied
+    /// the same entries, and all running members are connected to each other.
     pub(crate) async fn settled(&mut self, long: Duration) -> Result<(), Stuck> {
         let end = self.sim.now() + nanos(long);
         loop {
@@ -493,8 +493,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until every running member considers exactly the running members alive, and all have
-    /// the same view.
+    /// Waits until every running member considers exactly the running members alive, and all
+    /// running members have the same view.
     pub(crate) async fn agreed(&mut self, long: Duration) -> Result<(), Stuck> {
         let end = self.sim.now() + nanos(long);
         loop {
@@ -548,8 +548,8 @@ impl Cluster {
             };
             let ended = machine.inbox.call(ask).await;
             let Ended::Answered(Ok(Reply::Status(status))) = ended else {
-                // A member whose disk was lost may have detected the loss and halted. It keeps
-                // running if only unused data was corrupted.
+                // A member whose disk was lost may have detected the loss and halted. The member
+                // keeps running if only unused data was corrupted.
                 if machine.state().lost {
                     continue;
                 }
@@ -649,7 +649,8 @@ fn machine(plan: &Plan, m: usize) -> Machine {
         limits: plan.limits.clone(),
         // In one plan of eight, gossip is off and members detect failures by their connections.
         gossip: (!client && !plan.seed.is_multiple_of(8)).then(|| net::address(m)),
-        // One plan in three emits every change of the ring; the others build the ring on demand.
+        // One plan in three emits every change of the ring; the other plans build the ring on
+        // demand.
         watch_ring: plan.seed % 3 == 1,
         ..Config::default()
     };

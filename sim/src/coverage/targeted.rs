@@ -99,7 +99,8 @@ impl CoverageTracker {
     pub(crate) fn on_alive(&mut self, me: usize, alive: &BTreeSet<MemberId>) {
         let before = &mut self.members[me].alive.targeted.alive;
         let swapped = !before.is_subset(alive) && !alive.is_subset(before);
-        // A process that has just started learns of all others at once.
+        // Skip a process that has just started, because such a process learns of all other members
+        // at once.
         let twice = before.len() > 1 && before.symmetric_difference(alive).count() > 1;
         before.clone_from(alive);
         self.reached.add_if(CoveragePoint::RingChangedTwice, twice);

@@ -29,7 +29,8 @@ pub fn configurations() -> Vec<Configuration> {
         times,
     };
     // Figure 3.7(b) of Ongaro's dissertation, without the two servers that only follow. The first
-    // replica has an entry of term 2, the third has an entry of term 3, and both were leaders.
+    // replica has an entry of term 2, the third has an entry of term 3, and both replicas were
+    // leaders.
     let crossed = |log: &[u64]| Start { term: 3, log: log.to_vec() };
     let crossed = Bounds {
         start: vec![crossed(&[2]), crossed(&[]), crossed(&[3])],

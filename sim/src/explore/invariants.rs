@@ -10,8 +10,8 @@ use super::member::Held;
 pub(super) struct Past {
     /// The leaders seen so far, sorted by term.
     leaders: Vec<(Term, ReplicaId)>,
-    /// Every entry that some replica has considered committed, from index 1. Each is paired with
-    /// the term of the replica that first considered it committed.
+    /// Every entry that some replica has considered committed, from index 1. Each entry is paired
+    /// with the current term of the first replica that considered the entry committed.
     committed: Vec<(Entry, Term)>,
     /// The requested reads, each with the last committed index at the time of the request.
     reads: Vec<(u64, LogIndex)>,

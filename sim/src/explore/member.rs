@@ -27,8 +27,8 @@ pub(super) struct Member {
     unstored: VecDeque<Vec<Record>>,
     /// Held acknowledgements, each with the number of the batch that it waits for.
     held: Vec<(u64, Message)>,
-    /// The store's state at its last sync and after each entry since. After a power cut, the store
-    /// is in one of these states.
+    /// The store's state at its last sync, and its state after each entry applied since that sync.
+    /// After a power cut, the store is in one of these states.
     applied: Vec<StoreState>,
 }
 
@@ -263,8 +263,8 @@ impl Member {
     }
 
     /// `PROMISE`: an outgoing message must remain true if this member loses power now. Messages
-    /// that do not wait for the disk are checked too, because an acknowledgement among them is a
-    /// bug.
+    /// that do not wait for the disk are checked too, because sending an acknowledgement without
+    /// that wait is a bug.
     fn check_acknowledgement(&self, message: &Message) -> Result<(), String> {
         let Disk { term, vote, log } = &self.disk;
         if *term > message.term {
@@ -387,7 +387,8 @@ impl Held {
         self.entries.iter().find(|entry| entry.index == index)
     }
 
-    /// Appends entries, replacing those at and after the index of the first one.
+    /// Appends entries, replacing the existing entries at and after the index of the first new
+    /// entry.
     fn on_entries(&mut self, entries: Vec<Entry>) {
         let first = entries.first().expect("a record has entries").index;
         self.entries.retain(|entry| entry.index < first);

@@ -76,8 +76,8 @@ pub struct Times {
     pub crashes: u8,
     /// Messages that are delivered and stay in flight.
     pub repeats: u8,
-    /// Expiries of a leader's heartbeat timer. If this and `reads` are both 0, all heartbeats are
-    /// dropped, including a new leader's first ones.
+    /// Expiries of a leader's heartbeat timer. If this field and `reads` are both 0, all heartbeats
+    /// are dropped, including a new leader's first heartbeats.
     pub beats: u8,
     /// Entries proposed.
     pub proposals: u8,

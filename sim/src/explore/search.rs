@@ -280,8 +280,8 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Visits the state with these messages in flight. If they exceed the limit, visits one state
-    /// for each subset of the maximum size instead.
+    /// Visits the state with these messages in flight. If the messages exceed the limit, visits one
+    /// state for each subset of the maximum size instead.
     fn lose(&mut self, messages: &[u32], after: &mut State, way: Way) {
         let room = self.bounds.in_flight - after.messages.len();
         if messages.len() <= room {

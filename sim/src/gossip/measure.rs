@@ -89,7 +89,8 @@ pub struct Traffic {
     pub datagrams: f64,
     /// Bytes of datagrams without authentication, with UDP and IPv4 headers.
     pub plain: f64,
-    /// The same bytes plus the overhead of sealing, as sent when keys are configured.
+    /// The bytes in `plain` plus the overhead of sealing. This is the traffic when keys are
+    /// configured.
     pub sealed: f64,
     /// Bytes of the messages with which members compare their views.
     pub sync: f64,
@@ -100,9 +101,10 @@ pub struct Traffic {
 pub struct Crash {
     /// From the crash to the first suspicion.
     pub suspected: f64,
-    /// From the crash until the first member declares the crashed one dead.
+    /// From the crash until the first member declares the crashed member dead.
     pub buried: f64,
-    /// The time between the first and the last member declaring the crashed member dead.
+    /// The time from the first member's declaration that the crashed member is dead until the last
+    /// member's declaration.
     pub known: f64,
 }
 
@@ -160,8 +162,8 @@ impl Runner<'_> {
         time.as_secs_f64() / self.period.as_secs_f64()
     }
 
-    /// Starts all members within one period, with the first three as seeds. Returns the periods
-    /// until all see each other.
+    /// Starts all members within one period, with the first three as seeds. Returns the number of
+    /// periods until all members see each other.
     fn birth(&mut self) -> Option<f64> {
         let share = self.period / u32::try_from(self.options.members).unwrap_or(u32::MAX);
         for place in 0..self.options.members {
@@ -200,7 +202,7 @@ impl Runner<'_> {
         }
     }
 
-    /// Kills a member, waits until all have declared it dead, and restarts it.
+    /// Kills a member, waits until all other members have declared it dead, and restarts it.
     fn crash(&mut self) -> Option<Crash> {
         let victim = self.world.draw(self.options.members);
         let share = u32::try_from(self.world.draw(1000)).unwrap_or(0);
@@ -285,8 +287,8 @@ impl Runner<'_> {
         long
     }
 
-    /// Splits the cluster and waits until each half has declared the other dead. Then keeps the
-    /// split for an equally long period, and heals it.
+    /// Splits the cluster and waits until each half has declared the other half dead. Then keeps
+    /// the split for an equally long period, and heals it.
     fn split(&mut self) -> (f64, Option<f64>) {
         let begun = self.world.now;
         let half = self.options.members / 2;

@@ -1,9 +1,9 @@
 //! A random run of a small cluster, generated from a seed, and its checks.
 //!
-//! A few members start in any order. Crashes, restarts, stalls and splits follow, with lost and
-//! duplicated datagrams, and new members of this or another cluster start at the addresses of dead
-//! members. At the end everything is healed. One member is then declared dead, returns, and dies
-//! before many members have learned of its return.
+//! A few members start in any order. Crashes, restarts, stalls and splits follow, while datagrams
+//! are lost and duplicated. New members of this cluster or of another cluster start at the
+//! addresses of dead members. At the end everything is healed. One member is then declared dead,
+//! returns, and dies before many members have learned of its return.
 //!
 //! | check | property |
 //! |---|---|
@@ -133,7 +133,8 @@ impl Trial {
         }
     }
 
-    /// Resets `sound` for all members, because a fault that hits some members affects all of them.
+    /// Resets `sound` for all members, because a fault that hits some members can affect every
+    /// member.
     fn disturbed(&mut self) {
         self.sound.fill(self.world.now);
     }

@@ -24,7 +24,7 @@ pub struct World {
     pub repeats: u64,
     /// The minimum and maximum latency of a datagram.
     pub delay: (Duration, Duration),
-    /// Members from this position on are cut off from those before it.
+    /// Members at this position or a later one are cut off from the members at earlier positions.
     pub split: Option<usize>,
     /// The events that members emitted since the list was last cleared.
     pub events: Vec<(Instant, usize, Event)>,

@@ -4,15 +4,16 @@
 //! 1. A write reported as successful happened at the reported revision, on the state at that time.
 //!    That revision is newer than any that a client knew when the write was requested. A write
 //!    reported as definitely failed is never committed.
-//! 2. A read returns the state of one moment, no older than anything known when it was requested.
+//! 2. A read returns the state of one moment, and that state is no older than any state that a
+//!    client knew when the read was requested.
 //! 3. A page holds the beginning of its range, in the requested order and within the limit, and
 //!    reports whether more follows. All its items reflect the revision that the page reports.
 //! 4. A local read may be stale, but only by the age that it reports: the read includes every write
 //!    whose acknowledgement is older than that age.
 //! 5. No call ends with an unknown outcome before its timeout, unless its session legitimately
 //!    expired just before.
-//! 6. Rules 2 and 4 apply to a transaction from its acknowledgement on, even in shards where it is
-//!    still in doubt.
+//! 6. Rules 2 and 4 apply to a transaction as soon as it is acknowledged, even in shards where the
+//!    transaction is still in doubt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -49,7 +50,8 @@ struct Known {
     reported: u64,
     /// Each acknowledged revision with the time of its acknowledgement. Both increase.
     acknowledged: Vec<(Nanos, u64)>,
-    /// When a caller was last legitimately notified of a forgotten session or reply.
+    /// The last time at which the shard correctly reported that it had forgotten a session or a
+    /// reply.
     forgotten: Option<Nanos>,
 }
 
@@ -59,8 +61,8 @@ pub struct Question {
     group: GroupId,
     at: Nanos,
     least: u64,
-    /// The number of plain writes that had failed because a prepared transaction held their key for
-    /// too long.
+    /// The number of plain writes that had failed by the time of the request, because a prepared
+    /// transaction held their key for too long.
     stuck: u64,
 }
 
@@ -71,8 +73,8 @@ pub type Age = (Nanos, Option<Duration>);
 /// The quotient covers 1% clock drift on both the replica and the calling node. The second number
 /// covers processing time.
 const AGE_SLACK: (u64, Nanos) = (40, 100_000);
-/// How long the notification of an expired session may be in flight while its owner still uses the
-/// session.
+/// How long a node may keep using an expired session, because the notification of the expiry is
+/// still in flight.
 const FORGOTTEN_FOR: Nanos = 30_000_000_000;
 
 type Found = Result<(), String>;
@@ -284,7 +286,8 @@ impl Oracle {
     }
 }
 
-/// The time before which every acknowledged write must be visible to a read of this age.
+/// The time that a read's reported age implies: the read must see every write that was acknowledged
+/// before this time.
 fn fresh_since((now, age): Age) -> Nanos {
     let (part, moment) = AGE_SLACK;
     age.map(nanos).map_or(0, |age| now.saturating_sub(age + age / part + moment))
@@ -331,7 +334,7 @@ fn cells_of<'a>(shard: &'a Shard, key: &Key) -> &'a [Cell] {
 /// A key's value at some moment, with its revision.
 type Sight<'a> = Option<(&'a Bytes, u64)>;
 
-/// The states of a key from revision `least` on.
+/// The states of a key at revision `least` and later.
 fn sights_since<'a>(shard: &'a Shard, key: &Key, least: u64) -> impl Iterator<Item = Sight<'a>> {
     let cells = cells_of(shard, key);
     let later = cells.iter().filter(move |cell| cell.revision > least);

@@ -24,7 +24,7 @@ use crate::coverage::Reached;
 #[derive(Debug, Default)]
 pub(crate) struct Legacy {
     pub(super) shards: BTreeMap<GroupId, Shard>,
-    /// The shards as the old cluster had them at its end.
+    /// The final state of the old cluster's shards.
     pub(super) last: BTreeMap<GroupId, Shard>,
 }
 
@@ -132,8 +132,8 @@ impl Oracle {
 }
 
 impl Legacy {
-    /// The prepared participants that have a commit decision or, if `are_decided` is false, those
-    /// that have none.
+    /// The prepared participants whose transaction has a commit decision. If `are_decided` is
+    /// false, returns the prepared participants without a commit decision instead.
     pub(crate) fn parts(&self, are_decided: bool) -> BTreeSet<(TxnId, GroupId)> {
         let (decided, shards) = (self.decided(), self.shards.iter());
         let all = shards.flat_map(|(group, its)| its.parts().prepared().map(|txn| (txn, *group)));
@@ -145,7 +145,7 @@ impl Legacy {
         self.shards.values().flat_map(|shard| shard.parts().decided()).collect()
     }
 
-    /// Checks that exactly the participants of committed transaction attempts are applied.
+    /// Checks that a participant is applied if and only if its transaction attempt has committed.
     fn check_transactions(&mut self) -> Found {
         let (mut due, mut written) = (BTreeSet::new(), self.parts(true));
         for (group, shard) in &mut self.shards {

@@ -1,8 +1,9 @@
 //! BIRTH: a cluster is bootstrapped once.
 //!
 //! 1. The cluster exists only when every initial member holds its genesis (the record that defines
-//!    the cluster) durably, or held it until its disk was wiped. Bootstrap never completes while an
-//!    expected member is missing. The initial members are distinct and of the expected number.
+//!    the cluster) durably, or held the genesis until the member's disk was wiped. Bootstrap never
+//!    completes while an expected member is missing. The initial members are distinct and of the
+//!    expected number.
 //! 2. There is one cluster. No member records that a second cluster exists, and no initial member
 //!    discards the genesis of the existing cluster.
 //! 3. A genesis that a member reports as held, proposed or joined is durable. A proposer neither
@@ -239,8 +240,8 @@ impl Oracle {
         self.births.founded.is_some()
     }
 
-    /// A machine whose member has proposed a cluster, while some member that holds a genesis still
-    /// awaits the decision.
+    /// Finds a machine whose member has proposed a cluster. Returns a machine only while some
+    /// member that holds a genesis still awaits the decision.
     #[must_use]
     pub fn proposer(&self) -> Option<usize> {
         let mut waiting = self.undecided();
@@ -266,8 +267,8 @@ impl Oracle {
     }
 
     /// Whether a machine's disk may be wiped before the cluster exists. A proposer must survive to
-    /// decide. In addition, any genesis that names the member may still be bootstrapped, so each of
-    /// its groups must keep a majority.
+    /// decide. In addition, any genesis that names the member may still be bootstrapped, so each
+    /// group of such a genesis must keep a majority.
     #[must_use]
     pub fn may_forget(&self, machine: usize) -> bool {
         let me = self.id_of(machine);

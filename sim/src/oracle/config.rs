@@ -99,7 +99,7 @@ pub(super) fn decides(shape: &Membership, holds: impl Fn(ReplicaId) -> bool) -> 
     majority(&shape.voters) && (shape.outgoing.is_empty() || majority(&shape.outgoing))
 }
 
-/// Whether some quorum of one membership is disjoint from some quorum of the other.
+/// Whether some quorum of one membership is disjoint from some quorum of the other membership.
 pub(super) fn may_part(one: &Membership, other: &Membership) -> bool {
     let shapes = [one, other];
     let voters = shapes.iter().flat_map(|shape| shape.voters.iter().chain(&shape.outgoing));

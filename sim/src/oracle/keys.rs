@@ -25,8 +25,8 @@ use crate::world::clock::Nanos;
 /// which identifies it.
 #[derive(Debug, Default)]
 pub(super) struct Increments {
-    /// By partition and amount: whether the increment was applied, as reported to its caller.
-    /// `None` means that the outcome is unknown.
+    /// For each partition and amount, the outcome reported to the caller: whether the increment was
+    /// applied. `None` means that the outcome is unknown.
     ended: BTreeMap<(String, i64), Option<bool>>,
 }
 

@@ -1,9 +1,9 @@
 //! LEAVE: no member may leave, except by force, if the remaining members would lack a majority.
 //!
-//! If the cluster is so small that every remaining member must hold each shard, a majority of them
-//! must be available. A member that is lost, and to which no member has a link, is known to be
-//! unavailable. If too many members are known to be unavailable, the registry controller must
-//! refuse the request.
+//! If the cluster is so small that every remaining member must hold each shard, a majority of the
+//! remaining members must be available. A lost member is known to be unavailable once no other
+//! member has a link to it. If too many members are known to be unavailable, the registry
+//! controller must refuse the request.
 
 use std::collections::{BTreeMap, BTreeSet};
 

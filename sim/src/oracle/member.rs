@@ -1,8 +1,9 @@
 //! MEMBER: checks the members' views of each other.
 //!
-//! 1. In a process's view, a member's incarnation never decreases. Each start of a member
-//!    begins above every incarnation that the member has announced before.
-//! 2. No process knows a higher incarnation of a member than that member has announced.
+//! 1. In a process's view, a member's incarnation never decreases. Each start of a member begins
+//!    with an incarnation above every incarnation that the member has announced before.
+//! 2. No process knows an incarnation of a member that is higher than the incarnations that the
+//!    member has announced.
 //! 3. In a healthy cluster, no live member is declared dead.
 //!
 //! [`Oracle::views`] checks at the end of a run that the views of a healthy cluster are equal.

@@ -3,15 +3,17 @@
 //!
 //! The checks, by the name under which they are reported:
 //!
-//! - ELECT: each group has at most one leader per term, and no voter's log is newer than that of
-//!   its candidate (Raft dissertation, section 3.6.1).
-//! - MATCH: entries with equal index and term are equal, as are the terms of their predecessors. A
-//!   replica's in-memory log ends at the same index as the log in its WAL. A snapshot removes no
-//!   later entry from a log that holds the snapshot's last entry (checked by the process).
+//! - ELECT: each group has at most one leader per term, and no replica votes for a candidate whose
+//!   log is older than the replica's own log (Raft dissertation, section 3.6.1).
+//! - MATCH: entries with equal index and term are equal, and their preceding entries have equal
+//!   terms. A replica's in-memory log ends at the same index as the log in its WAL. A snapshot
+//!   removes no later entry from a log that holds the snapshot's last entry (checked by the
+//!   process).
 //! - LEDGER: the entry applied at an index is the same everywhere, no leader lacks that entry, and
 //!   no replica overwrites it.
-//! - COMMIT: an applied entry is durable on a majority of the group's voters. In some term, a
-//!   majority stored an entry of that term at the same or a later index.
+//! - COMMIT: an applied entry is durable on a majority of the group's voters. In addition, there is
+//!   a term during which a majority stored an entry of that term, at the applied entry's index or
+//!   later.
 //! - `PROMISE`: the state that a vote or an acceptance acknowledges is durable on its sender.
 //! - READ: a leader's read index covers everything that was applied anywhere when the index was
 //!   requested.
@@ -25,8 +27,8 @@
 //! - `BEAT`: a leader sends heartbeats on every tick, regardless of its disk (checked by the
 //!   process).
 //! - RECOVER: after a crash, the WAL holds a prefix of the written batches that includes all
-//!   durable ones. No entry is compacted before the store holds it durably, and no state is dropped
-//!   before the WAL durably records the replica's removal.
+//!   durable batches. No entry is compacted before the store holds it durably, and no state is
+//!   dropped before the WAL durably records the replica's removal.
 //! - REQUEST: an at-most-once request is handled at most once, and a response belongs to its
 //!   request. Every request ends by its deadline, and is answered in a healthy cluster. See
 //!   `oracle/requests.rs`.
@@ -173,8 +175,8 @@ struct GroupFacts {
     /// By index and term: the memberships that any log holds or held. Index 0 has the membership of
     /// the genesis.
     shapes: BTreeMap<(LogIndex, Term), Membership>,
-    /// By term and replica: the last index of that term that the replica stored while it was in
-    /// that term. Only these indexes count towards a commit.
+    /// For each term and replica, the index of the last entry of that term that the replica stored
+    /// while that term was current. Only these indexes count towards a commit.
     stored: BTreeMap<Term, BTreeMap<(usize, Option<ReplicaId>), LogIndex>>,
     /// By term and candidate: the term and index of the candidate's last entry when it requested
     /// votes.
@@ -190,8 +192,8 @@ struct MemberFacts {
     id: Option<MemberId>,
     durable: BTreeMap<GroupId, LogMirror>,
     written: BTreeMap<GroupId, LogMirror>,
-    /// The durable logs from before the disk lost writes. A leader may have counted them for a
-    /// commit.
+    /// The Raft logs that were durable before the disk lost writes. A leader may have counted their
+    /// entries towards a commit.
     forgotten: BTreeMap<GroupId, LogMirror>,
     votes: BTreeMap<(GroupId, Term), ReplicaId>,
     queue: VecDeque<(LogSeq, Vec<Fact>)>,

@@ -1,16 +1,16 @@
-//! Checks membership changes. It tracks the machine of each member, and checks that the groups
-//! follow the registry. The registry's *table* assigns replicas to each group, and each new
+//! Checks membership changes. This module tracks the machine of each member, and checks that the
+//! groups follow the registry. The registry's *table* assigns replicas to each group, and each new
 //! assignment is a numbered *order*.
 //!
 //! - TABLE: each version of the table has the same content on all nodes. A node's version never
 //!   decreases within a process. A replica id has one owner.
 //! - ORDER: a group's committed memberships never return to an older order. The newest table names
-//!   every replica of a committed membership, and of the membership of the leader of the highest
-//!   term. A dropped replica is in no committed membership. A member that has left is in no
-//!   committed membership either, except as a learner that was never created. No replica is created
-//!   twice.
+//!   every replica in a committed membership. The table also names every replica in the membership
+//!   that the leader of the highest term uses. A dropped replica is in no committed membership. A
+//!   member that has left is in no committed membership either, except as a learner that was never
+//!   created. No replica is created twice.
 //! - READY: a voter added by an order was a learner first. Before its promotion, the learner holds
-//!   every entry that had been applied when it was added.
+//!   every entry that had been applied when the learner was added.
 //! - R22: a replica acknowledges nothing that is missing from its member's WAL, and a dropped
 //!   replica never acknowledges again.
 //!
@@ -42,8 +42,8 @@ pub(super) struct Registry {
     gone: BTreeSet<(GroupId, ReplicaId)>,
     /// By group: the newest membership that any replica knows to be committed, with its log index.
     committed: BTreeMap<GroupId, (LogIndex, Membership)>,
-    /// By learner: the applied index when the leader of the highest term last wrote a membership
-    /// with that learner.
+    /// For each learner, the group's applied index at the time when the leader of the highest term
+    /// last wrote a membership with that learner.
     learned: BTreeMap<(GroupId, ReplicaId), (Term, LogIndex)>,
     /// The order of the last membership that was applied.
     orders: BTreeMap<GroupId, u64>,
@@ -245,7 +245,8 @@ impl Oracle {
         committed.or_else(|| Some(self.genesis()?.membership(group)))
     }
 
-    /// The stored log of a replica, or its log when it was dropped or its disk was lost.
+    /// The durable log of a replica. If the replica was dropped or its disk was lost, returns the
+    /// log that the replica had at that time.
     pub(super) fn mirror_of(&self, group: GroupId, replica: &Replica) -> Option<&LogMirror> {
         let lives = || {
             let mirror = self.members[self.machine_of(replica.member)?].durable.get(&group)?;
@@ -365,7 +366,7 @@ impl Oracle {
         }
     }
 
-    /// Whether a future voter lacks entries that were applied when it became a learner.
+    /// Whether a future voter lacks entries that were applied when that replica became a learner.
     fn is_late(&self, group: GroupId, voter: &Replica) -> bool {
         let first = self.genesis.as_ref().map(|genesis| genesis.membership(group));
         let founding = first.is_some_and(|first| first.learners.contains(voter));
@@ -376,8 +377,9 @@ impl Oracle {
     }
 
     /// Checks that a member that reports having left is in no committed membership. There is one
-    /// exception: a member unaware of its registration may still be named as a learner that it
-    /// never created. Such a learner counts towards no quorum, and the cluster treats it as lost.
+    /// exception: if the member was unaware of its registration, a membership may still name a
+    /// learner replica that the member never created. Such a learner counts towards no quorum, and
+    /// the cluster treats the learner as lost.
     pub fn on_left(&mut self, machine: usize) {
         let id = self.id_of(machine);
         let made = &self.directory.made;
@@ -399,14 +401,14 @@ impl Oracle {
 
     /// Whether a machine's disk may be lost: the remaining replicas must be a quorum of every
     /// current or ordered membership of every group. Ordered memberships count because a leader may
-    /// carry out an order before it learns of the loss. An order with a new voter that is lost and
-    /// lagging does not count, because that order can never take effect.
+    /// carry out an order before the leader learns of the loss. An order does not count if one of
+    /// its new voters is both lost and lagging, because that order can never take effect.
     #[must_use]
     pub fn may_lose(&self, machine: Option<usize>, leaves: impl Fn(usize) -> bool) -> bool {
         let there = |replica: &Replica| self.machine_of(replica.member);
         let intact = |replica: &Replica| {
             // A member that restarted from an old copy of its disk may still be refused by a peer
-            // that knows its later state.
+            // that has seen a later state of that disk.
             let is_sound = |m: usize| !self.members[m].lost && !self.members[m].restored;
             there(replica).is_some_and(|m| Some(m) != machine && is_sound(m))
         };

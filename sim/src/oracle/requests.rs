@@ -1,11 +1,11 @@
 //! Checks that the callers and the handlers of requests agree (check REQUEST).
 //!
 //! 1. A handled request was sent, and is unchanged. The handling member leads the request's
-//!    partition or owns the request's key (checked by the process). Ownership follows the
-//!    simulator's ring of the members that the handling member considers alive.
-//! 2. An at-most-once request and a request with streams are handled at most once. So is each
-//!    single attempt of any request. All attempts of a request share one `RequestName`, which no
-//!    other request has. A later attempt has a higher number.
+//!    partition or owns the request's key (checked by the process). Ownership is determined by the
+//!    simulator's own ring, built from the members that the handling member considers alive.
+//! 2. An at-most-once request and a request with streams are handled at most once. Each attempt of
+//!    any request is also handled at most once. All attempts of a request share one `RequestName`,
+//!    which no other request has. A later attempt has a higher number.
 //! 3. A request reported as definitely not handled is never handled.
 //! 4. A caller receives only a response that a handler gave to the same request.
 //! 5. Every request ends once and by its deadline, at both caller and handler (checked by the
@@ -29,7 +29,7 @@ pub(super) struct Requests {
     next: u64,
     /// When the cluster became healthy.
     quiet_since: Option<Nanos>,
-    /// The live members at that time.
+    /// The members that were alive when the cluster became healthy.
     living: Option<Set>,
 }
 

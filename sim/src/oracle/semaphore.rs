@@ -1,21 +1,21 @@
 //! Checks semaphores, locks, elections and ephemeral keys from their users' point of view (check
 //! LEASE).
 //!
-//! A *claim* is a caller's belief that it holds a lease. It begins with the node's reply. It ends
-//! when the caller's clock passes the reported expiry, the node reports the loss, or the caller
-//! releases it. A claim that the node renews automatically lasts until the node reports the loss.
-//! The exception is a paused process: it may resume at any moment, and can then rely only on its
-//! clock.
+//! A *claim* is a caller's belief that it holds a lease. The claim begins with the node's reply.
+//! The claim ends when the caller's clock passes the reported expiry, the node reports the loss, or
+//! the caller releases the lease. A claim that the node renews automatically lasts until the node
+//! reports the loss. The exception is a paused process: it may resume at any moment, and can then
+//! rely only on its clock.
 //!
 //! 1. The claims on a name never exceed its capacity, and an exclusive lock is never shared.
 //! 2. A caller that is granted a lease holds it at that moment, and has a *place* (a position as
 //!    holder or waiter) in the group's state.
-//! 3. Fencing tokens increase. A new acquire gets a higher token than any reported before it began,
-//!    and exclusive holders are granted in the order of their tokens.
+//! 3. Fencing tokens increase. A new acquire gets a higher token than any token that was reported
+//!    before the acquire began, and exclusive holders are granted in the order of their tokens.
 //! 4. Every call ends by its deadline.
-//! 5. A lease that is not renewed expires within its duration plus 1 s. Each leader change may add
-//!    two election timeouts, plus a tenth of the remaining time (at least 1 s). Time without a
-//!    leader or with a fault does not count.
+//! 5. A lease that is not renewed expires within its duration plus 1 s. Each leader change may
+//!    delay the expiry by two election timeouts, plus a tenth of the lease's remaining time (at
+//!    least 1 s). Time without a leader or with a fault does not count.
 //! 6. In a healthy cluster no call fails. A waiter is notified promptly of its turn, and before any
 //!    later waiter. A cancelled or released place is removed promptly.
 //! 7. An acquire that fails changes nothing: see `oracle/semaphore/failures.rs`.
@@ -41,10 +41,11 @@ pub(super) struct Leases {
     claims: Vec<Claim>,
     /// By name: the tokens reported to callers, and when.
     reported: BTreeMap<String, Vec<Told>>,
-    /// Holders that no longer want their place, and since when.
+    /// Holders that no longer want their place, each with the time at which it stopped wanting the
+    /// place.
     left: BTreeMap<Seeker, Left>,
     acquires: failures::Acquires,
-    /// By machine: how often its ephemeral keys may have expired.
+    /// By machine: the number of times that the node's ephemeral keys may have expired.
     lives: BTreeMap<usize, u64>,
     /// Calls that a later waiter overtook, with the time and that waiter's claim.
     overtaken: Vec<((usize, RequestId), Nanos, Claim)>,
@@ -77,8 +78,8 @@ struct Asked {
     due: Nanos,
     /// The lease that the call acquires, renews or releases; `None` for other calls.
     what: Option<Wish>,
-    /// The call changes state, so it must not fail in a healthy cluster. A query may time out
-    /// there, because it can wait for a change.
+    /// The call changes state, so it must not fail in a healthy cluster. A query may time out even
+    /// in a healthy cluster, because a query can wait for a change.
     must_succeed: bool,
     is_cancelled: bool,
 }
@@ -132,8 +133,8 @@ struct Timing {
     leads: BTreeMap<usize, Term>,
     term: Term,
     ends: BTreeMap<Thing, Limit>,
-    /// Places that were granted without a notification, or that their holder abandoned, each with
-    /// the time spent in that state.
+    /// Places that were granted but whose holder has not been notified, and places that their
+    /// holder has abandoned. Each place is stored with the time that it has spent in that state.
     odd: BTreeMap<Token, Nanos>,
 }
 
@@ -351,7 +352,8 @@ impl Oracle {
                 );
             }
             (None, Kind::Renew) => {
-                // The lease was released meanwhile, or was lost and acquired again.
+                // Ignore the renewal if the lease was released meanwhile, or was lost and acquired
+                // again.
                 let is_left = leases.left.get(&wish.seeker).is_some_and(|l| l.order > asked.order);
                 let Some(want) = self.want_of(&wish.seeker, token).filter(|_| !is_left) else {
                     return;
@@ -377,7 +379,8 @@ impl Oracle {
         }
     }
 
-    /// The mode that the holder of a token requested, if it has or had such a place.
+    /// The mode that a holder requested for the place with this token. Returns `None` if the holder
+    /// never had that place.
     fn want_of(&self, (name, holder): &Seeker, token: Token) -> Option<Want> {
         let shard = self.answers.shard(self.home_of_name(name))?;
         let place = shard.queues().place(token)?;
@@ -405,8 +408,9 @@ impl Oracle {
         }
     }
 
-    /// Records the waiters that queued before the waiter that was just granted. Two waiters may be
-    /// granted together and notified out of order, so the check is made a little later.
+    /// Records the waiters that queued earlier than the waiter that has just been granted its
+    /// lease. Two waiters may be granted their leases together and notified out of order, so the
+    /// order is checked a little later.
     fn note_overtaken(&mut self, claim: &Claim, asked: Nanos, now: Nanos) {
         let leases = &mut self.leases;
         let Some(since) = leases.quiet_since else { return };
@@ -489,7 +493,8 @@ impl Oracle {
         *leases.lives.entry(machine).or_default() += 1;
     }
 
-    /// Checks the claims of a paused process after its first turn since it resumed.
+    /// Checks the claims of a process that was paused. Runs after the first turn that follows the
+    /// pause.
     pub(crate) fn on_went_on(&mut self, machine: usize, now: Nanos, runs: &[bool]) {
         let claims = self.leases.claims.iter().filter(|claim| claim.machine == machine);
         let names: BTreeSet<String> = claims.map(|claim| claim.seeker.0.clone()).collect();

@@ -2,8 +2,8 @@
 //!
 //! 1. The bytes read were written, in order and without a gap. A direction that ends cleanly was
 //!    read to its end.
-//! 2. A writer is never more than [`STREAM_WINDOW`] ahead of its reader, and never gets more
-//!    credit, so neither end buffers more than that.
+//! 2. A writer is never more than [`STREAM_WINDOW`] ahead of its reader, and never gets credit
+//!    beyond that window, so neither end buffers more than one window.
 //! 3. Each end closes once, and has no events afterwards (checked by the process).
 //! 4. When one end closes, the other closes within bounded time. On *wild* links, which lose frames
 //!    that the core considers sent, a direction may stay open until its ends cancel it.
@@ -68,7 +68,7 @@ struct End {
     /// The end cooperates: it neither stalls nor cancels.
     willing: bool,
     over: Option<Nanos>,
-    /// How often this end was seen open after the other end had closed.
+    /// The number of times that this end was seen open after the other end had closed.
     shown: u32,
 }
 

@@ -423,7 +423,7 @@ fn config_sees_a_change_without_a_common_majority() {
     assert_eq!(oracle.violation(), None);
 
     // A later leader overwrites the change. The new entry is checked against the initial
-    // membership, not against the overwritten one.
+    // membership, not against the overwritten membership.
     log_change(&mut oracle, 3, vec![change(2, 2, &shape(&[2], &[1, 2, 3]))]);
     assert_eq!(oracle.violation(), None);
 

@@ -39,7 +39,8 @@ use crate::world::clock::{Clock, Nanos};
 #[derive(Debug, Default)]
 pub(super) struct TopicCalls {
     open: BTreeMap<u64, Call>,
-    /// Counts the beginnings and ends of calls. A call's number is the count at its beginning.
+    /// A counter that advances whenever a call begins or ends. A call's number is the value of this
+    /// counter when the call begins.
     events: u64,
     commits: BTreeMap<u64, records::Commit>,
     /// Claims that callers got, by topic and id.
@@ -61,14 +62,14 @@ struct Call {
     begun: BTreeMap<GroupId, u64>,
     /// Operations that were committed when the call began, but still in doubt in their shards.
     unwritten: Vec<(TxnId, GroupId, Op<Bytes>)>,
-    /// Whether the call might need version 6 while its node might support only version 5.
+    /// Whether the call may need version 6 although the calling node may support only version 5.
     may_be_too_new: bool,
 }
 
 #[derive(Debug)]
 struct Held {
-    /// The holder relies on the claim until this true time; 0 once the holder has begun to end the
-    /// claim.
+    /// The holder relies on the claim until this true time. The value is 0 once the holder has
+    /// begun to end the claim.
     until: Nanos,
     is_acked: bool,
 }
@@ -297,7 +298,8 @@ impl Oracle {
         let was_idle = |source: &Source, idle| {
             was(source, TopicAnswer::Idle(idle)) || was(source, TopicAnswer::Shared(Some(idle)))
         };
-        // Another caller's serial claim may begin and end within one entry.
+        // Another caller's claim on a serial proc may begin and end within one entry, so also
+        // search the history of claims.
         let had_rival = |Source { topic, name, .. }: &Source| {
             let topics = self.topics_of(topic);
             let before = topics.at(call.begun_in(self.topic_home(topic))).proc(topic, name);
@@ -345,7 +347,8 @@ impl Oracle {
         let fate = self.topics_of(&key.0).claims.get(&key).map(|claim| claim.fate);
         let TopicCalls { held, reached, .. } = &mut self.topics;
         match refusal_in(reply) {
-            // An ack that is prepared in another shard may not be written yet.
+            // A transaction that another shard decided may have committed the ack before this shard
+            // applies the ack.
             None => {
                 reached.add(CoveragePoint::ClaimAcked);
                 let is_first = held

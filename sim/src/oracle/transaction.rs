@@ -13,10 +13,10 @@
 //! | BANK | each committed read of all accounts finds the same total |
 //! | SKEW | no committed read finds two bookings of a room |
 //!
-//! Each participant carries a *mark* that identifies its call: it expects the key `#n` to be
-//! absent, where `n` is the call's number. That key is never written. A node also runs transactions
-//! of its own to change a proc (a durable consumer). These have no mark, and each attempt counts as
-//! a call.
+//! Each participant carries a *mark* that identifies its call: the participant expects the key `#n`
+//! to be absent, where `n` is the call's number. That key is never written. A node also runs
+//! transactions of its own to change a proc (a durable consumer). These transactions have no mark,
+//! and each of their attempts counts as a call.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,7 +46,7 @@ pub(super) struct Transactions {
     unanswered: BTreeMap<usize, Nanos>,
     /// Attempts for which some shard still holds a prepared participant or the decision.
     open: BTreeMap<TxnId, Try>,
-    /// For each key, the calls that wrote it: each call's acknowledgement time and number.
+    /// For each key, the acknowledgement time and the number of each call that wrote the key.
     acknowledged: BTreeMap<Key, Vec<(Nanos, usize)>>,
     looked: Nanos,
     doubt_max: Nanos,
@@ -63,14 +63,16 @@ struct Call {
     conflicts: Vec<Op<Bytes>>,
     /// The caller was notified that the call had no effect.
     is_denied: bool,
-    /// A node made this call itself, to change a proc. Its machine and its answer are not known.
+    /// A node made this call itself, to change a proc. The call's machine and response are not
+    /// known.
     is_own: bool,
 }
 
 #[derive(Debug, Default)]
 struct Try {
     call: usize,
-    /// The in-doubt participants, each with its time in doubt while the cluster was healthy.
+    /// The in-doubt participants, each with the time that it has spent in doubt while the cluster
+    /// was healthy.
     parts: BTreeMap<GroupId, Nanos>,
     is_committed: bool,
     is_inquired: bool,
@@ -177,8 +179,8 @@ impl Oracle {
         })
     }
 
-    /// Checks the balances that a committed transaction read from all accounts. They began at 0 and
-    /// may be negative, so their sum must be 0.
+    /// Checks the balances that a committed transaction read from all accounts. The balances began
+    /// at 0 and may be negative, so their sum must be 0.
     pub(crate) fn on_balances(&mut self, balances: &[i64]) {
         self.transactions.reached.add(CoveragePoint::TxnAudited);
         if balances.iter().sum::<i64>() != 0 {
@@ -479,7 +481,8 @@ pub(super) fn home_name(name: &Bytes) -> Bytes {
 
 /// The maximum time in doubt in a healthy cluster.
 const IN_DOUBT_MAX: Nanos = 5_000_000_000;
-/// Time is measured between periodic checks, so a call may seem this much longer than it is.
+/// The tolerance for call deadlines. Time is measured only at periodic checks, so a call may appear
+/// to take this much longer than it really does.
 const LOOKS: Nanos = 300_000_000;
 
 #[cfg(test)]

@@ -1,17 +1,18 @@
 //! Checks that watches report exactly the committed changes (check WATCH).
 //!
 //! A *known change* is a key's value at a revision that was acknowledged to a client, read, or
-//! reported by a watch. A watch has *covered* a revision if it started before that revision and has
-//! received all changes up to that revision.
+//! reported by a watch. A watch has *covered* a revision if the watch started before that revision
+//! and has received all changes up to that revision.
 //!
 //! 1. A new watch starts after all changes that were known when the watch was requested.
-//! 2. Each response continues where the last one ended. Its changes follow the covered revisions,
-//!    are in increasing order, name each key once per revision, and lie in the watch's range.
+//! 2. Each response continues where the previous response ended. The changes in a response come
+//!    after the covered revisions, are in increasing order, name each key once per revision, and
+//!    lie in the watch's range.
 //! 3. All watchers, readers and writers see the same value for a key and revision, and some client
 //!    wrote that value to that key.
 //! 4. Every known change in the range at a covered revision was reported.
 //! 5. Compaction is reported only to a watch that requested compacted changes. In a healthy cluster
-//!    it is never reported to a watch that is up to date.
+//!    compaction is never reported to a watch that is up to date.
 //! 6. In a healthy cluster, every watch covers all known changes within bounded time (checked by
 //!    the run).
 
@@ -334,7 +335,8 @@ mod tests {
                 let known = oracle.known_to_watch(watch);
                 oracle.on_watch_set(watch, 4, known);
             },
-            // A change is omitted: one that was already known, and one that becomes known later.
+            // A change is omitted. In one case the change is already known, and in the other case
+            // it becomes known later.
             |oracle, watch| oracle.on_watched(watch, 2, &[put(4, "b", 2)], 4),
             |oracle, watch| {
                 oracle.on_watched(watch, 2, &[put(3, "a", 1), put(4, "b", 2)], 9);

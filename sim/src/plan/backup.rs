@@ -40,8 +40,8 @@ impl Plan {
         plan
     }
 
-    /// Sets the number of shards. Each WAL segment begins with a checkpoint of all shards, and must
-    /// stay larger than that checkpoint.
+    /// Sets the number of shards. Each WAL segment begins with a checkpoint of all shards, and the
+    /// segment must stay larger than that checkpoint.
     fn resize(&mut self, shards: u32) {
         let (limits, least) = (&mut self.limits, 768 * u64::from(shards));
         limits.segment_bytes = limits.segment_bytes.max(least);

@@ -3,7 +3,7 @@
 //!
 //! The configured join addresses all lead to one machine. Two sets of machines that do not know of
 //! each other would unavoidably bootstrap two clusters. More machines may start than are expected;
-//! the surplus joins the cluster that the others bootstrap.
+//! the surplus machines join the cluster that the other machines bootstrap.
 
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;

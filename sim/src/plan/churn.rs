@@ -126,8 +126,8 @@ pub(super) fn plan(seed: u64) -> Plan {
 
 /// Makes the plan bootstrap by peer discovery, with faults.
 fn gather(plan: &mut Plan, rng: &mut Rng) {
-    // Vary the expected number of initial members. If it is small, there are enough machines for
-    // two clusters.
+    // Vary the expected number of initial members. If that number is small, there are enough
+    // machines for two clusters.
     let machines = plan.members + plan.spares;
     plan.members = match rng.below(3) {
         0 => 1 + len_usize(rng.below(2)).min(machines - 2),
@@ -166,7 +166,8 @@ fn restores(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
             at(end / 6 + rng.below(end / 6), Fault::Churn(Change::Copy(machine)));
         }
         if rng.chance(1, 2) {
-            // A restart makes the peers see a start counter that is newer than the copy's.
+            // A restart makes the peers see a start counter that is newer than the start counter in
+            // the copy.
             at(end / 3 + rng.below(end / 8), Fault::Crash(who, 50 * MS));
         }
         at(end / 2, Fault::Churn(Change::Leave(who, 2)));
@@ -177,8 +178,8 @@ fn restores(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// Destroys the largest minority of the members. Before any of them is declared lost, another
-/// member asks to leave.
+/// Destroys the largest minority of the members. Before any destroyed member is declared lost,
+/// another member asks to leave.
 fn abandon(plan: &mut Plan, rng: &mut Rng) {
     let lost = match plan.members {
         3 => 1,

@@ -90,12 +90,12 @@ pub(super) enum Theme {
     /// Members that restart before their peers' slow stores have responded to their queries.
     Restarts,
     /// Connections break before a slow disk has synced the received entries, while leaders compact
-    /// their logs. A snapshot then ends inside the receiver's log.
+    /// their logs. A snapshot then ends at an index that the receiver's log already contains.
     Resets,
     /// Disks that lose synced writes.
     Torn,
-    /// Lease holders and leaders that die, pause or are cut off, with enough time between faults
-    /// for their leases to expire.
+    /// Lease holders and leaders die, pause or are cut off. The time between faults is long enough
+    /// for leases to expire.
     Leases,
 }
 
@@ -253,7 +253,7 @@ pub(super) fn draw(plan: &Plan, kind: Kind, rng: &mut Rng) -> Fault {
     let any = len_usize(rng.below(machines));
     let other = len_usize((len_u64(any) + 1 + rng.below(machines - 1)) % machines);
     let long = match rng.below(3) {
-        // Outlast the time after which groups expire an idle session.
+        // Make the fault last longer than the time after which groups expire an idle session.
         2 if crate::world::net::nanos(plan.chaos) > 120 * SECOND && rng.chance(1, 4) => {
             65 * SECOND + rng.below(20 * SECOND)
         }
@@ -369,8 +369,8 @@ fn lose_disks(plan: &Plan, rng: &mut Rng, faults: &mut Vec<Scheduled>) {
         let at = 10 * SECOND + rng.below(crate::world::net::nanos(plan.chaos) - 15 * SECOND);
         let loss = *pick(rng, &LOSSES);
         if loss == Loss::Rotten && rng.fork(len_u64(member)).chance(1, 2) {
-            // The restart closes the current WAL segment. While cut off, the member writes nothing
-            // new that would reveal the loss.
+            // The restart closes the current WAL segment. The member is cut off meanwhile, so it
+            // writes no new WAL record that would reveal the loss.
             let who = Who::Machine(member);
             let alone = Fault::Isolate(who, 2 * SECOND);
             faults.push(Scheduled { at: at - 1_600 * MS, fault: alone });

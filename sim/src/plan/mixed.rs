@@ -28,8 +28,8 @@ impl Plan {
         (plan.replication, plan.shards, plan.clients) = (3, *pick(rng, &[2, 2, 3]), 1);
         plan.limits = limits(rng);
         steady::budget_responses(&mut plan.limits, &mut Rng::new(seed).fork(155));
-        // Plans without membership changes keep the default `replace_after`. They change voters
-        // directly, which must not overlap with the replacement of a member.
+        // Plans without membership changes keep the default `replace_after`. These plans change
+        // voters directly, and such a change must not overlap with the replacement of a member.
         if plan.churns() {
             plan.timers.replace_after = Duration::from_secs(3 + rng.below(6));
         }

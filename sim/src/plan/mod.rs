@@ -3,7 +3,7 @@
 //!
 //! A plan may reach, but never exceed, the design's fault budget. The budget allows any number of
 //! crashes, power cuts, pauses and network splits, even of all members at once, but only for part
-//! of the time. Disks are lost only for a minority of each group's replicas.
+//! of the run. Disks are lost only for a minority of each group's replicas.
 
 use std::time::Duration;
 
@@ -57,11 +57,12 @@ pub struct Plan {
     pub clients: usize,
     /// The number of shards.
     pub shards: u32,
-    /// The number of shards of the cluster that is restored from a backup of this one. `None` means
-    /// the same number.
+    /// The number of shards of the cluster that is restored from a backup of this cluster. `None`
+    /// means the same number.
     #[serde(default)]
     pub restored_shards: Option<u32>,
-    /// The number of shards of the cluster from which this one was restored, if it differs.
+    /// The number of shards of the cluster from which this cluster was restored, if that number
+    /// differs from `shards`.
     #[serde(default)]
     pub former_shards: Option<u32>,
     /// The nodes that speak only protocol version 5.
@@ -192,11 +193,12 @@ pub enum Fault {
     Crash(Who, Nanos),
     /// A machine loses its power.
     PowerCut(Who, Nanos),
-    /// A machine loses power twice, each time for the first duration. The second duration is the
-    /// gap between the two outages; a short gap interrupts recovery.
+    /// A machine loses power twice. The first `Nanos` field is the length of each outage, and the
+    /// second is the gap between the two outages. A short gap interrupts recovery.
     Relapse(Who, Nanos, Nanos),
     /// A machine loses power, and its disk loses its most recent writes, synced or not. The first
-    /// duration is how far back writes are lost, and the second is the downtime.
+    /// `Nanos` field is the period before the power cut whose writes are lost, and the second is
+    /// the downtime.
     Forget(Who, Nanos, Nanos),
     /// All members lose their power.
     Blackout(Nanos),

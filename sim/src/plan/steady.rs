@@ -14,7 +14,7 @@ use crate::world::Pace;
 /// expire.
 const CHAOS: [u64; 12] = [20, 20, 60, 60, 60, 60, 60, 60, 60, 60, 60, 180];
 
-/// A run of this length tests calls that outlast the session timeout.
+/// A run of this length tests calls that last longer than the session timeout.
 const OUTLASTING: Duration = Duration::from_secs(180);
 
 /// The plan of a seed.
@@ -45,8 +45,8 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         *pick(&mut rng, &[(50, 300), (100, 1_000), (500, 5_000), (1_000, 10_000), (5_000, 30_000)]);
     let mut pace = pace(&mut root.fork(3));
     if matches!(theme, Theme::Restarts) {
-        // A restarted member is admitted long before the queries of its previous process are
-        // answered.
+        // With these latencies, a restarted member is admitted long before the queries of its
+        // previous process are answered.
         (pace.sync, pace.store) = (100_000, 2 * MS);
     }
     // A leader's in-flight data to one peer, over all shards, must fit the connection's queue, as
@@ -114,8 +114,9 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
     plan
 }
 
-/// The rate, in operations per second, at which a joining replica can still catch up if each
-/// operation is one entry. The entries sent per round trip bound a follower's throughput.
+/// The highest rate, in operations per second, at which a joining replica can still catch up if
+/// each operation is one entry. A follower's throughput is limited by the number of entries sent
+/// per round trip.
 fn keeps_up(plan: &Plan) -> u64 {
     let Limits { append_entries, append_bytes, appends_in_flight, .. } = plan.limits;
     let entries = append_entries.min((append_bytes / ENTRY_BYTES).max(1));
@@ -135,13 +136,13 @@ fn tells(plan: &Plan) -> u64 {
     len_u64(page).saturating_mul(1_000_000_000) / (round_trip + super::PAUSES)
 }
 
-/// The minimum of `limits.calls` and `limits.reads` for a plan to have watchers.
+/// A plan has watchers only if `limits.calls` and `limits.reads` are both at least this value.
 const WATCHED_CALLS: usize = 16;
-/// The minimum of `limits.calls` and `limits.reads` for a plan to have lease holders, whose
-/// renewals and waits add calls.
+/// A plan has lease holders only if `limits.calls` and `limits.reads` are both at least this value,
+/// because the holders' renewals and waits add calls.
 const HELD_CALLS: usize = 64;
-/// The minimum sustainable rate, in operations per second, for a plan to have lease holders, which
-/// renew constantly.
+/// A plan has lease holders only if the cluster can sustain this rate, in operations per second,
+/// because the holders renew their leases constantly.
 const HELD_RATE: u64 = 100;
 /// The size of an entry with a small command.
 const ENTRY_BYTES: usize = 64;
@@ -175,7 +176,8 @@ fn limits(theme: Theme, rng: &mut Rng) -> Limits {
         return limits;
     }
     if matches!(theme, Theme::Resets) {
-        // Much data is in flight, and little of the sent log is retained.
+        // With these limits much data is in flight, and the leader retains few of the entries that
+        // it has sent.
         limits.log_bytes = *pick(rng, &[12 << 10, 16 << 10]);
         limits.segment_bytes = 3 << 10;
         limits.log_tail_bytes = *pick(rng, &[0, 1 << 10]);
@@ -254,7 +256,8 @@ fn pace_transfers(limits: &mut Limits, rng: &mut Rng) {
 /// Generates limits that make the WAL rotate and compact, and leave followers behind.
 fn log_limits(rng: &mut Rng, all: bool, limits: &mut Limits) {
     if all || rng.chance(1, 2) {
-        // A segment must be larger than a checkpoint with the registry, or it holds nothing else.
+        // A segment must be larger than a checkpoint that includes the registry. Otherwise the
+        // segment has no room for any other WAL record.
         limits.segment_bytes = *pick(rng, &[3 << 10, 4 << 10, 16 << 10, 64 << 10]);
     }
     if all || rng.chance(1, 2) {

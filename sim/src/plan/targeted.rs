@@ -15,16 +15,16 @@ use crate::world::net::nanos;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Scenario {
     /// The registry controller has a write in progress. All members are cut off from each other.
-    /// Then, for a while, the other members can reach only the controller, so that it is elected
-    /// again.
+    /// Then, for a while, the other members can reach only the controller, so that the controller
+    /// is elected again.
     Unseat,
-    /// A group is about to change its voters. The group's leader is cut off and paused, so that it
-    /// misses the change. As soon as a former voter has dropped its replica, the leader resumes and
-    /// is connected to that voter.
+    /// A group is about to change its voters. The group's leader is cut off and paused, so that the
+    /// leader misses the change. As soon as a former voter has dropped its replica, the leader
+    /// resumes and is connected to that voter.
     Strand,
-    /// One replica of a group is cut off until it needs a snapshot, which it is slow to install.
-    /// Meanwhile another replica becomes leader. The new leader still has the whole log, because
-    /// its slow store has delayed compaction.
+    /// One replica of a group is cut off until it needs a snapshot. The replica then installs the
+    /// snapshot slowly. Meanwhile another replica becomes leader. The new leader still has the
+    /// whole log, because its slow store has delayed compaction.
     Overtake,
 }
 
@@ -95,8 +95,8 @@ pub(super) fn overtaken_snapshots(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> 
     seek(plan, Scenario::Overtake, (2 * SECOND, 3 * SECOND), 10 * SECOND, rng)
 }
 
-/// Restarts a member that was declared dead and crashes another while a third is paused, so that
-/// the third learns of both changes at once.
+/// Pauses one member. During the pause, restarts a second member that was declared dead, and
+/// crashes a third member. The paused member then learns of both changes at once.
 pub(super) fn swaps(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let end = nanos(plan.chaos);
     let mut faults = Vec::new();
@@ -116,8 +116,8 @@ pub(super) fn swaps(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// Makes calls outlast the session timeout: their callers have long timeouts and are cut off
-/// meanwhile.
+/// Makes calls last longer than the session timeout. The callers get long timeouts, and are cut off
+/// while their calls are pending.
 pub(super) fn outlast(plan: &mut Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let end = nanos(plan.chaos);
     plan.workload.timeout = Duration::from_secs(100);
@@ -138,8 +138,8 @@ pub(super) fn outlast(plan: &mut Plan, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// Drops all messages to the last client node, which can still send. Each outage outlasts a call
-/// and the first attempts to undo it. A short plan gets no such outage.
+/// Drops all messages to the last client node, while that node can still send. Each outage lasts
+/// longer than a call and the first attempts to undo that call. A short plan gets no such outage.
 pub(super) fn lost_answers(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let members = plan.members + plan.spares;
     let client = members + plan.clients - 1;

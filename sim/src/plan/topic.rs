@@ -39,7 +39,7 @@ pub(super) fn plan(seed: u64) -> Plan {
         let fault = Fault::Jump(len_usize(rng.below(members)), ms);
         plan.faults.push(Scheduled { at: rng.below(end), fault });
     }
-    // Whatever else happens, a process dies about every ten seconds.
+    // In addition to all other faults, a process dies about every ten seconds.
     for tens in 0..end / (10 * SECOND) {
         let whom = [Who::Leader(a_group(&plan, rng)), Who::Machine(len_usize(rng.below(members)))];
         let fault = Fault::Crash(*pick(rng, &whom), MS + rng.below(300 * MS));

@@ -1,9 +1,10 @@
 //! Plans in which disks lose their most recent synced writes, as with a disk that ignores fsync or
 //! a restored copy of a running member's data directory.
 //!
-//! The design tolerates one such disk at a time, while the other members are up or have been down
-//! since before the lost writes. Each loss and its accompanying faults therefore form an *episode*,
-//! which begins long after the previous episode. No other fault separates members meanwhile.
+//! The design tolerates one such disk at a time, provided that each other member is up or has been
+//! down since before the lost writes. Each loss and its accompanying faults therefore form an
+//! *episode*, which begins long after the previous episode. During an episode, no other fault
+//! separates members.
 
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;

@@ -152,8 +152,9 @@ fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// Generates a fault of one party to a transaction. The fault is brief, or lasts about as long as a
-/// participant waits before it asks for the decision, or lasts until the participant is stuck.
+/// Generates a fault of one party to a transaction. The fault has one of three durations: brief,
+/// about as long as a participant waits before asking for the decision, or long enough for the
+/// participant to count as stuck.
 pub(super) fn between_steps(rng: &mut Rng) -> Fault {
     use Phase::{Decided, Inquired, Prepared, Resolved};
     let party = *pick(rng, &[Party::Caller, Party::Decider, Party::Participant]);

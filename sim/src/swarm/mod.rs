@@ -153,8 +153,8 @@ const SETTLE_MAX: Duration = Duration::from_secs(60);
 /// was unhealthy for long has reached its longest timeouts: nine periods per probe, and 30 s for an
 /// unconfirmed suspicion.
 const AGREE_MAX: Duration = Duration::from_secs(150);
-/// The time by which every watcher must have caught up. A watcher may have to try members that are
-/// gone, and pauses occasionally.
+/// The time within which every watcher must have caught up. A watcher pauses occasionally, and may
+/// first have to try members that are gone.
 const WATCHED_MAX: Duration = Duration::from_secs(30);
 /// How long the lease holders work in the healthy cluster.
 const HELD: Duration = Duration::from_secs(15);
@@ -216,7 +216,7 @@ fn run_bounded(plan: &Plan) -> Report {
     receiver.recv_timeout(HUNG_AFTER).unwrap_or_else(|_| Report::hung(plan.clone()))
 }
 
-/// Runs a plan, and then the cluster restored from the data that its operators saved.
+/// Runs a plan. Then runs a cluster that is restored from the data that the plan's operators saved.
 #[must_use]
 pub fn run_plan(plan: &Plan, options: &Options) -> Report {
     let mut restore_source = None;
@@ -303,8 +303,9 @@ fn run_world(
     (report, sim.map_or_else(Weak::new, Arc::downgrade))
 }
 
-/// Ends every task of a run. A waiting task lives as long as its waker, which the task often holds
-/// itself (through its inbox, connections or timers). Without this, no run would ever be freed.
+/// Ends every task of a run. A waiting task lives as long as its waker, and the task often holds
+/// its own waker (through its inbox, connections or timers). Without this function, no run would
+/// ever be freed.
 fn bury(runtime: &Runtime, remains: &Mutex<Remains>) {
     let mut nodes: Vec<NodeId> = Vec::new();
     {
@@ -459,8 +460,8 @@ fn watchers<'a>(cluster: &'a Cluster, plan: &'a Plan) -> impl Iterator<Item = Wa
     })
 }
 
-/// Waits for pending departures. A cluster also looks settled before the registry has received a
-/// request to leave.
+/// Waits for pending departures. This wait is needed because a cluster appears settled while a
+/// request to leave has not yet reached the registry.
 async fn departed(cluster: &mut Cluster) -> Result<(), Failure> {
     let sim = Arc::clone(&cluster.sim);
     let one_leaves = || sim.serving().iter().any(|m| sim.machines[*m].state().leaving);

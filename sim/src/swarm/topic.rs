@@ -133,7 +133,7 @@ const SESSION_MEMORY: Duration = Duration::from_secs(60);
 /// The time at which the user that commits continuously stops. The plan's long outage has begun by
 /// then.
 const PRODUCED: Duration = Duration::from_secs(16);
-/// One seed in this many waits for the leases of subscriptions to expire.
+/// In one of every `LEASES_EVERY` seeds, the run waits for the leases of subscriptions to expire.
 const LEASES_EVERY: u64 = 25;
 /// The maximum wait for the leases of subscriptions to expire: two lease periods and a margin,
 /// because a new leader may restart a lease.

@@ -40,7 +40,7 @@ impl KeyUser {
     pub(crate) fn new(sim: &Arc<Sim>, plan: &Plan, number: usize) -> Self {
         let is_quiet = sim.oracle(|oracle| oracle.is_quiet());
         let user = 2 * len_u64(number) + u64::from(is_quiet);
-        // No client watches these partitions.
+        // Choose partitions that no client watches.
         let first = if plan.workload.is_mixed { 1 } else { 5 };
         Self {
             sim: Arc::clone(sim),
@@ -140,8 +140,8 @@ impl KeyUser {
     /// Writes a key with an expiry to each partition, in one transaction. Sometimes releases the
     /// node's leases while the transaction is in progress.
     async fn transact(&mut self) {
-        // Releasing the node's leases makes its other calls fail, which is not allowed in a healthy
-        // cluster.
+        // Releasing the node's leases makes the node's other calls fail, which is not allowed in a
+        // healthy cluster.
         let releases = !self.is_quiet && self.rng.chance(1, 2);
         let partitions = self.partitions.clone();
         let put = |partition: String| Op::PutWith {

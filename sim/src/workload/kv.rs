@@ -280,8 +280,8 @@ impl Client {
             self.sim.tracker(|tracker| tracker.reach(CoveragePoint::CallOutlasts));
         }
         let (age, done) = match ended {
-            // The key was to be bound to the node's lease, which had expired. The call had no
-            // effect.
+            // The put tried to bind the key to the node's lease, but that lease had expired. The
+            // call had no effect.
             Ended::Answered(Ok(Reply::Semaphore(_))) => {
                 (None, Err(Ended::Answered(Err(Failure::Closed { maybe: false }))))
             }

@@ -6,8 +6,8 @@
 //! - It reuses its holder name after a release or a failure, and presents the tokens of leases that
 //!   ended long ago.
 //! - It uses one name as a lock, as an election and as semaphores of two sizes.
-//! - It takes leases that outlast the run, and does not clean up after a call that reports no
-//!   effect. If that call did leave a lease behind, the oracle detects the lease.
+//! - It takes leases that outlast the run, and does not clean up after a call that reports having
+//!   had no effect. If that call did leave a lease behind, the oracle detects the lease.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -178,7 +178,7 @@ impl NamedHolder {
     }
 
     /// Renews or releases with a stale token: either the token of a released lease, or any token
-    /// lower than the holder's current one. Neither call may succeed.
+    /// lower than the holder's current token. The call must not succeed.
     async fn use_old_token(&mut self, seeker: &Seeker, token: Token) {
         let (seeker, token) = match self.released.len().min(OLDEST) {
             count if count > 0 && self.rng.chance(1, 2) => {
@@ -281,5 +281,5 @@ const DISPUTED: &str = "s2.disputed";
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum attempts to release a lease. An unreleased lease blocks its name until the run ends.
 const RELEASES_MAX: u32 = 12;
-/// The number of a holder's earliest leases whose tokens it reuses.
+/// A holder reuses the tokens of at most this many of its earliest leases.
 const OLDEST: usize = 4;

@@ -69,7 +69,7 @@ impl StaleReader {
         let slot = rng.below(self.workload.keys);
         match rng.below(4) {
             0 => Op::Get { key: Key::new(&partition, &format!("k{slot}.0")), local: true },
-            // Even a short page reports its revision.
+            // Some scans request only one item, because even a short page reports its revision.
             kind => {
                 let limit = if kind == 1 { 100 } else { 1 };
                 let from = Key::new(&partition, "");

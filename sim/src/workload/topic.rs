@@ -51,7 +51,7 @@ pub(crate) struct TopicUser {
     timeout: Duration,
     /// The token of the client's most recent claim.
     token: Option<ClaimToken>,
-    /// Whether the client is a queue user, which uses the features of protocol version 6.
+    /// Whether the client is a queue user: a client that uses the features of protocol version 6.
     is_new: bool,
 }
 
@@ -177,8 +177,8 @@ impl TopicUser {
         }
     }
 
-    /// Commits through the last machine until `until`, so that any fault of that machine interrupts
-    /// a commit.
+    /// Commits through the last machine continuously until `until`, so that any fault of that
+    /// machine interrupts a commit.
     pub(crate) async fn produce(mut self, until: Nanos) {
         self.home = self.sim.machines.len() - 1;
         while self.sim.now() < until {
@@ -234,8 +234,8 @@ impl TopicUser {
             topics.push(pick(&mut self.rng, &self.scene.topics));
         }
         let mut ops: Vec<_> = topics.iter().map(|topic| append(topic, self.bodies())).collect();
-        // Add a contended key, so that a lock conflict aborts some attempts while their records are
-        // being placed.
+        // Add a contended key, so that a lock conflict aborts some attempts after their records
+        // have been assigned positions.
         if self.rng.chance(1, 2) {
             ops.push(self.put(&self.scene.partitions[2], "last", &self.number().to_string()));
         }

@@ -282,8 +282,9 @@ impl Transactor {
         self.commit(draft).await
     }
 
-    /// Releases one or two locks in a transaction with some writes. One lock's shard decides the
-    /// transaction, so only the release of a second lock is ever prepared.
+    /// Releases one or two locks in a transaction with some writes. The shard of one lock decides
+    /// the transaction without a prepare step, so a release is prepared only if there is a second
+    /// lock.
     async fn release(&mut self) -> Option<()> {
         let mut held = vec![self.acquire().await?];
         if self.is_mixed || self.rng.chance(1, 2) {

@@ -42,7 +42,7 @@ pub(crate) fn partition_of(number: u64) -> String {
 
 impl TtlClient {
     pub(crate) fn new(sim: Arc<Sim>, rng: Rng, number: u64, workload: &Workload) -> Self {
-        // The time makes the key name unique.
+        // Use the current time as the generation, so that the key name is unique.
         let generation = sim.now();
         let recorder = Recorder::new(Map::new());
         let client = Client::new(Arc::clone(&sim), recorder, rng.fork(1), 0, workload);

@@ -332,10 +332,10 @@ impl Disk {
         self.drop_unnamed();
     }
 
-    /// Flips a bit of data that a later WAL batch declares durable. Corruption of other data looks
-    /// like a torn tail, and no guarantee covers it. Half of the time the bit is in the second
-    /// newest file, which holds the end of the WAL. Returns the file and the offset, or `None` if
-    /// there is no such data.
+    /// Flips one bit in data that a later WAL batch declares durable. Corruption of other data
+    /// looks like a torn tail, and no guarantee covers it. Half of the time the bit is in the
+    /// second newest file, which holds the end of the WAL. Returns the file and the offset, or
+    /// `None` if there is no such data.
     pub fn rot(&mut self, rng: &mut Rng) -> Option<(String, u64)> {
         let mut lens = self.old_lens();
         if lens.len() > 1 && rng.chance(1, 2) {
@@ -357,9 +357,9 @@ impl Disk {
 
     /// Simulates a misdirected last write before a power cut: a batch overwrites an earlier batch,
     /// the *victim*, which a later batch declares durable. A victim of equal length is preferred,
-    /// so that the surrounding data still parses. Half of the time both batches are, if possible,
-    /// the last ones of their groups, so that no later record reveals the loss. Returns the file
-    /// and the offset, or `None` if there are no such batches.
+    /// so that the surrounding data still parses. Half of the time, batches that are the last
+    /// batches of their groups are preferred for both roles, so that no later WAL record reveals
+    /// the loss. Returns the file and the offset, or `None` if there are no such batches.
     pub fn misdirect(&mut self, rng: &mut Rng) -> Option<(String, u64)> {
         let batches = self.old_batches();
         let last: Vec<Placed> = batches.iter().filter(|b| b.is_last_word).cloned().collect();

@@ -453,7 +453,8 @@ fn decode_stream(
     rng: &mut Rng,
     out: &mut Vec<Message>,
 ) -> bool {
-    // Bytes of a stream arrive in pieces of any size.
+    // Sometimes split the parcel in two, because the bytes of a real stream arrive in pieces of any
+    // size.
     let whole = parcel.bytes.len();
     let cut = match rng.below(4) {
         0 => ring_core::ids::len_usize(rng.below(ring_core::ids::len_u64(whole))),

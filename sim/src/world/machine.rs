@@ -106,7 +106,8 @@ pub struct MachineState {
     pub left: bool,
     /// The node was asked to leave the cluster.
     pub leaving: bool,
-    /// The data losses that other members reported to the node.
+    /// Every `Loss::Forgotten` that the node has emitted, with its group. The next start of the
+    /// node receives this list.
     pub forgotten: Vec<(GroupId, Loss)>,
     /// All registry updates sent to the machine are dropped.
     pub uninformed: bool,

@@ -335,8 +335,8 @@ impl Net {
 }
 
 /// A guard that counts a connection as stalled, even if its links have healed. A connection is
-/// stalled while a lost packet or dial awaits retransmission, or while its other end has closed
-/// unnoticed. The guard is also dropped when the process dies.
+/// stalled while a lost packet or dial awaits retransmission, or while one end has closed and the
+/// other end has not noticed. The guard is also dropped when the process dies.
 struct Unwell<'a>(&'a Net);
 
 impl<'a> Unwell<'a> {

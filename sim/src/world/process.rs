@@ -53,11 +53,10 @@ struct Process {
     armed: Nanos,
     requests: u64,
     traffic: Traffic,
-    /// The time since which the node has led some group while connected to another voter of that
-    /// group.
+    /// The time at which the node began to lead some group while connected to another voter of that
+    /// group. `None` while this condition does not hold.
     leads_since: Option<Nanos>,
-    /// The failure detector's counters and the version of the live members when the view was last
-    /// checked.
+    /// The summary of the node's view (see `Viewed`) at the last check of that view.
     viewed: Option<Viewed>,
     /// The version of the live members at which the ring was last checked.
     ring_checked: Option<u64>,
@@ -68,7 +67,7 @@ struct Process {
 
 /// A summary that changes whenever the view may have changed. The first element comes from gossip:
 /// datagrams received, datagrams sent, the view's version and the node's own incarnation. The
-/// second is the version of the set of live members.
+/// second element is the version of the set of live members.
 type Viewed = (Option<(u64, u64, u64, Incarnation)>, u64);
 
 /// Buffers used again in each turn.

@@ -43,11 +43,11 @@ pub(crate) struct Traffic {
     ends: Ends,
     /// The scheduled tasks, each with its delay.
     later: Vec<(Duration, RequestTask)>,
-    /// Requests of this turn that were addressed to a member or a leader, and whose target was this
-    /// node when they arrived.
+    /// The requests of this turn that were addressed to a member or a leader, and for which this
+    /// node was the target on arrival.
     responsible: Vec<u64>,
-    /// Requests on connections that are not up yet. The node checks whether it is the target once
-    /// the connection is up.
+    /// Requests on connections that are not up yet. Once the connection is up, the node checks
+    /// whether it is the request's target.
     early: Vec<(ConnId, Box<Ask>)>,
     owners: Owners,
     /// Whether connections have enough capacity for large bodies and streams.
@@ -307,8 +307,8 @@ impl Traffic {
         }
     }
 
-    /// Records for which requests in `early` the node is responsible now. Runs before and after
-    /// each input, since any input may change the node's responsibility.
+    /// Records which of the requests in `early` the node is responsible for now. Runs before and
+    /// after each input, because any input may change the node's responsibility.
     pub(crate) fn check_early(&mut self, node: &Node) {
         for (_, ask) in &self.early {
             if is_responsible(node, &ask.target) {
@@ -428,7 +428,8 @@ impl Traffic {
             true => rng.below(200_000),
             false => rng.below(100),
         };
-        // Use a number that no request has, so that a request is never mistaken for its response.
+        // Set the top bit of the number in the response body, so that a request body is never
+        // mistaken for a response body.
         let kind = Conduct::Answer(u64::from(attempt) << 32 | len_u64(me));
         let body = body_of(number | 1 << 63, kind, len_usize(padding));
         let headers = vec![(String::from("of"), Bytes::copy_from_slice(&number.to_le_bytes()))];

@@ -1,11 +1,11 @@
 //! The ordered store of one member. It is in memory, with exactly the durability that core's
 //! contract requires.
 //!
-//! A batch is *whole* if it leaves the store in a consistent state, which may therefore survive a
-//! crash. Batches since the last sync can be undone from the end: a power cut keeps a random prefix
-//! of them that ends with a whole batch. A process crash does the same, since `write` need not have
-//! reached the operating system. An asynchronous sync completes some time after it begins; until
-//! then a power cut may undo the batches that it covers.
+//! A batch is *whole* if it leaves the store in a consistent state, and only such a state may
+//! survive a crash. Batches since the last sync can be undone from the end: a power cut keeps a
+//! random prefix of these batches, and the prefix ends with a whole batch. A process crash does the
+//! same, since `write` need not have reached the operating system. An asynchronous sync completes
+//! some time after it begins; until then a power cut may undo the batches that the sync covers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
@@ -65,7 +65,7 @@ struct Undo {
 #[derive(Clone, Debug)]
 struct Syncing {
     number: SyncNumber,
-    /// How many of the batches in `unsynced` it covers.
+    /// How many of the batches in `unsynced` the sync covers.
     batches: usize,
     /// The number of further polls before the sync completes.
     asks: u64,
@@ -368,7 +368,7 @@ mod tests {
         found
     }
 
-    /// A crash leaves any prefix of the batches that includes all synced ones.
+    /// A crash leaves any prefix of the batches that includes all synced batches.
     #[test]
     fn a_cut_leaves_a_prefix_that_holds_the_last_sync() {
         let writes: [&[(&str, Option<&str>)]; 5] = [
@@ -403,8 +403,8 @@ mod tests {
         assert!(seen[1..].iter().all(|n| *n > 3), "{seen:?}");
     }
 
-    /// An asynchronous sync covers the batches written before it began, but only once it has
-    /// completed.
+    /// An asynchronous sync covers the batches written before the sync began. Those batches are
+    /// durable only once the sync has completed.
     #[test]
     fn a_pending_sync_guarantees_nothing() {
         let keys = ["a", "b", "c", "d", "e", "f"];

@@ -3,8 +3,8 @@
 use sim::swarm::unchecked::Unchecked;
 use sim::swarm::{Options, run_many};
 
-/// Runs seeds from `SIM_FIRST` on, and stops after three failures. `seeds` holds the environment
-/// variable that sets their number, and its default.
+/// Runs seeds from `SIM_FIRST` on, and stops after three failures. `seeds` holds the name of the
+/// environment variable that sets the number of seeds, and the default number.
 pub(crate) fn every_seed_passes(seeds: (&str, u64), options: &Options) {
     let first = number("SIM_FIRST", 0);
     let seeds = number(seeds.0, seeds.1);

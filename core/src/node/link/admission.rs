@@ -15,14 +15,14 @@ pub(crate) struct Admission<'a> {
     /// The known members by id, each with its name and birth (the random id of its data directory).
     /// The birth is `None` until it has been agreed.
     pub(crate) members: &'a BTreeMap<MemberId, (String, Option<u64>)>,
-    /// The start in which each member was last admitted.
+    /// For each member, the start (run) in which that member was last admitted.
     pub(crate) boots: &'a BTreeMap<MemberId, Boot>,
     /// The members that are no longer registered.
     pub(crate) former: &'a BTreeSet<MemberId>,
     /// The cluster's version of the Raft entry format.
     pub(crate) version: u16,
-    /// A proposed genesis that this node has accepted. The members that it lists may already have
-    /// created the cluster.
+    /// A proposed genesis that this node has accepted. The members that this genesis lists may
+    /// already have created the cluster.
     pub(crate) held: Option<&'a Genesis>,
 }
 
@@ -68,9 +68,10 @@ impl Admission<'_> {
             return Err(Refusal::Agreement);
         }
         let Some((name, birth)) = self.members.get(&peer.member) else {
-            // Refuse a former member that runs on an old copy of its data directory, which lacks
-            // its later writes. Apply the same check to a member of the proposed genesis (`held`),
-            // because a rolled-back member may have forgotten that it accepted that genesis.
+            // Refuse a former member that runs on an old copy of its data directory, because the
+            // copy lacks the member's later writes. Apply the same check to a member of the
+            // proposed genesis (`held`), because a rolled-back member may have forgotten that it
+            // accepted that genesis.
             if self.former.contains(&peer.member) || self.is_held(peer.member) {
                 self.check_start(peer)?;
             }
@@ -83,8 +84,8 @@ impl Admission<'_> {
                 false => Err(Refusal::Stranger),
             };
         };
-        // `is_called` also admits a member whose name has passed to a replacement, because its
-        // replicas may still be needed.
+        // `is_called` also admits a member whose name has passed to a replacement, because the
+        // replaced member's replicas may still be needed.
         if !is_called(name, &peer.name) {
             return Err(Refusal::Stranger);
         }

@@ -5,7 +5,8 @@
 //! as the member's next start. If the copy were admitted, it would replace the original with older
 //! state. A process that dies closes its connections, so a real restart finds no existing link.
 //! After a power failure the old connection stays open but silent. This node pings that connection
-//! once and closes it an election timeout later. The new start is admitted when it next dials.
+//! once, and closes the connection if no pong arrives within an election timeout. The new start is
+//! admitted when it next dials.
 //!
 //! Only the pong to that ping proves liveness. Any other message may come from a dead start,
 //! delayed for seconds by the network.
@@ -47,7 +48,8 @@ impl Links {
         }
         match state.asked {
             Some((_, pings)) if state.pongs >= pings => {
-                // The next newcomer may arrive much later, when this pong is stale.
+                // The next new connection may arrive much later, and this pong will be stale by
+                // then.
                 state.asked = None;
                 DuplicateCheck::Lost
             }

@@ -8,8 +8,8 @@
 //!
 //! Each registered member is a *target*, which is dialled at its registered address. A configured
 //! address is a *seed*. A seed is dialled only while it may lead to a disconnected member for which
-//! the registry has no working address. If one member answers at another member's address, the node
-//! keeps dialling that address for the expected member.
+//! the registry has no working address. If an unexpected member answers at a member's address, the
+//! node keeps dialling that address in order to reach the expected member.
 
 mod admission;
 mod duplicate;
@@ -59,8 +59,8 @@ struct Conn {
     stage: Stage,
     /// When the last message arrived.
     heard: Instant,
-    /// The pending liveness check, if another start of the peer has connected: the time of the
-    /// ping, and the value of `pings` just after that ping was sent.
+    /// The pending liveness check, which begins when another start of the peer connects. Holds the
+    /// time of the ping, and the value of `pings` just after that ping was sent.
     asked: Option<(Instant, u64)>,
     /// The number of pings sent. `pongs` counts the responses, which arrive in order.
     pings: u64,
@@ -321,7 +321,7 @@ impl Links {
     }
 
     /// The links that have been silent for at least `idle`. Each link's flag is true if the link
-    /// counts as broken, because it has stayed silent for too long despite pings.
+    /// counts as broken, because the link has stayed silent for too long despite pings.
     pub(crate) fn idle(&self, now: Instant, idle: Duration) -> Vec<(ConnId, bool)> {
         let up = self.conns.iter().filter(|(_, conn)| matches!(conn.stage, Stage::Up(_)));
         up.filter(|(_, conn)| now.since(conn.heard) >= idle)
@@ -389,7 +389,8 @@ impl Links {
         }
     }
 
-    /// Handles a failed dial. Returns an event for the first of consecutive failures.
+    /// Handles a failed dial. Returns an event only for the first failure in a series of
+    /// consecutive failures.
     pub(crate) fn on_connect_failed(&mut self, now: Instant, dial: Dial) -> Option<Event> {
         let redial_max = self.timers.redial_max;
         let (_, target) = self.target_of(dial)?;
@@ -429,8 +430,8 @@ impl Links {
             // No other message is allowed before the handshake is over.
             return Some(Handshake::Refused { peer: None, reason: Refusal::Stranger });
         };
-        // A member must support the cluster version, or it could not decode the entries that the
-        // others write.
+        // A member must support the cluster version, because otherwise it could not decode the
+        // entries that the other members write.
         let is_client = peer.member.is_client() || admission.me.member.is_client();
         let min = if is_client { VERSION_MIN } else { admission.version.max(VERSION_MIN) };
         if versions.0 > VERSION_MAX || versions.1 < min {
@@ -449,7 +450,7 @@ impl Links {
     }
 
     /// Whether the connection limit for this kind of peer has been reached. A member's own existing
-    /// connection does not count, because the new connection replaces it.
+    /// connection does not count, because the new connection replaces the existing connection.
     fn is_full_for(&self, member: MemberId, admission: &Admission<'_>) -> bool {
         if member.is_client() {
             return self.clients >= self.clients_max;
@@ -463,8 +464,8 @@ impl Links {
         admission.is_unregistered(member) && unregistered.count() >= self.unregistered_max
     }
 
-    /// Drops a seed at which this node has reached itself. A member's address is still dialled,
-    /// because that member may return to it.
+    /// Drops a seed at which this node has reached itself. An address that is registered for
+    /// another member is still dialled, because that member may return to the address.
     pub(crate) fn on_dialled_itself(&mut self, conn: ConnId) {
         let Some(number) = self.conns.get(&conn).and_then(|conn| conn.target) else { return };
         if self.targets.get(&number).is_some_and(|target| target.member.is_none()) {
@@ -581,8 +582,8 @@ impl Links {
     /// connection to close, which is either the previous link or `conn`.
     ///
     /// If two members dial each other, both keep the connection that the member with the lower id
-    /// dialled. If each side kept its newer connection, the two could choose differently and close
-    /// both, repeatedly.
+    /// dialled. If each side kept its newer connection, the two members could choose different
+    /// connections and close both connections, again and again.
     pub(crate) fn set_up(&mut self, me: MemberId, conn: ConnId, peer: MemberId) -> Option<ConnId> {
         let dialled = |conn: &Conn| if conn.target.is_some() { me } else { peer };
         let before = self.up.get(&peer).and_then(|before| self.conns.get(before));
@@ -618,8 +619,8 @@ impl Links {
                 target.found = None;
             }
             target.wait(now, self.timers.redial_max);
-            // Redial immediately, because fast failover replaces a leader that is not back within
-            // 100 ms. A link that keeps breaking gets the normal backoff.
+            // Redial immediately, because fast failover replaces a leader that does not reconnect
+            // within 100 ms. A link that keeps breaking gets the normal backoff.
             if matches!(state.stage, Stage::Up(_)) && now >= target.next_quick_dial {
                 target.state = TargetState::Idle { dial_at: now };
                 target.next_quick_dial = now + self.timers.redial_max;
@@ -640,8 +641,8 @@ impl Links {
                     continue;
                 }
                 target.was_lost = true;
-                // If this node dialled the lost connection, even through a seed, the peer's targets
-                // are redialled no later than one backoff from now.
+                // If this node dialled the lost connection, whether at a seed or at a registered
+                // address, redial each of the peer's targets within one backoff interval from now.
                 if state.target.is_some()
                     && let TargetState::Idle { dial_at } = &mut target.state
                 {

@@ -124,8 +124,8 @@ fn a_removed_member_that_stayed_connected_is_redialled_later() {
     assert_eq!(dials(&mut links, now).len(), 1);
 }
 
-/// Two members used one address in turn. The connected member is not dialled again in an attempt to
-/// reach the other member.
+/// Two members used one address one after the other. The connected member is not dialled again in
+/// an attempt to reach the other member.
 #[test]
 fn a_connected_member_is_not_dialled_on_behalf_of_another() {
     let (gone, here) = (MemberId::joiner(3), MemberId::joiner(4));
@@ -157,7 +157,7 @@ fn a_connected_member_is_not_dialled_on_behalf_of_another() {
 }
 
 /// A member was first found at a seed. After each disconnection it is dialled at its registered
-/// address, and at the seed only when that keeps failing.
+/// address, and at the seed only when dials of the registered address keep failing.
 #[test]
 fn a_member_is_dialled_at_its_registered_address_then_at_its_seed() {
     let mut links = Links::new(Timers::default(), 8, 8);
@@ -279,7 +279,7 @@ fn a_dial_under_way_does_not_outlive_its_address() {
 }
 
 /// A member's link still seems up when another member takes its address. The address is dialled
-/// once the first member is removed.
+/// once the member with the stale link is removed.
 #[test]
 fn a_reused_address_is_dialled_once_its_old_member_is_removed() {
     let mut links = Links::new(Timers::default(), 8, 8);
@@ -331,7 +331,7 @@ fn a_dead_seed_does_not_block_another() {
 }
 
 /// A member moves during a handshake, and another member takes its address. The handshake does not
-/// affect the first member's target.
+/// affect the target of the member that moved.
 #[test]
 fn a_handshake_under_way_does_not_outlive_its_address() {
     let mut links = Links::new(Timers::default(), 8, 8);

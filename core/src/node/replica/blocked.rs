@@ -1,8 +1,9 @@
 //! Sessions whose next write is blocked by a transaction's lock.
 //!
 //! The shard reports a blocked write as `ItemOutcome::Gap` at the write's own sequence number. A
-//! router that receives a gap immediately resends all commands from that number on. To avoid a busy
-//! loop, the leader withholds the response until a lock is released or `HOLD` has passed.
+//! router that receives a gap immediately resends all commands, starting at that sequence number.
+//! To avoid a busy loop, the leader withholds the response until a lock is released or `HOLD` has
+//! passed.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -28,7 +29,8 @@ struct Write {
 }
 
 impl Blocked {
-    /// Whether a command follows a blocked write, so that its outcome could only be a gap.
+    /// Whether a command follows a blocked write, in which case the command's outcome could only be
+    /// a gap.
     pub(super) fn is_behind(&self, session: SessionId, seq: Seq) -> bool {
         self.all.get(&session).is_some_and(|write| seq > write.seq)
     }

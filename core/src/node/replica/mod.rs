@@ -58,7 +58,7 @@ pub(crate) struct Group {
     /// in flight.
     in_flight: BTreeSet<(SessionId, Seq)>,
     pub(crate) blocked: Blocked,
-    /// The shard time and the local time at which this replica became leader.
+    /// The shard time and the local time, both taken when this replica became leader.
     clock: (u64, Instant),
     /// The staleness bound for local reads.
     pub(crate) freshness: Freshness,
@@ -165,10 +165,10 @@ impl Group {
     /// Whether this replica leads and `replica` has caught up.
     ///
     /// Under steady load every follower is a round trip behind, so `replica` need not have all
-    /// committed entries. It must have the current membership entry, and the entries that were
-    /// committed one to two sampling intervals ago ([`note_commit`](Self::note_commit)). A follower
-    /// that is one interval behind needs about one more interval to catch up. The catch-up rounds
-    /// in section 4.2.1 of Ongaro's dissertation use the same criterion.
+    /// committed entries. `replica` must have the current membership entry, and the entries that
+    /// were committed one to two sampling intervals ago ([`note_commit`](Self::note_commit)). A
+    /// follower that is one interval behind needs about one more interval to catch up. The catch-up
+    /// rounds in section 4.2.1 of Ongaro's dissertation use the same criterion.
     pub(crate) fn has_caught_up(&self, replica: ReplicaId) -> bool {
         let older = self.trail.filter(|trail| trail.term == self.raft.term());
         let older = older.and_then(|trail| trail.older);
@@ -246,9 +246,9 @@ impl Group {
     /// entries in one WAL batch. `version` is the cluster version.
     ///
     /// A lease or a key expires with the first entry after its expiry time. A new leader's clock
-    /// continues from the last entry, so the time since that entry is lost in a leader change. The
-    /// leader therefore also writes entries during a long lease. This limits the lost time to a
-    /// tenth of the remaining time or 1 s, whichever is greater.
+    /// continues from the last entry, so a leader change loses the shard time that has passed since
+    /// that entry. The leader therefore also writes entries during a long lease. This limits the
+    /// lost time to a tenth of the lease's remaining time or 1 s, whichever is greater.
     pub(crate) fn wants_tick(&self, now: Instant, version: u8) -> bool {
         if !self.raft.is_leader() || self.is_busy() {
             return false;
@@ -263,7 +263,7 @@ impl Group {
 
     /// Whether to write an entry without commands now, because expired keys or claims still await
     /// removal, or scheduled records are due. Such entries are needed even while commands keep
-    /// arriving, because an entry with commands may add more of this work than it completes.
+    /// arriving, because an entry with commands may add more expiry work than it completes.
     pub(crate) fn wants_expiry_tick(&self, wall_ms: u64) -> bool {
         let has_due_records = self.news.schedule_due.is_some_and(|due| due.max(1) <= wall_ms);
         (self.news.is_expiring || has_due_records)
@@ -284,7 +284,7 @@ impl Group {
             ..6 => postcard::to_allocvec(&payload).expect("encoding to memory cannot fail").into(),
             6.. => payload.encode(now.wall_ms),
         };
-        // Raft refuses during a leadership transfer. The next heartbeat retries.
+        // Raft refuses the entry during a leadership transfer. The next heartbeat retries.
         if let Ok(index) = self.raft.propose(data, fx) {
             self.proposed.push_back(Proposed { index, waiters: Vec::new(), bytes: 0 });
         }
@@ -332,7 +332,8 @@ impl Group {
         }
     }
 
-    /// The current shard time: the last stamp in the Raft log at the election, plus the time since.
+    /// The current shard time: the last stamp in the Raft log at the election, plus the time
+    /// elapsed since the election.
     pub(crate) fn stamp_now(&self, now: Instant) -> u64 {
         let led = u64::try_from(now.since(self.clock.1).as_nanos()).unwrap_or(u64::MAX);
         self.clock.0.saturating_add(led)
@@ -357,7 +358,8 @@ impl Group {
         self.clock = (stamp, now);
     }
 
-    /// Drops all waiters, which must retry at the next leader. Returns their nodes.
+    /// Drops all waiters, which must retry at the next leader. Returns the nodes on which the
+    /// waiters run.
     pub(crate) fn drop_waiters(&mut self) -> BTreeSet<MemberId> {
         let staged = self.staged.drain(..).map(|staged| staged.waiter.member);
         let proposed =

@@ -128,8 +128,8 @@ fn a_rolled_back_member_halts() {
     }
 }
 
-/// A rollback is detected regardless of the number of restarts before the member meets a peer. A
-/// member that only restarted often is admitted.
+/// A rollback is detected regardless of the number of restarts before the member connects to a
+/// peer. A member that only restarted often is admitted.
 #[test]
 fn unobserved_restarts_do_not_hide_a_rollback() {
     for is_rolled_back in [true, false] {
@@ -157,7 +157,7 @@ fn unobserved_restarts_do_not_hide_a_rollback() {
 }
 
 /// A link to a restarted peer comes up only once this member has durably recorded the restart. This
-/// also holds if an earlier connection began to write that record.
+/// also holds if an earlier connection began to write the WAL record of the restart.
 #[test]
 fn a_second_connection_waits_for_the_start_too() {
     let mut cluster = Cluster::start(3);

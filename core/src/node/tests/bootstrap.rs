@@ -114,15 +114,15 @@ fn three_members_discover_each_other_and_bootstrap_one_cluster() {
     }
 }
 
-/// A proposer that returns on a copy of its data directory has forgotten its proposal, which may
-/// have been committed. The members that accepted the proposal refuse the proposer, even after they
-/// restart.
+/// A proposer that returns on an old copy of its data directory has forgotten its proposal,
+/// although the proposal may have been committed. The members that accepted the proposal refuse the
+/// proposer, even after those members restart.
 #[test]
 fn a_proposer_on_a_copy_voids_nothing() {
     for restarts in [false, true] {
         let mut cluster = expecting(3, &[0, 1, 2]);
-        // Let each member complete the first write, which it needs in order to dial. Then stall all
-        // disks.
+        // Let each member complete its first WAL write, because a member does not dial before that
+        // write. Then stall all disks.
         cluster.until(|cluster| {
             cluster.members.iter().all(|member| member.node.log.stored() > LogSeq(0))
         });
@@ -163,9 +163,9 @@ fn a_proposer_on_a_copy_voids_nothing() {
     }
 }
 
-/// If an initial member is disconnected when the genesis is persisted, its start counter is taken
-/// from its next handshake. A counter seen earlier, from a copy of its data directory, is
-/// discarded.
+/// If an initial member is disconnected when the genesis is persisted, that member's start counter
+/// is taken from its next handshake. A counter that was seen earlier, from a copy of that member's
+/// data directory, is discarded.
 #[test]
 fn an_earlier_start_of_a_disconnected_member_does_not_count() {
     let mut cluster = expecting(3, &[0, 1, 2]);

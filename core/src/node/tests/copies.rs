@@ -45,8 +45,8 @@ fn a_copy_beside_its_original_is_turned_away_and_halts() {
     }
 }
 
-/// After a power failure that its peers have not detected, a member is admitted once their ping has
-/// timed out.
+/// A member restarts after a power failure that its peers have not detected. The peers admit the
+/// member once their pings on the old connections have timed out.
 #[test]
 fn a_restart_after_a_power_failure_is_admitted() {
     let mut cluster = Cluster::start(3);
@@ -110,9 +110,9 @@ fn only_persistent_rejection_halts_a_member() {
     assert!(!node.is_rejected_for_too_long(at(100), Some(me)));
 }
 
-/// A copy of this member answers at a dead member's address. Its refusals do not halt a member that
-/// is connected to others. Refusals before bootstrap halt no member either, because the duplicate
-/// may be a naming mistake.
+/// A copy of this member answers at a dead member's address. The copy's refusals do not halt a
+/// member that is connected to others. Refusals before bootstrap halt no member either, because the
+/// duplicate may be a naming mistake.
 #[test]
 fn a_copy_at_a_dead_members_address_does_not_halt_the_original() {
     let mut cluster = Cluster::start(3);
@@ -136,7 +136,7 @@ fn a_copy_at_a_dead_members_address_does_not_halt_the_original() {
 }
 
 /// A refusal as a duplicate is ignored if the sender is not known to be another member, because a
-/// copy at a seed address also refuses its original.
+/// copy that runs at a seed address also refuses the original member.
 #[test]
 fn the_refusal_of_its_own_copy_halts_no_original() {
     let mut cluster = Cluster::start(3);

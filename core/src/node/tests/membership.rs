@@ -160,7 +160,8 @@ fn nothing_is_gossiped_before_the_start_is_durable() {
     assert_eq!(gossip.incarnation().0 >> 40, 2, "the second start");
 }
 
-/// A joining member counts once it is registered. A leaving member announces its departure.
+/// A joining member counts as alive once it is registered. A leaving member announces its
+/// departure.
 #[test]
 fn who_joins_and_leaves_is_told() {
     let mut cluster = Cluster::start(3);
@@ -256,7 +257,7 @@ fn a_stranger_that_gossips_does_not_count() {
     assert_eq!(cluster.state(0, id), None);
 }
 
-/// A member that is unaware of its removal keeps gossiping, but no longer counts.
+/// A member that is unaware of its removal keeps gossiping, but no longer counts as alive.
 #[test]
 fn a_former_member_does_not_count() {
     let mut cluster = Cluster::start(4);

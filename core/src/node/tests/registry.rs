@@ -206,7 +206,7 @@ fn the_last_member_stays() {
 }
 
 /// The replicas of a member that is down for too long move to another member, if one is available.
-/// When the first member returns, it drops its old replicas and gets new replica ids.
+/// When the absent member returns, it drops its old replicas and gets new replica ids.
 #[test]
 fn a_member_that_is_away_is_replaced_and_may_return() {
     let mut cluster = Cluster::alone();
@@ -256,8 +256,8 @@ fn a_member_that_is_away_without_a_substitute_stays() {
     cluster.assert_reads(1, "v");
 }
 
-/// A second member with the same name is not admitted while the first is up. Once the first is
-/// permanently gone, the second takes its name and replicas.
+/// A second member with the same name is not admitted while the original member is up. Once the
+/// original member is permanently gone, the second member takes its name and replicas.
 #[test]
 fn a_name_has_one_member() {
     let mut cluster = Cluster::alone();
@@ -391,8 +391,9 @@ fn a_pending_registration_is_withdrawn() {
 }
 
 impl Cluster {
-    /// Asserts that the third member has left while the second was down, that the first continues
-    /// alone with all data, and that the second catches up when it returns.
+    /// Asserts that the third member has left while the second member was down. Also asserts that
+    /// the first member continues alone with all data, and that the second member catches up when
+    /// it returns.
     fn assert_the_third_has_left(&mut self) {
         assert!(self.members[2].events.contains(&Event::Left));
         self.net.isolated.insert(2);
@@ -424,8 +425,9 @@ fn a_member_leaves_while_another_is_away() {
     cluster.assert_the_third_has_left();
 }
 
-/// While a member is down, a leave that would cost the majority is refused. A forced leave
-/// succeeds: the absent member is declared dead, and later returns like any other dead member.
+/// While a member is down, a request to leave is refused if the remaining members would lack a
+/// majority. A forced leave succeeds: the absent member is declared dead, and later returns like
+/// any other dead member.
 #[test]
 fn a_leave_that_would_lose_the_majority_is_refused() {
     let mut cluster = Cluster::alone();
@@ -449,8 +451,8 @@ fn a_leave_that_would_lose_the_majority_is_refused() {
     cluster.assert_reads(1, "w");
 }
 
-/// Without a majority, a leave cannot be decided, even if forced. It is refused within seconds, and
-/// the member does not leave unexpectedly when the others return.
+/// Without a majority, a leave cannot be decided, even if forced. The request to leave is refused
+/// within seconds, and the member does not leave unexpectedly when the others return.
 #[test]
 fn a_leave_without_a_majority_times_out() {
     for force in [false, true] {
@@ -534,15 +536,15 @@ fn an_initial_member_that_was_replaced_returns() {
         cluster.net.isolated.insert(gone);
         cluster.run(Duration::from_secs(400));
         let id = cluster.id(gone);
-        let somebody = (gone + 1) % 4;
-        assert_eq!(cluster.table(somebody).member(id), None, "the member was removed");
+        let peer = (gone + 1) % 4;
+        assert_eq!(cluster.table(peer).member(id), None, "the member was removed");
 
         cluster.net.isolated.clear();
         cluster.run(Duration::from_secs(60));
-        let listed = cluster.table(somebody).member(id).expect("the member is registered again");
+        let listed = cluster.table(peer).member(id).expect("the member is registered again");
         assert_eq!(listed.standing, Standing::Active);
         assert!(cluster.is_idle());
-        assert_eq!(cluster.table(gone), cluster.table(somebody));
+        assert_eq!(cluster.table(gone), cluster.table(peer));
         let value = cluster.call(gone, put("k", "v"));
         assert!(value.is_ok(), "{value:?}");
     }

@@ -137,8 +137,8 @@ fn an_isolated_holder_stops_before_the_next_one_begins() {
     }
 
     assert!(lost_at.expect("the holder was notified") < cluster.now.instant);
-    // The bound is the lease plus 1 s, and another two election timeouts plus 1 s in case the
-    // isolated member was the leader.
+    // The bound is the lease duration plus 1 s. It includes a further two election timeouts plus
+    // 1 s, in case the isolated member was the leader.
     assert!(cluster.now.instant.since(begin) <= SECOND * 9);
 }
 
@@ -198,7 +198,8 @@ fn renew(holder: &'static str, token: Token, lease: Duration) -> Action {
     Action::Semaphore(SemaphoreAction::Renew { holder: Bytes::from(holder), token, lease })
 }
 
-/// A holder may miss the response to a shorter renewal, so that renewal must not shorten the lease.
+/// A holder may miss the response to a renewal with a shorter duration, so such a renewal must not
+/// shorten the lease.
 #[test]
 fn a_shorter_lease_whose_answer_is_lost_shortens_nothing() {
     let mut cluster = Cluster::start(3);

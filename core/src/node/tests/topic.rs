@@ -42,8 +42,8 @@ fn ack(Claimed { token, .. }: &Claimed) -> Op<Bytes> {
     Op::Topic { topic: token.topic.clone(), op }
 }
 
-/// A request to claim one record from these shards' procs. If it creates a proc, that proc has no
-/// claim timeout.
+/// A request to claim one record from these shards' procs. If the request creates a proc, that proc
+/// has no claim timeout.
 fn wish(shards: &[u32], wait: Duration) -> ClaimWish {
     let create = || Some((Offset::All, ProcRules { reclaim_timeout: None, ..Default::default() }));
     let source =
@@ -138,8 +138,8 @@ impl Cluster {
 }
 
 /// A waiting claim writes no entries, and completes as soon as a record is committed. The test runs
-/// with each member and a client as the caller. The longer idle time is enough for the waiting
-/// query to be repeated.
+/// with each member and a client as the caller. The longer of the idle times lasts until the
+/// waiting query has been repeated.
 #[test]
 fn a_waiting_claim_writes_nothing_and_a_commit_wakes_it_at_once() {
     for (member, idle) in (0..=CALLER).flat_map(|member| [(member, MOMENT), (member, SECOND * 9)]) {
@@ -372,8 +372,8 @@ fn a_claim_is_released_after_an_outage_that_outlasts_the_session() {
     assert_eq!(cluster.claimed(SECOND * 15, 0, next).reclaims, 0);
 }
 
-/// A node that is disconnected as soon as its `Close` completes leaves no subscription, and no
-/// claim that did not reach its caller.
+/// A node is disconnected as soon as its `Close` completes. The node leaves behind neither a
+/// subscription nor a claim that no caller received.
 #[test]
 fn a_close_after_each_turn_leaves_no_subscription_and_no_claim_without_a_caller() {
     for turns in 0..16 {

@@ -189,8 +189,9 @@ fn a_decision_without_an_answer_is_unknown_and_commits_once() {
     }
 }
 
-/// Writes wait for a lock in order, and do not delay the `Resolve` that releases it. If both shared
-/// a session, the `Resolve` would be queued behind the put that waits for the lock.
+/// Writes wait for a lock in order, and do not delay the `Resolve` that releases the lock. If the
+/// writes and the `Resolve` shared a session, the `Resolve` would be queued behind the put that
+/// waits for the lock.
 #[test]
 fn writes_wait_for_a_lock_in_order_and_hold_up_no_resolve() {
     let (mut cluster, _) = Cluster::in_doubt();

@@ -64,7 +64,8 @@ fn a_vote_has_the_whole_timeout() {
 #[test]
 fn the_later_of_two_simultaneous_candidates_withdraws() {
     let short = Body::PreVote { last_index: LogIndex(0), last_term: Term(0) };
-    // Replica 3 comes before this one in the order, and replica 0 after it.
+    // In the campaign order, replica 3 comes before this replica, and replica 0 comes after this
+    // replica.
     for (rival, ask, role) in
         [(3, ASK, Role::Follower), (0, ASK, Role::Candidate), (3, short, Role::Candidate)]
     {

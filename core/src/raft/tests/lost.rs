@@ -58,8 +58,8 @@ struct Cluster {
     rng: Rng,
     /// Two members that cannot reach each other.
     cut: Option<(usize, usize)>,
-    /// Pending proposals, with their leader and its term. `acknowledged` holds the completed
-    /// proposals.
+    /// Pending proposals, each with its leader, its index and the leader's term. `acknowledged`
+    /// holds the completed proposals.
     open: Vec<(usize, LogIndex, Term)>,
     acknowledged: Vec<(LogIndex, Term)>,
     leaders: BTreeMap<Term, ReplicaId>,
@@ -338,7 +338,7 @@ impl Cluster {
         if lost > 0 {
             return of(&format!("{lost} acknowledged entries are lost"));
         }
-        // Some entries are always in flight.
+        // Allow a lag of 20 entries, because some entries are always in flight.
         let is_behind = |index: LogIndex| index.0 + 20 < log.last_index().0;
         if is_behind(self.members[leader].raft.commit()) {
             return of("nothing is committed");
@@ -354,7 +354,7 @@ impl Cluster {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Verdict {
     Fine,
-    /// Data is lost or the group waits for a member, and a replica reported it.
+    /// Data was lost or the group waits for a member, and some replica reported that condition.
     Reported,
     Silent(String),
 }
@@ -436,8 +436,8 @@ fn leader_and_torn_follower_go_on_without_the_third() {
     assert_eq!(tally(RUNS, run), BTreeMap::from([(Verdict::Fine, RUNS)]));
 }
 
-/// A leader of an earlier release treats acknowledgements as permanent. It gets no response, steps
-/// down, and probes again in its next term.
+/// A leader of an earlier release treats acknowledgements as permanent. That leader gets no
+/// response, steps down, and probes again in its next term.
 #[test]
 fn a_released_leader_does_not_stop_the_shard_either() {
     let run = |seed| {
@@ -449,8 +449,8 @@ fn a_released_leader_does_not_stop_the_shard_either() {
     assert_eq!(tally(RUNS, run), BTreeMap::from([(Verdict::Fine, RUNS)]));
 }
 
-/// The leader stops while the damaged member catches up, and the third member, which was down,
-/// returns before the leader.
+/// The leader stops while the damaged member is catching up. The third member, which was down, then
+/// returns before the leader does.
 #[test]
 fn what_the_group_forgets_is_told() {
     let run = |seed: u64| {
@@ -511,8 +511,8 @@ fn a_torn_leader_that_is_back_at_once_loses_nothing() {
 }
 
 /// Runs a scenario in which the victim loses entries that had overwritten stale ones, so that the
-/// stale entries reappear. Returns how many stale entries the leader and the victim each applied,
-/// and the verdict.
+/// stale entries reappear. Returns the number of stale entries that the leader applied, the number
+/// that the victim applied, and the verdict.
 fn replaced(seed: u64, released: bool) -> Option<([usize; 2], Verdict)> {
     let mut cluster = Cluster::new(seed);
     cluster.run(WARM);
@@ -552,7 +552,7 @@ fn replaced(seed: u64, released: bool) -> Option<([usize; 2], Verdict)> {
 }
 
 /// The victim applies no stale entry that the leader does not apply. Both may apply the stale
-/// entries if the victim won an election while it held them.
+/// entries if the victim won an election while it held those entries.
 #[test]
 fn replaced_entries_that_come_back_are_never_applied() {
     let run = |seed| match replaced(seed, false) {

@@ -195,7 +195,7 @@ impl<'a> Deduction<'a> {
     }
 
     /// Turns revisions without a known write into [`Want::Unseen`], and drops preconditions that
-    /// others imply.
+    /// other preconditions imply.
     fn settle_wants(&mut self) -> Result<(), Conflict> {
         for at in 0..self.tasks.len() {
             let mut wants = core::mem::take(&mut self.tasks[at].wants);
@@ -257,8 +257,8 @@ impl<'a> Deduction<'a> {
         }
     }
 
-    /// Propagates deadlines: the writes that a mandatory task saw must happen before that task's
-    /// deadline.
+    /// Propagates deadlines: the writes whose effects a mandatory task saw must happen before that
+    /// task's deadline.
     fn spread(&mut self) {
         let mut todo: Vec<usize> =
             (0..self.tasks.len()).filter(|&at| self.tasks[at].mandatory).collect();

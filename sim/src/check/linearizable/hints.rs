@@ -1,9 +1,9 @@
 //! A second attempt to check a history whose search has exceeded its budget.
 //!
-//! The search grows with the number of writes whose outcome is unknown. Each value is written once,
-//! so the committed entries show whether such a write took effect, and at which revision. The
-//! search then only verifies that order. A wrong hint cannot hide a violation: an order that is
-//! legal with the hints is also legal for the recorded history.
+//! The cost of the search grows with the number of writes whose outcome is unknown. Each value is
+//! written once, so the committed entries show whether such a write took effect, and at which
+//! revision. The search then only verifies that order. A wrong hint cannot hide a violation: an
+//! order that is legal with the hints is also legal for the recorded history.
 
 use super::{Linearizable, Verdict};
 use crate::check::history::{Done, Key, Op, Operation, Outcome, Value};

@@ -20,9 +20,9 @@
 //! - Effort is bounded ([`Linearizable::budget`]). Beyond the budget, keys are checked singly and
 //!   in pairs, and if those checks pass, the verdict is [`Verdict::Unknown`]. A simulator run then
 //!   gets its verdict from [`hints`].
-//! - Gaps between revisions are not counted: an unknown write fits between revisions 4 and 5. If a
-//!   failed compare-and-set saw a revision that may belong to either of two unknown writes, the
-//!   checker accepts either write, at any position.
+//! - The checker does not require a free revision number for an unknown write: such a write may be
+//!   placed even between revisions 4 and 5. If a failed compare-and-set saw a revision that may
+//!   belong to either of two unknown writes, the checker accepts either write, at any position.
 //! - Constraints across partitions are not checked, although the partitions of one shard share a
 //!   revision counter.
 
@@ -271,8 +271,8 @@ impl Case<'_, '_> {
             chunk /= 2;
         }
         if tries < TRIES_MAX && !broken.plain {
-            // Every operation that the reduction has kept is needed, if only to constrain the
-            // others.
+            // Every operation that the reduction has kept is needed, even if it only constrains the
+            // other operations.
             for (at, operation) in self.operations.iter().enumerate() {
                 let answered = matches!(operation.outcome, Outcome::Ok(_));
                 if answered && beliefs[at] == Belief::Whole {

@@ -11,8 +11,9 @@
 //!    operation overwrites the key without reading it, the write can be left out. Writes of several
 //!    keys are exempt: they are tried at every position, after all other choices.
 //! 4. A *dead* configuration (one from which no legal order continues) also rules out similar
-//!    configurations. These have the same writes and state, have placed no additional reads, and
-//!    have used at least the same unknown writes.
+//!    configurations. A configuration is similar if it has the same writes and the same state, has
+//!    placed no additional reads, and has used every unknown write that the dead configuration has
+//!    used.
 
 use std::collections::HashMap;
 
@@ -34,7 +35,7 @@ pub(super) enum Found {
 pub(super) struct Stuck {
     /// Operations placed.
     pub(super) placed: usize,
-    /// The task that has to come next and cannot.
+    /// The task that must come next but cannot be placed.
     pub(super) blocked: Option<usize>,
     /// The keys on which the blocked task's preconditions fail, with their values at that point.
     pub(super) state: Vec<(usize, u32)>,
@@ -59,9 +60,10 @@ struct Search<'t> {
     tasks: &'t [Task],
     /// Mandatory tasks by invocation.
     order: Vec<usize>,
-    /// Everything in `order` before this is placed.
+    /// All tasks in `order` before this position are placed.
     low: usize,
-    /// The tasks with a known revision, sorted by revision. `rank` counts those placed.
+    /// The tasks with a known revision, sorted by revision. `rank` is the number of these tasks
+    /// that are placed.
     ranked: Vec<usize>,
     rank: usize,
     /// By key: the unknown writes that change only that key. `several` holds the unknown writes
@@ -185,7 +187,8 @@ impl<'t> Search<'t> {
                 self.bury();
                 self.frames.pop();
                 self.roll_back(before);
-                // The frame below is the choice that led here: undo it as well.
+                // The previous frame holds the choice that led to this frame, so undo that choice
+                // as well.
                 if let Some(choice) = self.frames.pop() {
                     self.roll_back(choice.mark);
                 }
@@ -262,8 +265,8 @@ impl<'t> Search<'t> {
                 }
             }
         }
-        // Choices are taken from the end: known writes first, and among them the earliest deadline
-        // first.
+        // Choices are taken from the end of the list. Writes with a known outcome are tried first,
+        // in the order of their deadlines.
         unknown.reverse();
         direct.sort_by_key(|&task| core::cmp::Reverse(self.tasks[task].deadline));
         unknown.append(&mut direct);

@@ -29,7 +29,7 @@ pub(super) struct Task {
     pub(super) writes: Vec<(usize, u32)>,
     /// The revision of the change, once known.
     pub(super) revision: u64,
-    /// A scan's snapshot holds all changes up to this revision and none above.
+    /// A scan's snapshot holds all changes up to this revision and no later change.
     pub(super) snapshot: Option<u64>,
 }
 
@@ -197,7 +197,7 @@ impl Names {
             return;
         };
         match existed {
-            // Nothing changed, so the revision belongs to an earlier change.
+            // The delete changed nothing, so the reported revision belongs to an earlier change.
             Some(false) => task.wants.push((key, Want::Is(ABSENT))),
             Some(true) => {
                 task.wants.push((key, Want::Present));
@@ -247,7 +247,8 @@ impl Names {
             found.insert(self.number(key), seen);
         }
         task.snapshot = *revision;
-        // The response covers the range, or only up to the last item if more items follow.
+        // The response covers the whole range. If more items follow, the response covers the range
+        // only up to its last item.
         let last = items.last().map(|(key, _, _)| key);
         let covered = |key: &Key| {
             let seen_part = match (more, last) {

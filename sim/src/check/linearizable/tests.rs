@@ -283,7 +283,8 @@ fn revisions_are_unique() {
     assert!(verdict(&nobody).is_violation());
 }
 
-/// A failed compare-and-set may have met an unknown write that no other operation saw.
+/// A failed compare-and-set may have seen the effect of an unknown write that no other operation
+/// saw.
 #[test]
 fn an_unseen_write_explains_a_refusal() {
     let mut script = Script::new();
@@ -393,9 +394,9 @@ proptest! {
         }
     }
 
-    /// On tiny histories, legal or not, the verdict equals that of the brute-force checker. The one
-    /// exception is in the checker's documented limits: a failed compare-and-set saw the revision
-    /// of a write that no other operation saw.
+    /// On tiny histories, legal or not, the verdict equals the brute-force checker's verdict. The
+    /// one exception is in the checker's documented limits: a failed compare-and-set saw the
+    /// revision of a write that no other operation saw.
     #[test]
     fn tiny_histories_agree_with_brute_force(seed in any::<u64>(), wrong in any::<bool>()) {
         for shape in shapes() {

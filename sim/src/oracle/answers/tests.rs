@@ -148,7 +148,8 @@ fn each_false_answer_is_noticed() {
         (put("a", 1), Done::Written { revision: Some(2) }, 0),
         (put("a", 8), Done::Written { revision: Some(1) }, 0),
         (put("a", 1), Done::Written { revision: Some(1) }, 1),
-        // A swap although the value differed, and no swap although it matched.
+        // A compare-and-set that swapped although the value differed, and a compare-and-set that
+        // did not swap although the value matched.
         (swap(2), Done::Compared { swapped: true, revision: Some(3) }, 0),
         (swap(3), Done::Compared { swapped: false, revision: Some(3) }, 3),
         (
@@ -247,7 +248,8 @@ fn no_call_fails_early_without_a_reason() {
 /// minute.
 #[test]
 fn nothing_is_forgotten_early() {
-    // Command 3 is resent after command 6 has confirmed the replies before `first`.
+    // Command 3 is resent after command 6 has confirmed that the caller has received the replies
+    // before `first`.
     let again = |first: u64, seconds: u64, outcome: ItemOutcome| {
         let mut oracle = committed();
         oracle.apply_to_model(G, &entry(7, 1, vec![item(1, 6, first, &put("d", 6))]));

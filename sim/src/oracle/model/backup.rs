@@ -35,7 +35,7 @@ impl Backups {
         !self.holds.is_empty()
     }
 
-    /// The entry that pinned a backup.
+    /// The index of the entry that pinned a backup's snapshot.
     pub(in crate::oracle) fn pinned_at(&self, id: u64) -> Option<u64> {
         self.pins.get(&id).map(|(at, _)| *at)
     }

@@ -8,8 +8,8 @@
 //! 2. A value is set once. All client values are distinct, so a repeated value means that a command
 //!    was applied twice.
 //! 3. A store's reads match the model at the store's applied index.
-//! 4. Neither shard time (the timestamp in the entries) nor the entries' format version ever
-//!    decreases along a log.
+//! 4. Shard time (the timestamp in the entries) never decreases along a log, and neither does the
+//!    entries' format version.
 //! 5. An idle shard does not keep writing entries.
 
 use std::collections::BTreeMap;
@@ -179,7 +179,8 @@ impl Shard {
         self.open.push(self.content.parts.counts());
         self.stamps.resize(self.outcomes.len(), self.stamp());
         let revision = self.revision();
-        // An entry with data has already pushed its revision.
+        // Push a revision only if this entry has none yet. An entry with data has already pushed
+        // its revision.
         if self.revisions.len() < self.outcomes.len() {
             self.revisions.push(revision);
         }
@@ -273,14 +274,14 @@ impl Shard {
             Ok(command) if command.since() > turn.version => Outcome::Malformed,
             Ok(command) if turn.version < 6 && version::needs_6(&command) => Outcome::Malformed,
             Ok(Command::Transaction(_)) => {
-                // Participants outlive their entry, so they own their bytes.
+                // A participant outlives its entry, so decode the command into owned bytes.
                 let Ok(Command::Transaction(step)) = owned(command) else {
                     unreachable!("the item was just decoded successfully");
                 };
                 turn.step(&mut self.content, id, step)?
             }
             Ok(borrowed) => match self.content.parts.pass(&borrowed, turn.stamp) {
-                // Records outlive their entry too.
+                // A topic record outlives its entry, so decode the command into owned bytes.
                 Passage::Free if let Ok(Command::Topic { topic, command }) = owned(command) => {
                     Outcome::Topic(self.content.topics.carry_out(&topic, &command, turn.revision))
                 }
@@ -549,7 +550,7 @@ impl Turn<'_> {
                 Outcome::Written { revision: Revision(self.revision) }
             }
         };
-        // The written keys no longer expire.
+        // Remove the expiry of each key that this command has written.
         if self.revision > before {
             let is_written = |key: &[u8]| {
                 let cell = keys.get(key).and_then(|cells| cells.last());

@@ -44,7 +44,8 @@ impl Shard {
         keys.chain(ends).chain(semaphores).chain(self.topics().items()).collect()
     }
 
-    /// Turns this shard into the state after the first entry of a cluster restored at `wall_ms`.
+    /// Turns this shard into the state that a cluster restored at `wall_ms` has after its first
+    /// entry.
     pub(in crate::oracle) fn restore(
         &mut self,
         group: GroupId,

@@ -156,7 +156,7 @@ impl Ring {
     }
 
     /// All members in order of preference for a slot: its owner, then the members that do not
-    /// refuse the slot, then the others. Within each class, the nearest comes first.
+    /// refuse the slot, then the remaining members. Within each class, the nearest comes first.
     pub(crate) fn line(&self, slot: usize) -> Vec<MemberId> {
         let mut places: Vec<usize> = (0..self.members.len()).collect();
         places.sort_by_key(|place| {

@@ -1,8 +1,8 @@
 //! The reference model of semaphores, locks, elections and the leases of ephemeral keys: one list
 //! of every place that ever existed, with its state after each entry.
 //!
-//! A *place* is a position in the queue of a name, and belongs to a holder or a waiter. Its fencing
-//! token follows from its index in the list.
+//! A *place* is a position in the queue of a name, and belongs to a holder or a waiter. A place's
+//! fencing token is derived from the place's index in the list.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,8 +44,8 @@ pub(in crate::oracle) struct Place {
     value: Bytes,
     pub(in crate::oracle) want: Want,
     lease: u64,
-    /// The acquire calls that can still be withdrawn. `None` means that a withdrawal cannot end the
-    /// place.
+    /// The acquire calls that can still be withdrawn. `None` means that withdrawing an acquire call
+    /// cannot end the place.
     calls: Option<BTreeSet<u64>>,
     /// The place's state after each entry that changed the place.
     stages: Vec<(u64, Stage)>,
@@ -203,7 +203,7 @@ impl Queues {
         }
     }
 
-    /// Renews a place, never shortening it.
+    /// Renews a place, without ever moving its expiry time earlier.
     fn renew(&mut self, place: usize) {
         let (lease, now) = (self.places[place].lease, self.now);
         let stage = match self.places[place].stage() {
@@ -383,8 +383,8 @@ impl Queues {
                 match stage {
                     Some(Stage::Held { ends }) => SemaphoreAnswer::Held { ends },
                     Some(Stage::Over) => SemaphoreAnswer::Over,
-                    // An unknown token may be issued by an entry that this store has not applied
-                    // yet.
+                    // An unknown token may have been issued by an entry that this store has not
+                    // applied yet.
                     Some(Stage::Waits { .. }) | None => SemaphoreAnswer::Waiting,
                 }
             }

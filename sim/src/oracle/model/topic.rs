@@ -59,7 +59,7 @@ pub(in crate::oracle) struct Record {
     pub(in crate::oracle) headers: Headers,
     /// Whether the record came from the schedule.
     pub(in crate::oracle) was_scheduled: bool,
-    /// The shard time at which it was appended.
+    /// The shard time at which the record was appended.
     since: u64,
 }
 
@@ -81,7 +81,8 @@ struct Topic {
     procs_made: u64,
     retention: Option<Retention>,
     collected_at: Option<u64>,
-    /// How often the topic was deleted. `born` is the value of `kept.end` at the latest deletion.
+    /// The number of times that the topic was deleted. `born` is the value of `kept.end` at the
+    /// latest deletion.
     generation: u64,
     born: u64,
     schedule: BTreeMap<ScheduleId, Content>,
@@ -199,8 +200,9 @@ impl Topics {
         }
     }
 
-    /// Assigns timestamps and schedule numbers to a participant's records. These values stay fixed
-    /// until the commit. Returns the first record id of each operation that adds records.
+    /// Assigns timestamps and schedule numbers to a participant's records. The timestamps and
+    /// numbers stay fixed until the commit. Returns the first record id of each operation that adds
+    /// records.
     pub(super) fn place(&self, ops: &mut [Op<Bytes>], revision: u64) -> Vec<LogId> {
         let mut added: BTreeMap<(Bytes, bool), u64> = BTreeMap::new();
         let mut ids = Vec::new();

@@ -24,16 +24,18 @@ pub(in crate::oracle) struct Parts {
     prepared: BTreeMap<TxnId, (u64, Vec<Op<Bytes>>)>,
     /// The changes that each prepared participant will apply if it commits.
     changes: BTreeMap<TxnId, Vec<Op<Bytes>>>,
-    /// The entry that applied each participant.
+    /// The index of the entry that applied each participant.
     written_at: BTreeMap<TxnId, u64>,
     decided: BTreeSet<TxnId>,
     /// Attempts that an inquiry found undecided. They can no longer commit.
     barred: Vec<TxnId>,
-    /// For each reserved key, the shard time until which it refuses prepares.
+    /// For each reserved key, the shard time until which prepares on that key are refused.
     reserved_keys: BTreeMap<(Bytes, Bytes), u64>,
-    /// For each reserved partition, the shard time until which it refuses prepares.
+    /// For each reserved partition, the shard time until which prepares that write to the partition
+    /// are refused.
     reserved_partitions: BTreeMap<Bytes, u64>,
-    /// The shard times until which keys refuse new readers.
+    /// For each key that a blocked participant wants to write, the shard time until which new
+    /// readers of that key are refused.
     wanted_keys: BTreeMap<(Bytes, Bytes), u64>,
     /// Steps that the oracle has yet to see.
     pub(super) steps: Vec<Step>,
@@ -157,8 +159,9 @@ impl Parts {
         oldest.map_or(Passage::Free, |since| self.wait_or_fail(since, stamp))
     }
 
-    /// The prepare time of a participant that may create or destroy a proc of a topic. If there are
-    /// several such procs, the proc whose name sorts first is used.
+    /// The prepare time of a participant that may create or destroy a proc of a topic. If prepared
+    /// participants affect several procs of the topic, returns the time for the proc whose name
+    /// sorts first.
     fn changes_procs_since(&self, of: &[u8]) -> Option<u64> {
         let all = self.changes.iter().flat_map(|(txn, ops)| ops.iter().map(move |op| (txn, op)));
         let procs = all.filter_map(|(txn, op)| {
@@ -169,7 +172,8 @@ impl Parts {
         procs.min().map(|(_, since)| since)
     }
 
-    /// What happens to a plain write that meets a participant which was prepared at `since`.
+    /// Decides whether a plain write waits or fails when it conflicts with a participant that was
+    /// prepared at `since`.
     fn wait_or_fail(&mut self, since: u64, stamp: u64) -> Passage {
         let is_stuck = stamp >= since + STUCK;
         self.writes_failed += u64::from(is_stuck);
@@ -189,9 +193,10 @@ impl Parts {
         self.prepared.values().flat_map(|(_, ops)| ops).filter_map(released)
     }
 
-    /// Updates `wanted_keys` for the keys that a participant writes. If the participant is blocked
-    /// by a lock, each such key that only readers have locked is marked, so that it refuses new
-    /// readers. If the participant is not blocked, the marks of its keys are removed.
+    /// Updates `wanted_keys` for the keys that a participant writes. If a lock blocks the
+    /// participant, adds each written key that only readers have locked, so that new readers of the
+    /// key are refused. If no lock blocks the participant, removes its written keys from
+    /// `wanted_keys`.
     fn note_wanted(&mut self, ops: &[Op<Bytes>], stamp: u64) {
         let is_locked = ops.iter().any(|op| self.is_locked(op));
         for (of, key) in ops.iter().filter_map(written) {
@@ -307,8 +312,8 @@ impl Turn<'_> {
             content.parts.written_at.insert(txn, content.topics.index());
             self.change(content, &ops)?;
         }
-        // Scheduled records that became due while their topic was locked are appended before the
-        // next prepare.
+        // Before the prepare, append the scheduled records that became due while their topic was
+        // locked.
         for op in &ops {
             if let Op::Topic { topic, .. } = op {
                 content.topics.append_due(topic, &content.parts);
@@ -480,10 +485,11 @@ fn covers(op: &Op<Bytes>, of: &[u8], name: &[u8]) -> bool {
 const ENDS: &[u8] = b"ends of topics";
 const CLAIMS: &[u8] = b"claims of ";
 const NAMES: &[u8] = b"names of procs";
-/// The age of a prepared participant, in nanoseconds, from which plain writes to its keys fail
-/// instead of waiting.
+/// Once a participant has been prepared for this number of nanoseconds, plain writes to its keys
+/// fail instead of waiting.
 const STUCK: u64 = 4_000_000_000;
-/// Nanoseconds for which the key of a waiting write refuses prepares.
+/// How long prepares on a key are refused because a plain write waits for that key, in nanoseconds.
 const KEY_RESERVED: u64 = 1_000_000_000;
-/// Nanoseconds for which a key that a transaction wants to write refuses new readers.
+/// How long new readers of a key are refused because a transaction wants to write that key, in
+/// nanoseconds.
 const KEY_WANTED: u64 = 250_000_000;

@@ -224,8 +224,8 @@ fn order_sees_a_voter_dropped_and_one_that_leaves() {
     assert_eq!(check(&oracle), Some("ORDER"));
 }
 
-/// A member unaware of its registration may leave while it is named as a learner, if it has not
-/// created that replica.
+/// A member unaware of its registration may leave while it is named as a learner, provided that the
+/// member has not created that replica.
 #[test]
 fn order_lets_a_named_member_without_replicas_leave() {
     for (made, found) in [(false, None), (true, Some("ORDER"))] {

@@ -1,9 +1,10 @@
 //! An acquire that fails changes nothing (check LEASE).
 //!
-//! 1. It ends no lease: a lease stays in its shard for as long as its holder relies on it.
-//! 2. It leaves no place behind: in a healthy cluster, a place whose token no caller has received
-//!    is removed within seconds, however long its lease is. This requires the nodes that accepted
-//!    the calls to be alive.
+//! 1. A failed acquire ends no lease: a lease stays in its shard for as long as its holder relies
+//!    on it.
+//! 2. A failed acquire leaves no place behind: in a healthy cluster, a place whose token no caller
+//!    has received is removed within seconds, however long the place's lease is. This rule applies
+//!    only while the nodes that accepted the calls are alive.
 
 use std::collections::{BTreeMap, BTreeSet};
 

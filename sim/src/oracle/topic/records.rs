@@ -91,7 +91,7 @@ impl Commit {
 impl Oracle {
     /// Checks all records once no call and no transaction is open. A *stage* is a proc together
     /// with the topic to which it appends its outputs. `has_older` is set if some nodes spoke
-    /// version 5, and so moved dead letters without headers.
+    /// version 5, because those nodes move records to the dead-letter topic without headers.
     pub(crate) fn on_topics_over(
         &mut self,
         stages: &[(Source, Bytes)],
@@ -114,7 +114,7 @@ impl Oracle {
         for (topic, logs) in topics.filter(|(topic, _)| !is_dead(topic)) {
             // Skip the records that a restored cluster inherited, because no call of this run
             // appended them. `swarm/restored.rs` reads those records, and the reference model
-            // checks them against the old cluster's entries.
+            // checks those records against the old cluster's entries.
             let inherited = self.topics_of(topic).at(1).kept(topic).end;
             let own = logs.iter().filter(|it| it.log.id.seq >= inherited && !it.was_scheduled);
             for Record { log, .. } in own {
@@ -155,8 +155,8 @@ impl Oracle {
         places.pop_first().map_or(Ok(()), |log| Err(format!("no call has committed {log:?}")))
     }
 
-    /// Checks that a stage has one output per input. The body of an output begins with
-    /// the `seq` of its input and `>`.
+    /// Checks that a stage has one output per input. The body of an output begins with the `seq` of
+    /// its input, followed by `>`.
     fn check_stage(&self, Source { topic, name, .. }: &Source, to: &Bytes) -> Found {
         let proc =
             self.topics_of(topic).now.proc(topic, name).ok_or("a stage has lost its proc")?;
@@ -216,8 +216,8 @@ impl Oracle {
     }
 }
 
-/// Whether a dead letter has the body and headers of a record, and has origin headers that match
-/// the record and its claim.
+/// Whether a dead letter has the body and headers of the given record, and whether its origin
+/// headers match that record and the record's claim.
 fn comes_from(letter: &Record, (topic, claim, record): (&Bytes, &Claim, &Record)) -> bool {
     let attempts = claim.attempts + u32::from(claim.fate == Fate::Moved && !claim.is_dead);
     let has = |name, value: &[u8]| letter.headers.get(name) == Some(value);

@@ -45,8 +45,8 @@ impl TopicUser {
     }
 
     /// Claims and releases records through the last machine until `until`. The claims never time
-    /// out, so the node itself must release any claim that it does not deliver to a caller. Each
-    /// process uses a separate proc, because the claims of a dead process stay open.
+    /// out, so the node itself must release any claim that the node does not deliver to a caller.
+    /// Each process uses a separate proc, because the claims of a dead process stay open.
     pub(crate) async fn hold_and_return(mut self, until: Nanos) {
         self.home = self.sim.machines.len() - 1;
         while self.sim.now() < until {
@@ -120,7 +120,8 @@ impl TopicUser {
         let (mut source, given) = self.scene.jobs.clone();
         let wait = Duration::from_millis(2_500);
         let action = if self.rng.chance(1, 6) {
-            // Do not create the proc: this call of protocol version 4 would make it serial.
+            // Do not create the proc, because this call of protocol version 4 would create a serial
+            // proc.
             source.create = None;
             Call::Claim(wish(vec![source], count, wait))
         } else {

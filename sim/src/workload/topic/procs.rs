@@ -107,7 +107,8 @@ impl TopicUser {
             5 => ProcOp::Disable,
             6 | 7 => ProcOp::Resume,
             _ => {
-                // The claim's proc may have been recreated meanwhile.
+                // Ack the client's most recent claim, whose proc may have been destroyed and
+                // recreated since.
                 let Some(token) = self.token.clone() else { return };
                 self.end_claim(&token, ProcOp::Ack(token.id)).await;
                 return;
@@ -258,8 +259,8 @@ impl TopicUser {
         source
     }
 
-    /// Returns one of the two procs of a topic. Occasionally the same name is paired with another
-    /// topic.
+    /// Returns one of the two procs of a topic. Occasionally returns the same proc name with a
+    /// different topic.
     fn a_proc(&mut self, place: usize, name: u64) -> Source {
         let topic = match self.rng.chance(1, 8) {
             true => pick(&mut self.rng, &self.scene.topics[2..]),

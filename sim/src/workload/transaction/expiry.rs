@@ -11,7 +11,7 @@ use crate::world::call::Ask;
 
 impl Transactor {
     /// Commits a write in one shard that depends on a key in another shard. All transactors of a
-    /// burst read the same key, so that their locks overlap. Some of them first set the key to
+    /// burst read the same key, so that their locks overlap. Some transactors first set the key to
     /// expire soon.
     pub(super) async fn read_expiring(&mut self, burst: u64) -> Option<()> {
         let partition = burst % PARTITIONS;
@@ -29,8 +29,8 @@ impl Transactor {
     /// Puts a key that expires within a few round trips, by its TTL or with the lease of its node.
     async fn set_expiring(&mut self, key: &Key) -> Option<()> {
         let time = self.rng.duration(self.round_trip, 6 * self.round_trip);
-        // Releasing the node's leases makes its other calls fail, which is not allowed in a healthy
-        // cluster.
+        // Releasing the node's leases makes the node's other calls fail, which is not allowed in a
+        // healthy cluster.
         let is_bound = !self.is_quiet && self.rng.chance(1, 2);
         let life = if is_bound { KeyLife::WithNode } else { KeyLife::For(time) };
         let value = Value::from(&*format!("v{}", self.number()));

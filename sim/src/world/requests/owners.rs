@@ -34,9 +34,9 @@ impl Owners {
         }
     }
 
-    /// Whether a node may handle a request for a key: it owns the key, or is next after the members
-    /// that the caller could not reach. `quiet` holds the live members if the cluster was healthy
-    /// when the request was made.
+    /// Whether a node may handle a request for a key: the node owns the key, or is next in line
+    /// after the members that the caller could not reach. `quiet` holds the live members if the
+    /// cluster was healthy when the request was made.
     pub(super) fn is_in_line(
         &self,
         node: &Node,
@@ -55,7 +55,8 @@ impl Owners {
         if let Some(living) = quiet {
             return owns(&living);
         }
-        // A node's own request does not list the members that it could not reach.
+        // Always accept a request that a node sends to itself, because such a request does not list
+        // the members that the node could not reach.
         is_own || owns(&self.living) || possible(&self.living, &living(node)).iter().any(owns)
     }
 

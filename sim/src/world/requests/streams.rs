@@ -23,7 +23,7 @@ pub(super) struct Ends {
     /// broken.
     early: BTreeSet<StreamId>,
     /// Ends that this process closed in this turn. The core may have closed the same ends just
-    /// before, and may still report that.
+    /// before, and may still report those closures.
     closed: BTreeSet<(StreamId, Half)>,
 }
 

@@ -91,8 +91,8 @@ fn a_name_that_was_taken_says_so() {
 }
 
 /// One of two members is down, so the shards have no majority. A new member takes the absent
-/// member's name. When the old member returns, it helps to move its replicas to the others, and
-/// learns that its name is taken.
+/// member's name. When the old member returns, it helps to move its own replicas to the other
+/// members, and learns that its name is taken.
 #[test]
 fn a_replaced_member_returns_what_it_holds() {
     let mut cluster = Cluster::alone();
@@ -118,9 +118,9 @@ fn a_replaced_member_returns_what_it_holds() {
     assert!(cluster.members[1].events.contains(&refused));
 }
 
-/// A member on a new disk dials its predecessor's address, which is now its own. The member reports
-/// that it has reached itself only while the predecessor has a different name and is not marked as
-/// lost.
+/// A member on a new disk dials its predecessor's address, which is now the new member's own
+/// address. The member reports that it has reached itself only while the predecessor has a
+/// different name and is not marked as lost.
 #[test]
 fn a_replacement_does_not_report_its_own_address() {
     for name in ["m2", "other"] {

@@ -102,8 +102,8 @@ fn a_late_or_repeated_request_undoes_nothing() {
     assert_eq!(cluster.call(caller, set(1)), Err(Failure::OutcomeUnknown));
     cluster.net.loses = None;
 
-    // Setting the unchanged factor also uses up a serial number, which invalidates the lost
-    // request.
+    // Setting the factor to its current value also uses up a serial number, so the lost request can
+    // no longer apply.
     cluster.set_replicas(caller, 3);
     cluster.wish_late(1, 1);
     cluster.set_replicas(caller, 5);
@@ -141,8 +141,8 @@ fn a_call_that_has_missed_its_outcome_is_not_applied_twice() {
     assert_eq!(cluster.heard(cluster.controller()), [5, 4]);
 }
 
-/// The factor is lowered from five to three just after two of the three members that are to keep a
-/// shard have failed. The change waits until those two members return or are declared lost.
+/// The factor is lowered from five to three. Just before that, two of the three members that are to
+/// keep a shard have failed. The change waits until those two members return or are declared lost.
 #[test]
 fn lowering_waits_for_members_that_are_away_until_they_are_back_or_lost() {
     for comes_back in [true, false] {

@@ -91,8 +91,8 @@ fn names_and_addresses_are_bounded() {
     assert!(cluster.members[0].node.view().peer_faults() > 0);
 }
 
-/// A member records the latest start of an unregistered peer, against which it checks later
-/// handshakes.
+/// A member records the latest start of an unregistered peer, and checks the peer's later
+/// handshakes against that start.
 #[test]
 fn the_latest_start_of_an_unregistered_member_counts() {
     let mut cluster = Cluster::alone();
@@ -109,7 +109,7 @@ fn the_latest_start_of_an_unregistered_member_counts() {
 }
 
 /// A former member that returns on a copy of its data directory is refused by peers that saw a
-/// later start, even after they restart. On its original directory, the member is admitted.
+/// later start, even after those peers restart. On its original directory, the member is admitted.
 #[test]
 fn a_former_member_does_not_come_back_on_a_copy() {
     for is_rolled_back in [true, false] {
@@ -186,8 +186,8 @@ fn starts_on_another_directory_do_not_count() {
 }
 
 /// All members may share one address list, so a member that dials itself reports nothing. A
-/// duplicate that runs on a copy of its data directory is reported on both sides, and its address
-/// is still dialled.
+/// duplicate that runs on a copy of the member's data directory is reported by both members, and
+/// the duplicate keeps dialling the member's address.
 #[test]
 fn a_member_that_dials_itself_is_no_twin() {
     let mut cluster = Cluster::alone();
@@ -295,7 +295,8 @@ fn a_follower_responds_to_a_change_with_its_table_version() {
     assert_eq!(out.outputs().iter().filter(is_table).count(), 0);
 }
 
-/// Tables that arrive in one turn share one WAL record, which precedes their consequences.
+/// Tables that arrive in one turn share one WAL record, which precedes the WAL records of the
+/// changes that the tables cause.
 #[test]
 fn a_batch_holds_one_table() {
     let mut cluster = Cluster::start(3);
@@ -303,7 +304,7 @@ fn a_batch_holds_one_table() {
     let node = &mut cluster.members[0].node;
     let (me, group) = (node.me, GroupId(1));
     let mut table = node.table.clone().unwrap();
-    // Each call returns a table that gives this member's replica a new id.
+    // Each call of this closure returns a table that gives this member's replica a new id.
     let mut moves = |by: u64| {
         table.version += by;
         let assignment = &mut table.groups[1];
@@ -428,8 +429,8 @@ fn a_removed_replica_is_not_listened_to() {
     let to = node.groups[&group].raft.id();
     let term = node.groups[&group].raft.term();
     let mut stands = |from: Replica, term| {
-        // Deliver the request long after the leader's last message, so that the leader's recent
-        // contact cannot be the reason for a refusal.
+        // Deliver the request long after the leader's last message, so that recent contact with the
+        // leader cannot be the reason for a refusal.
         let later = now + Duration::from_secs(60);
         let (last_index, last_term) = (crate::ids::LogIndex(1 << 40), term);
         let body = Body::Vote { last_index, last_term, transfer: true };

@@ -155,8 +155,8 @@ fn a_waiter_that_misses_its_grant_does_not_keep_it() {
         cluster.release(1, "l", "first");
         let outcome = cluster.outcome(CLIENT, request);
         cluster.heal();
-        // Before version 6 a grant cannot be withdrawn, so the grant stays and the caller gets an
-        // unknown outcome.
+        // Before version 6 a granted acquire cannot be withdrawn, so the grant stays and the caller
+        // gets an unknown outcome.
         let expected = if format < 6 { (Err(Failure::OutcomeUnknown), 1) } else { (TAKEN, 0) };
         assert_eq!((outcome, cluster.rows().0.len()), expected);
     }

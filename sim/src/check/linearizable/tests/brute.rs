@@ -41,9 +41,9 @@ fn extend(operations: &[Operation<'_>], order: &mut Vec<usize>) -> bool {
 struct Run {
     /// Each key's value and which change set it.
     state: BTreeMap<Key, (Value, usize)>,
-    /// The revisions of the changes, where an operation saw them.
+    /// The revision of each change, if some operation saw that revision.
     changes: Vec<Option<u64>>,
-    /// Pairs of a change and a revision that it is known not to have.
+    /// Pairs of a change and a revision that the change is known not to have.
     not: Vec<(usize, u64)>,
     /// Number of changes in a snapshot, and its revision.
     snapshots: Vec<(usize, u64)>,

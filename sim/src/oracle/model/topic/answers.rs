@@ -249,8 +249,8 @@ impl Topics {
         }
     }
 
-    /// The status of each proc that sorts after the proc named `after` of `topic`. Shorter topic
-    /// names sort first.
+    /// The status of each proc that sorts after the pair (`topic`, `after`). Procs sort by the
+    /// length of the topic name, then by the topic name, then by the proc name.
     fn statuses(&self, state: &State, topic: &Bytes, after: &Bytes) -> Vec<ProcStatus> {
         let all = state.procs.iter();
         let later =
@@ -289,7 +289,8 @@ fn is_within(id: LogId, bound: Bound<Position>, inner: Ordering) -> bool {
     }
 }
 
-/// Wraps a page in the variant that its query expects. The queries of version 4 get no headers.
+/// Wraps a page in the `TopicAnswer` variant that the query expects. Responses to the queries of
+/// version 4 omit the record headers.
 fn records(
     state: &State,
     (topic, query): (&Bytes, &TopicQuery),

@@ -43,8 +43,8 @@ pub(in crate::oracle) struct Claim {
     pub(in crate::oracle) fate: Fate,
     /// The number of earlier failed attempts.
     pub(in crate::oracle) attempts: u32,
-    /// Whether a shared proc granted the claim only so that its holder moves the record to the
-    /// dead-letter topic.
+    /// Whether a shared proc granted the claim only so that the claim's holder moves the record to
+    /// the dead-letter topic.
     pub(in crate::oracle) is_dead: bool,
     /// Whether the serial proc was resumed while this claim was open. Resuming resets the proc's
     /// failure count.
@@ -136,8 +136,8 @@ impl Topics {
         {
             return Ok(open);
         }
-        // A serial proc remembers the outcomes of its last 64 claims. Among older claims, it
-        // remembers only the newest one that was not acked.
+        // A serial proc remembers the outcomes of its last 64 claims. Among older claims, the proc
+        // remembers only the newest claim that was not acked.
         let forgotten = if proc.is_shared() { 0 } else { next.number.saturating_sub(65) };
         let is_acked =
             |number| claim(number).is_some_and(|it| matches!(it.fate, Fate::Acked | Fate::Buried));

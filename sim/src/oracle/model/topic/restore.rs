@@ -60,7 +60,7 @@ impl Topics {
 
     /// Advances the model to the state after the first entry of a restored cluster: all claims and
     /// subscriptions end. The records of open claims are delivered again, and no failed attempt is
-    /// counted for them.
+    /// counted for those records.
     pub(in crate::oracle) fn restore(&mut self, raised: impl Fn(u64) -> u64) {
         self.reached = Reached::default();
         for (key, proc) in &Arc::clone(&self.now).procs {
@@ -72,7 +72,8 @@ impl Topics {
         let has_schedule = self.now.topics.values().any(|topic| !topic.schedule.is_empty());
         self.reached.add_if(CoveragePoint::HeirSchedule, has_schedule);
         self.scheduled.clear();
-        // Keep the claims of dead-lettered records, because the check of dead letters needs them.
+        // Keep the claims of dead-lettered records, because the oracle needs those claims to check
+        // the dead letters.
         self.claims.retain(|_, claim| matches!(claim.fate, Fate::Buried | Fate::Moved));
         self.claims.values_mut().for_each(|claim| claim.index = 0);
         self.state().procs.retain(|_, proc| proc.lease_ends.is_none());

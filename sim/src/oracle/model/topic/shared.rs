@@ -158,15 +158,16 @@ impl Proc {
         self.info.next >= end && self.queue.as_ref().is_some_and(is_free)
     }
 
-    /// Removes an ended claim, and queues its records again unless they are finished.
+    /// Removes an ended claim. Queues the claim's records for another delivery, unless the records
+    /// are finished.
     pub(super) fn end_shared(&mut self, number: u64, claim: &Claim, now: u64, delay: Option<u64>) {
         let (seqs, attempts) = (claim.seqs.clone(), claim.attempts);
         let retry = match claim.fate {
             Fate::Open | Fate::Acked | Fate::Buried | Fate::Moved | Fate::Orphaned => None,
             Fate::Returned => Some(Retry { seqs, attempts, is_split: false, due: now }),
             Fate::Failed => {
-                // A failure does not count as an attempt if the claim had several records, or was
-                // granted only to move a dead letter.
+                // A failure does not count as an attempt if the claim had several records, or if
+                // the claim was granted only to move its record to the dead-letter topic.
                 let counts = seqs.clone().count() == 1 && !claim.is_dead;
                 let attempts = attempts + u32::from(counts);
                 let least = if claim.is_dead { SECOND } else { 0 };
@@ -182,8 +183,9 @@ impl Proc {
         queue.retries.extend(retry);
     }
 
-    /// Takes the records for the next claim: those of the earliest due retry, or new records if no
-    /// retry is due. Returns their `seq`s and their number of failed attempts.
+    /// Takes the records for the next claim. These are the records of the earliest due retry or, if
+    /// no retry is due, new records. Returns the `seq`s of the records and their number of failed
+    /// attempts.
     fn next_records(&mut self, end: u64, stamp: u64, count: u32) -> (Range<u64>, u32) {
         let queue = self.queue.as_mut().expect("the proc is shared");
         let most = queue.room().min(count.into());
