@@ -47,11 +47,12 @@ pub(crate) enum Code {
     Io,
     /// The client's certificate does not allow the call.
     Denied,
-    /// A lock was lost, and the command under it was stopped.
+    /// A lock was lost, and the child command that depended on the lock was stopped.
     Lost,
     /// A signal has cancelled a long call.
     Cancelled,
-    /// The exit code of the command that ran under a lock, or the value of `--conflict-exit-code`.
+    /// The exit code of the child command that ran while a lock was held, or the value of
+    /// `--conflict-exit-code`.
     Ended(u8),
 }
 
@@ -199,7 +200,7 @@ pub(crate) fn json_line(level: Level, message: &str, mut fields: Map<String, Val
 
 pub(crate) static IS_JSON: AtomicBool = AtomicBool::new(false);
 
-/// The message for an error, extended with its cause if the command's client knows it.
+/// The message for an error, followed by the error's cause if the command's client knows the cause.
 pub(crate) fn explain(error: &Error) -> String {
     CLIENT.get().map_or_else(|| error.to_string(), |client| client.explain(error))
 }

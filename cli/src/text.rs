@@ -40,9 +40,9 @@ fn of_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, usize> {
     if rest.is_empty() { Ok(text) } else { Err(1 + text.matches('\n').count()) }
 }
 
-/// Replaces typographic quotes around strings, and unusual spaces outside strings, with their ASCII
-/// equivalents. TOML allows neither in those positions, so their meaning is unambiguous. Line
-/// numbers are preserved.
+/// Replaces two kinds of characters with their ASCII equivalents: typographic quotes around
+/// strings, and unusual spaces outside strings. TOML does not allow these characters in those
+/// positions, so their meaning is unambiguous. Line numbers are preserved.
 pub(crate) fn with_plain_marks(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     // The terminator of the current string or comment: its ASCII quote, or the end of the line.
@@ -77,7 +77,7 @@ pub(crate) fn with_plain_marks(text: &str) -> String {
     plain
 }
 
-/// The ASCII quote that a character is or stands for.
+/// Returns the ASCII form of a quote character, or `None` for any other character.
 pub(crate) fn quote(read: char) -> Option<char> {
     match read {
         '"' | '\u{201c}'..='\u{201f}' | '\u{ab}' | '\u{bb}' | '\u{ff02}' => Some('"'),

@@ -42,8 +42,8 @@ impl Node {
         self.ring().owner_of(key.as_ref())
     }
 
-    /// The first `count` members in line for a key, starting with its owner. Returns fewer if the
-    /// line is shorter.
+    /// The first `count` members in line for a key, starting with its owner. Returns fewer members
+    /// if fewer than `count` are in line.
     #[must_use]
     pub fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<MemberId> {
         self.ring().owners(slot_of(key.as_ref()), count)

@@ -259,8 +259,8 @@ impl Semaphore {
         self.place.read().await
     }
 
-    /// Removes the semaphore and fails its waiters. Outstanding permits still count until their
-    /// leases end, even against a new semaphore of the same name.
+    /// Removes the semaphore and fails its waiters. Permits that are still held count as taken
+    /// until their leases end, even if a new semaphore is created with the same name.
     ///
     /// # Errors
     /// [`SemaphoreError::NotFound`] if the semaphore does not exist. See also [`Semaphore`].
@@ -385,8 +385,8 @@ impl Observer {
     /// leader). Intermediate leaders may be skipped. The call waits through an outage of any length
     /// and is cancel safe.
     ///
-    /// # Errors
-    /// The node has stopped, the call is not permitted, or the cluster was replaced by another.
+    /// # Errors The node has stopped, the call is not permitted, or another cluster has replaced
+    /// this node's cluster.
     pub async fn next(&mut self) -> Result<Option<Leader>, Error> {
         loop {
             let action = SemaphoreAction::Leader { known: self.known };

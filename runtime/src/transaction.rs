@@ -134,7 +134,8 @@ impl Node {
 
     /// Lists the shards that have open transactions, with their in-doubt participants and locked
     /// keys. A shard that does not respond within `deadline` is omitted instead of failing the
-    /// call. Such an outage is the usual reason why participants in other shards are in doubt.
+    /// call. An unresponsive shard is the usual reason why participants in other shards are in
+    /// doubt.
     ///
     /// # Errors
     /// [`Failure::Older`] if the cluster does not support transactions. Also fails if the node has
@@ -402,8 +403,8 @@ impl Gathered {
         .collect()
     }
 
-    /// Discards everything but the reads. Returns false if there are too few reads to be
-    /// inconsistent.
+    /// Discards everything but the reads. Returns false if the transaction has so few reads that
+    /// they cannot be inconsistent with each other.
     fn keep_reads_only(&mut self) -> bool {
         self.stated.clear();
         self.changes.clear();

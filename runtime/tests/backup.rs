@@ -315,8 +315,9 @@ impl Write for Stalling {
     }
 }
 
-/// The replicas that a backup is reading disappear. If one of two members hands its shards to a new
-/// member, the backup succeeds. If the only member stops, the backup fails.
+/// The replicas that a backup is reading disappear. If the cluster has two members and one of them
+/// hands its shards to a new member, the backup succeeds. If the only member stops, the backup
+/// fails.
 #[tokio::test]
 async fn a_backup_outlives_a_move_or_names_the_shard_whose_replicas_are_gone() {
     for count in [2, 1] {

@@ -15,7 +15,7 @@ use libring::{
 };
 use tokio::time::{sleep, timeout};
 
-/// A timeout that only a hang reaches.
+/// A timeout that expires only if the test hangs.
 const LIMIT: Duration = Duration::from_secs(20);
 /// The number of datagrams to replay: enough for several of each kind.
 const MANY: usize = 30;
@@ -104,8 +104,8 @@ async fn what_is_sent_again_changes_nothing(authority: Option<Authority>) {
     let mut pair = Pair::open(authority.as_ref()).await;
     drop(pair.tap.take());
     let (first, sealed) = (pair.datagrams().await, authority.is_some());
-    // The count may be above zero already: a datagram also counts as a replay if it overtakes the
-    // datagram that proves its sender to be fresh.
+    // The count may be above zero already: a datagram also counts as a replay if it arrives before
+    // the receiver has seen a fresh response from its sender.
     let late = pair.replayed(sealed).await;
     let recorded = async {
         while pair.tap.kept() < MANY {

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// A timeout that only a hang reaches.
+/// A timeout that expires only if the test hangs.
 const LIMIT: Duration = Duration::from_secs(60);
 /// The limit for detecting a fault and ending the pending requests: a silent link is dropped after
 /// 3 s, and machines can be slow.
@@ -327,7 +327,8 @@ struct Askers {
 struct Shared {
     stop: AtomicBool,
     act: AtomicU64,
-    /// By caller, the number of responses to requests begun since the last call of `go_on`.
+    /// For each caller, the number of responses to requests that began since the last call of
+    /// `go_on`.
     answered: Mutex<BTreeMap<usize, usize>>,
     worst: Mutex<BTreeMap<Kind, Duration>>,
 }

@@ -22,7 +22,7 @@ use ring_core::wire::{Encoder, Message};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-/// A timeout that only a hang reaches.
+/// A timeout that expires only if the test hangs.
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// Gives each member its keys, if there is a CA.
@@ -506,8 +506,8 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// A copy of a member's data directory is started beside the original. The original continues, and
-/// the copy halts and reports why. A copy made before the original's last restart is detected at
-/// once, as rolled back.
+/// the copy halts and reports why. A copy made before the original's last restart is immediately
+/// detected as a rolled-back directory.
 async fn a_copy_beside_its_original_halts(copied_while_it_runs: bool) {
     let dir = tempfile::tempdir().unwrap();
     let options = members(3, Some(dir.path()));

@@ -14,7 +14,7 @@ use libring::{Data, Event, MemberState, Node, OpenError, Options};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-/// A timeout that only a hang reaches.
+/// A timeout that expires only if the test hangs.
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn at_any_port(name: &str, dir: &Path) -> Options {

@@ -42,7 +42,8 @@ async fn close_all(nodes: Vec<Node>) {
     }
 }
 
-/// Repeats a get until its error is explained with this text: the node needs a moment to notice.
+/// Repeats a get until the explanation of its error contains this text. The node needs a moment to
+/// detect the cause.
 async fn await_cause(node: &Node, cause: &str) -> String {
     let explained = async {
         loop {

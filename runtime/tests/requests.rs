@@ -18,7 +18,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-/// A timeout that only a hang reaches.
+/// A timeout that expires only if the test hangs.
 const LIMIT: Duration = Duration::from_secs(20);
 
 async fn three() -> Vec<Node> {
@@ -564,7 +564,7 @@ async fn an_abandoned_stream_breaks_at_its_other_end() {
 }
 
 /// A handler may close the streams that it adds to its response before the response is sent. The
-/// caller sees how each one ended.
+/// caller sees how each stream ended.
 #[tokio::test]
 async fn a_responses_streams_that_end_before_it_end_with_it() {
     let node = alone().await;

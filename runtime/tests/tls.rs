@@ -464,8 +464,8 @@ async fn shake_hands(address: std::net::SocketAddr, pair: &common::keys::Pair) -
     connector.connect(name, socket).await.unwrap()
 }
 
-/// A thousand connections send nothing or half a handshake. Few are kept open, all are closed in
-/// time, and members and clients keep working.
+/// A thousand connections send nothing or half a handshake. The member keeps only a few of them
+/// open and closes all of them in time. Members and clients keep working.
 #[tokio::test]
 async fn a_thousand_silent_strangers_are_bounded() {
     let authority = Authority::new();

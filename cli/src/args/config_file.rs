@@ -1,8 +1,8 @@
 //! The configuration file of `ring serve`: TOML whose keys and values are those of the flags.
 //!
 //! The file is converted to flags and parsed like the command line. Every flag is therefore a key,
-//! and one parser checks both. A flag on the command line overrides the key of the same name, and
-//! any keys that conflict with that flag.
+//! and one parser checks both. A flag on the command line overrides the key of the same name. It
+//! also overrides any key that conflicts with that flag.
 
 use std::ffi::OsString;
 use std::fs;
@@ -257,8 +257,8 @@ impl<'a> Source<'a> {
         Err(self.wrong(line, key, &format!("{problem}; {hint}")))
     }
 
-    /// Returns a warning for each member or tag whose name is that of a limit or of an unset key.
-    /// Such a line was probably meant as a setting, but TOML assigns it to the table above it.
+    /// Returns a warning for each member or tag that has the same name as a limit or as an unset
+    /// key. Such a line was probably meant as a setting, but TOML assigns it to the table above it.
     fn misplaced(&self, entries: &[Entry]) -> Vec<String> {
         let is_set = |arg: &Arg| entries.iter().any(|entry| entry.id == arg.get_id().as_str());
         let mut lines = Vec::new();
@@ -283,7 +283,7 @@ impl<'a> Source<'a> {
         lines
     }
 
-    /// The flag for a key, if a file may contain it.
+    /// Returns the flag for a key, if the key is allowed in a file.
     fn arg(&self, word: &str) -> Option<&Arg> {
         self.args().find(|arg| arg.get_long() == Some(word))
     }
@@ -445,8 +445,8 @@ mod tests {
         configured(text.as_bytes(), "").unwrap_or_else(|stop| panic!("{text}: {stop:?}")).1
     }
 
-    /// Asserts that a file is refused with one line that contains its name, `line` and all
-    /// `needles`.
+    /// Asserts that a file is refused with a one-line message that contains the file's name, `line`
+    /// and all `needles`.
     #[track_caller]
     fn refused(text: &str, line: usize, needles: &[&str]) {
         let stop = configured(text.as_bytes(), "").expect_err(text);

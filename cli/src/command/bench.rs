@@ -123,8 +123,8 @@ struct Tally {
 struct Kind {
     /// Calls that succeeded within the window.
     count: u64,
-    /// Latency in microseconds. Includes calls still in flight when the window closed, so that a
-    /// stall at the end of the window is visible.
+    /// Latency in microseconds. It includes the calls that were still in flight when the
+    /// measurement window closed, so that a stall at the end of the window is visible.
     latency: Histogram<u64>,
 }
 

@@ -10,8 +10,8 @@ use crate::command::members::{LOOK, away, here, names};
 use crate::command::status::health::{self, RECOVER};
 use crate::output::events;
 
-/// Waits until every shard has a majority, for at most `GRACE`, which allows for reconnects and an
-/// election.
+/// Waits until every shard has a majority. The wait lasts at most `GRACE`, which is long enough for
+/// reconnects and an election.
 ///
 /// # Errors
 /// A message that names the shards without a majority, and the remedy.
@@ -31,7 +31,8 @@ async fn problem(node: &Node) -> Option<String> {
     if lacking(&node.directory()?.groups, &connected, &[]).is_empty() {
         return None;
     }
-    // Query the members too, because they may reach members that this client cannot.
+    // Query the members too, because they may be connected to members that this client cannot
+    // reach.
     let asked = node.members().into_iter().filter(|member| member.connected);
     let answers = health::ask(node, asked.map(|member| member.id)).await;
     let statuses: Vec<MemberStatus> = answers.into_values().flatten().collect();

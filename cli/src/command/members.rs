@@ -179,8 +179,7 @@ struct Leaving<'a> {
 impl Leaving<'_> {
     /// Whether the leave has been accepted and is not blocked.
     ///
-    /// # Errors
-    /// The reason why the member stays.
+    /// # Errors The member cannot leave. The error gives the reason.
     async fn goes_on(&self) -> Result<bool, Stop> {
         let status = self.node.status(self.member.id).await.unwrap_or_default();
         let here = here(self.node, &status);
@@ -243,8 +242,8 @@ fn standing_of(node: &Node, id: MemberId) -> Option<Standing> {
     node.members().into_iter().find(|member| member.id == id).map(|member| member.standing)
 }
 
-/// The members that this client is connected to, plus the member that sent `status` and its
-/// connected peers.
+/// Returns the reachable members: the members connected to this client, the member that sent
+/// `status`, and the peers connected to that member.
 pub(crate) fn here(node: &Node, status: &MemberStatus) -> BTreeSet<MemberId> {
     let connected = node.members().into_iter().filter(|member| member.connected);
     let said = status.connected.iter().copied().chain([status.member]);
@@ -350,8 +349,8 @@ fn is_listed(node: &Node, member: &Member) -> bool {
     node.members().iter().any(|listed| listed.id == member.id)
 }
 
-/// Returns all members' states as seen by the first member to respond, because a client does not
-/// gossip. Also returns the tags that live members report.
+/// Returns the states of all members. A client does not gossip, so the states come from the first
+/// member that responds. Also returns the tags that live members report.
 pub(crate) async fn states(
     node: &Node,
     members: &[Member],
@@ -369,7 +368,7 @@ pub(crate) async fn states(
             let own = (status.member, MemberState::Alive);
             states = status.members.into_iter().chain([own]).collect();
         }
-        // Wait only for live members: a query to one that is down would just time out.
+        // Wait only for live members: a query to a member that is down would just time out.
         let is_owed = |(id, state): (&MemberId, &MemberState)| {
             *state == MemberState::Alive && !tags.contains_key(id)
         };

@@ -127,12 +127,12 @@ fn awaited(node: &Node) -> Option<String> {
 #[derive(Clone, Copy)]
 struct Progress {
     shards: usize,
-    /// Shards that have the target number of replicas, or one on each member if there are fewer
-    /// members.
+    /// The number of shards that have the target number of replicas. If the cluster has fewer
+    /// members than the target, a shard counts once it has a replica on each member.
     done: usize,
-    /// The number of additional members that the target needs.
+    /// The number of additional members that are needed to reach the replication factor.
     missing: usize,
-    /// Whether all moves have finished, including those of the registry's replicas.
+    /// Whether all moves have finished, including the moves of the registry's replicas.
     is_settled: bool,
 }
 

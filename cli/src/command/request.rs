@@ -165,8 +165,8 @@ fn source(path: &Path) -> Result<Source, Stop> {
 /// Uploads the input as it is read. A read error resets the stream.
 async fn send(mut from: Source, path: PathBuf, mut stream: StreamWriter) {
     match tokio::io::copy(&mut from, &mut stream).await {
-        // Ignore an error. A reset means that the handler has responded or is gone, and the
-        // request's result reports either case.
+        // Ignore an error. A reset means that the handler has responded or is gone, and in both
+        // cases the request's result reports what happened.
         Ok(_) => drop(stream.finish().await),
         Err(error) => {
             exit::aside(&format!("({}: {error}: the upload is incomplete)", path.display()))

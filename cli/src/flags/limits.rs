@@ -57,7 +57,7 @@ pub(crate) fn find(name: &str) -> Result<&'static Limit, String> {
 }
 
 /// Installs the settings for this process; the last setting of a limit wins. Warns about each
-/// setting that the command does not apply.
+/// setting that has no effect on this command.
 pub(crate) fn install(settings: &[Setting], is_member: bool) {
     let (unused, remedy) = match is_member {
         true => (Scope::Caller, "it applies to the caller, so set it in each client"),

@@ -50,8 +50,8 @@ impl Leaders {
         let before = self.known.get(&group).copied();
         let newer = match before {
             None => true,
-            // Within a term, the only change of interest is that the leader becomes known. One
-            // replica losing contact with the leader is not reported.
+            // Within a term, the only change of interest is that the leader becomes known. Nothing
+            // is reported when a single replica loses contact with the leader.
             Some((known, known_leader)) => {
                 term > known || (term == known && known_leader.is_none() && leader.is_some())
             }
@@ -94,7 +94,7 @@ impl Leaders {
     }
 }
 
-/// Limits lines that repeat.
+/// Rate-limits repeated lines.
 ///
 /// Refusals and faults recur with each attempt, so each distinct line is printed once per minute. A
 /// connection or a majority can flap: after [`FLAPS_MAX`] changes in a minute, only its state at
@@ -222,7 +222,7 @@ fn classify(event: &Event) -> (Level, &'static str) {
 pub(crate) fn describe(node_name: &str, event: &Event, names: &Names) -> Option<String> {
     let peer = |member: &Option<MemberId>| match member {
         Some(member) => names.name(*member),
-        None => String::from("somebody"),
+        None => String::from("an unknown node"),
     };
     let other = |member: &Option<MemberId>, address: &Option<String>| match (member, address) {
         (None, Some(address)) => format!("the node at {address}"),
@@ -508,7 +508,7 @@ mod tests {
             (refused(None, Some("h:1"), false), "the node at h:1 refused a"),
             (refused(Some(MemberId(2)), Some("h:1"), false), "b at h:1 refused a"),
             (refused(Some(MemberId(2)), None, true), "a refused b"),
-            (refused(None, None, true), "a refused somebody"),
+            (refused(None, None, true), "a refused an unknown node"),
         ] {
             assert_eq!(describe("a", &event, &names()), Some(format!("{line}: {why}")));
         }

@@ -1,7 +1,7 @@
 //! Throttles a backup while the cluster is being written to.
 //!
 //! Writes are detected from the members' commit indexes. The throttle only delays the backup's next
-//! read, so to a shard a throttled backup looks like one with a slow output file.
+//! read, so a shard cannot distinguish a throttled backup from a backup with a slow output file.
 //!
 //! 1. The total pause time is at most [`THROTTLE_FACTOR`] times the working time, so a backup
 //!    always completes.

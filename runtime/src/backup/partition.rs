@@ -172,7 +172,8 @@ impl Copy<'_> {
         Ok(self.flush().await?)
     }
 
-    /// Deletes the keys in `range` after the last restored key, except those in `kept`.
+    /// Deletes the keys in `range` that sort after the last restored key, except the keys in
+    /// `kept`.
     async fn remove_others(
         &mut self,
         kept: &BTreeMap<Bytes, Bytes>,
@@ -227,5 +228,5 @@ async fn next_key(scan: &mut Scan) -> Result<Option<Bytes>, Error> {
     }
 }
 
-/// The number of concurrent puts of keys with a TTL, which cannot be batched.
+/// The maximum number of concurrent puts of keys with a TTL. These puts cannot be batched.
 const TTL_PUTS_MAX: usize = 256;

@@ -170,7 +170,8 @@ fn cluster_of(
     Ok(first)
 }
 
-/// The shards for which the directories show that acknowledged entries may be lost.
+/// Returns the shards that may have lost acknowledged entries, according to evidence in the
+/// directories.
 fn doubted(
     dirs: &[PathBuf],
     remains: &[Remains<ReadOnlyStore>],

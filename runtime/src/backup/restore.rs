@@ -42,9 +42,8 @@ pub struct NewMember {
 /// are not restored. New revisions and tokens are greater than all revisions and tokens that the
 /// old cluster issued.
 ///
-/// # Errors
-/// See [`BackupError`]. A member cannot start on an unfinished directory, but another restore can
-/// reuse it.
+/// # Errors See [`BackupError`]. A member cannot start on the directory of an unfinished restore,
+/// but another restore can reuse that directory.
 pub async fn restore(
     from: impl Into<Source>,
     member: NewMember,
@@ -133,8 +132,8 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// Opens the new member's data directory. The cluster name and replication factor are those of
-    /// the old cluster, unless `member` overrides them.
+    /// Opens the new member's data directory. The cluster name and replication factor are taken
+    /// from the old cluster, unless `member` overrides them.
     pub(super) fn open(
         member: NewMember,
         cluster: String,

@@ -157,7 +157,8 @@ fn lock(file: &File, path: &Path) -> Result<(), TryLockError> {
     if is_there { Ok(()) } else { Err(TryLockError::WouldBlock) }
 }
 
-/// Checks that `path` is absent or a backup, possibly truncated. No other file is overwritten.
+/// Checks that `path` either does not exist or holds a backup, which may be truncated. No other
+/// file is overwritten.
 fn check_replaceable(path: &Path) -> Result<(), BackupError> {
     let Ok(found) = path.symlink_metadata() else { return Ok(()) };
     match found.is_file().then(|| Input::open(Source::from(path))) {

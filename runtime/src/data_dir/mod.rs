@@ -105,7 +105,7 @@ impl Drop for Directory {
     }
 }
 
-/// Creates a directory that only its owner may enter, and any missing parents with the default
+/// Creates a directory that only its owner may enter. Missing parents are created with the default
 /// mode. A directory that exists keeps its mode.
 pub(crate) fn create_private(path: &Path) -> io::Result<()> {
     if let Some(parent) = path.parent().filter(|parent| !parent.exists()) {

@@ -55,8 +55,8 @@ impl Logger {
         }
         // With only one subscriber registered, `tracing` caches a callsite's interest from the
         // first thread that reaches it. A thread without that subscriber would disable the callsite
-        // permanently. With two subscribers registered, `tracing` consults both, so register a
-        // second one.
+        // permanently. With two subscribers registered, `tracing` consults both. Therefore,
+        // register a second subscriber.
         static SECOND: OnceLock<Dispatch> = OnceLock::new();
         SECOND.get_or_init(|| Dispatch::new(NoSubscriber::default()));
         Self { to, id: NEXT.fetch_add(1, Ordering::Relaxed) }

@@ -20,11 +20,11 @@ pub(super) struct Backlog {
     /// node, which avoids a copy.
     waiting: VecDeque<Message>,
     bytes: usize,
-    /// The number of the newest message.
+    /// The sequence number of the newest message.
     newest: usize,
-    /// The number of the newest message of each flow.
+    /// The sequence number of the newest message of each flow.
     flows: BTreeMap<Flow, usize>,
-    /// The number of the newest message whose flow is unknown.
+    /// The sequence number of the newest message whose flow is unknown.
     unknown: usize,
 }
 
@@ -50,7 +50,7 @@ impl Backlog {
         self.newest
     }
 
-    /// The number of the last message that is completely framed.
+    /// The sequence number of the last message that is completely framed.
     pub(super) fn framed(&self, encoder: &Encoder) -> usize {
         self.newest - self.waiting.len() - encoder.bulk_messages()
     }

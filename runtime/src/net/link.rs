@@ -197,8 +197,9 @@ impl Link {
         self.sent.notified().await;
     }
 
-    /// The part of the queue that large writes may not use. It covers core's two response budgets,
-    /// the one response that may exceed them, and one message of any other kind.
+    /// The part of the queue that large writes may not use. It has room for core's two response
+    /// budgets (`response_bytes` each), for one response that exceeds those budgets, and for one
+    /// message of any other kind.
     fn reserve(&self) -> usize {
         self.response_bytes.saturating_add(MESSAGE_BYTES_MAX).saturating_mul(2)
     }
@@ -208,7 +209,7 @@ impl Link {
     }
 
     /// Starts sending the queued messages. The messages are sent on this thread if `here` is true,
-    /// they are small, and no other write is in progress.
+    /// the messages are small, and no other write is in progress.
     pub(crate) fn flush(&self, here: bool) {
         let mut queue = self.queue.lock();
         queue.has_unannounced = false;

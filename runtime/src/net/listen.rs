@@ -319,8 +319,8 @@ async fn listen_for_both(
 /// A documentation address (RFC 5737), used to find the default route. Nothing is sent to it.
 const SOMEWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9);
 
-/// The address to which other members send datagrams. They connect to the same address. `None` if
-/// the address is unknown or cannot receive datagrams.
+/// The address to which other members send datagrams. Their connections go to the same address.
+/// `None` if the address is unknown or cannot receive datagrams.
 async fn gossip_address(options: &Options, socket: &UdpSocket) -> Option<SocketAddr> {
     let local = socket.local_addr().ok()?;
     let mut found = Vec::new();

@@ -146,8 +146,8 @@ impl Outlet {
         Ok(taken.last)
     }
 
-    /// Encodes a message. A message that fills at least a quarter of a frame, with no other message
-    /// before it, is encoded directly into the write buffer, which saves a copy.
+    /// Encodes a message. If the message fills at least a quarter of a frame and no other message
+    /// precedes it, the message is encoded directly into the write buffer. This saves a copy.
     fn encode(&mut self, message: &Message) -> Result<(), End> {
         if (FRAME_BYTES_MAX / 4..FRAME_BYTES_MAX).contains(&size(message)) {
             self.frame();

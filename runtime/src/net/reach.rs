@@ -21,9 +21,9 @@ pub(super) async fn connect(name: &str, earlier: usize) -> io::Result<TcpStream>
     }
 }
 
-/// Starts staggered attempts without waiting for earlier ones to end (RFC 8305, section 5). An
-/// attempt to reach a machine that is off hangs for minutes, while the machine at the next address
-/// may be up.
+/// Starts connection attempts at short intervals, without waiting for earlier attempts to end (RFC
+/// 8305, section 5). An attempt to reach a machine that is off hangs for minutes, while the machine
+/// at the next address may be up.
 async fn connect_any(found: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let head_start =
         HEAD_START.min(ALL_TRIED / u32::try_from(found.len()).unwrap_or(u32::MAX).max(1));

@@ -57,8 +57,8 @@ impl Socket {
         }
     }
 
-    /// Disables Nagle's algorithm. On Linux it also limits the kernel's unsent data, which urgent
-    /// messages cannot overtake.
+    /// Disables Nagle's algorithm. On Linux it also limits the unsent data that the kernel buffers,
+    /// because urgent messages cannot overtake that data.
     pub(crate) fn set_low_latency(&self) -> io::Result<()> {
         let Self::Tcp(socket) = self else { return Ok(()) };
         socket.set_nodelay(true)?;

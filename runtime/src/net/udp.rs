@@ -93,7 +93,7 @@ pub struct DatagramCounts {
     /// Received datagrams that were rejected: corrupt, from another cluster, not authenticated,
     /// from a member that has not completed a handshake, or replayed.
     pub refused: u64,
-    /// Rejected datagrams that were replays. Replays are not detected here without keys.
+    /// Rejected datagrams that were replays. Without keys, this layer does not detect replays.
     pub replayed: u64,
     /// Incoming or outgoing datagrams dropped because a queue was full.
     pub dropped: u64,
@@ -230,7 +230,8 @@ impl Datagrams {
         opened
     }
 
-    /// Drops the datagrams that exceed core's queue limit, and counts the others as waiting.
+    /// Drops the datagrams that exceed core's queue limit, and counts the remaining datagrams as
+    /// waiting.
     pub(crate) fn admit(&self, batch: &mut Vec<Addressed>) {
         let waiting = self.waiting.load(Ordering::Relaxed);
         let room = WAITING_MAX.saturating_sub(waiting);

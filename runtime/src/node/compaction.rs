@@ -53,8 +53,8 @@ pub struct Compaction {
     pub now: DiskUsage,
     /// The total size of the tables checked so far, in bytes.
     pub done_bytes: u64,
-    /// The total size of the tables to check, in bytes. It is zero during the first phase, which
-    /// compacts the tables that hold mostly deleted or overwritten data.
+    /// The total size of the tables to check, in bytes. It is zero during the first phase. That
+    /// phase compacts the tables that hold mostly deleted or overwritten data.
     pub total_bytes: u64,
     /// Whether some deleted data remains because the disk had no room to rewrite its table.
     pub lacks_space: bool,

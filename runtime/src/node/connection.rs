@@ -491,7 +491,8 @@ async fn read(
     }
 }
 
-/// Sends `Input::Sent` to core each time the messages that core awaits have been written.
+/// Sends `Input::Sent` to core whenever core has requested a notification for queued messages and
+/// those messages have been written.
 async fn confirm(shared: &Shared, link: &Link) -> End {
     loop {
         link.sent().await;

@@ -54,8 +54,8 @@ impl Diagnostics {
         self.shared.explain(error)
     }
 
-    /// Whether a read that has failed with this error may succeed later: the error comes from an
-    /// outage or from load, and the cluster has not been replaced by another.
+    /// Whether a read that has failed with this error may succeed later. This is true if an outage
+    /// or overload caused the error, unless another cluster has replaced this node's cluster.
     #[must_use]
     pub fn is_transient(&self, error: &Error) -> bool {
         self.shared.is_transient(error)
@@ -150,7 +150,8 @@ impl Shared {
             let no_majority = || Cause { summary: "no majority is connected", detail: None };
             return Some(self.isolation().unwrap_or_else(no_majority));
         }
-        // A shard can lose its majority while the cluster keeps one.
+        // A shard can lose its majority even while a majority of the cluster's members is
+        // connected.
         let connected = self.events.connected();
         let mut absent = self.registered();
         absent

@@ -378,8 +378,8 @@ impl Node {
 }
 
 /// Resolves when every address in `join` has answered with a different secret or cluster name.
-/// Unlike keys, these settings cannot change while a node runs, so a client can fail before its
-/// deadline.
+/// Unlike keys, these settings cannot change while a node runs, so the client can fail without
+/// waiting for its deadline.
 async fn secret_mismatch(shared: &Shared) {
     let mut phase = shared.events.phase();
     while !shared.rejections.are_all_foreign(Instant::now(), &shared.options.join) {
@@ -407,7 +407,7 @@ impl Inner {
     }
 
     /// Returns the runtime for the application's tasks: the caller's runtime if there is one, and
-    /// otherwise the node's own. A caller's current-thread runtime runs tasks only during
+    /// otherwise the node's own runtime. A caller's current-thread runtime runs tasks only during
     /// `block_on`, so the node's handler runtime is used in its place.
     pub(crate) fn executor(&self) -> Option<runtime::Handle> {
         match runtime::Handle::try_current() {

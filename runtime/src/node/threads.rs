@@ -297,7 +297,8 @@ impl Threads {
         }
     }
 
-    /// Shuts down cleanly on a new thread, then calls `done` with whether all threads have exited.
+    /// Shuts down cleanly on a new thread, then calls `done`. The argument of `done` is true if all
+    /// threads have exited.
     pub(crate) fn close(mut self, done: impl FnOnce(bool) + Send + 'static) {
         // A client without leases or claims can stop immediately. A member must first complete its
         // waiting watches.

@@ -54,7 +54,8 @@ pub struct Options {
     /// holds no shard. Default: 1.
     pub weight: u16,
     /// Application metadata about this member, gossiped to the others ([`crate::Node::members`]).
-    /// Keys must be unique. The limits are 32 tags and, including the name, about 480 bytes.
+    /// Keys must be unique. A member may have at most 32 tags. The tags and the member's name
+    /// together may take about 480 bytes.
     pub tags: Vec<(String, String)>,
     /// Whether this member detects failures by SWIM gossip, over UDP on its listening port. A
     /// member that does not gossip, or does not listen, treats its connected peers as alive. Must
@@ -96,9 +97,9 @@ pub struct Options {
     /// output. The subscriber must not wait, directly or indirectly, for a call on this node.
     /// `None` uses the global subscriber.
     pub logger: Option<Dispatch>,
-    /// The number of shards of a new cluster. Default: 0, which means the existing cluster's
-    /// number, or 16 for a new cluster. Only a [restore](crate::backup::restore_with_shards) can
-    /// change it later.
+    /// The number of shards of a new cluster. Default: 0, which selects 16 shards for a new cluster
+    /// and accepts the shard count of an existing cluster. Only a
+    /// [restore](crate::backup::restore_with_shards) can change it later.
     pub shards: u32,
     /// The replication factor of a new cluster: the maximum number of replicas per shard.
     /// [`crate::Node::set_replication`] changes it later. Default: 3.

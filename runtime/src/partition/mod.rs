@@ -54,9 +54,9 @@ pub struct Local {
     pub value: Option<Value>,
     /// An upper bound on staleness: the read reflects every write that was acknowledged more than
     /// this long before the response arrived. The bound is the time since the replica last
-    /// confirmed, through its leader and a majority, that it was up to date. The bound therefore
-    /// grows while the replica is disconnected. `None` if the replica has had no such confirmation
-    /// since it started.
+    /// confirmed that it was up to date. That confirmation involves the leader and a majority. The
+    /// bound therefore grows while the replica is disconnected. `None` if the replica has had no
+    /// such confirmation since it started.
     ///
     /// The bound excludes time during which a hypervisor paused the machine for a snapshot or a
     /// migration, because no clock on the machine counts that time. The bound is correct again once

@@ -217,7 +217,7 @@ impl Scan {
         let resume = if self.range.reverse {
             last.clone()
         } else {
-            // The smallest key after the last one.
+            // Resume at the smallest key that is greater than the last key returned.
             let mut next = last.to_vec();
             next.push(0);
             next.into()

@@ -17,13 +17,13 @@ use crate::sys::coop::on_any_executor;
 /// A stream of the changes to a key range, in commit order, without gaps or duplicates.
 /// [`Watch::next`] is cancel safe: dropping its future loses no change.
 ///
-/// A replica keeps two sets of changes in memory. One holds the changes that open watches have yet
-/// to fetch ([`crate::Limits::watch_bytes`]). The other is a history for watches that begin in the
-/// past or move from another replica ([`crate::Limits::history_bytes`]). A watch that needs a
-/// change that is in neither set ends with [`WatchError::Compacted`]. To recover, scan the range
-/// and watch after the scan's revision.
+/// A replica keeps two sets of changes in memory. The first set holds the changes that open watches
+/// have yet to fetch ([`crate::Limits::watch_bytes`]). The second set is a history for watches that
+/// begin in the past or move from another replica ([`crate::Limits::history_bytes`]). A watch that
+/// needs a change that is in neither set ends with [`WatchError::Compacted`]. To recover, scan the
+/// range and watch after the scan's revision.
 ///
-/// A watch waits through an outage of any length, and resumes where it was.
+/// A watch waits through an outage of any length, and then resumes at its previous position.
 #[derive(Debug)]
 pub struct Watch {
     partition: Partition,
@@ -49,7 +49,8 @@ pub enum WatchError {
         /// The oldest revision that the queried replica retains.
         first: Revision,
     },
-    /// The node has stopped, the call is not permitted, or the cluster was replaced by another.
+    /// The node has stopped, the call is not permitted, or another cluster has replaced this node's
+    /// cluster.
     Call(Error),
 }
 

@@ -33,8 +33,8 @@ struct Waiting {
 const GUARD: Duration = Duration::from_secs(2);
 
 impl PendingRequests {
-    /// Registers a request. Returns the receiver for its result, and whether it is the only
-    /// outstanding request.
+    /// Registers a request. Returns the receiver for its result, and whether the request is the
+    /// only outstanding request.
     pub(super) fn begin(
         &self,
         request: RequestId,

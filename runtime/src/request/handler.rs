@@ -187,7 +187,7 @@ impl Incoming {
     }
 
     /// Takes the reading end of one of the request's streams. Returns `None` if there is no such
-    /// end or it was already taken. Ends that are not taken are cancelled when this value is
+    /// end or it was already taken. Stream ends that are not taken are cancelled when this value is
     /// dropped.
     pub fn reader(&mut self, name: &str) -> Option<StreamReader> {
         self.streams.reader(name)
@@ -249,9 +249,9 @@ impl Incoming {
         self.given.gone.load(Ordering::Acquire)
     }
 
-    /// Registers a callback that runs once this node has the response, however the handler ends.
-    /// From then on, the response is sent even if the node is closed, and the streams added by the
-    /// response are writable. The argument is false if the node stopped first.
+    /// Registers a callback that runs once this node has the response, regardless of how the
+    /// handler ends. From then on, the response is sent even if the node is closed, and the streams
+    /// added by the response are writable. The argument is false if the node stopped first.
     ///
     /// The callback replaces any earlier one. It runs on the handler's executor and must not block.
     pub fn on_answered(&self, callback: impl FnOnce(bool) + Send + 'static) {
@@ -380,7 +380,7 @@ fn panicked(panic: &(dyn Any + Send)) -> HandlerError {
     HandlerError::new(HandlerError::PANICKED, format!("it panicked: {}", panic_text(panic)))
 }
 
-/// A guard that sends the response when dropped, however the handler ended.
+/// A guard that sends the response when dropped, regardless of how the handler ended.
 struct Owed {
     inbox: Arc<Inbox>,
     handle: HandleId,

@@ -33,8 +33,8 @@ struct Handled {
     given: Arc<HandlerState>,
     running: Option<AbortHandle>,
     streams: u16,
-    /// Commands to end a response's stream that arrived before the response itself. They are
-    /// deferred until core knows the response's streams.
+    /// Commands that end a stream of a response, but arrived before that response. These commands
+    /// are deferred until core knows the response's streams.
     early: Vec<RequestCommand>,
 }
 
@@ -108,8 +108,8 @@ impl RequestHost {
         self.report_load();
     }
 
-    /// Sends the response, and returns the commands that were deferred until core knows its
-    /// streams.
+    /// Sends the response, and returns the commands that were deferred until core knows the
+    /// response's streams.
     fn respond(
         &mut self,
         node: &mut Node,

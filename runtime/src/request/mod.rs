@@ -134,8 +134,8 @@ impl Response {
     }
 
     /// Takes the reading end of a stream of the request or the response. Returns `None` if there is
-    /// no such end or it was already taken. Ends that are not taken are cancelled when the response
-    /// is dropped.
+    /// no such end or it was already taken. Stream ends that are not taken are cancelled when the
+    /// response is dropped.
     pub fn reader(&mut self, name: &str) -> Option<StreamReader> {
         self.streams.reader(name)
     }
@@ -295,8 +295,8 @@ impl Node {
 
     /// Registers the handler for requests to `route` that reach this node.
     ///
-    /// The handler runs on the tokio runtime from which this method is called. If there is none,
-    /// the handler runs on the node's own runtime and must not block. If the caller has a
+    /// The handler runs on the tokio runtime from which this method is called. If the caller has no
+    /// runtime, the handler runs on the node's own runtime and must not block. If the caller has a
     /// current-thread runtime, whose tasks run only during `block_on`, the node starts a thread for
     /// handlers. Keep the runtime alive as long as the node: once the runtime is dropped, requests
     /// fail with [`HandlerError::DROPPED`].

@@ -26,7 +26,8 @@ pub(crate) const INFO: &str = "monitoring/info";
 /// Starts a full compaction or reports its progress.
 pub(crate) const COMPACT: &str = "monitoring/compact";
 /// Traces requested keys on the stream `keys`, one `{"key":…,"slot":…}` line each. Every 500 ms it
-/// sends the keys requested since the last report, at most the newest 100.
+/// sends the keys that were requested since the last report. A report holds at most the 100 newest
+/// keys.
 const TRACE: &str = "monitoring/trace";
 
 /// The most recently requested keys.

@@ -278,8 +278,9 @@ fn broken_pipe(why: Broken) -> io::Error {
 
 /// The maximum chunk size. A chunk that fits in one frame needs fewer copies.
 const PART_BYTES: u64 = 60 << 10;
-/// The number of bytes read between reports to core. Core also batches the credit that it sends.
-/// Both amounts together must be less than one window, or the writer would stall.
+/// The number of bytes read between reports to core. Core also batches the flow-control credit that
+/// it sends. The sum of this constant and core's batch size must be less than one window, or the
+/// writer would stall.
 const REPORT_BYTES: u64 = STREAM_WINDOW / 8;
 
 #[cfg(test)]

@@ -60,8 +60,8 @@ struct Credentials {
     right: Right,
     /// The expiry time in seconds since the Unix epoch.
     expires: u64,
-    /// False for a member's certificate that is not valid for a TLS server, so that no peer can
-    /// dial the member.
+    /// False if this is a member's certificate that is not valid for a TLS server. No peer can dial
+    /// such a member.
     fits_role: bool,
 }
 
@@ -442,7 +442,7 @@ fn expiry(roots: &RootCertStore, chain: &[CertificateDer<'static>]) -> Result<u6
     Ok(at.as_secs())
 }
 
-/// A warning for a certificate that expires at `at`, if that is soon or past.
+/// Returns a warning if the certificate's expiry time `at` is near or has passed.
 fn expiring(at: u64, now: u64) -> Option<String> {
     match at.checked_sub(now) {
         Some(left) if left > SOON.as_secs() => None,

@@ -1,7 +1,8 @@
 //! Reloads a running node's keys from their directory.
 //!
-//! 1. Changed files apply once two consecutive polls agree, because a copy may be in progress. The
-//!    poll at startup applies immediately, because the keys may have been read long before.
+//! 1. Changed files take effect once two consecutive polls read the same contents, because a copy
+//!    may be in progress. The result of the poll at startup takes effect immediately, because the
+//!    keys may have been read long before.
 //! 2. The revocation list, the certificate with its key, and the datagram keys are reloaded
 //!    independently. A bad certificate does not block a revocation, and a new `ca.pem` does not
 //!    block a renewal.
@@ -86,8 +87,8 @@ impl Follower {
                     Err(problem) => self.problems.push(problem),
                 }
             }
-            // Repeat after a change: a new certificate may make the issuer of a revocation list
-            // known.
+            // Repeat after a change: a new certificate chain may contain the previously unknown
+            // issuer of a revocation list.
             if news.len() == before {
                 return news;
             }

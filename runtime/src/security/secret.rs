@@ -41,7 +41,7 @@ struct Derived {
     datagram_key: [u8; 32],
 }
 
-/// The most recently used derivations, the newest last, by secret and cluster name.
+/// The most recently used derivations, each with its secret and cluster name. The newest is last.
 type Cache = VecDeque<(Secret, String, Derived)>;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;

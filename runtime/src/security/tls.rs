@@ -375,6 +375,6 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
 }
 
 const VERSIONS: &[&SupportedProtocolVersion] = &[&rustls::version::TLS13];
-/// The maximum bytes of one side of a handshake: keys, a certificate chain and a signature, with a
-/// margin. Data that follows the handshake in the same read also counts.
+/// The maximum number of bytes that one side may send in a handshake: keys, a certificate chain and
+/// a signature, with a margin. Data that follows the handshake in the same read also counts.
 const HANDSHAKE_BYTES_MAX: usize = 32 << 10;

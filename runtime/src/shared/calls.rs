@@ -153,9 +153,10 @@ impl Calls {
                 None
             }
         };
-        // The yield in `Deferred::turn` does not wake a task that blocks on this future. Such a
-        // task relies on the turn that completes the quick call in flight, and is woken by its own
-        // result. If that turn may already be over, drop `deferred` to wake the core thread.
+        // The yield in `Deferred::turn` does not wake a task that blocks on this future, so such a
+        // task never runs its deferred turn. Its call is instead processed in the turn that
+        // completes the other quick call in flight, and the task wakes when its own result arrives.
+        // If that turn may already have run, drop `deferred`, which wakes the core thread.
         let deferred = deferred.filter(|_| self.rounds.load(Ordering::Relaxed) == rounds);
         let mut is_deferred = deferred.is_some();
         let mut turn = pin!(async {
@@ -382,7 +383,7 @@ impl Calls {
         }
     }
 
-    /// Ends all calls in flight, and rejects future calls with `later`.
+    /// Ends all calls in flight, and rejects future calls with the error `later`.
     pub(crate) fn end(&self, later: Error) {
         let mut table = self.table.lock();
         table.ended.get_or_insert(later);

@@ -21,7 +21,7 @@ use crate::security::{NoticeSource, Notices};
 use crate::sys::coop::on_any_executor;
 use crate::sys::locks::{Mutex, MutexGuard};
 
-/// Publishes events and maintains the view of the cluster that they imply.
+/// Publishes events and maintains the node's view of the cluster, which is derived from the events.
 pub(crate) struct Publisher {
     /// The channel to the event streams. `None` once the node has stopped.
     listeners: Mutex<Option<broadcast::Sender<Event>>>,

@@ -2,10 +2,10 @@
 //!
 //! One thread at a time runs core: the holder of the *core lock*. This is either the core thread,
 //! which the inbox wakes, or a thread that has just queued an item and found the lock free. Running
-//! core on the queuing thread saves two thread switches, and one switch takes as long as many
-//! turns. This shortcut is used by connection readers, the WAL and store threads, and a caller
-//! whose call is the only one in flight. Under load, a task first yields to other tasks, so that
-//! one turn processes the items of all those tasks ([`Deferred`]).
+//! core on the queuing thread saves two thread switches, and a single thread switch costs as much
+//! time as many turns. This shortcut is used by connection readers, the WAL and store threads, and
+//! a caller whose call is the only one in flight. Under load, a task first yields to other tasks,
+//! so that one turn processes the items of all those tasks ([`Deferred`]).
 //!
 //! 1. *Order.* Only the holder of the core lock takes items from the inbox, and it processes them
 //!    before it releases the lock.
@@ -322,9 +322,9 @@ impl Inbox {
         few(&self.asked) && few(&self.handling)
     }
 
-    /// Responds to the watches that wait at this member with the current revision, and blocks until
-    /// that is done. A restarted replica has no change history, so a watch can resume there only
-    /// from that revision.
+    /// Sends the current revision to each watch that waits at this member, and blocks until the
+    /// responses have been produced. A restarted replica has no change history, so a watch can
+    /// resume there only from that revision.
     pub(crate) fn end_waits(&self) {
         let (done, ended) = mpsc::channel();
         if self.put(Item::EndWaits(done), 0).is_ok() {

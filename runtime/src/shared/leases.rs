@@ -33,9 +33,9 @@ pub(crate) struct Held {
     loss: Notify,
 }
 
-/// A guard for a lease that is being released by a transaction in flight. The lease is invalid
-/// until the guard is dropped, because the next holder may get the permit before the commit's
-/// response arrives.
+/// A guard for a lease that is being released by a transaction in flight. The lease counts as
+/// invalid until the guard is dropped, because the next holder may get the permit before the
+/// commit's response arrives.
 #[derive(Debug)]
 pub(crate) struct Offer {
     holder: Bytes,

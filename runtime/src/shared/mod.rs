@@ -91,7 +91,7 @@ pub(crate) struct Shared {
     pub(crate) root: OnceLock<PathBuf>,
     /// A handle to the store in the data directory.
     pub(crate) store: OnceLock<Box<dyn StoreControl>>,
-    /// Whether this run ended with no suspicion of data loss. See
+    /// Whether the node stopped without suspecting that its disk has lost data. See
     /// [`crate::data_dir::clean_shutdown`].
     pub(crate) is_sure: AtomicBool,
     /// The first bug detected in libring, in core or a layer above it.

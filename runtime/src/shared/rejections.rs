@@ -49,8 +49,8 @@ impl Rejections {
         all.insert(address.to_owned(), (now, rejection));
     }
 
-    /// Whether the latest rejection at each of these addresses was for a certificate of another CA
-    /// or cluster.
+    /// Whether the latest rejection at each of these addresses was caused by a certificate from
+    /// another CA or for another cluster.
     pub(crate) fn are_all_foreign(&self, now: Instant, addresses: &[String]) -> bool {
         let recent = self.recent(now);
         addresses.iter().all(|address| recent.get(address).is_some_and(|last| last.is_foreign))

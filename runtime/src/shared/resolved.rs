@@ -8,8 +8,8 @@ use tokio::sync::oneshot;
 
 /// The result of a lookup, on its way to core.
 pub(crate) enum Resolved {
-    /// The addresses of a host name in `join`. `reply` receives the addresses that delay the
-    /// bootstrap because they have not answered.
+    /// The addresses of a host name in `join`. `reply` receives the addresses that have not
+    /// answered and therefore delay the bootstrap.
     Join { name: String, found: Vec<SocketAddr>, reply: oneshot::Sender<Vec<SocketAddr>> },
     /// The address at which other members reach this one with datagrams.
     Gossip(SocketAddr),

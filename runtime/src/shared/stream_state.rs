@@ -9,8 +9,8 @@ use ring_core::request::{Broken, Half};
 
 use crate::sys::locks::Mutex;
 
-/// The core thread's handle to a stream's local halves. Dropping it breaks the unfinished halves,
-/// because nothing else could end them.
+/// The core thread's handle to a stream's local halves. Dropping the handle marks each unfinished
+/// half as broken, because nothing else could end that half.
 #[derive(Debug, Default)]
 pub(crate) struct Ends {
     pub(crate) read: Option<Arc<Reading>>,

@@ -21,7 +21,8 @@ pub enum Tracked {
         /// The new owner. `None` if there is none or this node has stopped.
         to: Option<MemberId>,
     },
-    /// The next member in line, which would own the key if its owner failed, has changed.
+    /// A different member is now next in line. That member would own the key if the current owner
+    /// failed.
     Next {
         /// The member that is now next in line.
         new: MemberId,
@@ -83,7 +84,7 @@ impl Queue {
     }
 }
 
-/// The core thread's map from each track to its queue.
+/// The core thread's map from the id of each tracked key to its notification queue.
 #[derive(Default)]
 pub(crate) struct Tracks(BTreeMap<TrackId, Arc<Queue>>);
 
@@ -100,13 +101,14 @@ impl Tracks {
         }
     }
 
-    /// Ends a track that the application has dropped.
+    /// Stops tracking a key after the application has dropped its `Track`.
     pub(crate) fn end(&mut self, node: &mut Node, track: TrackId) {
         self.0.remove(&track);
         node.untrack(track);
     }
 
-    /// Queues an event for its track. An event that belongs to no track is returned instead.
+    /// Queues an event for the `Track` that it concerns. An event that concerns no `Track` is
+    /// returned instead.
     pub(crate) fn emit(&mut self, event: RingEvent) -> Option<RingEvent> {
         let (track, tracked) = match event {
             RingEvent::Move { .. } | RingEvent::Steal { .. } => return Some(event),

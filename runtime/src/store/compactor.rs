@@ -20,9 +20,10 @@ use crate::shared::store_control::Progress;
 pub(super) struct Orders {
     /// The next survey. A newer request replaces this one.
     pub(super) survey: Option<Request>,
-    /// For the store thread: flush the memtable, then request a survey with this goal.
+    /// A request to the store thread: flush the memtable, then request a survey with this goal.
     pub(super) flush: Option<Goal>,
-    /// For the store thread: no sweep is left, so compact the WAL if it is larger than the store.
+    /// A request to the store thread, made when no table is left to sweep: compact the WAL if it is
+    /// larger than the store.
     pub(super) check_wal: bool,
     /// A full compaction is requested and has not begun.
     pub(super) compact: bool,
@@ -86,8 +87,8 @@ pub(super) fn run(flusher: &Flusher) -> Result<(), StoreError> {
 
 impl Compactor<'_> {
     /// Sweeps the tables that a survey selects. If the goal includes streaks (long sequences of
-    /// tombstones), the survey repeats until no table is swept, because a sweep can make tombstones
-    /// in newer runs dead.
+    /// tombstones), the survey repeats until no table is swept, because a sweep can remove the
+    /// entries that tombstones in newer runs hide. Those tombstones are then dead too.
     fn reclaim(&mut self, goal: Goal, mut recent: Recent) -> Result<(), StoreError> {
         let tables = &self.flusher.tables;
         loop {
@@ -152,8 +153,8 @@ impl Compactor<'_> {
         let mut is_flushed = self.flush()?;
         self.sweep_cheapest(goal)?;
         let mut pass = self.sweep_each()?;
-        // Run a second pass for sweeps that lacked disk space, and for tables that a merge has
-        // replaced.
+        // Run a second pass if the flush or a sweep lacked disk space, or if a merge replaced a
+        // table during the first pass.
         if !is_flushed || pass > Swept::Done {
             is_flushed = is_flushed || self.flush()?;
             pass = self.sweep_each()?;

@@ -115,8 +115,8 @@ impl DiskStore {
         len_u64(self.recent.borrow_mut().flush_bytes())
     }
 
-    /// Freezes the memtable if that is possible without waiting, and returns the number of its
-    /// flush. If the result is `None`, call this again at the next `Wake` callback.
+    /// Freezes the memtable if that is possible without waiting, and returns the sequence number of
+    /// its flush. If the result is `None`, call this again at the next `Wake` callback.
     pub(super) fn flush_early(&self) -> Result<Option<SyncNumber>, StoreError> {
         if let EarlyFlush::Begun(number) = self.early.replace(EarlyFlush::None) {
             return Ok(Some(number));
@@ -148,8 +148,8 @@ impl DiskStore {
         self.recent.borrow_mut().sorted().clone()
     }
 
-    /// Freezes the active memtable unless it is empty. Returns the number of the last frozen
-    /// memtable.
+    /// Freezes the active memtable unless it is empty. Returns the sequence number of the last
+    /// frozen memtable.
     fn freeze(&self, most: usize) -> Result<SyncNumber, StoreError> {
         assert!(self.whole, "recent writes are frozen after a whole batch");
         let recent = self.recent.borrow_mut().take();
@@ -240,8 +240,8 @@ impl Store for DiskStore {
     }
 
     fn start_sync(&mut self) -> Result<SyncNumber, StoreError> {
-        // A sync may exceed the writers' limit on frozen memtables by one, so that it starts
-        // without waiting.
+        // A sync may freeze one memtable more than the limit for writers allows, so that the sync
+        // starts without waiting.
         self.freeze(FROZEN_MAX + 1)
     }
 

@@ -39,8 +39,8 @@ pub(super) struct State {
     pub(super) frozen: SyncNumber,
     pub(super) flushed: SyncNumber,
     pub(super) orders: Orders,
-    /// Range snapshots that the flush thread must reduce to the data in their ranges (see
-    /// `pinned`).
+    /// Range snapshots that the flush thread must narrow, so that each snapshot holds only the data
+    /// in its own range (see `pinned`).
     ranged: Ranged,
     /// The tables have changed since the last merge.
     unmerged: bool,
@@ -290,7 +290,7 @@ impl State {
     }
 }
 
-/// Flushes stop at this number of unmerged runs, because reads visit all of them.
+/// Flushes stop at this number of unmerged runs, because a read must visit every run.
 const UNMERGED_MAX: usize = 24;
 /// At this number of runs no flush is possible, so a merge is tried regardless of free space.
 pub(super) const RUNS_MAX: usize = UNMERGED_MAX + POSTPONED_MAX;

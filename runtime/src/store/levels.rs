@@ -11,7 +11,7 @@ use ring_core::store::{Range, StoreError};
 use super::tables::Recent;
 use super::version::{Value, Version};
 
-/// A snapshot of everything below the active memtable.
+/// A snapshot of the frozen memtables and the tables.
 pub(super) struct Levels {
     /// Oldest first.
     pub(super) frozen: Vec<Arc<Recent>>,

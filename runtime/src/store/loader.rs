@@ -1,5 +1,5 @@
-//! Fills a new store with the pieces of a backup. They are sorted already, so they go straight into
-//! tables that do not overlap, and nothing is written twice.
+//! Fills a new store with the pieces of a backup. The pieces are already sorted, so they are
+//! written directly to tables that do not overlap, and nothing is written twice.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
@@ -110,5 +110,6 @@ impl Drop for Writers {
 
 const TABLE_BYTES: usize = 8 << 20;
 const WAITING_MAX: usize = 32 << 20;
-/// The number of writer threads. With several, some can write while others wait for their sync.
+/// The number of writer threads. With several threads, some threads can write while others wait for
+/// a sync.
 const WRITERS: usize = 3;

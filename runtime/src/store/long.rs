@@ -2,7 +2,8 @@
 //!
 //! All keys of at least [`HEAD`] bytes that share their first `HEAD` bytes form one table entry, a
 //! *bundle*. Its key is that prefix, and its value lists the suffix and value of each key, in
-//! order. No other entry has a key of that length, and a bundle sorts where its keys do.
+//! order. No other entry has a key of that length, and a bundle has the same position in the sort
+//! order as the keys that it holds.
 
 use bytes::{BufMut, Bytes};
 use ring_core::store::Map;

@@ -39,7 +39,7 @@ pub(super) struct Layout {
 pub(super) struct Listed {
     pub(super) id: u64,
     pub(super) checksum: u128,
-    /// Added to the sequence numbers in the file.
+    /// The offset that is added to each sequence number in the table's file.
     pub(super) seqno_offset: u64,
 }
 

@@ -43,7 +43,7 @@ impl Memtable {
         self.held + self.front.bytes() + self.front.len() * ENTRY_BYTES
     }
 
-    /// The approximate size in tables, in bytes.
+    /// The approximate number of bytes that a flush of this memtable would write.
     pub(super) fn flush_bytes(&mut self) -> usize {
         self.sort_in(Vec::new());
         self.live - self.map.len() * (ENTRY_BYTES - output::ENTRY_BYTES)

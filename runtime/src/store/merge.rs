@@ -43,7 +43,8 @@ impl Merge {
         let inputs: Vec<Vec<Table>> = newest.iter().map(|run| run.tables.to_vec()).collect();
         let is_used = |&level: &u8| level_bytes(level) > 0 || share(level) >= table_bytes * 2;
         let level = (1..LAST_LEVEL).find(is_used).unwrap_or(LAST_LEVEL);
-        // A few small runs are not worth rewriting a large level.
+        // Do not rewrite a large level for a few small runs. Merge those runs within level 0
+        // instead.
         let flushed: u64 = inputs.iter().map(|run| bytes(run)).sum();
         if flushed < table_bytes.min(level_bytes(level) / RATIO) {
             return Some(Self { inputs, level: 0, is_oldest: false });
@@ -51,8 +52,8 @@ impl Merge {
         Self::with_overlap(version, inputs, level)
     }
 
-    /// Plans the merge of the table that has the smallest overlap with the next level, relative to
-    /// its own size.
+    /// Plans the merge of one table into the next level. It selects the table whose overlap with
+    /// that level is smallest relative to the table's size.
     fn of_one_table(version: &Version, level: u8) -> Option<Self> {
         let next = version.level(level + 1).unwrap_or_default();
         let cost = |table: &&Table| {

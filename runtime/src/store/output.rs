@@ -6,7 +6,7 @@
 //! rewritten without its dead values and keep its generation; no pointer changes then.
 //!
 //! The blob files of `lsm-tree` are unsuitable: the crate cannot add them to an existing tree, and
-//! reads them only under a lock that it also holds during a sync.
+//! it reads blob files only under a lock that it also holds during a sync.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -85,8 +85,8 @@ type Recovery = (PathBuf, Checksum, SeqNo, Arc<Cache>, Descriptors, bool);
 type Descriptors = Option<Arc<DescriptorTable>>;
 type Opened = lsm_tree::Result<Table>;
 
-/// Calls `Table::recover` with either of its signatures. That function takes one more argument if
-/// another crate of the program enables the feature `metrics` of `lsm-tree`.
+/// Calls `Table::recover`, which has two possible signatures. That function takes one more argument
+/// if another crate of the program enables the feature `metrics` of `lsm-tree`.
 trait Recover<Extra> {
     fn call_with(self, recovery: Recovery) -> Opened;
 }

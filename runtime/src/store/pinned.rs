@@ -2,8 +2,9 @@
 //!
 //! A range snapshot holds only the tables of its range. It shares the store's memtables, which
 //! costs nothing while the store also holds them. When the store replaces its active memtable, the
-//! flush thread *narrows* each snapshot that is still open: it copies the snapshot's range out of
-//! the memtables. A short scan therefore causes no copy, and the store thread never makes one.
+//! flush thread *narrows* each snapshot that is still open: the thread copies the snapshot's range
+//! out of the memtables. A short scan therefore causes no copy, and the store thread never does the
+//! copying.
 
 use std::sync::{Arc, Weak};
 

@@ -47,13 +47,15 @@ pub(super) struct Survey {
     tables: BTreeMap<TableId, Sampled>,
     /// The version against which the samples were checked.
     checked: Option<u64>,
-    /// A version number, and the tables that hold keys of streaks in that version.
+    /// A version number, and the tables of that version that hold an entry for a key in a streak of
+    /// tombstones.
     streaks: Option<(u64, BTreeSet<TableId>)>,
 }
 
 struct Sampled {
     samples: Vec<Sample>,
-    /// Every [`STREAK`]th tombstone of the table. Collected on first use.
+    /// The keys of sampled tombstones: one of every [`STREAK`] tombstones in the table. They are
+    /// collected on first use.
     probes: Option<Vec<UserKey>>,
 }
 
@@ -263,7 +265,8 @@ fn has_streak(recent: &Recent) -> bool {
 const SAMPLES: u64 = 32;
 /// The minimum number of bytes that a sweep must free.
 const SWEEP_BYTES_MIN: u64 = 32 << 10;
-/// An early flush must let sweeps free at least this number of bytes.
+/// A survey requests an early flush if the flush would let sweeps free at least this number of
+/// bytes. A streak in the memtable can also cause an early flush.
 const FLUSH_BYTES_MIN: u64 = 1 << 20;
 /// The number of consecutive tombstones that form a streak. A streak of twice this length is always
 /// found.

@@ -175,8 +175,8 @@ impl Tables {
         self.free_bytes().saturating_sub(RESERVE_BYTES)
     }
 
-    /// Like `room`, but for work that does not free space soon. The result also leaves room for
-    /// flushes and WAL segments.
+    /// Like `room`, but for work that does not free space soon. The result is smaller, so that
+    /// space remains for flushes and WAL segments.
     pub(super) fn spare_room(&self) -> u64 {
         self.room().saturating_sub(SPARE_TABLES * self.files.table_bytes)
     }

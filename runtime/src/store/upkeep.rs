@@ -106,8 +106,8 @@ impl Upkeep {
         if flush.is_some() || is_full_due || check_wal {
             let has_room = store.flush_bytes() + FLUSH_MARGIN_BYTES <= flusher.tables.free_bytes();
             if check_wal && has_room {
-                // Keep a WAL that is smaller than the store: a lagging member catches up more
-                // cheaply from WAL entries than from a snapshot.
+                // Do not compact a WAL that is smaller than the store: a lagging member catches up
+                // more cheaply from WAL entries than from a snapshot.
                 let least = if store.deletes() { WAL_BYTES_MIN } else { LIVE_WAL_BYTES_MIN };
                 compact_wal(flusher.tables.present().bytes().max(least));
             }

@@ -130,7 +130,8 @@ impl Version {
         self.values.extend(tables.iter().map(|table| (table.get_highest_seqno(), table.clone())));
     }
 
-    /// Adds tables to a level that they do not overlap. In level 0 they are the oldest run.
+    /// Adds tables to a level. Except in level 0, they must not overlap the level's tables. In
+    /// level 0, the tables become the oldest run.
     pub(super) fn insert(&mut self, level: u8, tables: &[Table]) {
         let mut all = tables.to_vec();
         if level > 0 {
@@ -156,7 +157,7 @@ impl Version {
         self.values.retain(|_, table| !old.contains(&table.id()));
     }
 
-    /// The same version with only the tables that reads in `from..to` need.
+    /// Returns a copy of this version that holds only the tables needed to read `from..to`.
     pub(super) fn within(&self, from: &[u8], to: &[u8]) -> Self {
         let span = span(from, to);
         let is_outside = |table: &&Table| overlap(std::slice::from_ref(table), &span).is_empty();
@@ -311,7 +312,7 @@ fn value_of(entry: InternalValue) -> lsm_tree::Result<Option<Value<Bytes>>> {
 /// Converts `from..to` to a range of table keys. The result includes every bundle that may hold a
 /// key in `from..to`.
 fn span(from: &[u8], to: &[u8]) -> Span {
-    // A bundle sorts like the least key that it may hold.
+    // A bundle's key is the smallest key that the bundle may hold.
     let first = long::head(from).unwrap_or(from);
     let last = match long::head(to) {
         Some(head) if head.len() < to.len() => Bound::Included(head),
@@ -404,7 +405,8 @@ impl Iterator for Scan<'_> {
                         return Some(Err(e));
                     }
                 }
-                // The tombstone of a bundle may be before the range.
+                // The key of a deleted bundle may sort before the start of the range. Skip that
+                // tombstone.
                 Ok((key, None)) if key[..] < *self.from => {}
                 pair => return Some(pair),
             }

@@ -46,7 +46,7 @@ pub(crate) enum Room {
     Files,
 }
 
-/// The division of a process's descriptors.
+/// How a process's file descriptors are divided among their uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shares {
     /// The descriptor limit, if any.

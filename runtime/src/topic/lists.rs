@@ -113,7 +113,7 @@ impl Node {
 
     /// Waits until the named procs have all finished every record of their topics at the same
     /// moment. The wait therefore covers records that the procs produce for each other. With no
-    /// names, it waits for all procs except those of [`Topic::replay`].
+    /// names, it waits for all procs except the procs that [`Topic::replay`] creates.
     ///
     /// It waits for retries, but not for scheduled records.
     ///

@@ -53,8 +53,8 @@ pub struct Topic {
     deadline: Duration,
 }
 
-/// A pruning rule. A record is pruned if it exceeds any of these limits, unless a proc has yet to
-/// ack it.
+/// A pruning rule. A record is pruned if it exceeds any of these limits, unless a proc has not
+/// acked the record yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Prune {
     /// Prunes records that are at least this old. Time counts only while the shard has a leader.

@@ -41,8 +41,9 @@ pub struct Proc {
     given: GivenOptions,
 }
 
-/// Records that the caller holds exclusively until it acks or reclaims them, or the claim times
-/// out. Dropping a claim has no effect, because its token may have been passed to another process.
+/// Records that the caller holds exclusively. The claim ends when the caller acks or reclaims it,
+/// or when it times out. Dropping a claim has no effect, because its token may have been passed to
+/// another process.
 #[derive(Clone, Debug)]
 #[must_use = "the records stay unfinished until the claim has ended"]
 pub struct Claim {
@@ -362,7 +363,7 @@ impl Proc {
 
     /// Claims the next records: up to `count`, and at most one scan page (4,096 records or 1 MiB).
     /// If there is no record, or another claim of a serial proc is open, the call waits for up to
-    /// `wait`. Dropping the future releases its claim.
+    /// `wait`. Dropping the future releases any claim that the call has obtained.
     ///
     /// # Errors
     /// [`TopicError::Disabled`], [`TopicError::NameTaken`] or [`TopicError::NoProc`]. See also

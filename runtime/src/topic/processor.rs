@@ -29,9 +29,10 @@ use crate::request::HandlerError;
 /// The inputs, outputs and limits of a serial processor. [`ProcessorSettings`] has all options.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessorOptions {
-    /// The input topics. With one topic, the proc has the processor's name. With several, each has
-    /// a proc named `{name}__{topic}`. If a topic has no proc with the expected name but has a proc
-    /// with the other form of the name, the processor uses that proc.
+    /// The input topics. With one topic, the proc has the processor's name. With several topics,
+    /// each topic has a proc named `{name}__{topic}`. If the expected proc does not exist but the
+    /// topic has a proc named in the other of these two ways, the processor uses that existing
+    /// proc.
     pub from: Vec<String>,
     /// The output topics. Each receives all of the output.
     pub to: Vec<String>,
@@ -88,8 +89,9 @@ impl Node {
     /// output exactly once. Any number of nodes may run the same processor.
     ///
     /// After an error, a panic or a claim timeout, the records are redelivered, and a handler that
-    /// is still running is cancelled by dropping its future. Its other side effects may therefore
-    /// happen twice. The handler runs on the same executor as request handlers, and must not block.
+    /// is still running is cancelled by dropping its future. The handler's other side effects may
+    /// therefore happen twice. The handler runs on the same executor as request handlers, and must
+    /// not block.
     ///
     /// # Errors
     /// [`Refused::Invalid`] for invalid options, and the errors of [`Proc::create`].
@@ -455,8 +457,9 @@ impl Work {
         let result = match timeout(time_limit, &mut acked).await {
             Ok(result) => result,
             Err(_) => {
-                // An outage of the output's shard does not count as a failed claim. The ack and the
-                // release now race, and only the first to commit takes effect.
+                // Release the claim, so that an outage of the output's shard does not count as a
+                // failed claim. The ack and the release now race, and only the first to commit
+                // takes effect.
                 self.node.give_back(&claim.token);
                 acked.await
             }

@@ -50,7 +50,7 @@ enum Rest {
     Between(Bound<Position>, Bound<Position>),
     /// The remaining sequence numbers of a range, fixed by its first page.
     Seqs(Range<u64>),
-    /// The rest of a tail: all records from this sequence number on that also come after the
+    /// The rest of a tail: all records that have at least this sequence number and come after the
     /// offset. The offset may lie in the future.
     Tail(u64, Offset),
 }
@@ -245,7 +245,8 @@ impl Logs {
                 Some(seqs.end - 1)
             }
             Rest::Seqs(ref seqs) => Some(seqs.start),
-            // A query without a generation returns at once, even if there is no new record.
+            // A query that carries no `generation` (the topic's deletion count) returns at once,
+            // even if there is no new record.
             Rest::Tail(from, _) if first.is_none() && rest.start <= from => return true,
             Rest::Tail(from, _) => Some(from),
         };

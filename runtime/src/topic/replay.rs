@@ -84,7 +84,8 @@ impl Topic {
 const NO_SOURCE: &str = "a replay of a record without the header dead.topic: \
                          replay a dead-letter topic, or name a destination with `to`";
 
-/// How long a replay waits for the claim of a concurrent replay before it checks the progress.
+/// How long a replay waits for the claim of a concurrent replay before it checks the replay's
+/// progress again.
 const WAIT: Duration = Duration::from_millis(250);
 
 /// The name of the proc that stores the progress of a topic's replays.

@@ -1,8 +1,9 @@
 //! Buffers the tail of a segment in whole blocks, as direct I/O requires.
 //!
 //! A write starts with the block in which the previous write ended, and is padded with zeros. A
-//! small write that extends the file appends additional zeros. The next writes go into these
-//! *prepared* blocks, so their syncs need not update the file's length.
+//! small write that extends the file appends additional zeros. Blocks filled with these zeros are
+//! called *prepared*. The next writes go into the prepared blocks, so their syncs need not update
+//! the file's length.
 //!
 //! Zeros are prepared in proportion to recent small writes, up to [`AHEAD_MAX`]. An idle member
 //! prepares nothing. Large writes prepare nothing either, because writing their blocks twice costs
@@ -15,9 +16,9 @@
 //! each byte of a sector either old or new. Sector writes need not be atomic or ordered. A buffered
 //! append depends on the same assumption, because the kernel rewrites the last page.
 //!
-//! A disk that corrupts the last block loses all batches in that block (about 30 small writes).
-//! This includes the later batches that would prove the earlier ones durable. Recovery treats that
-//! as a torn write, and [`super::torn_end`] logs a warning.
+//! A disk that corrupts the last block loses all batches in that block (about 30 small writes). The
+//! loss includes the later batches, which would have proven that the earlier batches were durable.
+//! Recovery treats that as a torn write, and [`super::torn_end`] logs a warning.
 //!
 //! Zeros are not a valid batch, so recovery stops at them as at any torn write
 //! ([`ring_core::storage`]).

@@ -10,8 +10,8 @@
 //!
 //! After a failed write or sync, durability is unknown, and a later successful sync proves nothing,
 //! because the kernel may have dropped the data. The node therefore never touches the WAL again,
-//! and the next start rewrites the bytes in doubt ([`Files::secure`]). The only exception is
-//! descriptor exhaustion: nothing has been written then, and the operation is retried.
+//! and the next start rewrites the bytes that may not be durable ([`Files::secure`]). The only
+//! exception is descriptor exhaustion: nothing has been written then, and the operation is retried.
 
 mod blocks;
 mod direct;

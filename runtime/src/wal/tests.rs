@@ -94,7 +94,7 @@ fn queued_batches_share_one_write_and_one_sync() {
     assert_eq!(disk.done.take(), [wrote, "sync seg1"]);
 }
 
-/// A new segment implies that all earlier ones are durable.
+/// A new segment is created only after all earlier segments are durable.
 #[test]
 fn a_segment_is_durable_before_the_next_one_exists() {
     let disk = Paper::default();

@@ -32,7 +32,8 @@ impl Issued {
         replace(&self.dir.join(ISSUED_FILE), &self.text)
     }
 
-    /// Returns the newest certificate of a member or client, and the earlier ones that it replaced.
+    /// Returns the newest certificate of a member or client, and the earlier certificates that the
+    /// newest one replaced.
     pub(super) fn of(
         &mut self,
         role: Role,

@@ -460,7 +460,8 @@ fn make_dir(path: &Path) -> Result<(), Stop> {
         .map_err(|e| Stop::io(path.display().to_string(), &e))
 }
 
-/// As [`make_dir`], but refuses a directory that exists: it may be another user's.
+/// As [`make_dir`], but fails if the directory already exists, because it may belong to another
+/// user.
 fn make_new_dir(path: &Path) -> Result<(), Stop> {
     path.parent().map_or(Ok(()), make_dir)?;
     let made = DirBuilder::new().mode(0o700).create(path);

@@ -103,7 +103,8 @@ fn choose(authority: &mut Authority, args: &Revoke) -> Result<Vec<Certificate>, 
 /// because the CA's list may have been lost or restored from an older version.
 ///
 /// Also returns the other PEM blocks of the CA's file, such as the lists of other CAs. These blocks
-/// must stay in the file, or a starting node would accept the certificates that they revoke.
+/// must stay in the file, because otherwise a node that starts would accept the certificates that
+/// those lists revoke.
 fn read_list(
     path: &Path,
     copies: &[PathBuf],

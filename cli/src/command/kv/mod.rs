@@ -43,7 +43,7 @@ pub(crate) async fn run(common: &Common, args: &Kv) -> Result<(), Stop> {
         return call.await;
     }
     let result = hold(&node, call).await;
-    // Closing removes the ephemeral keys, which would otherwise remain for 10 s.
+    // Closing the node removes the ephemeral keys, which would otherwise remain for 10 s.
     drop(node.close().await);
     result
 }
@@ -189,8 +189,8 @@ impl Caller<'_> {
         let removed = self.partition.delete_range(range).await;
         let removed = removed.map_err(|error| match self.failed("deletion in")(error) {
             Stop::Error { code, line } => {
-                // Exit codes 3 and 5 normally mean that the call had no effect. Here that is true
-                // only of the failed batch.
+                // Exit codes 3 and 5 normally mean that the call had no effect. Here only the
+                // failed batch had no effect; earlier batches may have been applied.
                 Stop::Error { code, line: format!("{line} (earlier keys may have been removed)") }
             }
             stop @ (Stop::Unread | Stop::Silent(_)) => stop,

@@ -26,8 +26,8 @@ pub(crate) struct Report {
     /// The replication factor.
     pub(crate) replication: usize,
     pub(crate) shards: Vec<Shard>,
-    /// For each lagging member, the shards in which it does not keep up, as the function `behind`
-    /// determines them.
+    /// For each lagging member, the shards in which its replica lags. The function `behind`
+    /// computes this map.
     pub(crate) behind: BTreeMap<MemberId, Vec<GroupId>>,
     /// Semaphores, locks and elections that have waiters. `None` if the query got no answer in
     /// time, for example because there is no majority or the members run an older release.
@@ -374,8 +374,9 @@ pub(crate) fn holding_up(
     needed.filter(|group| cannot_move(group, here)).map(|group| group.group).collect()
 }
 
-/// Whether `here` lacks a majority of the group's voters, or a majority of its voters and retiring
-/// replicas taken together.
+/// Whether the group's replicas cannot move. A move needs two majorities among the reachable
+/// members (`here`): a majority of the voters, and a majority of the voters and retiring replicas
+/// combined.
 pub(crate) fn cannot_move(group: &Assignment, here: &BTreeSet<MemberId>) -> bool {
     let present = |of: &[Replica]| of.iter().filter(|held| here.contains(&held.member)).count();
     let Assignment { voters, retiring, .. } = group;

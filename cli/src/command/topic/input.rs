@@ -35,7 +35,8 @@ fn read_whole(input: impl Read) -> Result<Bytes, Stop> {
     checked(&body, "stdin")
 }
 
-/// Each non-empty line is a record, without its line ending and any UTF-8 byte order mark.
+/// Reads each non-empty line as a record. The line ending and any UTF-8 byte order mark are
+/// removed.
 ///
 /// Lines end with LF or CRLF, or with CR if the input has no LF. `warn` is called at most once, for
 /// the first line that does not look like text.
@@ -133,7 +134,8 @@ fn checked(body: &[u8], what: impl std::fmt::Display) -> Result<Bytes, Stop> {
     Ok(Bytes::copy_from_slice(body))
 }
 
-/// Enough bytes to detect an oversized body, allowing for a byte order mark and a line ending.
+/// The maximum number of bytes to read for one record. It is enough to detect an oversized body,
+/// even with a byte order mark and a line ending.
 fn read_max() -> u64 {
     u64::try_from(value_bytes()).map_or(u64::MAX, |most| most + 6)
 }

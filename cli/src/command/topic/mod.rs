@@ -170,7 +170,7 @@ pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
         Verb::Delete { topic, force } => delete(&node.topic(topic), *force, json).await,
         Verb::Replay { topic, to } => {
             let moved = node.topic(topic).replay(to.as_deref()).await;
-            // Closing releases a claim whose response was lost.
+            // If the response to a claim call was lost, closing the node releases that claim.
             drop(node.close().await);
             let moved = moved.map_err(failed("replay of", topic))?;
             output::emit(json, || format!("moved {moved}"), || json!({ "moved": moved }))
@@ -221,8 +221,8 @@ pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
         Verb::Proc(verb) => {
             let result = procs::run(&node, verb, json).await;
             if result.is_err() {
-                // Closing releases a claim whose response was lost, which would otherwise block its
-                // proc.
+                // If the response to a claim call was lost, closing the node releases that claim.
+                // The claim would otherwise block its proc.
                 drop(node.close().await);
             }
             result

@@ -60,7 +60,7 @@ impl ProcFlags {
         self.given().is_empty()
     }
 
-    /// Creates the proc, or stores the given options in the one that exists.
+    /// Creates the proc. If the proc already exists, applies the given options to it.
     pub(super) async fn apply(&self, topic: &Topic, name: &str) -> Result<(), Error> {
         let given = self.given();
         let proc = topic.existing_proc(name);
@@ -79,7 +79,7 @@ impl ProcFlags {
         if given.exceeds_rules() || found.is_shared {
             return proc.update(GivenOptions { offset: None, ..given }.into()).await;
         }
-        // Use `create`, which also works in a cluster below version 6. `update` does not.
+        // Use `create`, because `update` does not work in a cluster whose format is older than 6.
         let ProcRules { max_reclaims, reclaim_timeout, on_max_reclaims } =
             given.over(&found.info.rules);
         let offset = given.offset.unwrap_or_default();

@@ -118,7 +118,7 @@ pub(super) async fn run(node: &Node, args: &Work) -> Result<(), Stop> {
         result = ended => result,
         never = signalled => never,
     };
-    // Closing releases the claims that were granted to the cancelled calls.
+    // Closing the node releases the claims that were granted to the cancelled calls.
     drop(node.clone().close().await);
     let is_aborted = *worker.phase.borrow() == Phase::Aborting;
     if is_aborted { result.and(Err(Stop::Silent(Code::Cancelled))) } else { result }

@@ -39,7 +39,7 @@ pub enum Step {
         /// The key's id.
         id: u32,
     },
-    /// The new key now seals, and the old one still opens.
+    /// The new key now seals, and the old key can still open datagrams.
     Promoted {
         /// The key's id.
         id: u32,

@@ -112,8 +112,8 @@ fn order_does_not_matter_inside_the_window() {
     }
 }
 
-/// Every byte is authenticated. A modified datagram neither opens nor uses up the original's
-/// counter.
+/// Every byte is authenticated. A modified datagram cannot be opened, and does not consume the
+/// counter of the original datagram.
 #[test]
 fn a_flipped_bit_is_noticed_wherever_it_is() {
     let mut sealer = sealer();
@@ -351,8 +351,8 @@ proptest! {
     #[test]
     fn the_window_matches_its_reference_model(
         begin in 0..50u64,
-        // Offsets from the window's current end: small ones, and ones that can exceed the whole
-        // window.
+        // Offsets from the window's current end: some are small, and others can exceed the size of
+        // the window.
         steps in prop::collection::vec((prop_oneof![-80..80i64, -2000..2000i64], 0..40u8), 1..300),
     ) {
         let mut window = Window::beginning_at(begin);

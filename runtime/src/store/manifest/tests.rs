@@ -143,7 +143,7 @@ fn flip_all() {
     assert!(refused > 1000, "{refused}");
 }
 
-/// A foreign file is reported with the remedy. No file is removed, whether foreign or a table.
+/// A foreign file is reported with the remedy. Neither the foreign file nor any table is removed.
 #[test]
 fn a_foreign_file_is_named() {
     let (dir, held) = filled();

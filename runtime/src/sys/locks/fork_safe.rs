@@ -1,8 +1,8 @@
 //! The locks of the standard library, without poisoning.
 //!
-//! They keep no state outside of themselves, so a child of `fork()` can open a node whatever its
-//! parent's threads were doing. That rules out `parking_lot`, whose waiters are in one table for
-//! the whole process:
+//! They keep no state outside of themselves, so a child of `fork()` can open a node regardless of
+//! what its parent's threads were doing. That rules out `parking_lot`, whose waiters are in one
+//! table for the whole process:
 //!
 //! 1. The process forks while a thread of a node waits, or has locked a bucket of the table.
 //! 2. The child inherits the locked bucket, and queues that point into the stacks of threads that
@@ -62,7 +62,8 @@ impl<T> RwLock<T> {
 #[derive(Debug, Default)]
 pub(crate) struct Condvar {
     inner: sync::Condvar,
-    /// Changed under the mutex, so a thread that has changed the condition sees every waiter.
+    /// The number of waiting threads. It changes only while the mutex is held, so a thread that has
+    /// changed the condition sees every waiter.
     waiters: AtomicUsize,
 }
 
