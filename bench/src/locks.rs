@@ -233,7 +233,7 @@ async fn pass_on(count: usize, mut holder: Ring, mut waiter: Ring) -> Result<Han
             Ok::<_, String>((lease, Instant::now()))
         });
         // Query through the waiter's own node. Once the query shows a waiter, that node has learned
-        // its place in the queue and has asked to be notified when the lock is free.
+        // the waiter's place in the queue and has asked to be notified when the lock is free.
         let lock = waiter.lock(0);
         loop {
             let info = lock.read().await.map_err(|e| e.to_string())?;
@@ -329,8 +329,8 @@ fn section(
     }
 }
 
-/// Compares each system's locks with its own puts and with etcd's locks: medians of the per-turn
-/// ratios.
+/// Compares each system's locks with that system's puts and with etcd's locks. Each figure is the
+/// median of the ratios measured in the individual turns.
 fn costs(results: &Results) -> Columns {
     let mut table = Columns::new(&[
         "callers",

@@ -551,7 +551,7 @@ const PARTITIONS: u64 = 64;
 const FILL_BYTES: u64 = 16 << 10;
 const LOAD_BYTES: usize = 64;
 const LOAD_KEYS: u64 = 10_000;
-/// Four idle members use less than this share of a core.
+/// The CPU use, as a share of a core, below which the four members count as idle.
 const CORES_AT_REST: f64 = 0.08;
 const OUTAGE_GOAL: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(50);

@@ -112,7 +112,7 @@ impl Drop for Server {
     }
 }
 
-/// Replaces this process, started by [`Server::spawn`], with the server.
+/// Executes the server in place of this process, which [`Server::spawn`] started.
 pub(crate) fn run_server(words: &[String]) -> Result<(), String> {
     let bound = set_parent_process_death_signal(Some(Signal::KILL));
     bound.map_err(|e| format!("cannot bind this process to its parent: {e}"))?;

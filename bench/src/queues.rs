@@ -57,7 +57,7 @@ pub(crate) struct Plan {
 pub(crate) enum Part {
     /// 256 workers on one proc, compared with JetStream.
     Workers,
-    /// Claims beside scheduled records and waiting retries, compared with none.
+    /// The claim rate with and without scheduled records and pending retries.
     Waiting,
     /// Increments of one key, compared with puts.
     Increment,
@@ -301,7 +301,7 @@ fn turns(rounds: usize, contenders: usize) -> impl Iterator<Item = (usize, usize
         .flat_map(move |round| (0..contenders).map(move |k| (round, (round + k) % contenders)))
 }
 
-/// The cells of the columns [`RUN`].
+/// Formats the table cells for the columns that [`RUN`] lists.
 fn cells(runs: &[Run]) -> [String; 4] {
     let rates = || runs.iter().map(|run| run.per_second);
     let (least, most) = range(rates());

@@ -16,7 +16,7 @@ export interface BackupOptions {
 }
 
 /**
- * Describes the first member of the new cluster. Open it with the same `data`, `name` and
+ * Describes the first member of the new cluster. Open the member with the same `data`, `name` and
  * `cluster`.
  */
 export interface RestoreOptions extends BackupOptions {

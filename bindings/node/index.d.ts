@@ -128,7 +128,7 @@ export interface Found {
   value: Buffer;
   revision: Revision;
 }
-/** The methods of a result that has a `value`. They are not enumerable. */
+/** Non-enumerable methods that decode the `value` of a result. */
 export interface Decodable {
   /** The value as UTF-8 text. */
   text(): string;
@@ -170,7 +170,7 @@ export interface Lifetime {
 }
 export interface PartitionsOptions extends CallOptions {
   prefix?: string | undefined;
-  /** The last name of the previous page. */
+  /** Continues the list after this name. Pass the name that ended the previous page. */
   after?: string | undefined;
   /** Maximum number of names, at least 1. Default: no limit. */
   limit?: number | undefined;

@@ -2,7 +2,7 @@ import type { Bytes, CallOptions, Headers, JsonValue, RingError } from './index.
 
 /** The id of a record: `{ms}-{seq}`. */
 export type LogId = string;
-/** The id of a scheduled record until it is appended: `{due}-{number}`. */
+/** The id that a scheduled record has until it is appended: `{due}-{number}`. */
 export type ScheduleId = string;
 /** A position in a topic: `{ms}-{seq}`, `{ms}` or `:{seq}`. */
 export type Position = string;
@@ -346,8 +346,8 @@ export class Claim {
   readonly topic: string;
   readonly proc: string;
   /**
-   * The number of consecutive failed claims before this claim. For a shared proc, the number of
-   * failed attempts to process this claim's record.
+   * The number of consecutive failed claims before this claim. For a shared proc, it is the number
+   * of failed attempts to process this claim's record.
    */
   readonly reclaims: number;
   /** Milliseconds for which the claim is guaranteed to stay open. */

@@ -63,7 +63,8 @@ struct Sealed {
 
 const CLUSTER: ClusterId = ClusterId(7);
 const HOSTS: usize = 3;
-/// The distance behind the newest counter within which a datagram is always opened.
+/// The replay window. A datagram is never too old to open if its counter is within this distance of
+/// the newest counter.
 const WINDOW: u64 = 1024;
 
 /// The key file at each step of a rotation. The first and the last file have no key in common.

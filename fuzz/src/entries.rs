@@ -27,8 +27,8 @@ use crate::{keys, topics};
 /// The Raft group to which all entries belong.
 pub const GROUP: GroupId = GroupId(1);
 
-/// The backup ids to choose from. There are more ids than the number of backups that a shard keeps
-/// at once. Id 0 is the most frequent, so that several steps concern the same backup.
+/// The backup ids to choose from. The number of ids exceeds the number of backups that a shard
+/// keeps at once. Id 0 is the most frequent, so that several steps concern the same backup.
 pub const BACKUPS: [u64; 8] = [0, 0, 0, 0, 1, 2, 3, 4];
 
 /// See the [module](self).

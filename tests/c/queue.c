@@ -145,7 +145,7 @@ static void wrong_procs_are_refused(void) {
   CHECK(call(ring_op(RING_OP_PROCS), RING_OK).a == 0);
 }
 
-/* A host that does not ask for headers gets the events of release 0.2.0. */
+/* A host that does not ask for headers gets events in the format of release 0.2.0. */
 static void headers_come_only_on_request(void) {
   ring_pair_t header = {ring_text("to"), ring_text("ada")};
   ring_pair_t logs[] = {{ring_text("mail"), ring_text("a")}, {ring_text("mail"), ring_text("b")}};
@@ -222,7 +222,8 @@ static void partitions_come_in_pages(void) {
   }
 }
 
-/* An open claim that never times out blocks the replay, which only a cancel or a close can end. */
+/* An open claim that never times out blocks the replay, so the replay ends only when it is
+ * cancelled or the node closes. */
 static void a_loop_ends_by_cancel_and_by_close(void) {
   ring_proc_t proc = ring_proc(ring_text("dead"), ring_text("replay:dead"));
   proc.reclaim_timeout_ns = -1;

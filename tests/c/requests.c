@@ -308,7 +308,8 @@ static void undrained(ring_node_t *node, ring_cq_t *cq) {
   give_back(done(slow, 10, RING_CANCELLED));
   CHECK_STATUS(ring_cq_wait(slow, 0), RING_TIMEOUT);
 
-  /* When the queue is freed, the library fails its requests, including one already drained. */
+  /* When the queue is freed, the library fails the queue's requests, including a request that the
+   * host has already drained. */
   handle(node, slow, 10, "slow", PLACES);
   for (int i = 0; i < N; i++) submit(node, cq, ask(1, "slow", "body"));
   ev = take(slow, RING_EV_REQUEST, 10);

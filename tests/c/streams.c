@@ -162,8 +162,8 @@ static void pressure(struct pair *p) {
   CHECK_STATUS(ring_stream_write(p->here, ours, none(), 2, NULL), RING_INVALID);
   CHECK_STATUS(ring_stream_reset(p->here, ours, 4), RING_INVALID);
   /*
-   * Ids that are not stream ids: unused ones, those of an operation and a request, and one past the
-   * last stream of each.
+   * Ids that are not stream ids: unused ids, the ids of an operation and of a request, and the ids
+   * that follow their last streams.
    */
   ring_id_t strangers[] = {0, 12345, id, p->handler, session, ours + 1, theirs + 1, p->handler + 1};
   for (size_t i = 0; i < sizeof strangers / sizeof *strangers; i++) {

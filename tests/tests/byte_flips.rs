@@ -195,7 +195,7 @@ impl Log {
         log
     }
 
-    /// Whether a later batch records this batch as durable.
+    /// Whether a later WAL batch records that this batch was durable.
     fn is_vouched(&self, batch: &Batch) -> bool {
         self.batches.iter().any(|other| other.durable >= batch.seq)
     }

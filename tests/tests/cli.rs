@@ -358,9 +358,9 @@ fn a_shard_without_a_leader_makes_status_fail() {
     assert!(!said.stdout.contains("contended"), "waiters are unknown without a majority: {said:?}");
 }
 
-/// While one of three members is down, another member is not allowed to leave. The command names
-/// the missing member and the risk of a forced leave. A forced leave succeeds and keeps the data. A
-/// member that is down cannot be asked to leave.
+/// While one of three members is down, the other members are not allowed to leave. The command
+/// names the missing member and the risk of a forced leave. A forced leave succeeds and keeps the
+/// data. A member that is down cannot be asked to leave.
 #[test]
 fn a_leave_that_would_lose_the_majority_is_refused_and_can_be_forced() {
     let mut members = Members::joining(3, 4).replaced_after("5m");

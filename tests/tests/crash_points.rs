@@ -277,8 +277,8 @@ impl Scenario {
         let calls = clean.calls();
         let is_write = |call: &Call| call.name == "pwrite" && call.in_log();
         let mut last = calls.iter().rposition(is_write).expect("a run writes to its WAL");
-        // Writes are batched differently in each run, so one run may not reach a call that another
-        // run reached.
+        // Writes are batched differently in each run, so a run may never make a system call that
+        // another run made.
         let (run, exit) = loop {
             last = last * 4 / 5;
             let torn = calls[..last].iter().rposition(is_write);

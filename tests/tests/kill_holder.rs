@@ -26,8 +26,8 @@ fn a_contended_semaphore_is_never_held_too_often() {
     let mut holders: Vec<Program> = (0..HOLDERS).map(|_| start()).collect();
     let mut last = None;
     for cycle in 0..cycles {
-        // Every holder gets its turn, including those queued behind a holder that was killed with a
-        // permit.
+        // Every holder gets its turn, even if it was queued behind a holder that was killed while
+        // it held a permit.
         for holder in &holders {
             let _: String = holder.wait_line(&format!("held {TURNS} "));
         }

@@ -186,7 +186,7 @@ impl Queue {
     }
 }
 
-/// Commits each job exactly once: its deduplication key makes a retry safe.
+/// Commits each job exactly once. Retries are safe, because each job has a deduplication key.
 async fn send(topic: Topic, jobs: Vec<String>) {
     for job in jobs {
         let mut options = CommitOptions::new().dedupe(job.clone());

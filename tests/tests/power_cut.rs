@@ -15,9 +15,9 @@ use tests::skip::skip;
 use tokio::runtime::Runtime;
 
 /// Cuts the power of one, two or all three members under load (`RING_POWER_CUTS` times, 3 by
-/// default). After each cut, the affected members restart, with only as many others running as a
-/// majority needs. This majority must have every acknowledged write. Then all members resume.
-/// Finally the power of all is cut once more, and all data is read.
+/// default). After each cut, the affected members restart, and other members run only if they are
+/// needed for a majority. This majority must have every acknowledged write. Then all members
+/// resume. Finally the power of all members is cut once more, and all data is read.
 #[test]
 fn no_acknowledged_write_is_lost_to_power_cuts() {
     let Some((mut members, disks)) = on_disks("no_acknowledged_write_is_lost_to_power_cuts") else {

@@ -48,8 +48,8 @@ impl Cluster {
     }
 }
 
-/// A script that runs until it is stopped. It shares the worker's stdout, so that pipe closes only
-/// when all of the script's processes have exited.
+/// A script that runs until it is stopped. The script inherits the worker's stdout pipe, so the
+/// pipe closes only when all of the script's processes have exited.
 const ENDLESS: &str = "echo started $RING_CLAIM; sleep 600 & wait";
 
 #[test]
@@ -173,7 +173,8 @@ fn a_worker_runs_commands_and_failures_become_dead_letters() {
 fn commands_run_at_once_outlast_their_claims_and_may_ack() {
     let cluster = Cluster::start();
     cluster.run("topic commit t a b").ok();
-    // Each command waits until the other has started, and then sleeps past its claim's timeout.
+    // Each of the two commands waits until the other command has started, and then sleeps past its
+    // claim's timeout.
     let script = r#"
         job=$(cat); touch $job; until [ -e a -a -e b ]; do sleep 0.01; done
         [ $job = a ] || "$RING" txn -e "ack $RING_CLAIM" >&2

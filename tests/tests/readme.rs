@@ -296,7 +296,7 @@ fn wait_up(running: &Running) {
 
 /// A fenced block.
 struct Block {
-    /// The text since the block before.
+    /// The text between the previous block and this block.
     before: String,
     language: String,
     text: String,

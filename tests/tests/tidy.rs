@@ -261,7 +261,7 @@ fn prose(text: &str) -> String {
     text.split("```").step_by(2).collect()
 }
 
-/// Whether this names a file of the checkout, from the root or from somewhere below.
+/// Whether `span` looks like a file path, relative to the root or to any subdirectory.
 fn is_path(span: &str) -> bool {
     let endings = ["rs", "md", "toml", "txt", "c", "h", "js", "ts", "py", "sh"];
     let ending = span.rsplit_once('.').map(|(_, ending)| ending);

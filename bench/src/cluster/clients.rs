@@ -29,7 +29,7 @@ struct Order {
     /// This process's number, from 0.
     place: usize,
     processes: usize,
-    /// When the window begins, on the clock that all processes share.
+    /// The start time of the measurement window, on the clock that all processes share.
     from: SystemTime,
     window: Duration,
 }

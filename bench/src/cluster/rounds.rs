@@ -133,8 +133,8 @@ impl Plan {
 }
 
 impl Contender {
-    /// Starts and fills the servers, and starts as many client processes as the load `widest`
-    /// needs.
+    /// Starts and fills the servers, and starts the number of client processes that the load
+    /// `widest` needs.
     fn start(&self, plan: &Plan, number: usize, widest: Row) -> Result<Running, String> {
         let dir = Directory::new(&plan.data, &format!("cluster-{number}"))?;
         let mut servers = self.system.start(&self.ring, &self.flags, dir.path())?;

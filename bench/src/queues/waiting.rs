@@ -2,7 +2,8 @@
 //!
 //! Each case has its own cluster. The scheduled records or retries are in the topic and the proc
 //! that the workers use. Writing any records fills a member's caches, so a control case writes
-//! ordinary records to another topic. It writes as many records as the scheduled case does.
+//! ordinary records to another topic. The control case writes as many records as the case with
+//! scheduled records.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -16,7 +17,7 @@ use crate::cluster::load::Caller;
 use crate::process::Server;
 use crate::report::{Columns, Section, float, show};
 
-/// The kind of the records that a cluster holds beside the jobs.
+/// The kind of records that a cluster holds in addition to the jobs.
 #[derive(Clone, Copy, Debug)]
 enum Kind {
     Nothing,

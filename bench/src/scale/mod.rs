@@ -144,7 +144,7 @@ struct Run {
     ring: PathBuf,
     data: PathBuf,
     quick: bool,
-    /// Why measurements have failed.
+    /// The reasons for the failed measurements.
     notes: Vec<String>,
     figures: Vec<Value>,
 }

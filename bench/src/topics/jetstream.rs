@@ -106,8 +106,8 @@ fn start(dir: &Path, ports: &[u16]) -> Result<Servers, String> {
 }
 
 impl Connection {
-    /// Connects to the leader of the stream or consumer that `info` describes, as libring's client
-    /// does. Each server is named after its port.
+    /// Connects to the leader of the stream or consumer that `info` describes, because libring's
+    /// client also calls leaders directly. Each server is named after its port.
     pub(crate) async fn to_leader(info: &Value, inbox: &str) -> Result<Self, String> {
         let leader = info["cluster"]["leader"].as_str().and_then(|name| name[1..].parse().ok());
         Self::open(leader.ok_or("no leader")?, inbox).await
@@ -201,5 +201,6 @@ impl Caller for Asker {
     }
 }
 
-/// The number of records in the stream before it is read: more than a consumer takes in a window.
+/// The number of records that the stream is filled with. It exceeds the number that a consumer can
+/// read during one measurement.
 const BACKLOG: u64 = 20_000;

@@ -6,10 +6,11 @@
 //     npm ci --prefix bench/peers
 //     node bench/queues.js [--rounds 3] [--jobs 20000] [--data DIR] [bullmq] [one] [three]
 //
-// A run processes jobs that were enqueued earlier, one job per call of the handler. It lasts from
-// the first call until the last ack is durable. The systems alternate, and ratios are taken within
-// a round. The workers run in this process, which is also one of libring's members. Redis and the
-// other members are separate processes on the same cores and the same disk. Redis has no replicas.
+// A run processes jobs that were enqueued earlier, one job per call of the handler. The run lasts
+// from the first call until the last ack is durable. The systems alternate, and ratios are taken
+// within a round. The workers run in this process, which is also one of libring's members. Redis
+// and the other members are separate processes on the same cores and the same disk. Redis has no
+// replicas.
 //
 // Not measured: enqueueing, failures, a network.
 
@@ -36,7 +37,10 @@ const WORKERS = 64;
 const JOB = { text: 'x'.repeat(89) }; // 100 bytes as JSON
 /** The number of jobs that one call enqueues. */
 const BATCH = 1000;
-/** The workloads. `ms` is the duration of a job, and a run has `share` times `--jobs` jobs. */
+/**
+ * The workloads. `ms` is the duration of a job, and the number of jobs in a run is `--jobs`
+ * multiplied by `share`.
+ */
 const WORKS = [
   { ms: 0, share: 1 },
   { ms: 10, share: 0.4 },

@@ -9,8 +9,8 @@ const { warnOnce } = require('./warn.js');
 const NO_TTL = 'set `ttl` in a put, a compare-and-set, an increment, or a change of a batch';
 const NO_DEDUPE = 'only `topic.commit` and `topic.commitAll` deduplicate';
 /**
- * Unsupported options, each with a hint. Ignoring one would change the meaning of a write, so
- * passing it throws.
+ * Unsupported options, each with a hint. Passing such an option throws, because ignoring it would
+ * change the meaning of a write.
  */
 const UNSUPPORTED = new Map([
   ['ttl', NO_TTL],
@@ -290,7 +290,7 @@ function noOptions(call, [value]) {
 }
 
 /**
- * Throws for an unsupported field, and warns once about each other unknown field.
+ * Throws if a field is a known unsupported option. Warns once about any other unknown field.
  * @param {string} call
  * @param {string} field
  * @param {any} value

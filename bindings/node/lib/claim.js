@@ -31,7 +31,7 @@ const EXTEND = { op: constants.RING_OP_EXTEND, flags: 0, read: (record) => recor
 
 /**
  * RING_CLAIM_HEADERS and RING_CLAIM_BACKOFF of ring.h. These flags are in the field `a` of a
- * claim's event, whose low 32 bits hold the number of reclaims.
+ * claim's event. The low 32 bits of that field hold the number of reclaims.
  */
 const [HAS_HEADERS, HAS_BACKOFF] = [2 ** 32, 2 ** 33];
 /** UINT64_MAX, rounded to a number. */

@@ -87,7 +87,7 @@ function textsOf(headers) {
 }
 
 /**
- * Flattens headers into alternating names and values, as the addon takes them.
+ * Flattens headers into alternating names and values, as the addon expects.
  * @param {unknown} headers
  * @returns {(string | Uint8Array)[] | undefined}
  */

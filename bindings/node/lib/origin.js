@@ -66,7 +66,8 @@ function attach(error, origin) {
  * @returns {Promise<never>}
  */
 async function rejectAwaited(error) {
-  // Wait until the call's promise has adopted this one. V8 follows that link to find the frames.
+  // Wait until the call's promise has adopted this function's promise. V8 follows that link to find
+  // the frames.
   await undefined;
   await undefined;
   Error.captureStackTrace(error);

@@ -234,7 +234,7 @@ class Partition {
   }
 
   /**
-   * Sets a key if it is as expected, or deletes it if no new value is given.
+   * If a key matches `expect`, sets the key to `value`, or deletes it if `value` is omitted.
    * @param {Bytes} key
    * @param {Expect} expect
    * @param {Bytes} [value]
@@ -362,7 +362,7 @@ class Partition {
 }
 
 /**
- * Checks a range of keys, and returns it as the library takes it.
+ * Validates a range of keys, and converts it to the library's format.
  * @param {RangeOptions} range
  */
 function boundsOf({ prefix, from = '', to = '' }) {

@@ -140,8 +140,8 @@ class Pipe {
   }
 
   /**
-   * Called when `from` has ended, failed or closed. Its data is still delivered, because it may
-   * hold the reason for a refusal.
+   * Called when `from` has ended, failed or closed. Data already read from `from` is still
+   * delivered, because that data may explain why the connection was refused.
    * @param {Stream} from
    * @param {Stream} to
    */

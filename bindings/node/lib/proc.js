@@ -80,8 +80,8 @@ class Proc {
 
   /**
    * Returns a function that waits for the next claim from any of these existing procs, and retries
-   * after transient errors. The function resolves with undefined once the signal is aborted. Its
-   * argument is the maximum number of claims to prefetch (`ahead` in ring.h).
+   * after transient errors. The function resolves with undefined once the signal is aborted. The
+   * function's argument is the maximum number of claims to prefetch (`ahead` in ring.h).
    * @param {Calls} calls
    * @param {Proc[]} all
    * @param {number} count
@@ -121,7 +121,8 @@ class Proc {
     const { shared = false } = options;
     const proc = new Proc(calls, topic, name, { ...options, shared });
     if (await proc.#apply(undefined)) return;
-    // Omit `shared: false`. It is the default, and sending it would require data format 6.
+    // Omit `shared: false`, which is the default. Sending the option would fail on a cluster whose
+    // data format is older than version 6.
     await proc.#write(CREATE, { ...options, shared: shared || undefined }, undefined);
   }
 
@@ -145,7 +146,8 @@ class Proc {
     if (Object.values(rules).every((value) => value === undefined))
       throw check.invalid(`update: set at least one of ${CHANGEABLE.join(', ')}`);
     await this.#write(UPDATE, rules, { timeout, signal });
-    // Update the handle too, or a later claim or `create` would restore the old options.
+    // Also update this handle's options. Otherwise a later claim or `create` would restore the old
+    // options.
     this.#given &&= merge(this.#given, rules);
     this.#fields = flattenProc(this.topic, this.name, this.#given);
   }

@@ -52,7 +52,7 @@ class Processor {
   #work;
   #stop = new AbortController();
   #runs = new Runs();
-  /** The number of concurrent loops that claim records and run the handler. */
+  /** The number of concurrent loops, each of which claims records and runs the handler. */
   #concurrency;
   /** Whether the last run took less than `AHEAD_RUN_TIME`. */
   #isQuick = false;
@@ -180,8 +180,8 @@ class Processor {
         attempts++;
         return run.claim.ackCommit(logs, ACK_OPTIONS);
       });
-      // Warn only on the first attempt. After a retry, an earlier attempt may have committed the
-      // output.
+      // Warn only if the first attempt returned no ids. A retry also returns no ids if an earlier
+      // attempt has committed the output.
       if (attempts === 1 && logs.length > 0 && ids.length === 0)
         warnOnce(
           `proc "${run.claim.proc}": the handler's output is discarded, because its claim was ` +
@@ -206,7 +206,8 @@ class Processor {
     run.onFailing();
     this.#report(error, claim);
     const delay = retryDelayOf(error);
-    // Keep the claim during the pause, so that other nodes do not use up the attempts immediately.
+    // Keep the claim during the pause, so that other nodes do not immediately use up the record's
+    // remaining attempts.
     if (delay === undefined && !Claim.hasBackoff(claim))
       await this.#pause(Math.min(PAUSE_FIRST * 2 ** claim.reclaims, PAUSE_MAX, claim.left));
     // `#insist` retries transient errors. Any other error means that the claim has ended or the
@@ -297,8 +298,8 @@ async function processor(calls, name, options, handler) {
 }
 
 /**
- * Returns a more precise error if a proc with this name exists, but belongs to another topic or
- * differs in `shared`.
+ * Replaces `error` with a more precise error if the existing proc with this name belongs to another
+ * topic or has a different `shared` setting.
  * @param {Calls} calls
  * @param {any} error
  * @param {string} topic

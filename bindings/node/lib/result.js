@@ -10,8 +10,8 @@ const { toBody } = require('./log.js');
 const { warnOnce } = require('./warn.js');
 
 /**
- * A run of a handler. Aborting `signal` stops the iteration over the handler's result. The signal
- * is created on first access, which is slow.
+ * A run of a handler. Aborting `signal` stops the iteration over the handler's result. Creating a
+ * signal is slow, so the signal is created on first access.
  * @typedef {{ readonly signal: AbortSignal }} Run
  */
 
@@ -94,7 +94,8 @@ function written(stream, signal) {
 }
 
 /**
- * Like `Promise.all`, but rejects only after all have settled, so that a retry cannot overlap them.
+ * Like `Promise.all`, but rejects only after all have settled, so that a retry cannot overlap with
+ * unfinished work.
  * @param {unknown[]} values
  */
 async function all(values) {

@@ -63,7 +63,10 @@ function flagsOf({ onMaxReclaims, deadLetter, shared, maxPending }) {
   return policy | RING_PROC_SERIAL;
 }
 
-/** Returns `min` and `max` as the library takes them. @param {any} backoff */
+/**
+ * Converts a backoff to the `min` and `max` values that the library expects.
+ * @param {any} backoff
+ */
 function backoffOf(backoff) {
   if (typeof backoff !== 'object' || backoff === null)
     throw check.wrong('backoff', '{ min, max }', backoff);
@@ -84,7 +87,7 @@ function backoffOf(backoff) {
  * @returns {ProcOptions}
  */
 function merge(old, given) {
-  // These two options form one setting, so giving either replaces both.
+  // `onMaxReclaims` and `deadLetter` form one setting, so giving either option replaces both.
   const { onMaxReclaims, deadLetter } = (given.onMaxReclaims ?? given.deadLetter) ? given : old;
   const set = Object.entries(given).filter(([, value]) => value !== undefined);
   return { ...old, ...Object.fromEntries(set), onMaxReclaims, deadLetter };
@@ -115,8 +118,8 @@ function changeOf(stored, given) {
   const { shared, maxPending, backoff, ...rules } = merged;
   if (stored.shared || shared || maxPending || backoff !== old.backoff)
     return { isUpdate: true, options };
-  // Use `create`, because an update requires data format 6. `create` works in every format, and
-  // replaces only the options in `rules`.
+  // Use `create`, because `update` requires version 6 of the cluster's data format. `create` works
+  // with every version, and replaces only the options in `rules`.
   return { isUpdate: false, options: rules };
 }
 

@@ -120,7 +120,7 @@ class Run {
   /**
    * Schedules a release of the claim, in case the ack is still pending shortly before the claim
    * times out. An outage of the output topic's shard then does not count as a failed attempt. If
-   * the ack and the release race, the first to commit takes effect.
+   * the ack and the release race, only the call that commits first takes effect.
    */
   onAcking() {
     this.#phase = 'acking';

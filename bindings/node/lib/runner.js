@@ -22,8 +22,8 @@ const { outputOf } = require('./result.js');
  */
 
 /**
- * The worker's entry point. It is source text instead of a file, because a worker inherits the flag
- * `--input-type`, with which Node.js refuses to run a file.
+ * The worker's entry point, as source text. A worker inherits the flag `--input-type`, and Node.js
+ * refuses to run a file when that flag is set.
  */
 const PROGRAM = `import(${JSON.stringify(pathToFileURL(require.resolve('./worker.js')))})`;
 

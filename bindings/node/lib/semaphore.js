@@ -233,7 +233,7 @@ class Lock extends Queue {
   }
 }
 
-/** A leader election: at most one candidate leads, and any node can observe which. */
+/** A leader election: at most one candidate leads, and any node can observe the leader. */
 class Election {
   #calls;
 

@@ -86,7 +86,8 @@ class Subscription {
   }
 
   /**
-   * Cancels and ignores a failure: the subscription then ends with its lease.
+   * Cancels the subscription and ignores any failure. After a failure, the subscription ends when
+   * its lease expires.
    * @param {number} [timeout]
    */
   #drop = (timeout) => this.cancel({ timeout }).catch(nothing);

@@ -54,8 +54,8 @@ function expiryOf(options, path = '') {
  * @returns {Write | undefined} undefined if no headers, `delay` or `at` are given
  */
 function deliveryOf(options) {
-  // Skip anything but an options object; the caller reports the error. Otherwise the method `at` of
-  // a string or an array would be mistaken for the option `at`.
+  // Ignore a value that is not an options object, because strings and arrays have a method `at`
+  // that would be mistaken for the option `at`. The caller reports the invalid value.
   if (typeof options !== 'object' || options === null || Array.isArray(options)) return undefined;
   const { delay, at } = options;
   const headers = toHeaders(options.headers);

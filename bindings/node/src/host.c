@@ -113,7 +113,7 @@ void host_remove_node(node_t *node) {
 }
 
 /*
- * Drops one reference to the host, and frees the host if that was the last. The environment and
+ * Drops one reference to the host, and frees the host if no reference remains. The environment and
  * each node hold a reference.
  */
 void host_forget(host_t *host) {

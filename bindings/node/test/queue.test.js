@@ -189,8 +189,8 @@ for (const [kind, options] of Object.entries({ shared: SHARED, serial: { maxRunT
     const [reclaimTimeout, errors] = [1000, /** @type {unknown[]} */ ([])];
     const all = { ...options, from: 'in', reclaimTimeout, onError: errors.push.bind(errors) };
     const handler = t.mock.fn(async () => {
-      // Outlast the handler's claim: open a second claim with the same timeout, and wait until that
-      // claim has timed out.
+      // Keep the handler running past its claim's original timeout. To measure that time, open a
+      // second claim with the same timeout, and wait until the second claim has timed out.
       const clock = node.topic('in').proc('clock', { reclaimTimeout });
       await clock.claim(WAIT);
       await clock.claim(WAIT);

@@ -48,7 +48,7 @@ impl HostWake {
 pub(crate) unsafe fn queue<'a>(cq: *const ring_cq_t) -> Result<&'a Arc<Queue>, Fault> {
     guard::outside_callbacks()?;
     raw::check_pointer(cq, "ring_cq_t")?;
-    // SAFETY: not NULL; the caller vouches for the rest.
+    // SAFETY: the pointer is not NULL, and the caller guarantees that it is a valid handle.
     let queue = unsafe { &(*cq).queue };
     queue.same_process()?;
     Ok(queue)
@@ -170,8 +170,8 @@ pub unsafe extern "C" fn ring_cq_drain(
                     return Take::Full;
                 }
                 let event = lend(event);
-                // SAFETY: the caller vouches for `max` events at `out`, and `next` is less than
-                // `max`.
+                // SAFETY: the caller guarantees room for `max` events at `out`, and `next` is less
+                // than `max`.
                 unsafe { out.add(next).write(event) };
                 next += 1;
                 Take::Took
@@ -194,7 +194,7 @@ pub unsafe extern "C" fn ring_events_release(ev: *mut ring_event_t, n: u32) {
             return Ok(());
         }
         raw::check_pointer(ev, "ev")?;
-        // SAFETY: the caller vouches for `n` events that a drain has filled.
+        // SAFETY: the caller guarantees that the array holds `n` events that a drain has filled.
         for event in unsafe { slice::from_raw_parts_mut(ev, n) } {
             event.data = ring_bytes_t::lend(&[]);
             let owner = std::mem::replace(&mut event.owner, std::ptr::null_mut());
@@ -213,9 +213,9 @@ pub unsafe extern "C" fn ring_events_release(ev: *mut ring_event_t, n: u32) {
 /// a multiple of 8 bytes. Numbers are in native byte order.
 /// Ownership: the caller owns `buf`; there is nothing to release.
 /// Threads: one at a time, not in callbacks; does not block.
-/// Returns: the number of bytes written. A result of -48 or less is the negated size that the first
-/// event needs. Other negative results are codes: RING_MISUSE (a second thread), RING_INVALID,
-/// RING_FORKED.
+/// Returns: the number of bytes written. A result of -48 or less means that `buf` is too small for
+/// the first event; the result is then the negated size of that event. Other negative results are
+/// codes: RING_MISUSE (a second thread), RING_INVALID, RING_FORKED.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_cq_drain_packed(
@@ -243,8 +243,8 @@ pub unsafe extern "C" fn ring_cq_drain_packed(
                     }
                     return Take::Full;
                 }
-                // SAFETY: the caller vouches for `cap` bytes at `buf`, and at least `size` of them
-                // are unused.
+                // SAFETY: the caller guarantees `cap` writable bytes at `buf`, and at least `size`
+                // of those bytes are still unused.
                 unsafe { pack(event, buf.cast::<u8>().add(written)) };
                 written += size;
                 Take::Took
@@ -318,8 +318,8 @@ unsafe fn pack(event: &Event, to: *mut u8) {
     }
     let padding = packed_size(event) - PACKED_HEAD - event.data.len();
     // SAFETY: the three parts are contiguous and total `packed_size` bytes. The caller guarantees
-    // that this many bytes are writable. They are the host's memory, so they overlap none of the
-    // library's.
+    // that this many bytes are writable. The destination is the host's memory, so it does not
+    // overlap the library's memory.
     unsafe {
         to.copy_from_nonoverlapping(head.as_ptr(), PACKED_HEAD);
         to.add(PACKED_HEAD).copy_from_nonoverlapping(event.data.as_ptr(), event.data.len());

@@ -78,7 +78,7 @@ impl HostLog {
 pub(crate) unsafe fn node<'a>(n: *const ring_node_t) -> Result<&'a Arc<Handle>, Fault> {
     guard::outside_callbacks()?;
     raw::check_pointer(n, "ring_node_t")?;
-    // SAFETY: not NULL; the caller vouches for the rest.
+    // SAFETY: the pointer is not NULL, and the caller guarantees that it is a valid handle.
     let handle = unsafe { &(*n).handle };
     handle.same_process()?;
     Ok(handle)
@@ -116,7 +116,8 @@ pub unsafe extern "C" fn ring_options_init(o: *mut ring_options_t, size: u32) {
         if bytes < size_of::<u32>() {
             return Err(Fault::invalid("ring_options_t: its size is too small"));
         }
-        // SAFETY: the caller vouches for `size` bytes, and there is room for a u32.
+        // SAFETY: the caller guarantees `size` writable bytes, and the check above ensures that a
+        // u32 fits.
         unsafe {
             o.cast::<u8>().write_bytes(0, bytes);
             o.cast::<u32>().write(size);
@@ -128,8 +129,9 @@ pub unsafe extern "C" fn ring_options_init(o: *mut ring_options_t, size: u32) {
 /// Opens a node and waits until it is up. Node events go to `events`, unless that is NULL.
 /// Ownership: the caller owns *out and frees it with ring_node_free(). `o` is copied; the caller
 /// keeps the queue.
-/// Threads: any, but not in callbacks. Blocks until `open_timeout_ns` or ring_node_cancel_open() at
-/// the latest, and then until the node has stopped, which after a timeout takes up to 5 s.
+/// Threads: any, but not in callbacks. Blocks until the node is up, `open_timeout_ns` has passed,
+/// or ring_node_cancel_open() is called. A failing call also waits until the node has stopped,
+/// which takes up to 5 s after a timeout.
 /// Returns: RING_OK, RING_INVALID, RING_IO, RING_TIMEOUT, RING_CANCELLED, RING_HALTED, RING_FORKED,
 /// RING_MISUSE, RING_PANICKED.
 // SAFETY: as for ring_abi().
@@ -310,7 +312,7 @@ pub unsafe extern "C" fn ring_cancel(n: *mut ring_node_t, id: ring_id_t) -> ring
 pub unsafe extern "C" fn ring_lease_left(n: *mut ring_node_t, holder: ring_bytes_t) -> i64 {
     let mut left = 0;
     let look = |handle: &Arc<Handle>| {
-        // SAFETY: the caller vouches for the view.
+        // SAFETY: the caller guarantees that the view is readable.
         let holder = unsafe { raw::bytes(holder, "holder")? };
         left = i64::try_from(handle.node.lease_left(holder).as_nanos()).unwrap_or(i64::MAX);
         Ok(())
@@ -326,9 +328,9 @@ pub unsafe extern "C" fn ring_lease_left(n: *mut ring_node_t, holder: ring_bytes
 /// streams or RING_STREAMS.
 /// Ownership: pass *out to ring_events_release(). It is empty if the operation did not start.
 /// Threads: any number at once, but not in callbacks. Blocks only the calling thread, at most until
-/// the operation's deadline. The call drains no queue, so a thread that also drains one must not
-/// wait here for anything that depends on that drain, such as a request to its own handler.
-/// ring_cancel() cannot cancel the call; ring_node_free() on another thread ends it.
+/// the operation's deadline. The call drains no queue, so a thread that also drains a queue must
+/// not wait here for anything that depends on draining that queue, such as a request to its own
+/// handler. ring_cancel() cannot cancel the call; ring_node_free() on another thread ends it.
 /// Returns: the statuses of ring_submit(), or the operation's result, such as RING_NOT_FOUND,
 /// RING_CONFLICT, RING_TIMEOUT, RING_HANDLER_ERROR, RING_NO_HANDLER, RING_OUTCOME_UNKNOWN.
 // SAFETY: as for ring_abi().

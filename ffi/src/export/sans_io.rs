@@ -47,13 +47,13 @@ unsafe fn on_core(
     guard::run(std::ptr::null_mut(), defect, || {
         guard::outside_callbacks()?;
         raw::check_pointer(c, "ring_core_t")?;
-        // SAFETY: not NULL; the caller vouches for the rest.
+        // SAFETY: the pointer is not NULL, and the caller guarantees that it is a valid handle.
         let core = unsafe { &mut *c };
         if let Some(text) = &core.broken {
             return Err(Fault::panicked(text));
         }
-        // The arguments may point into the last effect, as the token of a claim does, so its data
-        // is freed only after this call.
+        // An argument, such as a claim's token, may point into the data of the last effect. That
+        // data is therefore freed only after this call.
         let _lent = std::mem::take(&mut core.lent);
         body(core)
     })

@@ -148,7 +148,7 @@ pub(crate) unsafe fn attach(
 unsafe fn transport<'a>(t: *const ring_transport_t) -> Result<&'a Arc<HostTransport>, Fault> {
     guard::outside_callbacks()?;
     raw::check_pointer(t, "ring_transport_t")?;
-    // SAFETY: not NULL; the caller vouches for the rest.
+    // SAFETY: the pointer is not NULL, and the caller guarantees that it is a valid handle.
     let transport = unsafe { &(*t).transport };
     transport.queue.same_process()?;
     Ok(transport)

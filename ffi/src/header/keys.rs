@@ -3,7 +3,7 @@
 use super::types::ring_pair_t;
 
 /// The options of one change, step or record: see `write_options` of ring_op_t. A zeroed struct
-/// sets none. Options that do not apply to the element are refused.
+/// sets no option. Options that do not apply to the element are refused.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct ring_write_options_t {
@@ -13,7 +13,7 @@ pub struct ring_write_options_t {
     pub reserved: u32,
     /// For a put: the key's TTL; 0: none.
     pub ttl_ns: i64,
-    /// For a record: schedules it, to be appended after this delay, at most 10 years. The delay is
+    /// For a record: the delay after which the record is appended, at most 10 years. The delay is
     /// rounded up to milliseconds. 0: the record is not scheduled, unless RING_DELAYED is set.
     pub delay_ns: i64,
     /// For a record: schedules it for this time, in milliseconds since 1970; 0: none. It cannot be
@@ -29,21 +29,22 @@ pub struct ring_write_options_t {
 /// the key has no TTL; `b` is 1 for an ephemeral key. RING_NOT_FOUND: the key does not exist.
 pub const RING_OP_TTL: u16 = 58;
 /// Adds `amount` to `key`, whose value is a decimal 64-bit integer. A missing key counts as 0, and
-/// gets the expiry in `lease_ns` or RING_WHILE_UP; an existing key keeps its own. DONE: `a` is the
-/// revision, `b` the sum (see ring_event_sum()), `data` the sum in decimal. Errors:
+/// gets the expiry in `lease_ns` or RING_WHILE_UP; an existing key keeps its current expiry. DONE:
+/// `a` is the revision, `b` the sum (see ring_event_sum()), `data` the sum in decimal. Errors:
 /// RING_NOT_INTEGER, RING_OVERFLOW. A retry after RING_OUTCOME_UNKNOWN may add twice.
 pub const RING_OP_INCREMENT: u16 = 59;
-/// Reads `keys` from one state of `partition`. DONE: `a` is the number of keys, and `data` has an
-/// entry for each, in order: see ring_value_next(). RING_TOO_LARGE: the values exceed 12 MiB.
+/// Reads `keys` from one snapshot of `partition`. DONE: `a` is the number of keys, and `data` has
+/// an entry for each key, in order: see ring_value_next(). RING_TOO_LARGE: the values exceed
+/// 12 MiB.
 pub const RING_OP_GET_MANY: u16 = 60;
 /// Removes a range of keys. `key`, `value` and RING_PREFIX define the range as for RING_OP_SCAN, so
 /// that an empty `key` and `value` clear the partition. It works in batches and is not atomic;
 /// `timeout_ns` applies to each batch. DONE: `a` is the number of keys. After a failure or a
 /// cancellation some keys may have been removed, and the operation is safe to repeat.
 pub const RING_OP_DELETE_RANGE: u16 = 61;
-/// Lists up to `limit` (0: all) partitions that have keys and whose names begin with `partition`.
-/// For the next page, pass the last name in `key`. The order is stable, but not alphabetical. DONE:
-/// `a` is the number of names, `data` a JSON array of them.
+/// Lists up to `limit` (0: all) non-empty partitions whose names begin with `partition`. To get the
+/// next page, set `key` to the name that ended the previous page. The order is stable, but not
+/// alphabetical. DONE: `a` is the number of names, `data` a JSON array of them.
 pub const RING_OP_PARTITIONS: u16 = 62;
 
 /// In `more_flags` of RING_OP_PUT and RING_OP_CAS, or in ring_write_options_t: the key keeps its

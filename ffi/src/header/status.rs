@@ -112,7 +112,8 @@ pub const RING_EXISTS: ring_status_t = -36;
 pub const RING_DELETED: ring_status_t = -37;
 /// The topic has procs or subscriptions. Nothing happened.
 pub const RING_IN_USE: ring_status_t = -38;
-/// The options suit only a shared proc and the proc is serial, or the reverse. Nothing happened.
+/// The options are for a shared proc but the proc is serial, or the options are for a serial proc
+/// but the proc is shared. Nothing happened.
 pub const RING_WRONG_KIND: ring_status_t = -39;
 /// The value to increment is not a decimal 64-bit integer. Nothing happened.
 pub const RING_NOT_INTEGER: ring_status_t = -40;

@@ -41,8 +41,8 @@ pub struct ring_proc_options_t {
     /// The delay before a failed record is delivered again. It doubles with each further failure.
     /// Negative: no delay. Default: 1 s for a shared proc, and none for a serial proc.
     pub backoff_min_ns: i64,
-    /// The longest such delay. Set it if and only if `backoff_min_ns` is positive. Default: 10 min
-    /// for a shared proc.
+    /// The upper limit of the backoff delay. Set it if and only if `backoff_min_ns` is positive.
+    /// Default: 10 min for a shared proc.
     pub backoff_max_ns: i64,
 }
 
@@ -53,11 +53,11 @@ pub const RING_PROC_CONTINUE: u32 = 2;
 /// The proc delivers different records to many workers at once, in any order. This is fixed when
 /// the proc is created. RING_WRONG_KIND: the proc exists and is serial.
 pub const RING_PROC_SHARED: u32 = 4;
-/// The proc has one open claim at a time, which is the default. RING_WRONG_KIND: the proc exists
-/// and is shared.
+/// The proc is serial: it has one open claim at a time. This is the default. RING_WRONG_KIND: the
+/// proc exists and is shared.
 pub const RING_PROC_SERIAL: u32 = 8;
 /// The proc is disabled after `max_reclaims` failures. This is the default of a serial proc; the
-/// flag restores it for an existing one.
+/// flag restores this behaviour for an existing proc.
 pub const RING_PROC_DISABLE: u32 = 16;
 
 /// Appends the record `value` to topic `partition`. With an empty `partition` it appends `logs`
@@ -67,9 +67,10 @@ pub const RING_PROC_DISABLE: u32 = 16;
 /// `write_options` gives records their headers, or schedules them. A scheduled record gets a
 /// schedule id, "DUE-NUMBER", in place of its id.
 ///
-/// With `dedupe`, all records must have the same topic and due time. If the topic has seen that key
-/// within its window, nothing is added, and DONE has the ids of the first commit. DONE of any
-/// commit with `dedupe`: `a` is 1 for a duplicate, and `b` is 1 if the ids are schedule ids.
+/// With `dedupe`, all records must have the same topic and due time. If the topic still remembers
+/// that key from an earlier commit, nothing is added, and DONE has the ids of that earlier commit.
+/// DONE of any commit with `dedupe`: `a` is 1 for a duplicate, and `b` is 1 if the ids are schedule
+/// ids.
 pub const RING_OP_COMMIT: u16 = 29;
 /// Reads at most `limit` records (0: all) of topic `partition`, from `key` to `value`, both
 /// inclusive. A bound is "MS-SEQ", "MS", ":SEQ" or empty. RING_REVERSE returns the same records,
@@ -100,20 +101,21 @@ pub const RING_OP_PROC_CREATE: u16 = 35;
 /// subscription ends with RING_OP_PROC_DESTROY or ring_node_close(), or 1 minute after its node
 /// dies. DONE: `data` is the subscription's generated name, for use in claims.
 pub const RING_OP_SUBSCRIBE: u16 = 36;
-/// Claims up to `limit` records (0: 1) from one of `procs`, chosen round-robin. It waits up to
-/// `wait_ns` for records, and may take `timeout_ns` longer. Options that are set also apply to an
-/// existing proc. DONE: see ring_event_claim() and ring_logs(). RING_NOT_FOUND: there was nothing
-/// to claim. Other errors: RING_DISABLED, RING_NO_PROC, RING_NAME_TAKEN. After a failure the host
-/// holds no claim. Freeing a queue releases the claims whose events were not drained.
+/// Claims up to `limit` records (0: 1) from one of `procs`, chosen round-robin. The operation waits
+/// up to `wait_ns` for records, and its deadline is `timeout_ns` after the end of that wait.
+/// Options that are set also apply to an existing proc. DONE: see ring_event_claim() and
+/// ring_logs(). RING_NOT_FOUND: there was nothing to claim. Other errors: RING_DISABLED,
+/// RING_NO_PROC, RING_NAME_TAKEN. After a failure the host holds no claim. Freeing a queue releases
+/// the claims whose events were not drained.
 pub const RING_OP_CLAIM: u16 = 37;
 /// Acks the claim with token `key` and commits `logs`, if any, atomically. DONE is as for
 /// RING_OP_COMMIT. The operation is idempotent, and so safe to retry after RING_OUTCOME_UNKNOWN:
 /// for a claim that was already acked it returns RING_OK without ids and appends nothing.
 /// RING_FENCED: the claim has ended.
 pub const RING_OP_ACK: u16 = 38;
-/// Fails the claim with token `key`: its records are delivered again after `wait_ns`. If that is 0
-/// and RING_DELAYED is not set, the proc's backoff applies. `value` is an optional error message,
-/// UTF-8, for the header "dead.error" of a dead letter. Errors: RING_FENCED, RING_ACKED.
+/// Fails the claim with token `key`: its records are delivered again after `wait_ns`. If `wait_ns`
+/// is 0 and RING_DELAYED is not set, the proc's backoff applies. `value` is an optional error
+/// message, UTF-8, for the header "dead.error" of a dead letter. Errors: RING_FENCED, RING_ACKED.
 pub const RING_OP_RECLAIM: u16 = 39;
 /// Like RING_OP_RECLAIM, for records whose processing never started: the claim does not count as
 /// failed.
@@ -121,10 +123,10 @@ pub const RING_OP_GIVE_BACK: u16 = 40;
 /// Returns the state of proc `key` of topic `partition` (empty: of any topic). DONE: `a` is the
 /// number of unacked records, `data` a JSON object: topic, name, offset, max_reclaims,
 /// reclaim_timeout_ms, on_max_reclaims, dead_letter, disabled, next, lag, claimed, reclaims,
-/// created_ms, claimed_ms, acked_ms, token (that of a serial proc's open claim, or null), shared,
-/// max_pending (null for a serial proc), backoff (min_ms and max_ms, or null), pending, retries,
-/// and oldest and oldest_ms (the id and time of the oldest unfinished record, or null). Errors:
-/// RING_NO_PROC.
+/// created_ms, claimed_ms, acked_ms, token (the token of a serial proc's open claim, or null),
+/// shared, max_pending (null for a serial proc), backoff (min_ms and max_ms, or null), pending,
+/// retries, and oldest and oldest_ms (the id and time of the oldest unfinished record, or null).
+/// Errors: RING_NO_PROC.
 pub const RING_OP_PROC_INSPECT: u16 = 41;
 /// Disables proc `key` of topic `partition`, so that the proc delivers no more records. An open
 /// claim stays valid.
@@ -147,8 +149,8 @@ pub const RING_OP_UNSCHEDULE: u16 = 51;
 /// records, `b` the first due time in milliseconds since 1970 (0 if `a` is 0).
 pub const RING_OP_SCHEDULED: u16 = 52;
 /// Removes topic `partition` with its records, schedule, deduplication keys and retention policy.
-/// RING_IN_USE: the topic has procs or subscriptions. RING_FORCE destroys them first, which is not
-/// atomic.
+/// RING_IN_USE: the topic has procs or subscriptions. With RING_FORCE they are destroyed first, and
+/// the operation is not atomic.
 pub const RING_OP_TOPIC_DELETE: u16 = 53;
 /// Moves each record of the dead-letter topic `partition` to topic `key` (empty: to the topic that
 /// it came from), exactly once. `timeout_ns` applies to each batch. DONE: `a` is the number of
@@ -156,14 +158,14 @@ pub const RING_OP_TOPIC_DELETE: u16 = 53;
 /// is safe to repeat.
 pub const RING_OP_REPLAY: u16 = 54;
 /// Keeps the claim with token `key` open for at least `lease_ns` from now, 100 ms to 10 years.
-/// DONE: `a` is the number of nanoseconds that the host may rely on, counted from before it
-/// submitted the operation. Errors: RING_FENCED, RING_ACKED.
+/// DONE: `a` is the number of nanoseconds for which the claim is guaranteed to stay open, counted
+/// from just before the host submitted the operation. Errors: RING_FENCED, RING_ACKED.
 pub const RING_OP_EXTEND: u16 = 55;
-/// Changes those options of the single proc in `procs` that are set, and keeps the others. Errors:
-/// RING_NO_PROC, RING_WRONG_KIND.
+/// Updates the single proc in `procs`. Options that are set replace the proc's current values, and
+/// all other options stay unchanged. Errors: RING_NO_PROC, RING_WRONG_KIND.
 pub const RING_OP_PROC_UPDATE: u16 = 56;
 /// Moves proc `key` of topic `partition` to offset `value` (see ring_proc_t), which must not be
-/// empty. It ends all open claims, and drops all retries.
+/// empty. The operation ends all open claims of the proc, and drops all its pending retries.
 pub const RING_OP_PROC_SEEK: u16 = 57;
 
 /// In `more_flags`. RING_OP_RANGE: excludes the records at `key`.
@@ -181,14 +183,14 @@ pub const RING_BY_COUNT: u32 = 2048;
 /// RING_OP_RECLAIM, ring_write_options_t: applies the delay even if it is 0.
 pub const RING_DELAYED: u32 = 8192;
 /// RING_OP_RANGE, RING_OP_TAIL: a record that has headers arrives as RING_EV_RECORD. RING_OP_CLAIM:
-/// DONE includes the headers. Read it with ring_records() instead of ring_logs().
+/// DONE includes the headers. Read that event with ring_records() instead of ring_logs().
 pub const RING_WITH_HEADERS: u32 = 16384;
 
-/// In `a` of DONE of RING_OP_CLAIM, above the 32 bits of ring_event_reclaims(): the operation had
-/// RING_WITH_HEADERS.
+/// A flag in the field `a` of a claim's DONE, above the 32 bits that ring_event_reclaims() returns.
+/// It is set if RING_OP_CLAIM was submitted with RING_WITH_HEADERS.
 pub const RING_CLAIM_HEADERS: u64 = 0x1_0000_0000;
-/// Likewise, and only with RING_WITH_HEADERS: the proc itself delays the next delivery after a
-/// failure, so that the host need not pause.
+/// Another flag in the field `a` of a claim's DONE, reported only with RING_WITH_HEADERS. It is set
+/// if the proc itself delays the next delivery after a failure, so that the host need not pause.
 pub const RING_CLAIM_BACKOFF: u64 = 0x2_0000_0000;
 
 /// Appends the record `value` to topic `partition`. DONE has the ids, as for RING_OP_COMMIT.

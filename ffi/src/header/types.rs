@@ -521,8 +521,9 @@ pub struct ring_op_t {
     pub age_ns: i64,
     /// The limit of RING_BY_BYTES.
     pub max_bytes: u64,
-    /// The options of each element of `changes`, `steps` or `logs`, in the same order. A single
-    /// element applies to all of them, or to the record `value` of RING_OP_COMMIT.
+    /// The options of each element of `changes`, `steps` or `logs`, in the same order. If this
+    /// array has a single entry, that entry applies to every change, step or record, including a
+    /// record that RING_OP_COMMIT takes from `value`.
     pub write_options: *const crate::header::keys::ring_write_options_t,
     /// The number of write options: 0, 1, or the number of changes, steps or records.
     pub n_write_options: usize,
@@ -541,8 +542,8 @@ pub struct ring_op_t {
     /// RING_OP_INCREMENT: the amount to add, which may be negative or 0.
     pub amount: i64,
     /// RING_OP_CLAIM: how many further claims of a shared proc the node may take in advance, so
-    /// that later operations complete at once. It releases those that are not used within 100 ms.
-    /// Set it only while processing a claim takes less than 50 ms.
+    /// that later operations complete at once. The node releases any such claim that is not used
+    /// within 100 ms. Set this field only if the host processes each claim in less than 50 ms.
     pub ahead: u32,
     /// Must be 0.
     pub reserved3: u32,
@@ -653,7 +654,7 @@ pub const RING_OP_SERVE: u16 = 20;
 /// its existing lease, so two tasks must not share a name. `value` is metadata that other nodes can
 /// read.
 ///
-/// DONE: `a` is a fencing token, greater than that of any earlier holder; `b` is the number of
+/// DONE: `a` is a fencing token, greater than the token of any earlier holder; `b` is the number of
 /// nanoseconds for which the lease is valid without renewal; `data` is the holder's name.
 /// RING_TAKEN: the wait timed out. A call that fails or is cancelled does not change the holder's
 /// leases.

@@ -120,7 +120,7 @@ pub(crate) enum OpKind {
     Claim(Arc<OnceLock<RequestId>>),
     /// A long-running task, such as a track or a tail. Dropping the sender ends it.
     Track(#[expect(dead_code, reason = "it is only dropped")] oneshot::Sender<()>),
-    /// Like `Track`, but the task changes state.
+    /// Like `Track`, but the task writes to the cluster.
     Loop(#[expect(dead_code, reason = "it is only dropped")] oneshot::Sender<()>),
 }
 

@@ -21,8 +21,8 @@ use crate::header::types::{
 use crate::queue::Event;
 use crate::sys::raw;
 
-/// Reads an operation on keys. A write that uses no feature of format 6 becomes an action that
-/// older clusters support.
+/// Decodes an operation on keys. If a write uses no feature that was added in data format 6, it is
+/// converted to an action that older clusters also support.
 ///
 /// # Safety
 /// Every view and array in `op` is readable, as is every view in those arrays.

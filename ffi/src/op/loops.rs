@@ -13,8 +13,8 @@ use crate::error::Fault;
 use crate::node::Handle;
 use crate::queue::sink::Sink;
 
-/// An operation that makes several calls. The `partition` field of the host's operation names its
-/// subject: a partition, a topic or a name prefix.
+/// An operation that makes several calls. The `partition` field of the host's operation holds the
+/// name of a partition, the name of a topic, or a prefix of partition names.
 pub(crate) enum Loop {
     /// Removes the keys in a range, given as an inclusive start and an optional exclusive end.
     DeleteRange(Bytes, Option<Bytes>),
@@ -24,7 +24,7 @@ pub(crate) enum Loop {
     },
     /// Deletes a topic together with its procs.
     DeleteTopic,
-    /// Moves dead letters to the given topic, or to their source topics if it is `None`.
+    /// Moves dead letters to the given topic, or to their source topics if no topic is given.
     Replay(Option<String>),
 }
 

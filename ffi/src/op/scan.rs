@@ -240,7 +240,8 @@ impl Pages {
     ) -> bool {
         let (page, cursor) = match answer {
             Ok(Reply::Page { page, cursor, age }) => {
-                // A scan that restarts emits RING_EV_STALENESS again, and the last event applies.
+                // A scan that restarts emits RING_EV_STALENESS again, and the new event replaces
+                // the earlier one.
                 if self.cursor.is_none() && self.consistency == Consistency::Local {
                     let a = staleness(age);
                     out.push(Event { tag, id, kind: RING_EV_STALENESS, a, ..Event::default() });
@@ -286,7 +287,8 @@ impl Pages {
         more
     }
 
-    /// Whether to restart. A scan that has delivered no key restarts a limited number of times.
+    /// Returns whether to restart an interrupted scan. A scan restarts only if it has delivered no
+    /// key, and at most `RESTARTS` times.
     fn restarts(&mut self) -> bool {
         self.restarts += 1;
         let again = self.last.is_none() && self.restarts <= RESTARTS;

@@ -144,7 +144,7 @@ unsafe impl Plain for ring_change_t {}
 unsafe impl Plain for ring_step_t {}
 // SAFETY: integers and views.
 unsafe impl Plain for ring_proc_t {}
-// SAFETY: integers.
+// SAFETY: all fields are integers.
 unsafe impl Plain for ring_proc_options_t {}
 // SAFETY: integers and a raw pointer.
 unsafe impl Plain for ring_write_options_t {}

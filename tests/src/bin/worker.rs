@@ -1,5 +1,5 @@
-//! A worker of the shared proc `work` on the topic `jobs`. Each job appends an `x` to the value of
-//! a key in PARTITION that is named after the job. The write and the ack are one transaction.
+//! A worker of the shared proc `work` on the topic `jobs`. Each job has a key of the same name in
+//! PARTITION, and appends an `x` to that key's value. The write and the ack are one transaction.
 //!
 //! `worker ADDRESSES PARTITION`
 //!

@@ -16,8 +16,8 @@ const { decodeValue, encodeKey, encodeValue } = require('./values.js');
  */
 
 /**
- * The methods do not use `this`, so they can be copied onto another object. A request's `partition`
- * is a function that carries such copies.
+ * The methods do not use `this`, so they can be copied onto another object. For example, a
+ * request's `partition` is a function that has these methods as properties.
  * @param {string} name
  * @param {Store} store
  */

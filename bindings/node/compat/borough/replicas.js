@@ -38,8 +38,8 @@ async function replicasOf(node, name) {
 }
 
 /**
- * Waits until every shard has as many replicas as the members allow. A write that is acknowledged
- * before that may exist on the first member alone.
+ * Waits until every shard has as many replicas as the members allow. Until then, an acknowledged
+ * write may exist only on the first member.
  * @param {import('../shared/member.js').Member} member
  * @param {number} [shards]
  * @returns {Promise<void>}

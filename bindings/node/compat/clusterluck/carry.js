@@ -122,7 +122,7 @@ async function restoreHolder(store, hold, warn) {
   const time = hold.ends - Date.now();
   if (time <= 0) return;
   const fits = await store.acquire(hold, time).catch((error) => {
-    // A holder whose time has run out meanwhile must not keep the others from being restored.
+    // A holder whose time has run out meanwhile must not prevent the restore of the other holders.
     const isOver = codeOf(error) === 'RING_TIMEOUT' && hold.ends - Date.now() < time / 10;
     if (!isOver && codeOf(error) !== 'RING_NOT_FOUND') throw error;
     return isOver;

@@ -195,8 +195,8 @@ class Holds {
     const timeouts = this.#timeouts;
     const turn = this.#order.enter(place);
     if (turn) await turn;
-    // Waiting for earlier calls may use up the deadline. The call still gets one attempt, unless a
-    // call has timed out meanwhile.
+    // Waiting for earlier calls may use up the deadline. This call still gets one attempt, unless
+    // another call has timed out meanwhile.
     const mayStart = timeouts === this.#timeouts;
     try {
       let cause;

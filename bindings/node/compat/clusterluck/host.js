@@ -34,7 +34,8 @@ const closing = new Map();
 
 /**
  * The state that a kernel, its gossip and its servers share, including the `Member`. The host
- * exists before the member, because a program creates those objects before it passes the cookie.
+ * exists before the member, because a program creates the kernel, the gossip and the servers before
+ * it passes the cookie.
  *
  * Events: `view` after each refresh of the peers, `left`, and `halt` with an error.
  */

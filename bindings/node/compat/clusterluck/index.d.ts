@@ -25,7 +25,7 @@ export interface StartOptions extends KernelOptions {
 export interface GossipOptions {
   /** The weight that `ring()` reports for each node. Default: 3. */
   rfactor?: number | undefined;
-  /** By default, `find` and `range` return this number of nodes plus one. Default: 2. */
+  /** How many nodes `find` and `range` return in addition to the owner. Default: 2. */
   pfactor?: number | undefined;
   [ignored: string]: unknown;
 }

@@ -32,7 +32,7 @@ function keepLongHolds(host) {
       const ended = host.write(async (node) => {
         if (node.clusterId() !== cluster) return;
         const store = storeOf(node);
-        // The comparison fails if the holder has acquired again and recorded a later end.
+        // The comparison fails if the holder has acquired again and recorded a later end time.
         const { swapped } = await store.catalog.compareAndSet(entry.key, { revision });
         if (swapped) await store.end(entry, entry.token);
       });

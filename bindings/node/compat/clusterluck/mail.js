@@ -200,7 +200,7 @@ class Mail {
     this.#unanswered.delete(from.tag);
   }
 
-  /** Sends the messages whose node has appeared. */
+  /** Sends the waiting messages whose destination node is now in the ring. */
   flush() {
     const { node, peers } = this.#host;
     for (const id of this.#parked.keys()) {

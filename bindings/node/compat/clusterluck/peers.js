@@ -58,7 +58,7 @@ class Peers {
   #byMember = new Map();
   /** @type {Map<string, Peer>} */
   #byId = new Map();
-  /** The ids of nodes that were in the ring or were met. @type {Set<string>} */
+  /** The ids of nodes that have been in the ring or were passed to `meet`. @type {Set<string>} */
   #known = new Set();
   #isScheduled = false;
 
@@ -153,7 +153,8 @@ class Peers {
       this.#byMember.set(member.id, known?.node.equals(found) ? known : newPeer(member.id, found));
     }
     for (const peer of before.values()) if (this.#byMember.get(peer.member) !== peer) peer.drop();
-    // After a restart, two members briefly have the same node id. The connected one is current.
+    // After a restart, two members briefly have the same node id. The connected member is the
+    // current one.
     const connected = new Set(members.flatMap(({ id, connected }) => (connected ? id : [])));
     this.#byId = new Map();
     for (const peer of this.#byMember.values()) {

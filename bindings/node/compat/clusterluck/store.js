@@ -10,8 +10,8 @@
 //   holder/NAME\nHOLDER each lock holder, and each semaphore holder that `read` may omit
 //   long/NAME\nHOLDER   each holder whose time exceeds the longest lease
 //
-// An entry is written before the call is acknowledged. It may outlive its holder, so the lease
-// decides whether the holder exists.
+// An entry is written before the call is acknowledged. The entry may outlive its holder, so only
+// the lease shows whether the holder still exists.
 
 const { codeOf, shorten, timedOut } = require('./limits.js');
 
@@ -117,7 +117,8 @@ class Store {
   async create(name, permits) {
     const semaphore = this.node.semaphore(name, permits);
     this.#listings.delete(name);
-    // The first put covers a crash after the creation. The second covers a concurrent `destroy`.
+    // The first put keeps the semaphore in the catalog if this process crashes right after creating
+    // it. The second put restores the entry if a concurrent `destroy` deleted it.
     await this.catalog.put(SEMAPHORES + name, '');
     await semaphore.create();
     await this.catalog.put(SEMAPHORES + name, '');
@@ -169,7 +170,8 @@ class Store {
       const value = JSON.stringify({ token, ends: Date.now() + lease });
       await this.catalog.put(keyOf(HOLDERS, hold), value, { ttl: Math.ceil(lease) });
     }
-    // The catalog write may have outlasted the lease, so another holder may have the grant by now.
+    // The catalog write may have outlasted the lease, so another holder may have acquired the
+    // permit by now.
     if (performance.now() - grantedAt >= left) throw timedOut(true);
     return true;
   }

@@ -3,9 +3,9 @@
 // Decides from the links whether a new node bootstraps a cluster or joins one.
 //
 // A node's closure is the node, its listed peers, their listed peers, and so on. The nodes of a
-// closure bootstrap together if each has all the others in its own closure. This ensures that they
-// all compute the same initial members; counting the listed peers would not. Every other node
-// joins.
+// closure bootstrap together if each has all the others in its own closure. This rule ensures that
+// they all compute the same initial members, which a count of the listed peers would not ensure.
+// Every other node joins.
 
 /** @typedef {import('./link.js').Status} Status */
 /** @typedef {Pick<import('./mesh.js').Mesh, 'own' | 'at' | 'wasTried'>} Links */

@@ -17,7 +17,7 @@ const { failure, toError } = require('../shared/callbacks.js');
  * @property {Change[]} [changes] undefined: a read
  * @property {number} bytes
  * @property {boolean} [isSent] the write may have happened
- * @property {boolean} [isAlone] its group was refused, so it is sent by itself
+ * @property {boolean} [isAlone] the call's group was refused, so it is resent alone
  */
 /**
  * @typedef {object} Gate
@@ -93,7 +93,8 @@ class Calls {
   }
 
   /**
-   * Ends all calls. Writes fail. Unless `failReads` is set, reads use the local database as it is.
+   * Ends all calls. Writes fail. Reads fail if `failReads` is set, and otherwise use the current
+   * state of the local database.
    * @param {Error} error
    * @param {boolean} failReads
    * @returns {void}

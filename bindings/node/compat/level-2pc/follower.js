@@ -67,7 +67,7 @@ class Follower {
         if (change.key[0] === DATA[0]) changes.push({ key: change.key.subarray(1), value });
         if (change.key[0] !== HEAD[0]) continue;
         await this.#write(changes);
-        // Announce only other nodes' writes: levelup already emits events for this node's.
+        // Announce only other nodes' writes: levelup already emits events for local writes.
         const [id, writer] = String(value).split(' ');
         if (id !== settings.id) store.announce(changes);
         changes = [];

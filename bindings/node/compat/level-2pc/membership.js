@@ -124,7 +124,7 @@ class Membership {
     const { directory } = this.#context;
     const before =
       directory.state.member?.name === member.name ? directory.state.member : undefined;
-    // The directory of a join that never completed cannot be reused in another cluster.
+    // An unfinished join may have left a data directory, which another cluster cannot reuse.
     if (before?.cluster && before.cluster !== member.cluster) await directory.forgetMember();
     // An interrupted bootstrap may have completed on the other members.
     else if (before && member.initial.length === 0) member.initial = before.initial;

@@ -58,8 +58,9 @@ class Mesh {
     this.#emit = emit;
     this.own = { id: settings.id, address: settings.address, listed: [], peers: [] };
     for (const peer of settings.peers) this.addPeer(peer);
-    // A peer that is added in the same tick as this constructor call is treated as listed. After
-    // that tick the list is final, so that all nodes compute the same initial members.
+    // A peer that is added in the same tick as this constructor call counts as part of the
+    // configured peer list. After that tick the list is final, so that all nodes compute the same
+    // initial members.
     process.nextTick(() => {
       this.#isStarted = true;
       this.#update();
@@ -248,8 +249,8 @@ class Mesh {
   }
 
   /**
-   * Makes a peer of each replicator that dials this one, unless it is already a peer at another
-   * address.
+   * Adds each replicator that dials this replicator as a peer, unless it is already a peer at
+   * another address.
    */
   #adoptCallers() {
     const peers = [...this.#dialers.values()].filter(({ isPeer }) => isPeer);
@@ -309,8 +310,9 @@ class Mesh {
   }
 
   /**
-   * Whether `source` was first seen less than `GRACE` ago. A source thus delays calls only once.
-   * Callers check all sources without stopping early, so that the delays overlap.
+   * Whether `source` was first seen less than `GRACE` ago. A source is a reason to delay calls, and
+   * each source causes only one delay. Callers check all sources without stopping early, so that
+   * the delays overlap.
    * @param {object} source
    */
   #isRecent(source) {

@@ -99,7 +99,7 @@ class Replicas {
   }
 
   /**
-   * After `ASK_DELAY`, queries the members that have not reported a revision.
+   * After `ASK_DELAY`, queries the members that have not yet reported `revision`.
    * @param {number} revision
    * @returns {void}
    */
@@ -118,7 +118,8 @@ class Replicas {
 
   /**
    * @param {number} revision
-   * @returns {boolean} whether enough databases applied it; throws if a required one refused it
+   * @returns {boolean} whether enough databases have applied the revision; throws if a required
+   *   database refused the write
    */
   have(revision) {
     const { settings, mesh } = this.#context;

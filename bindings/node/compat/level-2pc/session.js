@@ -97,7 +97,7 @@ class Session {
   }
 
   /**
-   * Resolves when this database and enough others have a committed revision.
+   * Resolves when this database and enough other databases have applied the committed `revision`.
    * @param {number} revision
    * @param {number} deadline
    * @returns {Promise<void>}

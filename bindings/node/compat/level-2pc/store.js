@@ -70,8 +70,8 @@ class Store {
   }
 
   /**
-   * A key as the store holds it. Old stores in memory cannot compare a Buffer with a string, so
-   * they get the type that the database's key encoding produces.
+   * Converts a key to the form in which the store holds it. Old in-memory stores cannot compare a
+   * Buffer with a string, so the key is given the type that the database's key encoding produces.
    * @param {Buffer} key
    * @returns {Data}
    */

@@ -16,10 +16,10 @@ const { acknowledge, forget, heldOf, readAcked } = require('./store.js');
 /**
  * One client's state of a proc.
  *
- * `own` is the client's last claim, until the client ends it. It stays after a timeout, so that a
- * late ack fails instead of ending another client's claim.
+ * `own` is the client's last claim, until the client ends it. `own` stays set after a timeout, so
+ * that a late ack fails instead of ending another client's claim.
  *
- * `done` is the claim that the client acked last, and is cleared by the next claim. It keeps a
+ * `done` is the claim that the client acked last, and is cleared by the next claim. `done` keeps a
  * repeated ack from ending another client's claim.
  * @typedef {import('./store.js').Reader & { own?: Held, done?: Held, turn?: number }} Entry
  */
@@ -116,8 +116,8 @@ class Procs {
   }
 
   /**
-   * Claims from the proc that has logs and has waited longest. Each proc has its own `count`, which
-   * `node.available` does not offer.
+   * Claims from the proc that has logs and has waited longest. `node.available` cannot be used,
+   * because it does not support a separate `count` for each proc.
    * @param {(ProcOptions & { topic: string })[]} list
    */
   async available(list) {
@@ -240,7 +240,8 @@ class Procs {
     const read = (/** @type {number} */ seq) =>
       this.#node.topic(topic).range({ start: `:${seq}`, end: `:${seq}` }).toArray();
     const ends = (await Promise.all([read(next), read(next + claimed - 1)])).flat();
-    // The logs can be missing only if, since `inspect`, the claim was acked and its logs removed.
+    // The logs can be missing only if the claim was acked and its logs were removed after the call
+    // to `inspect`.
     return ends.length === 2 ? heldOf(token, ends) : undefined;
   }
 
@@ -314,7 +315,7 @@ function nativeOptions({ offset, maxReclaims, reclaimTimeout, onMaxReclaimsReach
 
 /**
  * Clears `entry.own` if it is still the ended claim. A live proc may receive its next claim before
- * the call that ended the previous one has returned.
+ * the call that ended the previous claim has returned.
  * @param {Entry} entry
  * @param {Held | undefined} ended
  * @returns {boolean} whether it was this client's last claim

@@ -125,7 +125,8 @@ function watchDefinitions(node, signal) {
 }
 
 /**
- * Resolves when the writes that the member has received so far are applied. It changes nothing.
+ * Resolves when the member has applied all writes that it has received so far. The call changes no
+ * data.
  * @param {RingNode} node
  */
 async function flush(node) {

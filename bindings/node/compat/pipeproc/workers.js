@@ -3,9 +3,9 @@
 // Starts and replaces the worker processes, and frees the claims of those that die.
 //
 // A worker reports each claim before it runs the processor. When the worker dies, its reported
-// claims count as failed. It may also have had a claim that it never reported, so every open claim
-// of a systemProc that no live worker reports is then released. Releasing a live worker's claim by
-// mistake only repeats a run, because the ack of a released claim is rejected.
+// claims count as failed. The worker may also have held a claim that it never reported. The parent
+// therefore releases each open systemProc claim unless a live worker reports it. Releasing a live
+// worker's claim by mistake only repeats a run, because the ack of a released claim is rejected.
 
 const { fork } = require('node:child_process');
 const { closeSync } = require('node:fs');
@@ -63,7 +63,8 @@ class Workers {
 
   /** Resolves when all workers are connected. @param {number} count */
   async start(count) {
-    // Any open claims belong to the workers of an earlier process, which exited with that process.
+    // Any open claims belong to the workers of an earlier process. Those workers exited together
+    // with that process.
     for (const token of await this.#openClaims())
       await this.#node.giveBack(token).catch(ignoreEnded);
     const started = () => new Promise((resolve, reject) => this.#keepOne(resolve, reject));

@@ -8,8 +8,8 @@
 //
 // The destination may itself be moving, and may have saved its own cargo before the arriving cargo
 // was restored. A member therefore keeps a restored cargo for `KEEP_TIME`, and offers it again
-// after its next move. That is harmless, because each cargo includes the markers of the cargos that
-// it contains.
+// after its next move. The repeated offer is harmless, because a saved cargo includes the markers
+// of all cargos that were restored into its data.
 
 const { setTimeout: delay } = require('node:timers/promises');
 const { failure, toError } = require('./callbacks.js');

@@ -5,7 +5,10 @@
 const fs = require('node:fs/promises');
 const path = require('node:path');
 
-/** For each directory, a promise of its pending closes. @type {Map<string, Promise<unknown>>} */
+/**
+ * For each directory, a promise that resolves when its closing nodes have closed.
+ * @type {Map<string, Promise<unknown>>}
+ */
 const closing = new Map();
 
 /**

@@ -40,12 +40,13 @@ const { QUORUM_TIMEOUT, decideFate, judge, readFate } = require('./rank.js');
 
 /** A meeting fails if it is unfinished this many milliseconds after the first response. */
 const MEETING_TIMEOUT = 30_000;
-/** Milliseconds for which a member that has answered may be silent. */
+/** Milliseconds for which a meeting waits for a member that answered earlier but is now silent. */
 const REOPEN_TIMEOUT = 15_000;
 /** Milliseconds between two rounds. */
 const ROUND = 25;
 /**
- * Milliseconds that a meeting waits for unresponsive addresses once another address has been met.
+ * Milliseconds that a meeting waits for unresponsive addresses after it has succeeded with another
+ * address.
  */
 const STRAGGLE = 100;
 /**
@@ -290,7 +291,8 @@ class Meeting {
       const fresh = await probe(opener, winner.address, async () => ({}), signal);
       if (fresh?.id === winner.id && fresh.hasMajority) await this.#mover.lead(node, fresh);
     } catch {
-      // The next greeting tries again, and its sender reports a lasting failure.
+      // The next greeting triggers another attempt. If the failure persists, the sender of the
+      // greeting reports it.
     }
     this.#isYielding = false;
   }
@@ -312,8 +314,8 @@ class Meeting {
       isStateless ? undefined : readFate(node).catch(() => /** @type {const} */ ('unreadable')),
     ]);
     if (fate !== 'unreadable') this.#learn(node, fate);
-    // In-memory data without a majority counts as lost. This applies only to modules that copy
-    // their data when they move (`carry`); they report the loss.
+    // If an in-memory cluster has no majority, its data counts as lost. This rule applies only to
+    // modules that copy their data during a move (`carry`). Those modules report the loss.
     const isGone = fate === 'unreadable' && carry !== undefined && directory === undefined;
     /** @type {Rank['data']} */
     let data = 'none';

@@ -3,9 +3,9 @@
 // Moves the members of the lower-ranked cluster of a meeting into the other cluster.
 //
 // 1. One member leads the move. It records the destination in the cluster (see `rank.js`). If the
-//    cluster holds data, it instead seals all connected members, which stops their writes, and
-//    saves the data.
-// 2. It sends the destination and the saved data to the connected members.
+//    cluster holds data, the leading member instead seals all connected members, which stops their
+//    writes, and saves the data.
+// 2. The leading member sends the destination and the saved data to the connected members.
 // 3. Each member closes its node and joins the destination. If the join fails, it starts a cluster
 //    of one.
 // 4. The first member to arrive restores the data (`cargo.js`). No member accepts calls before
@@ -37,7 +37,7 @@ const [SEAL, MOVE] = ['meeting/seal', 'meeting/move'];
  * outlast two requests and a save.
  */
 const [ANSWER_TIMEOUT, SEAL_TTL] = [2000, 12_000];
-/** Milliseconds after which a join is abandoned although the destination answers. */
+/** Milliseconds after which a join is abandoned even if the destination still responds. */
 const JOIN_LIMIT = 20_000;
 
 class Mover {
@@ -155,8 +155,9 @@ class Mover {
     this.#onMove(node, move);
     const { opener, signal } = this.#host;
     const open = () => this.#join(move.to, move.into).catch(() => opener.restart([], signal));
-    // The destination may seal this member's new node before this move ends. That seal must outlast
-    // the move, and needs its own id: two cargoes with one id would be restored as one.
+    // The destination may seal this member's new node before this move ends. That new seal must
+    // stay in force after the move. It also needs its own id, because only one of two cargos with
+    // the same id would be restored.
     const seals = this.#seals;
     this.#seals = new Set();
     try {

@@ -139,7 +139,7 @@ async function readSaved(folder) {
     if (typeof name === 'string' && [port, generation].every(Number.isSafeInteger) && hasNotes)
       return { name, port, generation, notes };
   } catch {
-    // Reported below.
+    // The error is thrown below.
   }
   throw damaged('damaged');
 }

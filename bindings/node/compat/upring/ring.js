@@ -38,7 +38,7 @@ class Ring {
    */
   #node;
   #me = 0n;
-  /** 1 for each slot of this member, as the node's events report them. */
+  /** One flag per slot: 1 if this member owns the slot, according to the node's events. */
   #mine = new Uint8Array(SLOTS);
   /**
    * The value of `#mine` before a reopen, until `#compare` has run.
@@ -48,7 +48,7 @@ class Ring {
   /** The members that own keys. @type {Map<bigint, Peer>} */
   #live = new Map();
   /**
-   * Like `#live`, plus recently departed members, which `steal` events name.
+   * Like `#live`, but also has recently departed members, because `steal` events refer to them.
    * @type {Map<bigint, Peer>}
    */
   #known = new Map();
@@ -191,8 +191,8 @@ class Ring {
   }
 
   /**
-   * Like `isMine`, but much cheaper for another member's slot. A newly gained slot counts as local
-   * only after its event is emitted.
+   * Like `isMine`, but much cheaper if another member owns the slot. A newly gained slot counts as
+   * local only after its event is emitted.
    * @param {number} slot
    */
   isLocal(slot) {

@@ -31,7 +31,10 @@ class Sender {
   #ring;
   #courier;
   #dispatch;
-  /** Messages that wait for `up`, or behind a local `fire`. @type {Outgoing[] | undefined} */
+  /**
+   * Messages that wait for the event `up`, or are queued behind a local `fire`.
+   * @type {Outgoing[] | undefined}
+   */
   #waiting = [];
   #isOpen = false;
   /** @type {Error | undefined} */

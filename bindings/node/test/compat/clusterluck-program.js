@@ -78,7 +78,7 @@ serve({
     ]);
   },
   async leave() {
-    // Stop the workers first: after the leave, they would take the lock in a different ring.
+    // Stop the workers first: once the node has left, they would take the lock in a different ring.
     isWorking = false;
     await workers;
     await once(node.gossip().leave(), 'idle');

@@ -41,8 +41,8 @@ class Peer {
   errors = [];
   address = { host: HOST, port: 0 };
   /**
-   * If false, the server rejects connections. It stays bound, so that no other test can take its
-   * port.
+   * If false, the server rejects connections. The server keeps listening, so that no other test can
+   * take its port.
    */
   isUp = true;
   /** @type {Set<net.Socket>} */

@@ -5,7 +5,7 @@ export async function queues(node: RingNode, key: string | undefined): Promise<u
   const topic = node.topic('emails');
   const id: string = await topic.commit('a', { at: new Date(), headers: { a: 'b' } });
   const { duplicate, ids } = await topic.commitAll(['a'], { dedupe: 'k', dedupeWindow: 1000 });
-  // @ts-expect-error the type of the result depends on whether there is a key
+  // @ts-expect-error the type of the result depends on whether `dedupe` is given
   await topic.commit('a', { dedupe: key });
   // @ts-expect-error only the commits of a topic deduplicate
   await node.commit({ topic: 'emails', body: 'a', dedupe: 'k' });

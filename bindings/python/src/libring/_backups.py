@@ -15,8 +15,9 @@ from libring._ring import lib
 
 
 class NewMember(TypedDict, total=False):
-    """Describes the first member of the new cluster. Open it with the same `data`, `name` and
-    `cluster`.
+    """Describes the first member of the new cluster.
+
+    Open the member with the same `data`, `name` and `cluster`.
     """
 
     data: Required[Path]

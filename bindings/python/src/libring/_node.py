@@ -106,7 +106,7 @@ def open(**options: Unpack[Options]) -> Opening:
     """Opens a node: `async with libring.open(...) as node:` or `node = await libring.open(...)`.
 
     The defaults give a one-member cluster with its data in the directory "ring-data". See `Options`
-    for the keywords. If the call is cancelled, it first releases the node's port and directory.
+    for the keywords. A cancelled call releases the node's port and directory before it raises.
     """
     return Opening(options)
 
@@ -139,7 +139,7 @@ class Node(Topics):
         """Closes the node; it can be opened again later.
 
         Incoming requests and operations in flight complete first, for at most `timeout` seconds;
-        if `timeout` is not given, each keeps its own timeout. Closing is idempotent.
+        if `timeout` is not given, each of them keeps its own timeout. Closing is idempotent.
         """
         core = self.core
         if core.loop is None:
@@ -359,8 +359,8 @@ class Node(Topics):
     ) -> T:
         """Runs `work` in a transaction, commits it, and returns what `work` returned.
 
-        If data that `work` read has changed, `work` runs again, so it must have no side effects. No
-        attempt starts after `timeout` or after `OutcomeUnknown`.
+        If data that `work` read has changed, `work` runs again, so `work` must have no side
+        effects. No attempt starts after `timeout` or after `OutcomeUnknown`.
         """
         check_work(work)
         return await transact(self, self.core, work, timeout, asyncio.sleep)
@@ -381,7 +381,7 @@ class Node(Topics):
     ) -> list[str]:
         """Lists the partitions that have keys, in a stable order that is not alphabetical.
 
-        To list in pages of `limit` names, pass the last name of the previous page as `after`.
+        To list in pages of `limit` names, pass the name that ended the previous page as `after`.
         """
         return await list_partitions(self.core, prefix, after, limit, timeout)
 

@@ -63,7 +63,7 @@ class Local(NamedTuple):
 
     value: Value | None
     staleness: float | None
-    """A bound in seconds: writes acknowledged longer ago are all visible. None if unknown."""
+    """The read sees every write acknowledged more than this many seconds ago. None: unknown."""
 
 
 class Compared(NamedTuple):

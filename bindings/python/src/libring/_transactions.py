@@ -333,7 +333,10 @@ def check_work(work: object) -> None:
 
 
 def check_ended(result: object, transaction: object) -> None:
-    """Rejects a result with unfinished work on the transaction, to prevent a partial commit."""
+    """Rejects a result whose unfinished work uses the transaction.
+
+    Committing the transaction now would omit that work's changes.
+    """
     if unfinished := unfinished_users(result, transaction):
         for work in unfinished:
             if inspect.iscoroutine(work):

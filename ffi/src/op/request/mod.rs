@@ -293,7 +293,8 @@ impl Handle {
             let late = if changes { Failure::OutcomeUnknown } else { Failure::Deadline };
             let result = tokio::time::timeout(timeout, task).await;
             let result = result.unwrap_or(Err(Error::Failed(late)));
-            // If there is no result, as when the node stops, `end_pending` emits the completion.
+            // If the task has no result, for example because the node stops, `end_pending` emits
+            // the completion.
             if let Some(handle) = handle.upgrade() {
                 let result = result.map_err(|error| handle.fault(error));
                 handle.end_op_with(id, result);

@@ -81,7 +81,8 @@ unsafe fn read_records<'a>(op: &ring_op_t, topic: &str) -> Result<Vec<Record<'a>
     records.collect()
 }
 
-/// Builds the write to one topic. It needs format 6 only if it uses a feature of that format.
+/// Builds the write to one topic. The write requires data format 6 only if it has headers, a due
+/// time or a deduplication key.
 fn write(
     topic: &[u8],
     records: Vec<Record<'_>>,

@@ -54,7 +54,7 @@ struct Reader {
     id: u64,
     /// Whether a tail resumes after an outage. True if the host has set no timeout.
     resumes: bool,
-    /// Whether the host reads headers.
+    /// Whether the host has requested the headers of the records.
     has_headers: bool,
 }
 
@@ -126,8 +126,8 @@ impl Handle {
     }
 
     /// Calls `work` with the operation's id, and runs the returned future until it ends or is
-    /// cancelled. If `changes` is set, the future changes state, so a cancelled operation has an
-    /// unknown outcome.
+    /// cancelled. `changes` is true if the future writes to the cluster, in which case a cancelled
+    /// operation has an unknown outcome.
     pub(crate) fn begin_lasting<
         F: Future<Output = Result<(u64, Bytes), Error>> + Send + 'static,
     >(

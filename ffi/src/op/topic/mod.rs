@@ -102,7 +102,7 @@ impl Ending {
         }
     }
 
-    /// Whether the host reads the headers of claimed records.
+    /// Whether the host has requested the headers of claimed records.
     pub(crate) fn has_headers(&self) -> bool {
         matches!(self, Self::WithHeaders)
     }

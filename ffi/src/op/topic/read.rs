@@ -49,7 +49,8 @@ pub(crate) fn check_fields(op: &ring_op_t) -> Result<(), Fault> {
         RING_OP_PROC_CREATE | RING_OP_PROC_UPDATE | RING_OP_SUBSCRIBE | RING_OP_CLAIM
     );
     let commits = matches!(op.op, RING_OP_COMMIT | RING_OP_ACK);
-    // Release 0.2.0 ignored `headers` on a commit, so hosts built against it may still set them.
+    // Release 0.2.0 ignored `headers` on a commit, so hosts built against it may still set that
+    // field.
     let has_write_options = len_usize(op.size.into()) > offset_of!(ring_op_t, write_options);
     let prunes = matches!(op.op, RING_OP_GC | RING_OP_RETAIN);
     let text = if op.n_logs != 0 && !commits {

@@ -405,7 +405,8 @@ async def in_thread(
         try:
             await future
         finally:
-            # If this wait is cancelled too, `settle` undoes the result when it arrives.
+            # If this second wait is also cancelled, `settle` undoes the result when the result
+            # arrives.
             if future.done() and not future.cancelled():
                 undo(future.result())
         raise

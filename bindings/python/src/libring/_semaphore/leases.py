@@ -1,7 +1,7 @@
 """Leases on permits, locks and leaderships, each held until it is released or lost.
 
 The library renews a lease and reports its loss by holder name. That name is therefore generated
-here before the acquire is submitted, which also lets a cancelled waiter leave the queue.
+here before the acquire is submitted. Knowing the name also lets a cancelled waiter leave the queue.
 """
 
 from __future__ import annotations

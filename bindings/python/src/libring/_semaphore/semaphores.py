@@ -239,7 +239,10 @@ class Semaphore(NamedClaim):
         await self._perform(op)
 
     async def destroy(self) -> None:
-        """Deletes the semaphore. Waiters get `NotFound`; held permits count until they end."""
+        """Deletes the semaphore.
+
+        Waiters get `NotFound`; held permits count until their leases end.
+        """
         await self._perform(self._new(lib.RING_OP_DESTROY))
 
 
@@ -269,7 +272,7 @@ class Candidacy(Claim):
 
 
 class Election(Place):
-    """A leader election: at most one candidate leads, and any node can observe which."""
+    """A leader election: at most one candidate leads, and any node can observe the leader."""
 
     def __init__(
         self, node: Node, calls: Calls, name: str, lease: Duration | None, wait: Duration | None

@@ -88,7 +88,8 @@ def to_backoff(backoff: tuple[Duration, Duration] | None) -> tuple[int, int]:
 def merge(info: ProcInfo, given: ProcOptions) -> ProcOptions:
     """Returns the options of an existing proc, overridden by the given ones.
 
-    `max_pending` and `backoff` are left out unless given, since `create` keeps them.
+    `max_pending` and `backoff` are omitted unless they are given, because `create` keeps their
+    stored values.
     """
     merged = ProcOptions(
         offset=info.offset,

@@ -37,7 +37,7 @@ class Plan(NamedTuple):
     """The maximum number of records in a claim."""
     is_shared: bool
     max_run_time: float | None
-    """The maximum seconds for which a run's claim is kept open; None disables extensions."""
+    """The longest time in seconds that a run's claim is kept open. None disables extensions."""
 
 
 class Processor:
@@ -193,7 +193,11 @@ class Processor:
     async def _finish(
         self, claim: Claim, bodies: list[bytes], previous: asyncio.Task[None] | None
     ) -> asyncio.Task[None] | None:
-        """Acks a claim. A shared processor waits for `previous`, then acks in the background."""
+        """Acks a claim.
+
+        A shared processor first waits for the loop's `previous` ack, and then sends this ack in the
+        background.
+        """
         if not self._plan.is_shared:
             await self._ack(claim, bodies)
             return None
@@ -254,8 +258,8 @@ class Processor:
     def _released_in_time(self, claim: Claim) -> Iterator[None]:
         """Releases the claim before it times out, unless the block has ended by then.
 
-        An outage of the output's shard then does not count as a failure of the records. If the ack
-        and the release race, whichever is applied first wins.
+        An outage of the output topic's shard then does not count as a failure of the records. If
+        the ack and the release race, whichever is applied first wins.
         """
         timer = None
         if (left := claim.left) is not None:

@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from libring._node import Node
 
 Failure: TypeAlias = str | BaseException
-"""Why a claim failed. If its record becomes a dead letter, this is the header "dead.error"."""
+"""The cause of a failed claim. A dead letter stores it in the header "dead.error"."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +91,7 @@ class ProcInfo:
     """The age of the oldest unfinished record in seconds; None if there is none."""
 
     def __setstate__(self, state: list[Any]) -> None:
-        """Uses defaults for the fields that are missing from an earlier release's pickle."""
+        """Uses defaults for the fields that a pickle from an earlier release does not contain."""
         ProcInfo.__init__(self, *state)
 
 
@@ -234,7 +234,7 @@ class Proc:
 
         Returns None if nothing could be claimed within `wait` seconds, because there were no
         records or a serial proc had an open claim. If the proc already exists, the first claim
-        applies this handle's options to it and leaves its other options unchanged.
+        applies this handle's options to the proc and leaves the proc's other options unchanged.
         """
         return await self._link.claim([self], 0, count, wait, timeout)
 
@@ -284,7 +284,7 @@ class Proc:
 
 
 class Claim:
-    """Records that the caller holds exclusively until it acks or reclaims them, or times out.
+    """Records that the caller holds exclusively until it ends the claim or the claim times out.
 
     Any node can end the claim with `token`. `reclaims` is the number of consecutive failed claims
     before this one; for a shared proc, it is the number of failed attempts to process the claimed
@@ -378,7 +378,7 @@ def to_obtained(end: Told) -> Answer:
 
 
 def ids_of(op: Op, answer: Answer, options: list[WriteOptions]) -> list[LogId]:
-    """Returns the ids of a commit whose records had these options."""
+    """Parses the ids that a commit returned, given the write options of its records."""
     _, is_duplicate, is_scheduled, data, _ = answer
     if op.c.dedupe.len:  # the original commit may differ in its options and record count
         return to_ids(data, repeat(bool(is_scheduled)), bool(is_duplicate))

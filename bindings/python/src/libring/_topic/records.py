@@ -63,13 +63,13 @@ class ScheduleId(LogId):
 
 
 class Duplicate(LogId):
-    """An id returned by a duplicate commit. It identifies a record of the original commit."""
+    """The id of a record of the original commit, as returned by a duplicate commit."""
 
     __slots__ = ()
 
 
 class ScheduledDuplicate(ScheduleId):
-    """A schedule id returned by a duplicate commit. It comes from the original commit."""
+    """The schedule id of a record of the original commit, as returned by a duplicate commit."""
 
     __slots__ = ()
 
@@ -101,7 +101,7 @@ class Log(NamedTuple):
 
 
 class LogWithHeaders(Log):
-    """A record with headers, stored as an attribute so that pickles and copies keep them."""
+    """A record with headers. They are an attribute, so that pickles and copies keep them."""
 
     _headers: Mapping[str, bytes]
 

@@ -96,7 +96,8 @@ class ProcessRunner(Runner):
         with ours, theirs:
             process.start()
             self._child, self._runs = (process, ours.dup()), 0
-        # At exit `multiprocessing` sends SIGTERM, which the process ignores, and then waits for it.
+        # At exit, `multiprocessing` sends SIGTERM and then waits for the process to end, but the
+        # process ignores that signal.
         self._at_exit = multiprocessing.util.Finalize(None, self._kill, exitpriority=0)
         self._child[1].setblocking(False)
         if problem := await self._ask(self._setup):

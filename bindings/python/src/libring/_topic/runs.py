@@ -14,7 +14,7 @@ from libring._topic.runners import Runner
 
 
 async def run(claim: Claim, runner: Runner, limit: float | None, period: float) -> list[bytes]:
-    """Runs the handler in its own task, which can be abandoned if it ignores cancellation.
+    """Runs the handler in its own task, so that a handler that hangs can be abandoned.
 
     With a `limit`, the claim is extended by `period` at a time, for up to `limit` seconds.
     """
@@ -39,7 +39,7 @@ async def run(claim: Claim, runner: Runner, limit: float | None, period: float) 
 async def wait_extending(
     task: asyncio.Task[Any], claim: Claim, limit: float, period: float
 ) -> None:
-    """Waits up to `limit` seconds for a task. Raises if its claim ends or cannot be extended."""
+    """Waits up to `limit` seconds for a task. Raises if `claim` ends or cannot be extended."""
     end, left = time.monotonic() + limit, claim.left
     # Most runs end before the claim needs its first extension, so they need only this timer.
     await asyncio.wait([task], timeout=finite(limit if left is None else min(limit, left / 3)))
@@ -58,7 +58,10 @@ async def wait_extending(
 
 
 async def keep_open(claim: Claim, period: float) -> Exception | None:
-    """Keeps extending a claim. Returns the error if it is lost, or None once it is acked."""
+    """Keeps extending a claim.
+
+    Returns the error if the claim is lost, or None once the claim is acked.
+    """
     while True:
         try:
             await claim.extend(period, timeout=max(claim.left or 0, RETRY_PAUSE))

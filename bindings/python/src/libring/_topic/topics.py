@@ -113,10 +113,10 @@ class Scope:
         count: int | None = None,
         timeout: Duration | None = None,
     ) -> int:
-        """Removes old records now and returns their number. Keeps those that a proc has not acked.
+        """Removes old records now and returns their number.
 
         A record is removed if it is at least `age` seconds old, or if it is outside the newest
-        `bytes` bytes or the newest `count` records.
+        `bytes` bytes or the newest `count` records. Records that a proc has not acked are kept.
         """
         if age is None and bytes is None and count is None:
             raise TypeError("gc: give `age`, `bytes` or `count`; age=0 removes all acked records")
@@ -149,7 +149,7 @@ class Topic(Scope):
         dedupe_window: Duration | None = None,
         timeout: Duration | None = None,
     ) -> LogId:
-        """Appends one record. One node's commits to a topic keep the order in which they began.
+        """Appends one record. One node's commits to a topic are applied in call order.
 
         With `delay` or `at` the record is appended when it is due, and the result is a
         `ScheduleId`. The topic remembers the `dedupe` key for `dedupe_window` seconds, 600 by
@@ -431,8 +431,9 @@ class Topics(Scope):
 
         If there are several sources, each gets a proc "{name}__{topic}". A serial proc has one run
         at a time. At most `concurrency` runs are active at once; with `shared` the default is 16.
-        A run's claim is extended for up to `max_run_time` seconds, after which the run fails. The
-        default is an hour with `shared`; otherwise claims are not extended.
+        A run's claim is extended for up to `max_run_time` seconds, after which the run fails. With
+        `shared`, `max_run_time` defaults to an hour. Without `shared`, claims are not extended by
+        default.
 
         With `processes` the runs use a pool of processes, each replaced after `restart_after` runs.
         An existing proc takes the given options and keeps its other options.
@@ -477,7 +478,11 @@ class Topics(Scope):
 async def make_procs(
     name: str, sources: list[Topic], options: ProcOptions, find: Callable[[str], Awaitable[Proc]]
 ) -> list[ProcInfo]:
-    """Creates or updates the procs. Reuses a topic's proc even if `sources` has changed."""
+    """Creates or updates the procs.
+
+    A topic keeps its existing proc even if other topics have been added to or removed from
+    `sources`.
+    """
     procs = []
     for topic in sources:
         long, known = f"{name}__{topic.name}", {info.name: info for info in await topic.procs()}

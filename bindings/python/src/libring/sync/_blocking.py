@@ -114,7 +114,7 @@ class Blocking:
 class Relayed:
     """Blocking operations whose events are received by the node's event loop.
 
-    The loop can then also dispatch later events, such as those of a response's streams.
+    The loop can then also dispatch later events, such as the events of a response's streams.
     """
 
     def __init__(self, core: Core) -> None:

@@ -131,7 +131,10 @@ class Semaphore(Blocks):
         now(self._semaphore.create())
 
     def destroy(self) -> None:
-        """Deletes the semaphore. Waiters get `NotFound`; held permits count until they end."""
+        """Deletes the semaphore.
+
+        Waiters get `NotFound`; held permits count until their leases end.
+        """
         now(self._semaphore.destroy())
 
 
@@ -148,7 +151,7 @@ class Lock(Blocks):
 
 
 class Election:
-    """A leader election: at most one candidate leads, and any node can observe which."""
+    """A leader election: at most one candidate leads, and any node can observe the leader."""
 
     def __init__(self, election: libring.Election) -> None:
         self._election = election
