@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use sim::swarm::{Options, run_seed};
+use serde_json::Value as Json;
+use sim::plan::{Fault, Plan, Scheduled, Who};
+use sim::swarm::{Class, Failure, Options, Report, Suite, run_plan, run_seed};
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
@@ -25,3 +27,61 @@ fn another_seed_gives_another_trace() {
     let options = Options { calm: true, chaos: Some(Duration::from_secs(5)), ..Options::default() };
     assert_ne!(run_seed(1, &options).trace_hash, run_seed(2, &options).trace_hash);
 }
+
+/// A timeline shows leaders, faults and calls, and recording it does not change the run.
+#[test]
+fn a_timeline_shows_the_run_and_does_not_change_it() {
+    let options = Options { chaos: Some(Duration::from_secs(4)), ..Options::default() };
+    let mut plan = Options { suite: Suite::Steady, ..options }.plan_of(1);
+    let generated = plan.clone();
+    (plan.shards, plan.clients, plan.workload.padding) = (1, 0, 0);
+    plan.workload.watchers = 1; // its calls are not in the history
+    plan.faults = vec![
+        Scheduled { at: 2 * SECOND, fault: Fault::Crash(Who::Machine(0), SECOND) },
+        Scheduled { at: 3 * SECOND, fault: Fault::OneWay(1, 0, SECOND / 2) },
+    ];
+
+    let (plain, drawn) = (run_plan(&plan, &Options::default()), run_with_timeline(&plan));
+    assert!(plain.passed() && plain.timeline.is_none(), "{plain}");
+    assert_eq!((plain.trace_hash, &plain.history), (drawn.trace_hash, &drawn.history));
+
+    let data = data_of(&drawn);
+    let spans = data["spans"].as_array().expect("a list");
+    let tenths = |machine: u64, text: &str| {
+        let span = spans.iter().find(|span| span["machine"] == machine && span["text"] == text)?;
+        Some([span["from"].as_u64()?, span["to"].as_u64()?].map(|time| time * 10 / SECOND))
+    };
+    assert_eq!(tenths(0, "crash"), Some([20, 30]));
+    assert_eq!(tenths(1, "cannot reach n1"), Some([30, 35]));
+    assert!(spans.iter().any(|span| span["kind"] == "leader" && span["group"] == 1));
+    assert!(data["calls"].as_array().expect("a list").len() > drawn.history.operations().len());
+    assert!(data["moment"].is_null());
+
+    let problem = String::from("</script><b>");
+    let failure = Some(Failure { class: Class::Safety, problem });
+    let failed = Report { plan: generated, failure, ..drawn };
+    assert_eq!(data_of(&failed)["failure"], "safety: </script><b>");
+    let printed = failed.to_string();
+    assert!(printed.contains(" 1 --steady --chaos 4 --timeline seed-1.html\n"), "{printed}");
+
+    plan.limits.append_entries = 0; // the first member to start panics
+    let data = data_of(&run_with_timeline(&plan));
+    assert!(data["failure"].as_str().is_some_and(|text| text.starts_with("crash: ")), "{data}");
+    assert_eq!(data["moment"], data["end"]);
+}
+
+fn run_with_timeline(plan: &Plan) -> Report {
+    run_plan(plan, &Options { timeline: true, ..Options::default() })
+}
+
+/// The data of a timeline's page, delimited as a browser would do it.
+fn data_of(report: &Report) -> Json {
+    let mut page = Vec::new();
+    report.write_timeline(&mut page).expect("the run has a timeline");
+    let page = String::from_utf8(page).expect("the page is text");
+    let (_, rest) = page.split_once("application/json\">").expect("the page has data");
+    let (data, _) = rest.split_once("</script").expect("the data ends");
+    serde_json::from_str(data).expect("the data is JSON")
+}
+
+const SECOND: u64 = 1_000_000_000;

@@ -1,22 +1,23 @@
 //! Runs many seeds (`swarm --seeds 1000 --jobs 2`) or one (`swarm --seed 77`), shrinks a failing
 //! plan (`swarm --seed 77 --shrink`), or runs a saved plan (`swarm --plan-file seed-77.json`).
+//! `--timeline FILE.html` draws one run.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use clap::Parser;
+use clap::{ArgGroup, Parser};
 use indicatif::{ProgressBar, ProgressStyle};
 use sim::coverage::Table;
 use sim::plan::Plan;
 use sim::swarm::unchecked::{NOT_ALL_CHECKED, Unchecked};
-use sim::swarm::{Options, Report, Suite, run_many, run_plan, shrink_plan};
+use sim::swarm::{Options, Report, Suite, commands, run_many, run_plan, shrink_plan};
 
 /// Run one simulated cluster with faults per seed, and check each run
 #[derive(Parser)]
-#[command(version)]
+#[command(version, group = ArgGroup::new("one").args(["seed", "plan_file"]))]
 struct Args {
     /// Run only this seed, and print a full report
     #[arg(long, conflicts_with_all = ["seeds", "first"])]
@@ -90,6 +91,10 @@ struct Args {
     /// Write the history of the run (or of the last failed run) to this file
     #[arg(long)]
     history: Option<PathBuf>,
+    /// Draw the run in this HTML file (one seed or file; with --shrink, the smallest plan)
+    #[arg(long, value_name = "FILE.html", requires = "one")]
+    #[arg(conflicts_with_all = ["seeds", "first", "plan"])]
+    timeline: Option<PathBuf>,
 }
 
 fn main() -> io::Result<ExitCode> {
@@ -110,6 +115,7 @@ fn main() -> io::Result<ExitCode> {
             (false, false, false, false) => Suite::Any,
         },
         chaos: args.chaos.map(Duration::from_secs),
+        timeline: args.timeline.is_some(),
     };
     let plan = match (args.seed, &args.plan_file) {
         (Some(seed), _) => Some(options.plan_of(seed)),
@@ -137,7 +143,14 @@ fn one(plan: &Plan, args: &Args, options: &Options) -> io::Result<bool> {
     let report = run_plan(plan, options);
     writeln!(out, "{report}")?;
     writeln!(out, "{}", speed(report.simulated, begun.elapsed()))?;
+    if let Some(path) = args.plan_file.as_ref().filter(|_| !report.passed()) {
+        let arguments = format!("--plan-file {}{}", path.display(), options.override_flags());
+        writeln!(out, "{}", commands(&arguments, plan.seed))?;
+    }
     save(args, &report)?;
+    if let Some(path) = &args.timeline {
+        draw(&report, path)?;
+    }
     Ok(report.passed())
 }
 
@@ -156,6 +169,7 @@ fn smaller(plan: &Plan, args: &Args) -> io::Result<bool> {
     let mut out = io::stdout().lock();
     let Some((failure, shrunk)) = found else {
         writeln!(out, "{plan}\npassed: there is no failure to shrink")?;
+        draw_plan(plan, args)?;
         return Ok(true);
     };
     let path = args.out.clone();
@@ -167,9 +181,24 @@ fn smaller(plan: &Plan, args: &Args) -> io::Result<bool> {
         "{failure}\n\n{tries} plans tried; the original had {before} faults; the smallest is:\n{}",
         shrunk.plan
     )?;
-    let path = path.display();
-    writeln!(out, "replay: cargo run --release -p sim --bin swarm -- --plan-file {path}")?;
+    writeln!(out, "{}", commands(&format!("--plan-file {}", path.display()), plan.seed))?;
+    draw_plan(&shrunk.plan, args)?;
     Ok(false)
+}
+
+/// Runs a plan once more to write its timeline, if the arguments ask for one.
+fn draw_plan(plan: &Plan, args: &Args) -> io::Result<()> {
+    let options = Options { timeline: true, ..Options::default() };
+    args.timeline.as_ref().map_or(Ok(()), |path| draw(&run_plan(plan, &options), path))
+}
+
+fn draw(report: &Report, path: &Path) -> io::Result<()> {
+    let written = File::create(path).and_then(|mut file| report.write_timeline(&mut file));
+    let path = path.display();
+    written.map_err(|error| {
+        io::Error::new(error.kind(), format!("cannot write the timeline to {path}: {error}"))
+    })?;
+    writeln!(io::stdout(), "wrote the timeline to {path}")
 }
 
 /// Totals over all runs.

@@ -124,6 +124,7 @@ impl Chaos {
                 break;
             };
             self.carry_out(cluster, step.what);
+            cluster.sim.timeline(|timeline| timeline.on_faults(&cluster.sim));
         }
         cluster.pass(end).await
     }
@@ -143,6 +144,7 @@ impl Chaos {
         }
         self.patrol(cluster);
         cluster.boot_all_that_may();
+        cluster.sim.timeline(|timeline| timeline.on_faults(&cluster.sim));
     }
 
     fn carry_out(&mut self, cluster: &mut Cluster, what: What) {

@@ -28,6 +28,7 @@ use crate::world::clock::{Clock, Nanos, WALL_START_MS};
 use crate::world::inbox::Delivery;
 use crate::world::machine::Machine;
 use crate::world::net::{self, Link, nanos};
+use crate::world::timeline::TimelineRecorder;
 use crate::world::wal::recover_disk;
 use crate::world::{Sim, member_id, process};
 
@@ -144,6 +145,14 @@ impl Cluster {
             fronts: 0,
             founded_once: false,
         }
+    }
+
+    /// Makes a new cluster record a timeline, if `is_wanted`.
+    pub(crate) fn with_timeline(self, is_wanted: bool) -> Self {
+        if is_wanted {
+            TimelineRecorder::attach(&self.sim, self.plan.shards);
+        }
+        self
     }
 
     /// Starts every machine that is down.
@@ -319,7 +328,9 @@ impl Cluster {
         });
         lock(&machine.state).starting = false;
         self.handle.kill(*machine.node.get().expect("the node is set when the machine is created"));
-        sim.say(m, String::from(if power { "power cut" } else { "crash" }));
+        let how = if power { "power cut" } else { "crash" };
+        sim.say(m, String::from(how));
+        sim.timeline(|timeline| timeline.on_down(m, if state.idle { "not a member" } else { how }));
         let disk = &mut *lock(&machine.disk);
         if power {
             disk.power_cut(&mut self.rng);
@@ -546,7 +557,7 @@ impl Cluster {
                 partition: String::new(),
                 action: Action::Status { member },
             };
-            let ended = machine.inbox.call(ask).await;
+            let ended = machine.inbox.call_unrecorded(ask).await;
             let Ended::Answered(Ok(Reply::Status(status))) = ended else {
                 // A member whose disk was lost may have detected the loss and halted. The member
                 // keeps running if only unused data was corrupted.

@@ -6,7 +6,6 @@
 //! client history.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::ops::Range;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -42,17 +41,21 @@ use crate::workload::watch::Watcher;
 use crate::world::Sim;
 use crate::world::clock::Nanos;
 use crate::world::net::nanos;
+use crate::world::timeline::{Timeline, TimelineRecorder};
 
 mod backup;
 mod restored;
 mod semaphore;
+mod show;
 mod suite;
+mod timeline;
 mod topic;
 mod transaction;
 pub mod unchecked;
 
 use backup::Operators;
 use semaphore::hold;
+pub use show::commands;
 pub use suite::Suite;
 use topic::TopicUsers;
 use transaction::Transactors;
@@ -68,6 +71,8 @@ pub struct Options {
     pub suite: Suite,
     /// Overrides the duration of the plan's fault phase.
     pub chaos: Option<Duration>,
+    /// Record a timeline, for [`Report::write_timeline`].
+    pub timeline: bool,
 }
 
 /// The result of a run.
@@ -107,6 +112,8 @@ pub struct Report {
     pub history: History,
     /// The last events of each machine; empty if the run passed.
     pub last_events: String,
+    /// The timeline, if the options asked for one.
+    pub timeline: Option<Timeline>,
 }
 
 /// The failure of a run.
@@ -241,6 +248,9 @@ fn run_world(
     let result = panics::catch(AssertUnwindSafe(|| {
         runtime.block_on(live(plan.clone(), options.clone(), Arc::clone(&remains)))
     }));
+    // Taken first, because ending the tasks also ends their calls.
+    let timeline = lock(&remains).sim.as_ref().map(|sim| sim.timeline(TimelineRecorder::timeline));
+    let mut timeline = timeline.flatten();
     let buried = panics::catch(AssertUnwindSafe(|| bury(&runtime, &remains)));
     buried.expect("killed tasks do not run again");
     *restore_source = lock(&remains).restore_source.take();
@@ -262,8 +272,8 @@ fn run_world(
         let lists = &lock(&remains.notes).lists;
         let committed =
             |key: &Key, value: &Value| sim?.oracle(|oracle| oracle.committed_at(key, value));
-        failure =
-            check_history((&history, &committed), lists, plan.faults.is_empty(), &mut unchecked);
+        let found = (&mut unchecked, timeline.as_mut());
+        failure = check_history((&history, &committed), lists, plan.faults.is_empty(), found);
     }
     let applied = sim.map_or(0, |sim| {
         let groups = (1..=plan.shards).map(ring_core::ids::GroupId);
@@ -296,6 +306,7 @@ fn run_world(
         failure,
         unchecked,
         history,
+        timeline,
     };
     if let Some((sim, restore_source)) = sim.zip(restore_source.as_mut()) {
         sim.oracle(|oracle| oracle.bequeath(&mut restore_source.legacy));
@@ -336,8 +347,8 @@ fn meta(plan: &Plan) -> Map<String, Json> {
 
 /// The whole run, inside the simulation.
 async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Result<(), Failure> {
-    let recorder = lock(&remains).recorder.clone();
-    let mut cluster = Cluster::new(plan.clone(), recorder, options.aloud);
+    let (recorder, Options { aloud, timeline, .. }) = (lock(&remains).recorder.clone(), options);
+    let mut cluster = Cluster::new(plan.clone(), recorder, aloud).with_timeline(timeline);
     lock(&remains).sim = Some(Arc::clone(&cluster.sim));
     let restore_source = lock(&remains).restore_source.take();
     restored::boot(&mut cluster, restore_source).await?;
@@ -575,7 +586,7 @@ fn check_history(
     (history, committed): (&History, Committed<'_>),
     lists: &Lists,
     calm: bool,
-    unchecked: &mut Vec<String>,
+    (unchecked, timeline): (&mut Vec<String>, Option<&mut Timeline>),
 ) -> Option<Failure> {
     let outcomes = if calm { Outcomes::CALM } else { Outcomes::default() };
     let linearizable = Linearizable::default();
@@ -591,6 +602,9 @@ fn check_history(
             Verdict::Ok => {}
             Verdict::Unknown { why } => unchecked.push(format!("{name}: {why}")),
             Verdict::Violation(violation) => {
+                if let Some(timeline) = timeline {
+                    timeline.involved.clone_from(&violation.events);
+                }
                 return Some(Failure {
                     class: Class::Safety,
                     problem: format!("{name}: {violation}"),
@@ -694,6 +708,7 @@ impl Report {
             unchecked: Vec::new(),
             history: History::default(),
             last_events: String::new(),
+            timeline: None,
         }
     }
 
@@ -722,54 +737,6 @@ impl Failure {
                 name.chars().filter(|c| !c.is_ascii_digit()).collect()
             }
         }
-    }
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let class = match self.class {
-            Class::Crash => "crash",
-            Class::Safety => "safety",
-            Class::Liveness => "liveness",
-            Class::Divergence => "divergence",
-        };
-        write!(f, "{class}: {}", self.problem)
-    }
-}
-
-impl fmt::Display for Report {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Counts { invoked, ok, fail, info } = self.counts;
-        match &self.failure {
-            None => write!(f, "seed {}: passed", self.plan.seed)?,
-            Some(failure) => {
-                writeln!(f, "seed {} FAILED: {failure}", self.plan.seed)?;
-                writeln!(f, "{}", self.plan)?;
-                writeln!(f, "{}", self.last_events)?;
-                let seed = self.plan.seed;
-                let mut suites = Suite::FLAGS.iter();
-                let suite = suites.find(|(suite, _)| suite.plan_of(seed) == self.plan);
-                if let Some((_, flag)) = suite {
-                    let replay = "replay: cargo run --release -p sim --bin swarm -- --seed";
-                    writeln!(f, "{replay} {seed}{flag}")?;
-                }
-                write!(f, "seed {seed}")?;
-            }
-        }
-        write!(
-            f,
-            "; {:.1} s simulated, {invoked} operations ({ok} ok, {fail} failed, {info} unknown), \
-             {} faults ({} without a target), {} entries, trace {:016x}",
-            self.simulated.as_secs_f64(),
-            self.faults.0,
-            self.faults.1,
-            self.applied,
-            self.trace_hash
-        )?;
-        for why in &self.unchecked {
-            write!(f, "\n  not checked: {why}")?;
-        }
-        Ok(())
     }
 }
 

@@ -60,6 +60,7 @@ pub(super) fn run(report: &mut Report, restore_source: RestoreSource, options: &
         let problem = format!("{problem}\nin the new cluster, from {origin:?}: {plan}");
         report.failure = Some(Failure { class, problem });
         (report.history, report.last_events) = (restored.history, restored.last_events);
+        report.timeline = restored.timeline;
     }
 }
 

@@ -333,7 +333,7 @@ impl Client {
 
     async fn ask(&self, machine: usize, partition: String, action: Action) -> Ended {
         let ask = Ask { timeout: self.timeout, partition, action };
-        self.sim.machines[machine].inbox.call(ask).await
+        self.sim.machines[machine].inbox.call_unrecorded(ask).await
     }
 
     /// Chooses the machine to call: `home` if it is up, and otherwise usually a random one.

@@ -11,6 +11,7 @@ use ring_core::error::Refused;
 use ring_core::ids::RequestId;
 
 use crate::lock;
+use crate::world::timeline::CallRecorder;
 
 /// A client's call to a node. The timeout runs on the node's clock from the moment the node accepts
 /// the call.
@@ -78,11 +79,12 @@ struct Slot {
     request: Option<RequestId>,
     ended: Option<Ended>,
     waker: Option<Waker>,
+    recorder: Option<CallRecorder>,
 }
 
 /// Both ends of a new call.
-pub(crate) fn call() -> (ReplySender, Pending) {
-    let slot = Arc::new(Mutex::new(Slot::default()));
+pub(crate) fn call(recorder: Option<CallRecorder>) -> (ReplySender, Pending) {
+    let slot = Arc::new(Mutex::new(Slot { recorder, ..Slot::default() }));
     let promise = ReplySender { slot: Arc::clone(&slot) };
     (promise, Pending { slot })
 }
@@ -101,7 +103,10 @@ impl ReplySender {
 impl Drop for ReplySender {
     fn drop(&mut self) {
         let slot = &mut *lock(&self.slot);
-        slot.ended.get_or_insert(Ended::Lost { taken: slot.request.is_some() });
+        let ended = slot.ended.get_or_insert(Ended::Lost { taken: slot.request.is_some() });
+        if let Some(recorder) = &slot.recorder {
+            recorder.on_ended(ended);
+        }
         if let Some(waker) = slot.waker.take() {
             waker.wake();
         }
@@ -122,7 +127,12 @@ impl Future for Pending {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Ended> {
         let slot = &mut *lock(&self.slot);
         match slot.ended.take() {
-            Some(ended) => Poll::Ready(ended),
+            Some(ended) => {
+                if let Some(recorder) = &slot.recorder {
+                    recorder.on_received();
+                }
+                Poll::Ready(ended)
+            }
             None => {
                 slot.waker = Some(cx.waker().clone());
                 Poll::Pending
@@ -141,7 +151,7 @@ mod tests {
 
     #[test]
     fn an_answer_arrives() {
-        let (promise, mut pending) = call();
+        let (promise, mut pending) = call(None);
         assert_eq!(poll(&mut pending), Poll::Pending);
         promise.end(Ended::Refused(Refused::Halted));
         assert_eq!(poll(&mut pending), Poll::Ready(Ended::Refused(Refused::Halted)));
@@ -149,11 +159,11 @@ mod tests {
 
     #[test]
     fn a_dropped_call_is_lost_and_knows_whether_it_was_taken() {
-        let (promise, mut pending) = call();
+        let (promise, mut pending) = call(None);
         promise.taken(RequestId(1));
         drop(promise);
         assert_eq!(poll(&mut pending), Poll::Ready(Ended::Lost { taken: true }));
-        let (promise, mut pending) = call();
+        let (promise, mut pending) = call(None);
         drop(promise);
         let Poll::Ready(ended) = poll(&mut pending) else {
             panic!("the call must have ended");

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::Mutex;
+use std::sync::{Mutex, OnceLock};
 use std::task::Waker;
 
 use ring_core::ids::{ConnId, GroupId, MemberId};
@@ -13,6 +13,7 @@ use crate::lock;
 use crate::world::call::{Ask, Pending, ReplySender, call};
 use crate::world::clock::Nanos;
 use crate::world::net::{Parcel, Wire};
+use crate::world::timeline::{CallRecorder, TimelineRecorder};
 
 /// An input from the network.
 pub(crate) enum Delivery {
@@ -67,6 +68,8 @@ pub(crate) struct Submission {
 #[derive(Default)]
 pub struct Inbox {
     state: Mutex<State>,
+    /// The recorder of the run's timeline, and the number of this machine.
+    timeline: OnceLock<(TimelineRecorder, usize)>,
 }
 
 #[derive(Default)]
@@ -138,6 +141,10 @@ impl Inbox {
         (state.paused, state.stopped) = (true, true);
     }
 
+    pub(crate) fn is_paused(&self) -> bool {
+        lock(&self.state).paused
+    }
+
     /// Records that the process has had a turn. Returns true for the first turn after a pause.
     pub(crate) fn on_turn(&self) -> bool {
         std::mem::take(&mut lock(&self.state).stopped)
@@ -152,7 +159,23 @@ impl Inbox {
 
     /// Submits a client's call. The call is lost at once if no process runs.
     pub fn call(&self, ask: Ask) -> Pending {
-        let (promise, pending) = call();
+        let recorder = self.timeline.get().map(|(timeline, m)| timeline.on_call(*m, &ask));
+        self.submit(ask, recorder)
+    }
+
+    /// Like `call`, but adds nothing to the timeline. For the simulator's own calls, and for those
+    /// that the timeline takes from the client history.
+    pub(crate) fn call_unrecorded(&self, ask: Ask) -> Pending {
+        self.submit(ask, None)
+    }
+
+    /// Adds later calls to a timeline, as calls to `machine`.
+    pub(crate) fn record_calls(&self, timeline: TimelineRecorder, machine: usize) {
+        self.timeline.get_or_init(|| (timeline, machine));
+    }
+
+    fn submit(&self, ask: Ask, recorder: Option<CallRecorder>) -> Pending {
+        let (promise, pending) = call(recorder);
         let mut state = lock(&self.state);
         if state.up {
             state.calls.push_back(Submission { ask, promise });

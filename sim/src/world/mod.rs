@@ -11,6 +11,7 @@
 //! | `reads`, `requests` | checks of store reads; requests between nodes |
 //! | [`process`] | one node and its event loop |
 //! | [`trace`] | the hash of a run, and its latest events |
+//! | [`timeline`] | leaders, faults and calls over time, for the picture of a run |
 
 pub mod call;
 pub mod clock;
@@ -24,10 +25,11 @@ pub mod process;
 pub(crate) mod reads;
 pub(crate) mod requests;
 pub mod store;
+pub mod timeline;
 pub mod trace;
 pub mod wal;
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::Waker;
 
 use madsim::time::TimeHandle;
@@ -42,6 +44,7 @@ use crate::oracle::{Oracle, Violation};
 use crate::world::clock::Nanos;
 use crate::world::machine::Machine;
 use crate::world::net::Net;
+use crate::world::timeline::TimelineRecorder;
 use crate::world::trace::{Trace, What};
 
 /// Everything that a run's machines share.
@@ -60,6 +63,7 @@ pub struct Sim {
     /// The network.
     pub net: Net,
     watch: Mutex<Watch>,
+    timeline: OnceLock<TimelineRecorder>,
 }
 
 /// The speeds and buffer sizes of the machines, as the run's plan generated them. Times are in
@@ -144,6 +148,7 @@ impl Sim {
                 tracker: CoverageTracker::new(members),
                 supervisor: None,
             }),
+            timeline: OnceLock::new(),
         })
     }
 
@@ -163,10 +168,11 @@ impl Sim {
     pub fn oracle<T>(&self, ask: impl FnOnce(&mut Oracle) -> T) -> T {
         let mut watch = lock(&self.watch);
         let answer = ask(&mut watch.oracle);
-        if watch.oracle.violation().is_some()
-            && let Some(waker) = watch.supervisor.take()
-        {
-            waker.wake();
+        if watch.oracle.violation().is_some() {
+            self.timeline(TimelineRecorder::on_violation);
+            if let Some(waker) = watch.supervisor.take() {
+                waker.wake();
+            }
         }
         answer
     }
@@ -187,6 +193,11 @@ impl Sim {
     /// Runs a closure on the trace.
     pub fn trace<T>(&self, add: impl FnOnce(&mut Trace) -> T) -> T {
         add(&mut lock(&self.watch).trace)
+    }
+
+    /// Runs a closure on the recorder of the timeline, if the run has one.
+    pub(crate) fn timeline<T>(&self, add: impl FnOnce(&TimelineRecorder) -> T) -> Option<T> {
+        self.timeline.get().map(add)
     }
 
     /// Runs a closure on the coverage tracker.

@@ -90,6 +90,7 @@ pub(crate) async fn run(sim: Arc<Sim>, me: usize, seed: u64) {
     let endpoint = Endpoint::bind(net::address(me)).await;
     let endpoint = endpoint.expect("a machine's port is free when its process is dead");
     sim.machines[me].inbox.open();
+    sim.timeline(|timeline| timeline.on_up(me));
     madsim::task::spawn(net::accept(Arc::clone(&sim), me, endpoint.clone()));
     let halt = match Process::new(&sim, me, endpoint, restored, worker, rng) {
         Ok(process) => process.live().await,
@@ -98,6 +99,7 @@ pub(crate) async fn run(sim: Arc<Sim>, me: usize, seed: u64) {
             halt
         }
     };
+    sim.timeline(|timeline| timeline.on_down(me, &format!("halted: {halt}")));
     {
         let mut state = lock(&sim.machines[me].state);
         state.halted = Some(halt);
@@ -166,6 +168,7 @@ async fn boot(
 
 fn give_up(sim: &Sim, me: usize, problem: String) {
     sim.say(me, format!("cannot start: {problem}"));
+    sim.timeline(|timeline| timeline.on_down(me, &format!("cannot start: {problem}")));
     sim.tracker(|tracker| tracker.reach(CoveragePoint::Unrecoverable));
     lock(&sim.machines[me].state).unrecoverable = Some(problem);
 }
@@ -296,6 +299,7 @@ impl Process {
         self.traffic.check_early(&self.node);
         self.submit(now);
         self.node.flush(now, &mut self.outbox);
+        self.record_leads();
         self.node.check();
         carry_out(&mut self.outbox, &mut self.world);
         self.world.end_turn();
@@ -311,6 +315,14 @@ impl Process {
         self.wake_at = self.node.wakeup().map_or(Nanos::MAX, |wakeup| {
             let at = lock(&self.machine().clock).true_time(wakeup.at);
             at.max(self.world.now + 1)
+        });
+    }
+
+    fn record_leads(&self) {
+        self.world.sim.timeline(|timeline| {
+            let led = self.node.view().groups().filter(|(_, group)| group.raft().is_leader());
+            let leads: Vec<_> = led.map(|(id, group)| (id, group.raft().term())).collect();
+            timeline.on_leads(self.world.me, &leads);
         });
     }
 

@@ -1,0 +1,82 @@
+//! Formats the report of a run, and the commands that repeat the run.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::{Class, Failure, Options, Report, Suite};
+use crate::check::history::Counts;
+use crate::plan::Plan;
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let class = match self.class {
+            Class::Crash => "crash",
+            Class::Safety => "safety",
+            Class::Liveness => "liveness",
+            Class::Divergence => "divergence",
+        };
+        write!(f, "{class}: {}", self.problem)
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Counts { invoked, ok, fail, info } = self.counts;
+        match &self.failure {
+            None => write!(f, "seed {}: passed", self.plan.seed)?,
+            Some(failure) => {
+                writeln!(f, "seed {} FAILED: {failure}", self.plan.seed)?;
+                writeln!(f, "{}", self.plan)?;
+                writeln!(f, "{}", self.last_events)?;
+                let seed = self.plan.seed;
+                if let Some(flags) = flags_of(&self.plan) {
+                    writeln!(f, "{}", commands(&format!("--seed {seed}{flags}"), seed))?;
+                }
+                write!(f, "seed {seed}")?;
+            }
+        }
+        write!(
+            f,
+            "; {:.1} s simulated, {invoked} operations ({ok} ok, {fail} failed, {info} unknown), \
+             {} faults ({} without a target), {} entries, trace {:016x}",
+            self.simulated.as_secs_f64(),
+            self.faults.0,
+            self.faults.1,
+            self.applied,
+            self.trace_hash
+        )?;
+        for why in &self.unchecked {
+            write!(f, "\n  not checked: {why}")?;
+        }
+        Ok(())
+    }
+}
+
+/// Two lines: the commands that replay and that draw the run which `arguments` select.
+#[must_use]
+pub fn commands(arguments: &str, seed: u64) -> String {
+    let command = format!("cargo run --release -p sim --bin swarm -- {arguments}");
+    format!("replay: {command}\ntimeline: {command} --timeline seed-{seed}.html")
+}
+
+/// The flags with which `swarm` generates a plan from its seed, if there are any.
+fn flags_of(plan: &Plan) -> Option<String> {
+    let chaos = Some(Duration::from_secs(plan.chaos.as_secs()));
+    let changes = [(false, None), (true, None), (false, chaos), (true, chaos)];
+    changes.into_iter().find_map(|(calm, chaos)| {
+        let options = |suite: Suite| Options { calm, chaos, suite, ..Options::default() };
+        let mut suites = Suite::FLAGS.into_iter();
+        let (suite, flag) =
+            suites.find(|(suite, _)| options(*suite).plan_of(plan.seed) == *plan)?;
+        Some(format!("{flag}{}", options(suite).override_flags()))
+    })
+}
+
+impl Options {
+    /// The `swarm` flags of the options that change a plan, each after a space.
+    #[must_use]
+    pub fn override_flags(&self) -> String {
+        let chaos = self.chaos.map(|chaos| format!(" --chaos {}", chaos.as_secs()));
+        format!("{}{}", if self.calm { " --calm" } else { "" }, chaos.unwrap_or_default())
+    }
+}

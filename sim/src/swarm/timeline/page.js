@@ -1,0 +1,349 @@
+// Draws the timeline of a run. Times are nanoseconds of virtual time. Texts of the run enter the
+// document only through `textContent` and attributes.
+
+/**
+ * @typedef {object} Item A bar: a leadership, a fault or a call.
+ * @property {number} machine Counted from 0.
+ * @property {number} from
+ * @property {number} to In the data, null if the item was open at the end of the run.
+ * @property {string} kind Its CSS class.
+ * @property {string} text
+ * @property {?number} [group]
+ * @property {number} [term]
+ * @property {boolean} [isOpen]
+ * @property {string} [why] Why the failure involves this call.
+ * @property {number} [row]
+ *
+ * @typedef {object} Data
+ * @property {string} seed
+ * @property {string} plan
+ * @property {?string} failure
+ * @property {?number} moment The time of the failure.
+ * @property {number} end
+ * @property {number} machines
+ * @property {number} members The machines after the members are client nodes.
+ * @property {[number, string][]} faults The time and description of each injected fault.
+ * @property {Item[]} spans
+ * @property {Item[]} calls
+ * @property {[number, string][]} involved Positions in `calls`, each with its reason.
+ *
+ * @typedef {{ items: Item[], rows: number }} Band
+ * @typedef {{ machine: number, faults: Band, leaders: Band, marked: Item[], calls: Band }} Lane
+ */
+
+const SECOND = 1e9;
+/** Pixels: the column of names, a row with text, a row without, and a column of a histogram. */
+const [LEFT, ROW, THIN, COLUMN] = [64, 18, 6, 4];
+const CALL_ROWS_MAX = 6;
+/** A lane with more rows of leaders draws them without text. */
+const LEADER_ROWS_MAX = 6;
+/** A lane with more calls in view draws a histogram. */
+const CALLS_MAX = 500;
+/** Further involved calls are highlighted, but have no row of their own. */
+const MARKED_MAX = 20;
+
+/** @type {(id: string) => any} */
+const $ = (id) => document.getElementById(id);
+/** @type {Data} */
+const data = JSON.parse($('data').textContent);
+for (const item of [...data.spans, ...data.calls]) {
+  item.isOpen = item.to === null;
+  item.to ??= data.end;
+}
+const involved = data.involved.map(([place, why]) => Object.assign(data.calls[place], { why }));
+const marked = [...new Set(involved)].slice(0, MARKED_MAX);
+data.calls.sort((a, b) => a.from - b.from);
+const leaders = data.spans.filter((span) => span.kind === 'leader');
+const spans = data.spans.flatMap(splitIfDeposed).sort((a, b) => a.from - b.from);
+const headline = data.failure?.split('\n')[0] ?? '';
+
+let view = { from: 0, to: data.end };
+/** @type {Lane[]} */
+let lanes = [];
+/** @type {Map<Element, Item>} */
+let drawn = new Map();
+let width = 0;
+let frame = 0;
+
+/** Splits a leadership where another member begins to lead in a later term.
+ * @type {(span: Item) => Item[]} */
+function splitIfDeposed(span) {
+  if (span.kind !== 'leader') return [span];
+  const next = leaders.find((other) => other.group === span.group && other.term > span.term);
+  if (!next || next.from >= span.to) return [span];
+  const from = Math.max(span.from, next.from);
+  const text = `deposed by n${next.machine + 1}, but still ${span.text}`;
+  return [{ ...span, to: from, isOpen: false }, { ...span, from, kind: 'deposed', text }];
+}
+
+/** Gives each item the first free row, or else the row that is free soonest.
+ * @type {(items: Item[], rowsMax?: number) => Band} */
+function pack(items, rowsMax = Infinity) {
+  const ends = [];
+  for (const item of items) {
+    let row = ends.findIndex((end) => end <= item.from);
+    if (row < 0) row = ends.length < rowsMax ? ends.length : ends.indexOf(Math.min(...ends));
+    ends[row] = Math.max(ends[row] ?? 0, item.to);
+    item.row = row;
+  }
+  return { items, rows: ends.length };
+}
+
+/** Builds the lanes from the items that the filters select. */
+function select() {
+  const groups = $('groups').value.split(' ').filter(Boolean).map(Number);
+  const shown = (item) => !groups.length || item.group === null || groups.includes(item.group);
+  const filter = $('filter').value;
+  const calls = data.calls.filter((call) => shown(call) && call.text.includes(filter));
+  lanes = Array.from({ length: data.machines }, (_, machine) => {
+    const own = (items) => items.filter((item) => item.machine === machine);
+    return {
+      machine,
+      faults: pack(own(spans).filter((span) => span.term === undefined)),
+      leaders: pack(own(spans).filter((span) => span.term !== undefined && shown(span))),
+      marked: own(marked),
+      calls: pack(own(calls), CALL_ROWS_MAX),
+    };
+  });
+  draw();
+}
+
+/** @type {(time: number) => number} */
+const x = (time) => LEFT + ((time - view.from) / (view.to - view.from)) * (width - LEFT);
+/** @type {(item: Item) => boolean} */
+const inView = (item) => item.to >= view.from && item.from <= view.to;
+/** @type {(time: number, digits?: number) => string} */
+const seconds = (time, digits = 6) => `${(time / SECOND).toFixed(digits)} s`;
+
+/** @type {(item: Item) => string} */
+function describe(item) {
+  const place = item.machine < 0 ? 'fault' : `n${item.machine + 1}`;
+  const group = typeof item.group === 'number' ? `, g${item.group}` : '';
+  const long = item.to > item.from ? ` for ${((item.to - item.from) / 1e6).toFixed(3)} ms` : '';
+  const time = `${seconds(item.from)}${item.isOpen ? ' until the end of the run' : long}`;
+  return `${place}${group}, at ${time}: ${item.text}${item.why ? ` (${item.why})` : ''}`;
+}
+
+/** @type {(tag: string, attributes: object, text?: string, parent?: Element) => Element} */
+function add(tag, attributes, text = '', parent = $('lanes')) {
+  const element = document.createElementNS(parent.namespaceURI, tag);
+  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
+  element.textContent = text;
+  return parent.appendChild(element);
+}
+
+/** Draws a bar, and returns its edges.
+ * @type {(item: Item, y: number, height: number, least?: number) => [number, number]} */
+function bar(item, y, height, least = 2) {
+  const left = Math.max(LEFT, x(item.from));
+  const right = Math.max(left + least, Math.min(width, x(item.to)) - 1);
+  const shape = { x: left, y, width: right - left, height, rx: 2 };
+  const access = { tabindex: 0, role: 'img', 'aria-label': describe(item) };
+  drawn.set(add('rect', { ...shape, ...access, class: item.why ? 'involved' : item.kind }), item);
+  return [left, right];
+}
+
+/** Writes as much of a text as fits into `room` pixels.
+ * @type {(text: string, room: number, attributes: object) => void} */
+function label(text, room, attributes) {
+  const fits = Math.floor(room / 6.6);
+  if (fits >= 5) add('text', attributes, text.length > fits ? `${text.slice(0, fits - 1)}…` : text);
+}
+
+/** Like the next two functions, draws at `y` and returns the height.
+ * @type {(band: Band, y: number, row: number) => number} */
+function drawSpans(band, y, row) {
+  for (const item of band.items.filter(inView)) {
+    const top = y + item.row * row;
+    const [left, right] = bar(item, top, row - 2);
+    if (row === ROW) label(item.text, right - left - 4, { x: left + 4, y: top + 12 });
+  }
+  return band.rows * row;
+}
+
+/** @type {(calls: Item[], y: number) => number} */
+function drawMarked(calls, y) {
+  calls.forEach((call, row) => {
+    if (!inView(call)) return;
+    const [left, right] = bar(call, y + row * ROW + 1, ROW - 4, 6);
+    const text = `${marked.indexOf(call) + 1}. ${call.text}`;
+    const style = { y: y + row * ROW + 12, class: 'alarm halo' };
+    const [before, after] = [left - LEFT, width - right];
+    if (Math.max(before, after) < right - left) label(text, right - left, { ...style, x: left });
+    else if (after > before) label(text, after * 0.85, { ...style, x: right + 6 });
+    else label(text, before * 0.85, { ...style, x: left - 6, 'text-anchor': 'end' });
+  });
+  return calls.length * ROW;
+}
+
+/** @type {(band: Band, y: number) => number} */
+function drawCalls(band, y) {
+  const calls = band.items.filter(inView);
+  const height = band.rows * THIN;
+  if (calls.length <= CALLS_MAX) {
+    for (const call of calls) bar(call, y + call.row * THIN, THIN - 1);
+    return height;
+  }
+  const columnOf = (call) => Math.floor(Math.max(0, x(call.from) - LEFT) / COLUMN);
+  const columns = [...Map.groupBy(calls, columnOf)];
+  const most = Math.max(...columns.map(([, members]) => members.length));
+  for (const [column, members] of columns) {
+    const bad = members.filter((call) => call.kind !== 'ok').length;
+    const text = `${members.length} calls begin, ${bad} of them not ok. Zoom in to see each.`;
+    const item = { machine: members[0].machine, from: members[0].from, to: 0, kind: 'ok', text };
+    for (const [kind, count] of [['ok', members.length], ['unknown', bad]]) {
+      const tall = Math.ceil((height * count) / most);
+      const shape = { x: LEFT + column * COLUMN, y: y + height - tall, height: tall };
+      if (count) drawn.set(add('rect', { ...shape, width: COLUMN - 1, class: kind }), item);
+    }
+  }
+  return height;
+}
+
+function drawAxis() {
+  const least = ((view.to - view.from) * 110) / (width - LEFT);
+  const power = 10 ** Math.floor(Math.log10(least));
+  const step = [1, 2, 5, 10].map((factor) => factor * power).find((size) => size >= least);
+  const digits = Math.max(0, 9 - Math.floor(Math.log10(step)));
+  for (let time = Math.max(0, Math.ceil(view.from / step)) * step; time < view.to; time += step) {
+    add('line', { x1: x(time), x2: x(time), y2: '100%' });
+    add('text', { x: x(time) + 3, y: 16, class: 'faint' }, seconds(time, digits), $('axis'));
+  }
+}
+
+function drawFaults() {
+  add('text', { x: 12, y: 17, class: 'faint' }, 'faults');
+  const faults = data.faults.filter(([at]) => at >= view.from && at <= view.to);
+  faults.forEach(([at, text], n) => {
+    const [, right] = bar({ machine: -1, from: at, to: at, kind: 'fault', text }, 5, ROW - 2, 4);
+    const next = n + 1 < faults.length ? x(faults[n + 1][0]) : width;
+    label(text, next - right - 4, { x: right + 4, y: 17, class: 'faint' });
+  });
+}
+
+function draw() {
+  const focused = drawn.get(document.activeElement);
+  width = $('chart').clientWidth;
+  drawn = new Map();
+  $('axis').replaceChildren();
+  $('lanes').replaceChildren();
+  drawAxis();
+  drawFaults();
+  let y = ROW + 8;
+  for (const lane of lanes) {
+    const top = y;
+    const isNamed = new RegExp(`\\b[mn]${lane.machine + 1}\\b`).test(headline);
+    const name = { x: 12, y: y + 18, class: isNamed ? 'name alarm' : 'name' };
+    const isClient = lane.machine >= data.members;
+    add('line', { x2: width, y1: y, y2: y });
+    add('text', name, `n${lane.machine + 1}`);
+    if (isClient) add('text', { x: 12, y: y + 32, class: 'faint' }, 'client');
+    y += 5;
+    y += drawSpans(lane.leaders, y, lane.leaders.rows > LEADER_ROWS_MAX ? THIN : ROW);
+    y += drawSpans(lane.faults, y, ROW);
+    y += drawMarked(lane.marked, y);
+    y += drawCalls(lane.calls, y);
+    y = Math.max(y + 4, top + (isClient ? 40 : 26));
+  }
+  if (data.moment !== null && x(data.moment) >= LEFT) {
+    add('line', { x1: x(data.moment), x2: x(data.moment), y2: '100%', class: 'alarm' });
+    add('text', { x: x(data.moment) + 5, y: 17, class: 'alarm halo' }, 'failure');
+  }
+  $('lanes').setAttribute('height', y);
+  const again = [...drawn].find(([, item]) => item === focused)?.[0];
+  if (focused) (again ?? $('chart')).focus({ preventScroll: true });
+}
+
+/** Shows an interval, keeping at least half of the view inside the run.
+ * @type {(from: number, to: number) => void} */
+function show(from, to) {
+  const long = to - from;
+  const start = Math.min(Math.max(from, -long / 2), data.end - long / 2);
+  view = { from: start, to: start + long };
+  cancelAnimationFrame(frame);
+  frame = requestAnimationFrame(draw);
+}
+
+/** @type {(factor: number, at?: number) => void} */
+function zoom(factor, at = (view.from + view.to) / 2) {
+  const long = view.to - view.from;
+  const scale = Math.min(Math.max(long * factor, 1e4), 2 * data.end + SECOND) / long;
+  show(at - (at - view.from) * scale, at + (view.to - at) * scale);
+}
+
+/** @type {(pixels: number) => void} */
+function pan(pixels) {
+  const time = (pixels * (view.to - view.from)) / (width - LEFT);
+  show(view.from + time, view.to + time);
+}
+
+function showAll() {
+  show(0, data.end * 1.06 + 1e6);
+}
+
+/** Shows the failure, its calls, and the time before them in which the cause is likely. */
+function showFailure() {
+  const first = Math.min(data.moment, ...marked.map((call) => call.from));
+  const before = headline.startsWith('liveness') ? 70 * SECOND : 3 * SECOND;
+  const from = Math.max(0, first - before);
+  show(from, data.moment + (data.moment - from) * 0.15 + 1e6);
+}
+
+function listen() {
+  const chart = $('chart');
+  const keys = {
+    ArrowLeft: () => pan(-width / 8),
+    ArrowRight: () => pan(width / 8),
+    '+': () => zoom(0.5),
+    '=': () => zoom(0.5),
+    '-': () => zoom(2),
+  };
+  chart.onkeydown = (event) => event.ctrlKey || event.metaKey || keys[event.key]?.();
+  chart.onpointermove = (event) => event.buttons === 1 && pan(-event.movementX);
+  const onWheel = (event) => {
+    if (!event.ctrlKey) return event.deltaX && pan(event.deltaX);
+    event.preventDefault();
+    const at = view.from + ((event.clientX - LEFT) / (width - LEFT)) * (view.to - view.from);
+    return zoom(Math.exp(event.deltaY / 200), at);
+  };
+  chart.addEventListener('wheel', onWheel, { passive: false });
+  for (const type of ['pointerover', 'focusin']) {
+    chart.addEventListener(type, ({ target }) => {
+      if (drawn.has(target)) $('details').textContent = describe(drawn.get(target));
+    });
+  }
+  $('home').onclick = showFailure;
+  $('all').onclick = showAll;
+  $('in').onclick = keys['+'];
+  $('out').onclick = keys['-'];
+  $('groups').onchange = $('filter').oninput = select;
+  window.onresize = draw;
+}
+
+/** Offers each group, and selects those of the involved calls or of the failure's message. */
+function offerGroups() {
+  const sorted = (groups) => [...new Set(groups)].filter((g) => g !== null).sort((a, b) => a - b);
+  const named = [...headline.matchAll(/\bg(\d+)\b/g)].map((match) => Number(match[1]));
+  const suspects = sorted([...named, ...involved.map((call) => call.group)]);
+  const offer = (text, groups) => add('option', { value: groups.join(' ') }, text, $('groups'));
+  if (suspects.length) offer(`involved: g${suspects.join(' g')}`, suspects);
+  offer('all', []);
+  for (const group of sorted(leaders.map((span) => span.group))) offer(`g${group}`, [group]);
+}
+
+const verdict = data.failure === null ? 'passed' : `failed at ${seconds(data.moment, 3)}`;
+document.title = $('title').textContent = `Seed ${data.seed} ${verdict}`;
+$('failure').textContent = data.failure;
+$('plan').textContent = data.plan;
+$('home').hidden = data.failure === null;
+for (const call of marked) {
+  const margin = Math.max(call.to - call.from, 1e6) * 2;
+  const button = add('button', {}, describe(call), add('li', {}, '', $('involved')));
+  button.onclick = () => show(call.from - margin, call.to + margin);
+}
+offerGroups();
+listen();
+if (data.failure === null) showAll();
+else showFailure();
+select();
+$('lanes').querySelector('.involved, .name.alarm')?.scrollIntoView({ block: 'nearest' });
