@@ -217,7 +217,8 @@ function drawFaults() {
   faults.forEach(([at, text], n) => {
     const [, right] = bar({ machine: -1, from: at, to: at, kind: 'fault', text }, 5, ROW - 2, 4);
     const next = n + 1 < faults.length ? x(faults[n + 1][0]) : width;
-    label(text, next - right - 4, { x: right + 4, y: 17, class: 'faint' });
+    const limit = data.moment !== null && at < data.moment ? x(data.moment) : width;
+    label(text, Math.min(next, limit) - right - 4, { x: right + 4, y: 17, class: 'faint' });
   });
 }
 
@@ -281,10 +282,12 @@ function showAll() {
   show(0, data.end * 1.06 + 1e6);
 }
 
-/** Shows the failure, its calls, and the time before them in which the cause is likely. */
+/** Shows the failure, its calls, and the last fault before them. */
 function showFailure() {
   const first = Math.min(data.moment, ...marked.map((call) => call.from));
-  const before = headline.startsWith('liveness') ? 70 * SECOND : 3 * SECOND;
+  const fault = data.faults.findLast(([at]) => at <= first)?.[0] ?? 0;
+  const most = headline.startsWith('liveness') ? Infinity : 10 * SECOND;
+  const before = Math.min(Math.max((first - fault) * 1.3, SECOND / 2), most);
   const from = Math.max(0, first - before);
   show(from, data.moment + (data.moment - from) * 0.15 + 1e6);
 }
