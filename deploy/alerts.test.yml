@@ -1,0 +1,267 @@
+# Unit tests of alerts.yml: promtool test rules deploy/alerts.test.yml
+# In each test instance `a` has the problem. Instance `b` has not, and must cause no alert.
+
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - series: 'up{job="ring", instance="a"}'
+        values: 0x60
+      - series: 'up{job="ring", instance="b"}'
+        values: 1x60
+    alert_rule_test:
+      - {eval_time: 1m, alertname: RingTargetDown, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingTargetDown
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, instance: a}
+            exp_annotations:
+              summary: Prometheus cannot scrape this node. Check its process and its metrics port.
+
+  - interval: 1m
+    input_series:
+      - series: 'ring_ready{job="ring", instance="a"}'
+        values: 0x60
+      - series: 'ring_ready{job="ring", instance="b"}'
+        values: 1x60
+    alert_rule_test:
+      - {eval_time: 0m, alertname: RingNoMajority, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingNoMajority
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ring, instance: a}
+            exp_annotations:
+              summary: >-
+                This node reaches no majority. Start the missing members, or repair the network.
+
+  - interval: 1m
+    input_series:
+      - series: 'ring_replicas_leaderless{job="ring", instance="a"}'
+        values: 2x60
+      - series: 'ring_replicas_leaderless{job="ring", instance="b"}'
+        values: 0x60
+    alert_rule_test:
+      - {eval_time: 0m, alertname: RingShardsLeaderless, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingShardsLeaderless
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ring, instance: a}
+            exp_annotations:
+              summary: Shards on this member have no leader. `ring status` names the cause.
+
+  - interval: 1m
+    input_series:
+      - series: 'ring_readyz{job="ring", instance="a"}'
+        values: 0x60
+      - series: 'ring_readyz{job="ring", instance="b"}'
+        values: 0x60
+      - series: 'ring_ready{job="ring", instance="a"}'
+        values: 1x60
+      - series: 'ring_ready{job="ring", instance="b"}'
+        values: 0x60
+    alert_rule_test:
+      - {eval_time: 9m, alertname: RingMemberNotReady, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingMemberNotReady
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, instance: a}
+            exp_annotations:
+              summary: This member has a majority but is not ready. Its /readyz gives the reason.
+
+  - interval: 1m
+    input_series:
+      - series: 'ring_members_registered{job="ring", instance="a"}'
+        values: 3x60
+      - series: 'ring_members_registered{job="other", instance="b"}'
+        values: 3x60
+      - series: 'ring_members_alive{job="ring", instance="a"}'
+        values: 2x60
+      - series: 'ring_members_alive{job="other", instance="b"}'
+        values: 3x60
+    alert_rule_test:
+      - {eval_time: 2m, alertname: RingMemberDown, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingMemberDown
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring}
+            exp_annotations:
+              summary: A member is unreachable. Start it, or remove it with `ring leave`.
+
+  - interval: 1m
+    input_series:
+      - series: 'ring_shards_under_replicated{job="ring", instance="a"}'
+        values: 5x60
+      - series: 'ring_shards_under_replicated{job="other", instance="b"}'
+        values: 0x60
+    alert_rule_test:
+      - {eval_time: 9m, alertname: RingShardsUnderReplicated, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingShardsUnderReplicated
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring}
+            exp_annotations:
+              summary: Shards lack replicas. Start the missing member, or add one.
+
+  - interval: 1m
+    input_series:
+      - series: 'ring_leader_changes_total{job="ring", instance="a"}'
+        values: 0+200x60
+      - series: 'ring_leader_changes_total{job="ring", instance="b"}'
+        values: 0+2x60
+      - series: 'ring_replicas{job="ring", instance="a"}'
+        values: 17x60
+      - series: 'ring_replicas{job="ring", instance="b"}'
+        values: 17x60
+    alert_rule_test:
+      - {eval_time: 4m, alertname: RingFrequentLeaderChanges, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingFrequentLeaderChanges
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, instance: a}
+            exp_annotations:
+              summary: Leaders change often. Look for a slow disk, a busy CPU or packet loss.
+
+  - interval: 1m
+    input_series:
+      - series: 'ring_wal_sync_duration_seconds_bucket{job="ring", instance="a", le="0.25"}'
+        values: 0x60
+      - series: 'ring_wal_sync_duration_seconds_bucket{job="ring", instance="b", le="0.25"}'
+        values: 0+60x60
+      - series: 'ring_wal_sync_duration_seconds_bucket{job="ring", instance="a", le="0.5"}'
+        values: 0+60x60
+      - series: 'ring_wal_sync_duration_seconds_bucket{job="ring", instance="b", le="0.5"}'
+        values: 0+60x60
+      - series: 'ring_wal_sync_duration_seconds_bucket{job="ring", instance="a", le="+Inf"}'
+        values: 0+60x60
+      - series: 'ring_wal_sync_duration_seconds_bucket{job="ring", instance="b", le="+Inf"}'
+        values: 0+60x60
+    alert_rule_test:
+      - {eval_time: 9m, alertname: RingSlowDisk, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingSlowDisk
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, instance: a}
+            exp_annotations:
+              summary: >-
+                One fsync in 100 takes more than 250 ms. Give the member a faster or less busy disk.
+
+  - interval: 1m
+    input_series:
+      - series: 'ring_commit_duration_seconds_bucket{job="ring", instance="a", le="0.5"}'
+        values: 0x60
+      - series: 'ring_commit_duration_seconds_bucket{job="ring", instance="b", le="0.5"}'
+        values: 0+60x60
+      - series: 'ring_commit_duration_seconds_bucket{job="ring", instance="a", le="1"}'
+        values: 0+60x60
+      - series: 'ring_commit_duration_seconds_bucket{job="ring", instance="b", le="1"}'
+        values: 0+60x60
+      - series: 'ring_commit_duration_seconds_bucket{job="ring", instance="a", le="+Inf"}'
+        values: 0+60x60
+      - series: 'ring_commit_duration_seconds_bucket{job="ring", instance="b", le="+Inf"}'
+        values: 0+60x60
+    alert_rule_test:
+      - {eval_time: 9m, alertname: RingSlowCommits, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingSlowCommits
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, instance: a}
+            exp_annotations:
+              summary: One commit in 100 takes more than 500 ms. Check all disks and the network.
+
+  - interval: 1m
+    input_series:
+      - series: 'ring_calls_failed_total{job="ring", instance="a"}'
+        values: 0+10x60
+      - series: 'ring_calls_failed_total{job="ring", instance="b"}'
+        values: 0+1x60
+      - series: 'ring_calls_answered_total{job="ring", instance="a"}'
+        values: 0+100x60
+      - series: 'ring_calls_answered_total{job="ring", instance="b"}'
+        values: 0+100x60
+    alert_rule_test:
+      - {eval_time: 4m, alertname: RingCallsFailing, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingCallsFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, instance: a}
+            exp_annotations:
+              summary: Over 5% of this node's calls fail. Its log output names the errors.
+
+  - interval: 1m
+    input_series:
+      - series: 'ring_apply_lag_entries_max{job="ring", instance="a"}'
+        values: 5000x60
+      - series: 'ring_apply_lag_entries_max{job="ring", instance="b"}'
+        values: 20x60
+    alert_rule_test:
+      - {eval_time: 9m, alertname: RingApplyLag, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingApplyLag
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, instance: a}
+            exp_annotations:
+              summary: >-
+                This member's store does not keep up with the writes. Check its disk and CPU.
+
+  - interval: 1m
+    input_series:
+      - series: 'ring_transactions_in_doubt_oldest_seconds{job="ring", instance="a"}'
+        values: 60x60
+      - series: 'ring_transactions_in_doubt_oldest_seconds{job="ring", instance="b"}'
+        values: 1x60
+    alert_rule_test:
+      - {eval_time: 0m, alertname: RingTransactionInDoubt, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingTransactionInDoubt
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, instance: a}
+            exp_annotations:
+              summary: >-
+                A transaction holds locks and waits for its decision. `ring status` names the keys.
+
+  - interval: 1m
+    input_series:
+      - series: 'ring_procs_disabled{job="ring", instance="a"}'
+        values: 1x60
+      - series: 'ring_procs_disabled{job="other", instance="b"}'
+        values: 0x60
+    alert_rule_test:
+      - {eval_time: 0m, alertname: RingProcDisabled, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingProcDisabled
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ring}
+            exp_annotations:
+              summary: A proc is disabled and delivers no records. `ring status` names it.
+
+  - interval: 1m
+    input_series:
+      - series: 'ring_procs_oldest_record_seconds{job="ring", instance="a"}'
+        values: 4000x60
+      - series: 'ring_procs_oldest_record_seconds{job="other", instance="b"}'
+        values: 60x60
+    alert_rule_test:
+      - {eval_time: 4m, alertname: RingProcBehind, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingProcBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring}
+            exp_annotations:
+              summary: >-
+                A record has waited for more than an hour. `ring topic procs` names the proc.
+
+  - interval: 1m
+    input_series:
+      - series: 'ring_certificate_expiry_timestamp_seconds{job="ring", instance="a"}'
+        values: 864000x60
+      - series: 'ring_certificate_expiry_timestamp_seconds{job="ring", instance="b"}'
+        values: 8640000x60
+    alert_rule_test:
+      - {eval_time: 4m, alertname: RingCertificateExpires, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, instance: a}
+            exp_annotations:
+              summary: This node's certificate expires within two weeks. Renew it with `ring keys`.

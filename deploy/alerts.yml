@@ -1,0 +1,116 @@
+# Prometheus alert rules for libring. They assume one scrape job for each cluster; RingTargetDown
+# also assumes that the job is named `ring`. Adapt the thresholds to your hardware and workload.
+
+groups:
+  - name: ring
+    rules:
+      - alert: RingTargetDown
+        expr: up{job="ring"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: Prometheus cannot scrape this node. Check its process and its metrics port.
+
+      - alert: RingNoMajority
+        expr: ring_ready == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: This node reaches no majority. Start the missing members, or repair the network.
+
+      - alert: RingShardsLeaderless
+        expr: ring_replicas_leaderless > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Shards on this member have no leader. `ring status` names the cause.
+
+      - alert: RingMemberNotReady
+        expr: ring_readyz == 0 and ring_ready == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: This member has a majority but is not ready. Its /readyz gives the reason.
+
+      - alert: RingMemberDown
+        expr: max by (job) (ring_members_registered - ring_members_alive) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: A member is unreachable. Start it, or remove it with `ring leave`.
+
+      - alert: RingShardsUnderReplicated
+        expr: sum by (job) (ring_shards_under_replicated) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Shards lack replicas. Start the missing member, or add one.
+
+      - alert: RingFrequentLeaderChanges
+        expr: increase(ring_leader_changes_total[15m]) > 6 * ring_replicas
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Leaders change often. Look for a slow disk, a busy CPU or packet loss.
+
+      - alert: RingSlowDisk
+        expr: >-
+          histogram_quantile(0.99,
+          sum by (job, instance, le) (rate(ring_wal_sync_duration_seconds_bucket[5m]))) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            One fsync in 100 takes more than 250 ms. Give the member a faster or less busy disk.
+
+      - alert: RingSlowCommits
+        expr: >-
+          histogram_quantile(0.99,
+          sum by (job, instance, le) (rate(ring_commit_duration_seconds_bucket[5m]))) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: One commit in 100 takes more than 500 ms. Check all disks and the network.
+
+      - alert: RingCallsFailing
+        expr: rate(ring_calls_failed_total[5m]) > 0.05 * rate(ring_calls_answered_total[5m])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Over 5% of this node's calls fail. Its log output names the errors.
+
+      - alert: RingApplyLag
+        expr: ring_apply_lag_entries_max > 1000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: This member's store does not keep up with the writes. Check its disk and CPU.
+
+      - alert: RingTransactionInDoubt
+        expr: ring_transactions_in_doubt_oldest_seconds > 30
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A transaction holds locks and waits for its decision. `ring status` names the keys.
+
+      - alert: RingProcDisabled
+        expr: sum by (job) (ring_procs_disabled) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A proc is disabled and delivers no records. `ring status` names it.
+
+      - alert: RingProcBehind
+        expr: max by (job) (ring_procs_oldest_record_seconds) > 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A record has waited for more than an hour. `ring topic procs` names the proc.
+
+      - alert: RingCertificateExpires
+        expr: ring_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: This node's certificate expires within two weeks. Renew it with `ring keys`.
