@@ -30,7 +30,7 @@
 //! | 2 | `child` | runs a child process while a lease or a claim is held |
 //! | 3 | `connect` | finds a cluster and connects to it as a client |
 //! | 4 | `command` | one module per subcommand, with its arguments |
-//! | 5 | `args` | the whole command line, and the configuration file |
+//! | 5 | `args` | the whole command line, the variables and the configuration file |
 
 mod args;
 mod child;

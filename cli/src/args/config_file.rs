@@ -23,14 +23,25 @@ use crate::flags::suggest::nearest;
 use crate::flags::{self, Origins};
 use crate::text;
 
-/// Merges the configuration file into the command line. `typed` is the parsed command line.
-pub(crate) fn add(path: &Path, words: Vec<OsString>, typed: &ArgMatches) -> Result<Cli, Stop> {
+/// Merges the configuration file into the command line. `typed` is the parsed command line,
+/// including the flags that variables have added. `variables` has the id and name of each variable.
+pub(crate) fn add(
+    path: &Path,
+    words: Vec<OsString>,
+    typed: &ArgMatches,
+    variables: &[(String, String)],
+) -> Result<Cli, Stop> {
     let bytes = fs::read(path);
     let bytes = bytes.map_err(|e| Stop::new(Code::Usage, format!("{}: {e}", path.display())))?;
-    merge(&Source::read(path, &bytes)?, words, typed)
+    merge(&Source::read(path, &bytes)?, words, typed, variables)
 }
 
-fn merge(source: &Source<'_>, mut words: Vec<OsString>, typed: &ArgMatches) -> Result<Cli, Stop> {
+fn merge(
+    source: &Source<'_>,
+    mut words: Vec<OsString>,
+    typed: &ArgMatches,
+    variables: &[(String, String)],
+) -> Result<Cli, Stop> {
     let mut entries = source.entries()?;
     source.misplaced(&entries).iter().for_each(|line| exit::say(line));
     let command = &source.command;
@@ -43,7 +54,9 @@ fn merge(source: &Source<'_>, mut words: Vec<OsString>, typed: &ArgMatches) -> R
     let is_overruled = |entry: &Entry| {
         is_typed(&entry.id) || ids.iter().any(|id| is_typed(id) && exclude(command, id, &entry.id))
     };
-    entries.retain(|entry| !is_overruled(entry));
+    // A variable that switches a flag off adds nothing to the command line.
+    let has_variable = |entry: &Entry| variables.iter().any(|(id, _)| *id == entry.id);
+    entries.retain(|entry| !is_overruled(entry) && !has_variable(entry));
     for (place, entry) in entries.iter().enumerate() {
         let mut before = entries.iter().take(place);
         if let Some(other) = before.find(|other| exclude(command, &other.id, &entry.id)) {
@@ -115,10 +128,7 @@ impl<'a> Source<'a> {
         let is_toml = |text: &String| DeTable::parse(text).is_ok();
         let plain = Some(&text).filter(|text| !is_toml(text));
         let plain = plain.map(|text| text::with_plain_marks(text));
-        let mut all = Cli::command();
-        // `build` copies the global flags into each subcommand.
-        all.build();
-        let command = all.find_subcommand("serve").expect("the subcommand exists").clone();
+        let command = args::serve_command();
         Ok(Self { path, text: plain.unwrap_or(text), command })
     }
 
@@ -332,7 +342,7 @@ impl<'a> Source<'a> {
 }
 
 /// Whether two flags conflict.
-fn exclude(command: &Command, one: &str, other: &str) -> bool {
+pub(super) fn exclude(command: &Command, one: &str, other: &str) -> bool {
     let names = |from: &str, to: &str| {
         let arg = command.get_arguments().find(|arg| arg.get_id() == from);
         let excluded = arg.map(|arg| command.get_arg_conflicts_with(arg)).unwrap_or_default();
@@ -356,7 +366,7 @@ fn text(value: &DeValue<'_>) -> Option<String> {
 }
 
 /// Checks one flag, and returns its parser's error message.
-fn check(flag: &str, id: &str, value: &str) -> Result<(), String> {
+pub(super) fn check(flag: &str, id: &str, value: &str) -> Result<(), String> {
     if id == "log" {
         EnvFilter::try_new(value).map_err(|error| error.to_string())?;
     }
@@ -383,7 +393,7 @@ fn example(id: &str) -> &'static str {
 /// The keys whose values are addresses.
 const ADDRESSES: [&str; 4] = ["advertise", "join", "listen", "metrics"];
 
-const LIMITS: &str = "limits";
+pub(super) const LIMITS: &str = "limits";
 const MEMBERS: &str = "members";
 const TAGS: &str = "tags";
 
@@ -433,7 +443,7 @@ mod tests {
         let words: Vec<OsString> = words.map(OsString::from).collect();
         let typed = args::matches(words.clone())?;
         let typed = typed.subcommand_matches("serve").expect("the subcommand is `serve`");
-        let mut cli = merge(&Source::read(Path::new("a.toml"), text)?, words, typed)?;
+        let mut cli = merge(&Source::read(Path::new("a.toml"), text)?, words, typed, &[])?;
         let members = Verb::Members;
         let Verb::Serve(serve) = std::mem::replace(&mut cli.command, members) else {
             panic!("{flags}");

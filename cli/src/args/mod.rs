@@ -1,6 +1,7 @@
 //! The command-line arguments.
 
 mod config_file;
+mod variables;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -8,11 +9,12 @@ use std::path::{Path, PathBuf};
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use self::variables::Variables;
 use crate::command::{
     backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, replicas, request,
     sem, serve, status, topic, txn,
 };
-use crate::exit::{Code, Stop};
+use crate::exit::{self, Code, Stop};
 use crate::flags::Common;
 use crate::output;
 
@@ -99,17 +101,43 @@ pub(crate) struct Manual {
     pub(crate) dir: PathBuf,
 }
 
-/// Parses the command line and the configuration file that it names. Prints help or the version if
-/// requested, which ends the command.
+/// Parses the command line, and for `ring serve` the variables and the configuration file. Prints
+/// help or the version if requested, which ends the command.
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Stop> {
-    let words: Vec<OsString> = args.into_iter().collect();
-    let matches = matches(words.clone())?;
-    if let Some(serve) = matches.subcommand_matches("serve")
-        && let Some(path) = serve.get_one::<PathBuf>("config")
-    {
-        return config_file::add(path, words, serve);
+    parse_in(args.into_iter().collect(), std::env::vars_os())
+}
+
+fn parse_in(
+    mut words: Vec<OsString>,
+    environment: impl IntoIterator<Item = (OsString, OsString)>,
+) -> Result<Cli, Stop> {
+    let cli_of = |matches: &ArgMatches| Cli::from_arg_matches(matches).map_err(|e| refusal(&e));
+    let typed = matches(words.clone())?;
+    let Some(typed_serve) = typed.subcommand_matches("serve") else { return cli_of(&typed) };
+    let variables = Variables::read(environment, &serve_command(), typed_serve)?;
+    variables.warnings.iter().for_each(|line| exit::say(line));
+    words.extend(variables.words);
+    let given = matches(words.clone())?;
+    let serve = given.subcommand_matches("serve").expect("only flags were added");
+    let mut cli = match serve.get_one::<PathBuf>("config") {
+        Some(path) => config_file::add(path, words, serve, &variables.origins)?,
+        None => cli_of(&given)?,
+    };
+    // The last setting of a limit wins, so the order is: file, variable, flag.
+    let from_file = cli.common.limits.len() - cli_of(&typed)?.common.limits.len();
+    cli.common.limits.splice(from_file..from_file, variables.limits);
+    if let Command::Serve(serve) = &mut cli.command {
+        serve.origins.0.extend(variables.origins);
     }
-    Cli::from_arg_matches(&matches).map_err(|error| refusal(&error))
+    Ok(cli)
+}
+
+/// The subcommand `serve`, including the global flags.
+fn serve_command() -> clap::Command {
+    let mut all = Cli::command();
+    // `build` copies the global flags into each subcommand.
+    all.build();
+    all.find_subcommand("serve").expect("the subcommand exists").clone()
 }
 
 /// Parses `words` into values keyed by flag name.

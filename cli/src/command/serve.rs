@@ -17,6 +17,9 @@ use crate::process::{Signals, raise_descriptor_limit, read_keys};
 
 /// `ring serve`.
 #[derive(Debug, Args)]
+#[command(after_help = "Each flag has an environment variable: RING_PROBE_INTERVAL for \
+    --probe-interval. Separate the values of a list with commas, and write true or false for a \
+    flag without a value. A flag overrides its variable, and a variable overrides the file.")]
 pub(crate) struct Serve {
     /// TOML file whose keys are the names of these flags; flags override it
     #[arg(long, value_name = "FILE")]
@@ -79,7 +82,7 @@ pub(crate) struct Serve {
     pub(crate) replication: Option<u32>,
     #[command(flatten)]
     pub(crate) log: Log,
-    /// The settings that come from the configuration file, and their positions in it
+    /// The settings that come from the configuration file or from variables
     #[arg(skip)]
     pub(crate) origins: Origins,
 }

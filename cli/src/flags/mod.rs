@@ -93,13 +93,12 @@ impl Times {
     }
 }
 
-/// The `FILE:LINE` position of each setting that was taken from the configuration file, by flag id.
+/// The origin of each setting that is not a flag, by flag id: `FILE:LINE`, or a variable's name.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Origins(pub(crate) Vec<(String, String)>);
 
 impl Origins {
-    /// Prefixes an error about `field` with that setting's position in the file, if it came from
-    /// the file.
+    /// Prefixes an error about `field` with that setting's origin, if it has one.
     pub(crate) fn place(&self, field: &str, stop: Stop) -> Stop {
         let field = field.strip_prefix("detector.").unwrap_or(field);
         let origin = self.0.iter().find(|(id, _)| id == field).map(|(_, origin)| origin);

@@ -1,0 +1,241 @@
+//! The environment variables of `ring serve`. The flag `--probe-interval` is `RING_PROBE_INTERVAL`.
+//!
+//! Like the configuration file, variables are converted to flags, so every flag has one. A flag
+//! overrides its own variable and the variables that conflict with it. A variable overrides the
+//! file in the same way.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+
+use clap::builder::ArgAction;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Command};
+
+use super::config_file::{LIMITS, check, exclude};
+use crate::exit::{Code, Stop};
+use crate::flags::limits::Setting;
+use crate::flags::secret;
+use crate::flags::suggest::nearest;
+
+/// The settings that come from variables.
+#[derive(Debug, Default)]
+pub(super) struct Variables {
+    /// The equivalent command-line arguments.
+    pub(super) words: Vec<OsString>,
+    /// The id of each flag that a variable sets or switches off, and that variable's name.
+    pub(super) origins: Vec<(String, String)>,
+    pub(super) limits: Vec<Setting>,
+    /// One line for each variable that is probably misspelled.
+    pub(super) warnings: Vec<String>,
+}
+
+impl Variables {
+    /// Reads the variables of the flags of `serve`. `typed` is the parsed command line.
+    pub(super) fn read(
+        environment: impl IntoIterator<Item = (OsString, OsString)>,
+        serve: &Command,
+        typed: &ArgMatches,
+    ) -> Result<Self, Stop> {
+        let mut environment: BTreeMap<String, OsString> = environment
+            .into_iter()
+            .filter_map(|(name, value)| Some((name.into_string().ok()?, value)))
+            .filter(|(name, value)| name.starts_with(PREFIX) && !value.is_empty())
+            .collect();
+        let flags = || serve.get_arguments().filter(|arg| is_setting(arg));
+        let source = |arg: &Arg| typed.value_source(arg.get_id().as_str());
+        let is_typed = |arg: &Arg| source(arg) == Some(ValueSource::CommandLine);
+        // The parser itself reads the variables that other commands have too.
+        let mut active: Vec<&Arg> =
+            flags().filter(|arg| source(arg) == Some(ValueSource::EnvVariable)).collect();
+        let mut variables = Self::default();
+        for arg in flags() {
+            let (id, name) = (arg.get_id().as_str(), name_of(arg));
+            let conflicts = |other: &Arg| exclude(serve, id, other.get_id().as_str());
+            let Some(value) = environment.remove(&name) else { continue };
+            // A limit on the command line overrides only the same limit in the variable.
+            let is_overridden = (is_typed(arg) && id != LIMITS)
+                || flags().any(|other| is_typed(other) && conflicts(other));
+            if arg.get_env().is_some() || is_overridden {
+                continue;
+            }
+            let wrong = |problem: String| Stop::new(Code::Usage, format!("{name}: {problem}"));
+            let value = value.to_str().ok_or_else(|| wrong(String::from("this is not UTF-8")))?;
+            let is_off = matches!(arg.get_action(), ArgAction::SetTrue) && OFF.contains(&value);
+            if !is_off {
+                if let Some(other) = active.iter().find(|other| conflicts(other)) {
+                    return Err(wrong(format!("conflicts with {}: set only one", name_of(other))));
+                }
+                variables.add(arg, value).map_err(wrong)?;
+                active.push(arg);
+            }
+            variables.origins.push((id.to_owned(), name));
+        }
+        environment.remove(secret::VARIABLE);
+        let longs: Vec<&str> = flags().filter_map(Arg::get_long).collect();
+        for name in environment.keys() {
+            variables.on_unknown(name, &longs)?;
+        }
+        Ok(variables)
+    }
+
+    fn add(&mut self, arg: &Arg, text: &str) -> Result<(), String> {
+        let (id, long) = (arg.get_id().as_str(), arg.get_long().unwrap_or_default());
+        if matches!(arg.get_action(), ArgAction::SetTrue) {
+            if !ON.contains(&text) {
+                return Err(format!("{text:?}: expected true, false, 1 or 0"));
+            }
+            self.words.push(format!("--{long}").into());
+            return Ok(());
+        }
+        let values = match matches!(arg.get_action(), ArgAction::Append) {
+            true => text.split(',').map(str::trim).collect(),
+            false => vec![text],
+        };
+        for value in values {
+            let (flag, wrong) = (format!("--{long}={value}"), |why| format!("{value:?}: {why}"));
+            if id == LIMITS {
+                self.limits.push(Setting::parse(value).map_err(wrong)?);
+            } else {
+                check(&flag, id, value).map_err(wrong)?;
+                self.words.push(flag.into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Handles a variable that belongs to no flag. Most are not mistakes: Kubernetes sets
+    /// `RING_PORT` and others for a service named `ring`.
+    fn on_unknown(&mut self, name: &str, longs: &[&str]) -> Result<(), Stop> {
+        let word = name.trim_start_matches(PREFIX).to_lowercase().replace('_', "-");
+        let Some(meant) = nearest(&word, longs) else { return Ok(()) };
+        let line = format!("{name}: unknown variable; did you mean {}?", name_of_long(meant));
+        // Without its list, a member would bootstrap a cluster of its own.
+        if word == "members" {
+            return Err(Stop::new(Code::Usage, line));
+        }
+        self.warnings.push(line);
+        Ok(())
+    }
+}
+
+fn is_setting(arg: &Arg) -> bool {
+    !["help", "version"].contains(&arg.get_id().as_str())
+}
+
+fn name_of(arg: &Arg) -> String {
+    name_of_long(arg.get_long().unwrap_or_default())
+}
+
+fn name_of_long(long: &str) -> String {
+    format!("{PREFIX}{}", long.to_uppercase().replace('-', "_"))
+}
+
+const PREFIX: &str = "RING_";
+/// The values of a flag that takes none.
+const ON: [&str; 2] = ["true", "1"];
+const OFF: [&str; 2] = ["false", "0"];
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::args::{self, Cli, serve_command};
+    use crate::command::serve::Serve;
+    use crate::flags::{Common, Origins};
+
+    fn words(flags: &str) -> Vec<OsString> {
+        ["ring", "serve"].into_iter().chain(flags.split_whitespace()).map(OsString::from).collect()
+    }
+
+    fn environment(variables: &str) -> Vec<(OsString, OsString)> {
+        let pairs = variables.split_whitespace().filter_map(|pair| pair.split_once('='));
+        pairs.map(|(name, value)| (name.into(), value.into())).collect()
+    }
+
+    fn serve(variables: &str, flags: &str) -> (Common, Serve) {
+        let Cli { common, command } =
+            args::parse_in(words(flags), environment(variables)).expect(variables);
+        let args::Command::Serve(serve) = command else { panic!("{command:?}") };
+        (common, Serve { origins: Origins::default(), ..serve })
+    }
+
+    #[test]
+    fn every_flag_has_a_variable_with_the_same_effect() {
+        let file = std::env::temp_dir().join(format!("ring-empty-{}.toml", std::process::id()));
+        fs::write(&file, "").expect("the temporary directory is writable");
+        let shown = |variables: &str, flags: &str| format!("{:?}", serve(variables, flags));
+        let command = serve_command();
+        for arg in command.get_arguments().filter(|arg| is_setting(arg)) {
+            let (name, long) = (name_of(arg), arg.get_long().expect("a flag"));
+            if let Some(own) = arg.get_env() {
+                assert_eq!(own, name.as_str());
+                continue;
+            }
+            let value = match long {
+                "config" => file.to_str().expect("UTF-8"),
+                "limits" => "clients=7",
+                "member" | "tag" => "a=h:1",
+                "advertise" | "join" | "listen" | "metrics" => "h:1",
+                _ => "1",
+            };
+            let flag = match arg.get_action().takes_values() {
+                true => format!("--{long}={value}"),
+                false => format!("--{long}"),
+            };
+            assert_eq!(shown(&format!("{name}={value}"), ""), shown("", &flag));
+            assert_ne!(shown("", &flag), shown("", ""));
+        }
+        fs::remove_file(&file).expect("the temporary directory is writable");
+    }
+
+    #[test]
+    fn a_flag_overrides_a_variable_and_a_variable_overrides_the_file() {
+        let file = std::env::temp_dir().join(format!("ring-layers-{}.toml", std::process::id()));
+        let text = "name = 'file'\nweight = 1\nshards = 1\ninsecure = true\ndata = 'd'\n\
+                    [limits]\nclients = 1\n";
+        fs::write(&file, text).expect("the temporary directory is writable");
+        let variables = format!(
+            "RING_CONFIG={} RING_NAME=variable RING_WEIGHT=2 RING_SHARDS= RING_INSECURE=0 \
+             RING_MEMORY=true RING_MEMBER=a=h:1 RING_TAG=a=1,b=2 RING_LIMITS=clients=2",
+            file.display()
+        );
+        let (common, serve) = serve(&variables, "--name flag --join h:2 --limits clients=3");
+        fs::remove_file(&file).expect("the temporary directory is writable");
+        let layered = (serve.name.as_deref(), serve.weight, serve.shards);
+        assert_eq!(layered, (Some("flag"), Some(2), Some(1)));
+        assert_eq!((serve.insecure, serve.memory, serve.data), (false, true, None));
+        assert_eq!((serve.members.len(), serve.join.len(), serve.tags.len()), (0, 1, 2));
+        assert_eq!(common.limits.iter().map(|limit| limit.value).collect::<Vec<_>>(), [1, 2, 3]);
+    }
+
+    #[test]
+    fn an_error_names_the_variable() {
+        for (variables, expected) in [
+            ("RING_SHARDS=many", "RING_SHARDS: \"many\": expected a whole number"),
+            ("RING_JOIN=h:1,h", "RING_JOIN: \"h\": it has no port"),
+            ("RING_MEMORY=yes", "RING_MEMORY: \"yes\": expected true, false, 1 or 0"),
+            ("RING_MEMORY=1 RING_DATA=d", "RING_MEMORY: conflicts with RING_DATA"),
+            ("RING_LIMITS=clints=1", "RING_LIMITS: \"clints=1\": unknown limit"),
+            ("RING_MEMBERS=a=h:1", "RING_MEMBERS: unknown variable; did you mean RING_MEMBER?"),
+        ] {
+            let stop = args::parse_in(words(""), environment(variables)).expect_err(variables);
+            let Stop::Error { code: Code::Usage, line } = &stop else { panic!("{stop:?}") };
+            assert!(line.contains(expected), "{line}");
+        }
+    }
+
+    #[test]
+    fn only_misspelled_variables_cause_a_warning() {
+        let variables = "RING_PORT=tcp://10.0.0.1:4701 RING_PORT_4701_TCP_ADDR=10.0.0.1 \
+                         RING_SERVICE_HOST=10.0.0.1 RING_SERVICE_PORT=4701 RING_METRICS_PORT=1 \
+                         RING_SECRET=s RING_LOCK_NAME=l RING_HEADERS={} RING_ADVERTIZE=h:1";
+        let typed = args::matches(words("")).expect("no flags");
+        let typed = typed.subcommand_matches("serve").expect("the subcommand is `serve`");
+        let read = Variables::read(environment(variables), &serve_command(), typed);
+        let read = read.expect("no variable is invalid");
+        assert!(read.words.is_empty(), "{read:?}");
+        let warning = "RING_ADVERTIZE: unknown variable; did you mean RING_ADVERTISE?";
+        assert_eq!(read.warnings, [warning]);
+    }
+}
