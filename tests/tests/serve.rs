@@ -1,5 +1,8 @@
 //! A member and the system that it runs on: file descriptors, signals, names of machines.
 
+#[path = "serve/deploy.rs"]
+mod deploy;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{Read, Write};
