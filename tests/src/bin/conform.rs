@@ -36,7 +36,7 @@ const CALLS: &[(&str, &str)] = &[
     ("whoami", "Node::whoami"),
     ("members", "Node::members"),
     ("status", "Node::status"),
-    ("metrics", "Node::metrics"),
+    ("metrics", "Node::metrics_text"),
     ("event", "Node::events"),
     ("join", "Node::join"),
     ("slot", "Node::slot"),
