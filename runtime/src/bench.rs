@@ -75,6 +75,7 @@ impl LogThread {
                     | Item::Join { .. }
                     | Item::Look(_)
                     | Item::Log(_)
+                    | Item::Resign(_)
                     | Item::EndWaits(_)
                     | Item::RequestCommand(_) => {}
                 }

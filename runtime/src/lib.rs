@@ -151,6 +151,7 @@ pub use ring_core::ids::{
     Token,
 };
 pub use ring_core::membership::{Counters as GossipCounts, State as MemberState};
+pub use ring_core::node::Unready;
 pub use ring_core::raft::Loss;
 pub use ring_core::raft::message::Replica;
 pub use ring_core::raft::message::Role;

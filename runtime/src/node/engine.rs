@@ -54,6 +54,10 @@ pub(crate) struct Engine {
     /// Held until core has completed the waiting watches. See [`Item::EndWaits`].
     ending_waits: Option<mpsc::Sender<()>>,
     commit_timer: CommitTimer,
+    /// Held until core has transferred its leaderships, with their number. See [`Item::Resign`].
+    resigning: Option<(mpsc::Sender<()>, usize)>,
+    /// When the readiness is next checked.
+    next_check: Instant,
 }
 
 /// The destination of WAL batches.
@@ -122,6 +126,8 @@ impl Engine {
             alarm: None,
             ending_waits: None,
             commit_timer: CommitTimer::default(),
+            resigning: None,
+            next_check: Instant(0),
         }
     }
 
@@ -196,6 +202,10 @@ impl Engine {
                 Item::Resolved(resolved) => resolved.apply(&mut self.node, now),
                 Item::Look(look) => look(self.node.view(), now.instant),
                 Item::Log(line) => self.world.log(line),
+                Item::Resign(done) => {
+                    self.node.resign(now);
+                    self.resigning = Some((done, count_led(&self.node)));
+                }
                 Item::EndWaits(done) => {
                     self.node.end_waits();
                     self.ending_waits = Some(done);
@@ -216,6 +226,7 @@ impl Engine {
 
     /// Flushes core and carries out its outputs.
     fn finish_turn(&mut self, now: Now) {
+        self.check_readiness(now);
         self.node.flush(now, &mut self.outbox);
         let commits = &self.world.shared.meters.commit;
         self.commit_timer
@@ -224,9 +235,26 @@ impl Engine {
         carry_out(&mut self.outbox, &mut self.world);
         self.world.end_turn();
         self.ending_waits.take_if(|_| !self.node.is_ending_waits());
+        if let Some((_, led @ 1..)) = self.resigning.take_if(|_| !self.node.is_resigning()) {
+            let kept = count_led(&self.node);
+            self.world.log(move || tracing::info!(led, kept, "leadership transfers have ended"));
+        }
         self.wakeup = self.node.wakeup().map(|wakeup| wakeup.at);
         if cfg!(debug_assertions) {
             self.node.check();
+        }
+    }
+
+    /// Publishes the readiness about once per heartbeat. Core's ticks cause the turns for this.
+    fn check_readiness(&mut self, now: Now) {
+        if now.instant < self.next_check {
+            return;
+        }
+        let (shared, result) = (&self.world.shared, self.node.check_readiness(now));
+        shared.set_readiness(now.instant, result);
+        // A client ticks less often, so it checks in every turn until it is ready.
+        if result.is_ok() || !shared.options.client {
+            self.next_check = now.instant + shared.options.timers.heartbeat / 2;
         }
     }
 
@@ -522,6 +550,11 @@ impl Host {
         self.shared.ended(halt);
         self.request_host.drop_handlers();
     }
+}
+
+/// The number of groups that a member leads.
+fn count_led(node: &Node) -> usize {
+    node.view().groups().filter(|(_, group)| group.raft().is_leader()).count()
 }
 
 /// The maximum duration of one wait of the core thread. Core's clock advances while the machine is

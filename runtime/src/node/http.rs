@@ -10,6 +10,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ring_core::ids::len_u64;
+use ring_core::node::Unready;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -23,18 +24,26 @@ use crate::sys::fd_limit::{Room, Shares};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Route {
     Metrics,
+    Liveness,
+    Readiness,
 }
 
 /// The path of each route.
-const ROUTES: [(&str, Route); 1] = [("/metrics", Route::Metrics)];
+const ROUTES: [(&str, Route); 3] = [("/metrics", Route::Metrics), ("/livez", Route::Liveness), ("/readyz", Route::Readiness)];
 
 impl Route {
     /// Returns the body of the response, or the reason why the service is unavailable.
     async fn get(self, shared: &Shared) -> Result<String, String> {
         match self {
             Self::Metrics => scrape(shared).await.map_err(|error| error.to_string()),
+            Self::Liveness => probe(shared.liveness()),
+            Self::Readiness => probe(shared.readiness()),
         }
     }
+}
+
+fn probe(result: Result<(), Unready>) -> Result<String, String> {
+    result.map(|()| String::from("ok\n")).map_err(|why| format!("{}: {why}", why.code()))
 }
 
 /// Serves the endpoint until the task is aborted or the node is dropped.

@@ -113,6 +113,8 @@ pub(super) async fn look<T: Send + 'static>(
 pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
     let mut text = Text(measure(shared).await?.to_prometheus());
     text.activity(&Activity::of(shared).await?);
+    let is_ready = u64::from(shared.readiness().is_ok());
+    text.gauge("ring_readyz", "1 while the node has a majority and has caught up", is_ready);
     text.head("ring_build_info", "gauge", "Always 1; the label is the library's version");
     text.sample("ring_build_info", concat!("{version=\"", env!("CARGO_PKG_VERSION"), "\"}"), 1);
     Ok(text.0)

@@ -38,6 +38,7 @@ use ring_core::call::{Action, Failure, Reply};
 use ring_core::error::Refused;
 use ring_core::event::{Event, Halt};
 use ring_core::ids::MemberId;
+use ring_core::node::Unready;
 use ring_core::registry::Table;
 use ring_core::wire::message::MemberStatus;
 use tokio::runtime::{self, RuntimeFlavor};
@@ -301,6 +302,32 @@ impl Node {
         metrics::scrape(&self.inner.shared).await
     }
 
+    /// Checks whether this node is ready, for a service's health route. This never blocks: it
+    /// returns the result of a check that runs once per heartbeat.
+    ///
+    /// A client is ready while it is connected to a majority of the members. A member must also
+    /// have caught up: each of its replicas hears from a leader, and has applied what was committed
+    /// when it rejoined. Another member can then be restarted. An ordinary election does not make a
+    /// node unready. [`Event::Ready`] reports only the majority.
+    ///
+    /// # Errors
+    /// The reason why the node is not ready.
+    #[doc(alias("health", "readyz", "is_ready"))]
+    pub fn readiness(&self) -> Result<(), Unready> {
+        self.inner.shared.readiness()
+    }
+
+    /// Checks whether this node is running, whatever the state of the cluster. This never blocks.
+    ///
+    /// # Errors
+    /// [`Unready::Halted`]; [`Unready::Stopping`] once the node is closed; [`Unready::Stalled`] if
+    /// its core thread has made no progress for 10 s, or for four election timeouts if that is
+    /// longer.
+    #[doc(alias("health", "livez"))]
+    pub fn liveness(&self) -> Result<(), Unready> {
+        self.inner.shared.liveness()
+    }
+
     /// Resolves with the cause if the node halts because it cannot continue safely. Otherwise it
     /// never resolves.
     pub async fn halted(&self) -> Halt {
@@ -317,10 +344,12 @@ impl Node {
 
     /// Shuts down the node, for all clones of this handle.
     ///
-    /// Calls in flight fail with [`Failure::Closed`], all data is written and synced, and
-    /// connections, threads and files are closed. When this resolves, another node can open the
-    /// data directory. Closing a halted node only releases its resources, and closing a closed node
-    /// does nothing.
+    /// A member first transfers its leaderships to other members, and waits at most `election_min`
+    /// for that. Then this node's calls in flight fail with [`Failure::Closed`], all data is
+    /// written and synced, and connections, threads and files are closed.
+    ///
+    /// When this resolves, another node can open the data directory. Closing a halted node only
+    /// releases its resources, and closing a closed node does nothing.
     ///
     /// # Errors
     /// [`Failure::OutcomeUnknown`] if an unresponsive disk prevents a thread from exiting. The data

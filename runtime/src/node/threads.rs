@@ -125,6 +125,13 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
     if let Some(listener) = listener {
         threads.listen(Events::of(&shared.events), listener);
     }
+    // Probes must get a response during a long recovery.
+    for scraped in scraped {
+        if let Ok(address) = scraped.local_addr() {
+            shared.metrics_address.get_or_init(|| address);
+        }
+        threads.spawn(http::serve(scraped, Arc::downgrade(&shared)));
+    }
     let Prepared { restored, log, store } = match &threads.directory {
         Some(directory) => threads.prepare_disk(directory)?,
         None => threads.prepare_memory()?,
@@ -153,12 +160,6 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
     threads.begin("ring-core", Box::new(move || engine.run()))?;
     if let (Some(entrance), Some(sockets)) = (entrance, &threads.sockets) {
         threads.listening = Some(sockets.spawn(net.listen(entrance)).abort_handle());
-    }
-    for scraped in scraped {
-        if let Ok(address) = scraped.local_addr() {
-            shared.metrics_address.get_or_init(|| address);
-        }
-        threads.spawn(http::serve(scraped, Arc::downgrade(&shared)));
     }
     threads.spawn(watch_core(Arc::downgrade(&shared), Arc::downgrade(&threads.requests)));
     let Options { name, data, .. } = &shared.options;
@@ -300,6 +301,7 @@ impl Threads {
     /// Shuts down cleanly on a new thread, then calls `done`. The argument of `done` is true if all
     /// threads have exited.
     pub(crate) fn close(mut self, done: impl FnOnce(bool) + Send + 'static) {
+        self.shared.set_stopping();
         // A client without leases or claims can stop immediately. A member must first complete its
         // waiting watches.
         if self.shared.options.client && !self.shared.calls.may_hold() {
@@ -352,11 +354,13 @@ impl Threads {
             return true;
         };
         drop(running);
+        self.shared.set_stopping();
         if in_order {
             // Mark the leases as lost before releasing them, so that local holders see the loss
             // before other nodes can acquire the leases.
             self.shared.events.held.lose_all();
             self.shared.calls.release_all();
+            self.shared.inbox.resign();
             self.shared.inbox.end_waits();
         } else {
             self.shared.seal();

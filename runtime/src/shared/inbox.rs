@@ -94,6 +94,8 @@ pub(crate) enum Item {
     Look(Look),
     /// Log output from a thread whose own output does not reach this node's logger.
     Log(Box<dyn FnOnce() + Send>),
+    /// The node is about to close: transfer its leaderships, then drop the sender.
+    Resign(mpsc::Sender<()>),
     /// The node is about to close: respond to the waiting watches, then drop the sender.
     EndWaits(mpsc::Sender<()>),
     Track(Tracking),
@@ -326,9 +328,19 @@ impl Inbox {
     /// responses have been produced. A restarted replica has no change history, so a watch can
     /// resume there only from that revision.
     pub(crate) fn end_waits(&self) {
+        self.put_and_wait(Item::EndWaits, END_WAITS_TIMEOUT);
+    }
+
+    /// Transfers this member's leaderships, and blocks until that is done or core has given up.
+    pub(crate) fn resign(&self) {
+        self.put_and_wait(Item::Resign, RESIGN_TIMEOUT);
+    }
+
+    /// Queues an item, and blocks until core drops the item's sender.
+    fn put_and_wait(&self, item: fn(mpsc::Sender<()>) -> Item, timeout: std::time::Duration) {
         let (done, ended) = mpsc::channel();
-        if self.put(Item::EndWaits(done), 0).is_ok() {
-            let _: Result<(), mpsc::RecvTimeoutError> = ended.recv_timeout(END_WAITS_TIMEOUT);
+        if self.put(item(done), 0).is_ok() {
+            let _: Result<(), mpsc::RecvTimeoutError> = ended.recv_timeout(timeout);
         }
     }
 
@@ -354,5 +366,7 @@ const HERE_BYTES: usize = 16 << 10;
 const TURNS_MAX: usize = 3;
 /// How long a closing member waits for its store to complete the watches.
 const END_WAITS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
+/// How long a closing member waits for its leadership transfers, even if core is stuck.
+const RESIGN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 /// The maximum number of requests in flight that counts as a light load.
 const CALM_MAX: usize = 4;

@@ -5,6 +5,7 @@
 //! | `inbox` | core's input queue, and the core lock |
 //! | `calls` | calls in flight |
 //! | `events` | events, and the node state derived from them |
+//! | `health` | readiness and liveness |
 //! | `leases` | the permits, locks and leaderships that this node holds |
 //! | `request_command`, `stream_state` | commands to core about requests; buffers of streams |
 //! | `tracks` | tracked keys of the hash ring |
@@ -16,6 +17,7 @@
 pub(crate) mod calls;
 pub(crate) mod client_ids;
 pub(crate) mod events;
+mod health;
 pub(crate) mod inbox;
 pub(crate) mod leases;
 pub(crate) mod meters;
@@ -41,6 +43,7 @@ use tokio::sync::watch;
 use self::calls::Calls;
 use self::client_ids::ClientIds;
 use self::events::Publisher;
+use self::health::Health;
 use self::inbox::Inbox;
 use self::meters::Meters;
 use self::rejections::Rejections;
@@ -79,6 +82,7 @@ pub(crate) struct Shared {
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) calls: Calls,
     pub(crate) events: Publisher,
+    health: Mutex<Health>,
     pub(crate) rejections: Rejections,
     /// Rate limits for the log output about failed calls: at level `warn`, and at level `debug`.
     pub(crate) call_warnings: Notices,
@@ -127,6 +131,7 @@ impl Shared {
             inbox,
             calls,
             events: Publisher::new(),
+            health: Mutex::new(Health::STARTING),
             // Without randomness, holder names could collide with the names from another run of the
             // node.
             start: getrandom::u32().unwrap_or_else(|_| std::process::id()),

@@ -1,0 +1,83 @@
+//! Readiness and liveness. Core publishes the result of its periodic check here, so that a probe
+//! never waits for the core thread.
+
+use std::time::Duration;
+
+use ring_core::node::Unready;
+use ring_core::time::Instant;
+
+use super::Shared;
+use super::events::Phase;
+
+/// The result of core's latest readiness check.
+#[derive(Clone, Copy)]
+pub(crate) struct Health {
+    result: Result<(), Unready>,
+    /// The time of the check. `None` while the data directory is being recovered.
+    checked: Option<Instant>,
+}
+
+impl Health {
+    pub(crate) const STARTING: Self = Self { result: Err(Unready::Starting), checked: None };
+
+    /// Whether core has missed its checks for so long that it must be stuck.
+    fn is_stalled(&self, now: Instant, election_max: Duration) -> bool {
+        let patience = STALL_MIN.max(election_max * 4);
+        self.checked.is_some_and(|at| now.since(at) > patience)
+    }
+}
+
+impl Shared {
+    /// See [`crate::Node::readiness`].
+    pub(crate) fn readiness(&self) -> Result<(), Unready> {
+        self.liveness()?;
+        self.health.lock().result
+    }
+
+    /// See [`crate::Node::liveness`].
+    pub(crate) fn liveness(&self) -> Result<(), Unready> {
+        match &*self.events.phase().borrow() {
+            Phase::Opening { .. } | Phase::Up => {}
+            Phase::Halted(_) => return Err(Unready::Halted),
+            Phase::Closed => return Err(Unready::Stopping),
+        }
+        let health = *self.health.lock();
+        match health.is_stalled(self.clock.instant(), self.options.timers.election_max) {
+            true => Err(Unready::Stalled),
+            false => Ok(()),
+        }
+    }
+
+    /// Publishes the result of a readiness check. A node that is stopping stays unready.
+    pub(crate) fn set_readiness(&self, now: Instant, result: Result<(), Unready>) {
+        let mut health = self.health.lock();
+        health.checked = Some(now);
+        if health.result != Err(Unready::Stopping) {
+            health.result = result;
+        }
+    }
+
+    /// Makes the node unready at the start of its shutdown.
+    pub(crate) fn set_stopping(&self) {
+        self.health.lock().result = Err(Unready::Stopping);
+    }
+}
+
+/// The minimum time without a check after which core counts as stalled. It is long, because a
+/// supervisor restarts a process that is not live.
+const STALL_MIN: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_long_silence_of_a_running_core_is_a_stall() {
+        let (start, secs) = (Instant(0), Duration::from_secs);
+        let checked = Health { result: Ok(()), checked: Some(start) };
+        assert!(!checked.is_stalled(start + secs(10), secs(1)));
+        assert!(checked.is_stalled(start + secs(11), secs(1)));
+        assert!(!checked.is_stalled(start + secs(11), secs(30)), "a client ticks less often");
+        assert!(!Health::STARTING.is_stalled(start + secs(3600), secs(1)), "a long recovery");
+    }
+}
