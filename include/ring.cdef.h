@@ -1,5 +1,14 @@
 /* Made from ring.h by `make header`: only its constants, structs and functions, for tools
  * that read C declarations, such as Python's cffi. Not for C compilers. */
+#define RING_UNREADY_STARTING 1
+#define RING_UNREADY_NO_MAJORITY 2
+#define RING_UNREADY_NO_LEADER 3
+#define RING_UNREADY_CATCHING_UP 4
+#define RING_UNREADY_QUARANTINED 5
+#define RING_UNREADY_LEFT 6
+#define RING_UNREADY_STOPPING 7
+#define RING_UNREADY_HALTED 8
+#define RING_UNREADY_STALLED 9
 #define RING_UP 1
 #define RING_DOWN 2
 #define RING_EV_DONE 1
@@ -498,6 +507,8 @@ ring_status_t ring_submit_explained(ring_node_t *n,
                                     ring_error_t *err);
 ring_status_t ring_cancel(ring_node_t *n, ring_id_t id);
 int64_t ring_lease_left(ring_node_t *n, ring_bytes_t holder);
+ring_status_t ring_node_readiness(ring_node_t *n, ring_error_t *err);
+ring_status_t ring_node_liveness(ring_node_t *n, ring_error_t *err);
 ring_status_t ring_call(ring_node_t *n, const ring_op_t *op, ring_event_t *out, ring_error_t *err);
 ring_status_t ring_stream_write(ring_node_t *n,
                                 ring_id_t s,

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use libring::{
     ConfigError, Error, Failure, HandleError, KeyError, OpenError, Operation, Refused,
-    RequestFailure, SemaphoreError, TopicError, TrackError,
+    RequestFailure, SemaphoreError, TopicError, TrackError, Unready,
 };
 
 use crate::header::status::{self, ring_status_t};
@@ -14,11 +14,13 @@ use crate::header::status::{self, ring_status_t};
 pub(crate) struct Fault {
     pub(crate) code: ring_status_t,
     pub(crate) text: Cow<'static, str>,
+    /// The value of `ring_error_t.detail`.
+    pub(crate) detail: u64,
 }
 
 impl Fault {
     pub(crate) fn new(code: ring_status_t, text: impl Into<Cow<'static, str>>) -> Self {
-        Self { code, text: text.into() }
+        Self { code, text: text.into(), detail: 0 }
     }
 
     pub(crate) fn invalid(text: impl Into<Cow<'static, str>>) -> Self {
@@ -129,6 +131,23 @@ pub(crate) fn code_of_failure(failure: &Failure) -> ring_status_t {
         Failure::Locked => status::RING_LOCKED,
         Failure::Malformed => status::RING_INVALID,
         Failure::Closed { maybe: false } => status::RING_CLOSED,
+    }
+}
+
+impl From<Unready> for Fault {
+    fn from(reason: Unready) -> Self {
+        let detail = match reason {
+            Unready::Starting => status::RING_UNREADY_STARTING,
+            Unready::NoMajority { .. } => status::RING_UNREADY_NO_MAJORITY,
+            Unready::NoLeader { .. } => status::RING_UNREADY_NO_LEADER,
+            Unready::CatchingUp { .. } => status::RING_UNREADY_CATCHING_UP,
+            Unready::Quarantined { .. } => status::RING_UNREADY_QUARANTINED,
+            Unready::Left => status::RING_UNREADY_LEFT,
+            Unready::Stopping => status::RING_UNREADY_STOPPING,
+            Unready::Halted => status::RING_UNREADY_HALTED,
+            Unready::Stalled => status::RING_UNREADY_STALLED,
+        };
+        Self { detail, ..Self::new(status::RING_AGAIN, reason.to_string()) }
     }
 }
 

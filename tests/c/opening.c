@@ -17,6 +17,26 @@ static uint64_t ask(ring_node_t *node, uint16_t code, uint64_t target, ring_stat
   return done.a;
 }
 
+/* A member of a cluster of one becomes ready, and is neither ready nor live once it is closed. */
+static void check_health(ring_node_t *node) {
+  ring_error_t error = {.size = sizeof error};
+  CHECK_STATUS(ring_node_liveness(node, NULL), RING_OK);
+  while (ring_node_readiness(node, &error) != RING_OK) {
+    CHECK(error.code == RING_AGAIN && error.detail >= RING_UNREADY_STARTING);
+    CHECK(error.detail <= RING_UNREADY_CATCHING_UP);
+    ask(node, RING_OP_STATUS, 0, RING_OK);
+  }
+  ring_cq_t *cq = new_queue();
+  CHECK_STATUS(ring_node_close(node, cq, 1, -1), RING_OK);
+  CHECK_STATUS(ring_node_readiness(node, &error), RING_AGAIN);
+  CHECK(error.detail == RING_UNREADY_STOPPING && strstr(error.text, "shutting down"));
+  CHECK(next_event(cq, NULL, 0).kind == RING_EV_CLOSED);
+  CHECK_STATUS(ring_node_liveness(node, &error), RING_AGAIN);
+  CHECK_STATUS(ring_node_readiness(NULL, &error), RING_INVALID);
+  CHECK(error.detail == 0);
+  ring_cq_free(cq);
+}
+
 int main(int argc, char **argv) {
   CHECK(argc == 3);
   ring_node_t *node = NULL;
@@ -53,6 +73,7 @@ int main(int argc, char **argv) {
   CHECK(ask(node, RING_OP_CLUSTER_ID, 0, RING_OK) != ask(other, RING_OP_CLUSTER_ID, 0, RING_OK));
   CHECK(ask(other, RING_OP_SLOT_OWNERS, 65535, RING_OK) == ask(other, RING_OP_MEMBERS, 0, RING_OK));
   ask(other, RING_OP_SLOT_OWNERS, 65536, RING_INVALID);
+  check_health(other);
   ring_node_free(other);
   ring_node_free(node);
   ring_cq_free(cq);

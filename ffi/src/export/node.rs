@@ -6,8 +6,9 @@ use std::ffi::c_void;
 use std::mem::size_of;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use libring::{Data, Detector, OpenError, Options, Secret};
+use libring::{Data, Detector, OpenError, Options, Secret, Unready};
 use ring_core::ids::len_usize;
 
 use super::cq::{self, lend, ring_cq_t};
@@ -320,6 +321,46 @@ pub unsafe extern "C" fn ring_lease_left(n: *mut ring_node_t, holder: ring_bytes
     // SAFETY: the caller's handle.
     let status = unsafe { on_node(n, std::ptr::null_mut(), look) };
     if status == status::RING_OK { left } else { status.into() }
+}
+
+/// Checks whether the node is ready, for a service's health route. A client is ready while it is
+/// connected to a majority of the members. A member must also have caught up in all its replicas,
+/// so that another member can be restarted.
+/// Ownership: none. `err` may be NULL.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: RING_OK, RING_AGAIN (not ready: `err->detail` is one of RING_UNREADY_*, and `err->text`
+/// explains it), RING_INVALID, RING_FORKED, RING_MISUSE.
+// SAFETY: as for ring_abi().
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_node_readiness(
+    n: *mut ring_node_t,
+    err: *mut ring_error_t,
+) -> ring_status_t {
+    let check = |handle: &Arc<Handle>| {
+        handle.node.liveness()?;
+        // ring_node_close() waits for the operations in flight before it stops the node.
+        if handle.closing.load(Ordering::SeqCst) {
+            return Err(Unready::Stopping.into());
+        }
+        Ok(handle.node.readiness()?)
+    };
+    // SAFETY: the caller's handle.
+    unsafe { on_node(n, err, check) }
+}
+
+/// Checks whether the node is running, whatever the state of the cluster: it has not halted, is not
+/// closed, and its core thread makes progress.
+/// Ownership: none. `err` may be NULL.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: as ring_node_readiness().
+// SAFETY: as for ring_abi().
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_node_liveness(
+    n: *mut ring_node_t,
+    err: *mut ring_error_t,
+) -> ring_status_t {
+    // SAFETY: the caller's handle.
+    unsafe { on_node(n, err, |handle| Ok(handle.node.liveness()?)) }
 }
 
 /// Runs an operation synchronously, and stores its RING_EV_DONE in *out. Operations that emit other

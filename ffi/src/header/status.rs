@@ -171,3 +171,22 @@ pub(crate) fn name(status: ring_status_t) -> &'static std::ffi::CStr {
         _ => c"RING_UNKNOWN_STATUS",
     }
 }
+
+/// The cluster has not formed yet, or has not admitted the node yet.
+pub const RING_UNREADY_STARTING: u64 = 1;
+/// The node is not connected to a majority of the members.
+pub const RING_UNREADY_NO_MAJORITY: u64 = 2;
+/// One of the member's replicas does not hear from a leader.
+pub const RING_UNREADY_NO_LEADER: u64 = 3;
+/// One of the member's replicas has not caught up.
+pub const RING_UNREADY_CATCHING_UP: u64 = 4;
+/// One of the member's replicas is quarantined, because its group has lost committed writes.
+pub const RING_UNREADY_QUARANTINED: u64 = 5;
+/// The member has left the cluster.
+pub const RING_UNREADY_LEFT: u64 = 6;
+/// The node is shutting down, or is closed.
+pub const RING_UNREADY_STOPPING: u64 = 7;
+/// The node has halted because it cannot continue safely.
+pub const RING_UNREADY_HALTED: u64 = 8;
+/// The node's core thread makes no progress.
+pub const RING_UNREADY_STALLED: u64 = 9;

@@ -235,7 +235,7 @@ pub(crate) unsafe fn write_error(to: *mut ring_error_t, fault: &Fault) {
     // SAFETY: at least a `ring_error_t` is writable there.
     unsafe {
         to.byte_add(offset_of!(ring_error_t, code)).cast::<i32>().write(fault.code);
-        to.byte_add(offset_of!(ring_error_t, detail)).cast::<u64>().write(0);
+        to.byte_add(offset_of!(ring_error_t, detail)).cast::<u64>().write(fault.detail);
         to.byte_add(offset_of!(ring_error_t, text)).cast::<[c_char; 240]>().write(text);
     }
 }
