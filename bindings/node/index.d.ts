@@ -441,12 +441,36 @@ export interface Events {
   close: [];
 }
 
+/** The reason why a node is not ready, or not live. */
+export type Unready =
+  | 'starting'
+  | 'no_majority'
+  | 'no_leader'
+  | 'catching_up'
+  | 'quarantined'
+  | 'left'
+  | 'stopping'
+  | 'halted'
+  | 'stalled';
+
+/** The result of a health check. `message` is a sentence for an operator. */
+export type Health =
+  | { ok: true; reason?: undefined; message?: undefined }
+  | { ok: false; reason: Unready; message: string };
+
 /** A member or a client of a cluster. Created by `open`. */
 export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   private constructor();
   whoami(): MemberId;
   /** Returns the cluster's id as a decimal number. It distinguishes clusters with the same name. */
   clusterId(): string;
+  /**
+   * Checks whether this node has a majority and has caught up, for a health route. It neither
+   * blocks nor throws.
+   */
+  readiness(): Health;
+  /** Checks that this node is open, has not halted, and makes progress. */
+  liveness(): Health;
   members(options?: { clients?: false }): Member[];
   members(options: { clients: boolean }): (Member | ConnectedClient)[];
   status(member?: MemberId, options?: CallOptions): Promise<MemberStatus>;

@@ -31,6 +31,7 @@ const { ADDON, SOURCES, build } = require('../build.js');
  * @property {(queue: Handle, key: string | Uint8Array | undefined, bodies: Buffer[]) => number} ask
  * @property {(queue: Handle, id: bigint) => number} cancel
  * @property {(queue: Handle, holder: string) => number} leaseLeft
+ * @property {(queue: Handle, isReadiness: boolean) => [number, string] | undefined} health
  * @property {(queue: Handle, id: bigint, chunk: Uint8Array, fin: boolean) => number} write
  * @property {(queue: Handle, id: bigint, bytes: number) => number} credit
  * @property {(queue: Handle, id: bigint, ways: number) => number} reset

@@ -55,6 +55,8 @@ const {
 /** Milliseconds for which a closing node tries to end its claims and subscriptions. */
 const GIVE_BACK_TIME = 1000;
 const SLOT_MAX = 0xffff;
+const UNREADY_PREFIX = 'RING_UNREADY_';
+const UNREADY = Object.entries(addon.constants).filter(([name]) => name.startsWith(UNREADY_PREFIX));
 
 const nothing = () => undefined;
 
@@ -110,6 +112,14 @@ function readStatus(record) {
       leader: group.leader === null ? undefined : BigInt(group.leader),
     })),
   });
+}
+
+/** @param {[reason: number, message: string] | undefined} failure */
+function toHealth(failure) {
+  if (!failure) return { ok: true };
+  const [number, message] = failure;
+  const [name] = UNREADY.find(([, value]) => value === number) ?? [''];
+  return { ok: false, reason: name.slice(UNREADY_PREFIX.length).toLowerCase(), message };
 }
 
 /** @param {[status: number, text: string]} failure */
@@ -210,6 +220,16 @@ class RingNode extends Topics {
   /** The cluster's id, which distinguishes clusters with the same name. */
   clusterId() {
     return this.#calls.ask(CLUSTER_ID);
+  }
+
+  /** Whether this node has a majority and has caught up, or else the reason. */
+  readiness() {
+    return toHealth(addon.health(this.#calls.queue, true));
+  }
+
+  /** Whether this node is running, or else the reason. */
+  liveness() {
+    return toHealth(addon.health(this.#calls.queue, false));
   }
 
   /**

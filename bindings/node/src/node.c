@@ -210,3 +210,20 @@ napi_value node_free(napi_env env, napi_callback_info info) {
   host_post(queue->node->host, MESSAGE_FREED, queue->number);
   return NULL;
 }
+
+/* (queue, isReadiness) => undefined if the check passes, else [RING_UNREADY_*, text]. */
+napi_value node_health(napi_env env, napi_callback_info info) {
+  size_t argc = 2;
+  napi_value args[2];
+  bool is_readiness = false;
+  ring_error_t error = {sizeof error, RING_AGAIN, RING_UNREADY_STOPPING, "this node is closed"};
+  napi_get_cb_info(env, info, &argc, args, NULL, NULL);
+  napi_get_value_bool(env, args[1], &is_readiness);
+  queue_t *queue = to_queue(env, args[0]);
+  ring_node_t *node = queue ? queue->node->handle : NULL;
+  if (node && (is_readiness ? ring_node_readiness : ring_node_liveness)(node, &error) == RING_OK)
+    return NULL;
+  /* Any other failure is a defect, which halts the node. */
+  error.code = error.code == RING_AGAIN ? (ring_status_t)error.detail : RING_UNREADY_HALTED;
+  return make_failure(env, &error);
+}

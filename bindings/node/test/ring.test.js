@@ -141,6 +141,22 @@ test('the id of a cluster is the same for its clients and after a restart', asyn
   assert.equal(again, id);
 });
 
+test('readiness and liveness give a reason, and do not throw after close', async (t) => {
+  const { member, client } = await openTwo(t);
+  while (!member.readiness().ok || !client.readiness().ok) await member.status();
+  assert.deepEqual(member.liveness(), { ok: true });
+
+  const closed = member.close();
+  assert.equal(member.readiness().reason, 'stopping');
+  await closed;
+  assert.equal(member.liveness().reason, 'stopping');
+
+  while (client.readiness().ok) await client.metrics();
+  assert.equal(client.readiness().reason, 'no_majority');
+  assert.match(client.readiness().message ?? '', /reaches 0 of 1 members/);
+  assert.deepEqual(client.liveness(), { ok: true });
+});
+
 test('the owners of a slot are those of its keys', async (t) => {
   const options = neighbours(t);
   const a = await openOne(t, options('a'));

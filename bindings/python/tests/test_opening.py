@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from helpers import find_ports, one
+from helpers import find_ports, member_and_client, one, until
 
 import libring
 import libring.sync
@@ -26,6 +26,27 @@ async def test_members_at_port_0_form_one_cluster() -> None:
         one() as other,
     ):
         assert a.cluster_id() == b.cluster_id() == client.cluster_id() != other.cluster_id()
+
+
+async def test_readiness_and_liveness_give_a_reason() -> None:
+    async with member_and_client() as (member, client):
+        await until(lambda: member.readiness() and client.readiness())
+        assert member.liveness() == libring.Health() and member.liveness().ok
+        await member.close()
+        assert member.readiness().reason == member.liveness().reason == "stopping"
+
+        await until(lambda: not client.readiness())
+        assert client.readiness().reason == "no_majority"
+        assert "reaches 0 of 1 members" in client.readiness().message
+        assert client.liveness()
+
+
+def test_a_blocking_node_reports_its_health() -> None:
+    with libring.sync.open(memory=True, shards=1) as node:
+        while not node.readiness():
+            node.status()
+        assert node.liveness()
+    assert node.readiness().reason == node.liveness().reason == "stopping"
 
 
 def test_the_owners_of_a_slot_are_those_of_its_keys() -> None:

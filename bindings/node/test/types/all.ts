@@ -102,6 +102,8 @@ async function ring(node: RingNode): Promise<void> {
   const owner: bigint | undefined = node.owner('ada');
   const owners: bigint[] = node.owners('ada', 3).concat(node.slotOwners(0, 3));
   node.clusterId().toUpperCase();
+  for (const health of [node.readiness(), node.liveness()])
+    if (!health.ok && health.reason !== 'catching_up') health.message.toUpperCase();
   const next = node.next('ada', [me]);
   const isMine: boolean = node.isMine('ada');
   const moved: bigint | undefined = await node.track('ada', {

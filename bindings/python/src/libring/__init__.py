@@ -76,6 +76,7 @@ from libring._errors import (
     WrongKind,
 )
 from libring._events import Event, Events
+from libring._health import Health
 from libring._limits import Limits
 from libring._native.jobs import Progress
 from libring._native.streams import Stream
@@ -164,6 +165,7 @@ __all__ = [
     "Fenced",
     "HandlerError",
     "Headers",
+    "Health",
     "Holder",
     "Holding",
     "InUse",

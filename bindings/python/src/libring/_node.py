@@ -13,6 +13,7 @@ from typing import Any, Final, TypeVar, Unpack, overload
 from libring._backups import BackupSummary, backup_job
 from libring._errors import InvalidArgument, error_of
 from libring._events import Events, News
+from libring._health import STOPPING, Health, check_health
 from libring._native.core import CAUSES, Answer, Core, Told, in_thread, new_error
 from libring._native.exit import unwatch, watch
 from libring._native.jobs import OnProgress, Path
@@ -235,6 +236,16 @@ class Node(Topics):
     def cluster_id(self) -> int:
         """The cluster's id, which distinguishes clusters with the same name."""
         return self._ask(Op(lib.RING_OP_CLUSTER_ID))[0]
+
+    def readiness(self) -> Health:
+        """Whether this node has a majority and has caught up. This does not block."""
+        health = check_health(self.core, is_readiness=True)
+        # `close` waits for incoming requests before it stops the node.
+        return STOPPING if health and self._closing is not None else health
+
+    def liveness(self) -> Health:
+        """Whether this node is open, has not halted, and makes progress. This does not block."""
+        return check_health(self.core, is_readiness=False)
 
     def members(self, *, clients: bool = False) -> list[Member]:
         """Returns the registered members and, with `clients`, this node's connected clients."""

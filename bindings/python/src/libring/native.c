@@ -114,6 +114,11 @@ static ring_status_t py_stream_write(py_node_t *n, ring_id_t s, const char *chun
   return status;
 }
 
+static ring_status_t py_health(py_node_t *n, int is_readiness, ring_error_t *err) {
+  CALL(n, (is_readiness ? ring_node_readiness : ring_node_liveness)(n->node, err));
+  return status;
+}
+
 /* Nanoseconds; 0 if the lease or the node has ended. */
 static int64_t py_lease_left(py_node_t *n, const char *holder, size_t len) {
   int64_t left = 0;

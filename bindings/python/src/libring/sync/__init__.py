@@ -148,6 +148,14 @@ class Node(Topics):
         """The cluster's id, which distinguishes clusters with the same name."""
         return self._node.cluster_id()
 
+    def readiness(self) -> libring.Health:
+        """Whether this node has a majority and has caught up. This does not block."""
+        return self._node.readiness()
+
+    def liveness(self) -> libring.Health:
+        """Whether this node is open, has not halted, and makes progress. This does not block."""
+        return self._node.liveness()
+
     def members(self, *, clients: bool = False) -> list[libring.Member]:
         """Returns the registered members and, with `clients`, this node's connected clients."""
         return self._node.members(clients=clients)

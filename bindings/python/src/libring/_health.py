@@ -1,0 +1,59 @@
+"""Readiness and liveness."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final, Literal, get_args
+
+from libring._errors import error_of
+from libring._native.core import CAUSES, Core, new_error
+from libring._ring import ffi, lib
+
+Reason = Literal[
+    "starting",
+    "no_majority",
+    "no_leader",
+    "catching_up",
+    "quarantined",
+    "left",
+    "stopping",
+    "halted",
+    "stalled",
+]
+
+
+@dataclass(frozen=True, slots=True)
+class Health:
+    """The result of a health check. It is true if the check has passed."""
+
+    reason: Reason | None = None
+    """Why the check has failed."""
+    message: str = ""
+    """The reason as a sentence for an operator."""
+
+    @property
+    def ok(self) -> bool:
+        """Whether the check has passed."""
+        return self.reason is None
+
+    def __bool__(self) -> bool:
+        return self.ok
+
+
+STOPPING: Final = Health("stopping", "this node is shutting down or closed")
+REASONS: Final[dict[int, Reason]] = {
+    getattr(lib, f"RING_UNREADY_{reason.upper()}"): reason for reason in get_args(Reason)
+}
+
+
+def check_health(core: Core, *, is_readiness: bool) -> Health:
+    """Reads a node's readiness or liveness."""
+    error = new_error()
+    status = lib.py_health(core.node, is_readiness, error)
+    if status == lib.RING_OK:
+        return Health()
+    if status == lib.RING_AGAIN:
+        return Health(REASONS[error.detail], ffi.string(error.text).decode())
+    if status == lib.RING_CLOSED:
+        return STOPPING
+    raise error_of(status, ffi.string(error.text) or f"health check: {CAUSES.get(status)}")
