@@ -29,7 +29,8 @@ enum Route {
 }
 
 /// The path of each route.
-const ROUTES: [(&str, Route); 3] = [("/metrics", Route::Metrics), ("/livez", Route::Liveness), ("/readyz", Route::Readiness)];
+const ROUTES: [(&str, Route); 3] =
+    [("/metrics", Route::Metrics), ("/livez", Route::Liveness), ("/readyz", Route::Readiness)];
 
 impl Route {
     /// Returns the body of the response, or the reason why the service is unavailable.
