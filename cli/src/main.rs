@@ -49,7 +49,7 @@ use crate::args::{Cli, Command};
 use crate::child::guard;
 use crate::command::{
     backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, replicas, request,
-    sem, serve, status, topic, txn,
+    sem, serve, status, topic, txn, ui,
 };
 use crate::exit::{Code, Stop};
 use crate::flags::limits;
@@ -73,6 +73,7 @@ fn run(cli: Cli) -> Result<(), Stop> {
         Command::Dev(args) => on_tokio(dev::run(&common, &args)),
         Command::Serve(args) => on_tokio(serve::run(&common, &args)),
         Command::Status(args) => on_tokio(status::run(&common, &args)),
+        Command::Ui(args) => on_tokio(ui::run(&common, &args)),
         Command::Members => on_tokio(members::run(&common)),
         Command::Leave(args) => on_tokio(members::leave(&common, &args)),
         Command::Compact(args) => on_tokio(compact::run(&common, &args)),

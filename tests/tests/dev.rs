@@ -1,5 +1,8 @@
 //! `ring dev` from end to end, as a user sees it: one shell runs the cluster, and another calls it.
 
+#[path = "dev/console.rs"]
+mod console;
+
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;

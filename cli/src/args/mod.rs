@@ -12,7 +12,7 @@ use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand}
 use self::variables::Variables;
 use crate::command::{
     backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, replicas, request,
-    sem, serve, status, topic, txn,
+    sem, serve, status, topic, txn, ui,
 };
 use crate::exit::{self, Code, Stop};
 use crate::flags::Common;
@@ -43,6 +43,8 @@ pub(crate) enum Command {
     Serve(serve::Serve),
     /// Show the cluster's health, its problems and their remedies
     Status(status::Status),
+    /// Serve the console, a web page about a running cluster
+    Ui(ui::Ui),
     /// List the registered members
     Members,
     /// Remove a member from the cluster, after moving its replicas to other members

@@ -1,20 +1,25 @@
 //! `ring dev`: a whole cluster in this process, on real sockets and disks.
 
+pub(crate) mod members;
+
 use std::io::{self, ErrorKind};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{env, fs};
 
 use clap::Args;
 use libring::security::Role;
-use libring::{Data, Event, Events, Halt, Node, Options, Secret};
+use libring::{Data, Event, Node, Options, Secret};
 use ring_core::config::SHARDS_DEFAULT;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 
+use self::members::{Members, News};
 use crate::command::keys::{self, Names as KeyNames};
+use crate::command::ui::{self, Console};
+use crate::connect::Target;
 use crate::connect::dev_state::{self, DevState, Found};
 use crate::exit::{Code, Stop, say};
 use crate::flags::{Common, Log, secret};
@@ -50,6 +55,9 @@ pub(crate) struct Dev {
     /// Encrypt all connections, with keys that are generated and stored beside the data
     #[arg(long, conflicts_with = "memory")]
     pub(crate) tls: bool,
+    /// Do not serve the console, the web page about the cluster
+    #[arg(long)]
+    pub(crate) no_ui: bool,
     #[command(flatten)]
     pub(crate) log: Log,
 }
@@ -62,18 +70,20 @@ pub(crate) async fn run(common: &Common, args: &Dev) -> Result<(), Stop> {
     let mut signals = Signals::new()?;
     report.line("starting", format!("starting {} ...", plan.describe()));
 
-    let nodes = tokio::select! {
-        nodes = open_all(&plan) => nodes?,
+    let (members, news) = tokio::select! {
+        opened = Members::open(plan.options()?) => opened?,
         () = signals.stop() => {
             report.line("stopped", "stopped before the cluster came up");
             return Ok(());
         }
     };
     let published = Published::new(&plan);
-    let ready = plan.usage_hint(published.is_found(), common.secret_file.as_deref());
+    let console = if args.no_ui { None } else { start_console(common, &plan, &members).await };
+    let ready =
+        plan.usage_hint(published.is_found(), common.secret_file.as_deref(), console.as_deref());
 
     let all_halted = tokio::select! {
-        () = follow_all(&nodes, plan.shape.shards, ready, &mut report) => true,
+        () = follow_all(&members, news, plan.shape.shards, ready, &mut report) => true,
         () = signals.stop() => false,
     };
     drop(published);
@@ -82,7 +92,7 @@ pub(crate) async fn run(common: &Common, args: &Dev) -> Result<(), Stop> {
     }
     report.line("stopping", "stopping ...");
     tokio::select! {
-        closed = close_all(nodes) => closed?,
+        closed = members.close() => closed?,
         () = signals.insist() => {
             return Err(Stop::new(Code::Member, "stopped before all members had closed"));
         }
@@ -98,6 +108,22 @@ pub(crate) async fn run(common: &Common, args: &Dev) -> Result<(), Stop> {
         },
     );
     Ok(())
+}
+
+/// Serves the console on a free port, and returns its address. The cluster also runs without it.
+async fn start_console(common: &Common, plan: &Plan, members: &Arc<Members>) -> Option<String> {
+    let target = Target {
+        addresses: plan.addresses(),
+        cluster: plan.shape.cluster.clone(),
+        keys: plan.client_keys(),
+        secret: plan.secret.clone(),
+        dev: None,
+    };
+    let started = ui::start(Console::of_dev(common, target, Arc::clone(members)), 0).await;
+    if let Err(Stop::Error { line, .. }) = &started {
+        say(&format!("the cluster runs without its console: {line}"));
+    }
+    started.ok()
 }
 
 /// The configuration of the cluster to start.
@@ -219,7 +245,7 @@ impl Plan {
 
     /// Example commands to paste into another shell. `found` is true if such commands find this
     /// cluster through the state file, and so need no `--connect`.
-    fn usage_hint(&self, found: bool, secret_file: Option<&Path>) -> String {
+    fn usage_hint(&self, found: bool, secret_file: Option<&Path>, console: Option<&str>) -> String {
         let ring = command_name();
         let mut flags = String::new();
         if !found {
@@ -238,6 +264,7 @@ impl Plan {
         } else if self.secret.is_some() {
             shell.push_str(&format!(" with the same {}", secret::VARIABLE));
         }
+        let console = console.map_or_else(String::new, |url| format!("Console: {url}\n\n"));
         format!(
             "ready. Talk to it from {shell}:\n\n  \
              {ring}{flags} kv put greeting hello\n  \
@@ -245,7 +272,7 @@ impl Plan {
              {ring}{flags} kv scan\n  \
              {ring}{flags} status\n  \
              {ring}{flags} bench --seconds 5\n\n\
-             Ctrl-C stops it. Events:"
+             {console}Ctrl-C stops it. Events:"
         )
     }
 }
@@ -422,60 +449,17 @@ impl Drop for Published {
     }
 }
 
-/// Opens all members concurrently, because no member finishes opening until a majority is running.
-async fn open_all(plan: &Plan) -> Result<Vec<(String, Node)>, Stop> {
-    let mut opening = JoinSet::new();
-    for options in plan.options()? {
-        opening.spawn(async move {
-            let name = options.name.clone();
-            match Node::open(options).await {
-                Ok(node) => Ok((name, node)),
-                Err(e) => Err(Stop::open(&format!("member \"{name}\""), &e)),
-            }
-        });
-    }
-    let mut nodes = Vec::new();
-    while let Some(opened) = opening.join_next().await {
-        nodes.push(opened.map_err(|e| Stop::new(Code::Member, format!("a member failed: {e}")))??);
-    }
-    nodes.sort_by(|(a, _), (b, _)| a.cmp(b));
-    Ok(nodes)
-}
-
-async fn close_all(nodes: Vec<(String, Node)>) -> Result<(), Stop> {
-    let mut closing = JoinSet::new();
-    for (name, node) in nodes {
-        closing.spawn(async move {
-            let closed = node.close().await;
-            closed.map_err(|e| Stop::call(&format!("closing member \"{name}\""), &e))
-        });
-    }
-    let mut result = Ok(());
-    while let Some(closed) = closing.join_next().await {
-        let closed = closed.map_err(|e| Stop::new(Code::Member, format!("a member failed: {e}")));
-        result = result.and(closed.and_then(|closed| closed));
-    }
-    result
-}
-
-/// A message from the task that follows a member's events.
-#[derive(Debug)]
-enum News {
-    Event { node_name: String, event: Event },
-    Halted { node_name: String, halt: Halt },
-}
-
 /// Prints the members' events until all have halted. Prints `ready` once every shard has a leader,
 /// so that the user's next command works.
-async fn follow_all(nodes: &[(String, Node)], shards: u32, ready: String, report: &mut Report) {
-    let names = nodes.first().map_or_else(Names::default, |(_, node)| Names::of(&node.members()));
-    let (emit, mut news) = mpsc::channel(256);
-    let mut followers = JoinSet::new();
-    for (name, node) in nodes {
-        let events = node.events();
-        followers.spawn(follow_one(name.clone(), node.clone(), events, emit.clone()));
-    }
-    drop(emit);
+async fn follow_all(
+    members: &Members,
+    mut news: mpsc::Receiver<News>,
+    shards: u32,
+    ready: String,
+    report: &mut Report,
+) {
+    let nodes = members.running();
+    let names = nodes.first().map_or_else(Names::default, |node| Names::of(&node.members()));
     let mut leaders = Leaders::default();
     let mut ready = Some(ready);
     // The first check is immediate: elections may have ended before the subscription.
@@ -497,7 +481,7 @@ async fn follow_all(nodes: &[(String, Node)], shards: u32, ready: String, report
                         events::count_shards(shards)
                     ));
                 }
-                note_present(nodes, &mut leaders).await;
+                note_present(&nodes, &mut leaders).await;
                 ready = ready.filter(|ready| !announce(ready, &leaders, shards, report));
                 continue;
             }
@@ -511,8 +495,12 @@ async fn follow_all(nodes: &[(String, Node)], shards: u32, ready: String, report
         match next {
             None => return,
             Some(News::Halted { node_name, halt }) => {
-                say(&format!("{node_name} has halted: {halt}"))
+                say(&format!("{node_name} has halted: {halt}"));
+                if members.have_all_halted() {
+                    return;
+                }
             }
+            Some(News::Switched(text)) => report.line("member_switched", format!("  {text}")),
             Some(News::Event { event: Event::LeaderChanged { group, term, leader }, .. }) => {
                 leaders.note(group, term, leader);
                 ready = ready.filter(|ready| !announce(ready, &leaders, shards, report));
@@ -541,33 +529,15 @@ fn announce(ready: &str, leaders: &Leaders, shards: u32, report: &mut Report) ->
 }
 
 /// Records the current leaders.
-async fn note_present(nodes: &[(String, Node)], leaders: &mut Leaders) {
-    for (_, node) in nodes {
-        // Ignore a member that has halted: `follow_one` reports the halt.
+async fn note_present(nodes: &[Node], leaders: &mut Leaders) {
+    for node in nodes {
+        // Ignore a member that has halted: the halt is reported separately.
         if let Ok(status) = node.status(node.whoami()).await {
             for replica in &status.groups {
                 leaders.note(replica.group, replica.term, replica.leader);
             }
         }
     }
-}
-
-async fn follow_one(node_name: String, node: Node, mut events: Events, emit: mpsc::Sender<News>) {
-    let halt = loop {
-        let event = tokio::select! {
-            halt = node.halted() => break halt,
-            event = events.next() => event,
-        };
-        let Some(event) = event else {
-            break node.halted().await;
-        };
-        let node_name = node_name.clone();
-        if emit.send(News::Event { node_name, event }).await.is_err() {
-            return;
-        }
-    };
-    // The receiver is gone only when the whole cluster is being stopped.
-    drop(emit.send(News::Halted { node_name, halt }).await);
 }
 
 /// The name by which the user ran this command, so that pasted lines work.

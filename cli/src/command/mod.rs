@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `dev`, `serve` | `dev`, `serve` |
 //! | `status`, `members` | `status`; `members`, `leave` |
+//! | `ui` | `ui`, and the console of `dev` |
 //! | `replicas`, `compact` | `replicas`, `compact` |
 //! | `majority` | none: the majority check of `leave` and `replicas` |
 //! | `kv`, `txn`, `topic` | `kv`, `txn`, `topic` |
@@ -31,3 +32,4 @@ pub(crate) mod serve;
 pub(crate) mod status;
 pub(crate) mod topic;
 pub(crate) mod txn;
+pub(crate) mod ui;

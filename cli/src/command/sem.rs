@@ -219,7 +219,7 @@ pub(crate) fn json_of_all(all: &[SemaphoreInfo]) -> Value {
     all.iter().map(|info| json_of(info, false)).collect()
 }
 
-fn json_of(info: &SemaphoreInfo, with_holders: bool) -> Value {
+pub(crate) fn json_of(info: &SemaphoreInfo, with_holders: bool) -> Value {
     let mut object = json!({
         "name": info.name,
         "kind": word(info.kind),

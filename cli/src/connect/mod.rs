@@ -15,37 +15,20 @@ use crate::process::read_keys;
 
 /// The cluster to connect to: its addresses and credentials.
 #[derive(Debug)]
-struct Target {
-    addresses: Vec<String>,
-    cluster: String,
+pub(crate) struct Target {
+    pub(crate) addresses: Vec<String>,
+    pub(crate) cluster: String,
     /// The directory of this client's keys.
-    keys: Option<PathBuf>,
-    secret: Option<Secret>,
+    pub(crate) keys: Option<PathBuf>,
+    pub(crate) secret: Option<Secret>,
     /// The state file of `ring dev`, if the addresses come from it.
-    dev: Option<PathBuf>,
+    pub(crate) dev: Option<PathBuf>,
 }
 
 /// Connects as a client to the cluster that the command line names, or else to the running `ring
 /// dev` cluster. `deadline` limits both the connection and each call.
 pub(crate) async fn connect(common: &Common, deadline: Duration) -> Result<Node, Stop> {
-    let target = Target::of(common)?;
-    let options = Options {
-        name: this_process(),
-        cluster: target.cluster.clone(),
-        client: true,
-        join: target.addresses.clone(),
-        keys: target.keys.as_deref().map(read_keys).transpose()?,
-        secret: target.secret.clone(),
-        deadline,
-        ..crate::flags::limits::options()
-    };
-    let probe = unreachable(&target.addresses);
-    let node = tokio::select! {
-        opened = Node::open(options) => opened.map_err(|error| target.stop(&error)),
-        problem = probe => Err(target.not_running(&problem)),
-    }?;
-    CLIENT.get_or_init(|| node.diagnostics());
-    Ok(node)
+    Target::of(common)?.connect(deadline).await
 }
 
 /// The name of this process as a client and as a lease holder: its host name and process id.
@@ -55,7 +38,29 @@ pub(crate) fn this_process() -> String {
 }
 
 impl Target {
-    fn of(common: &Common) -> Result<Self, Stop> {
+    /// Connects as a client. `deadline` limits both the connection and each call.
+    pub(crate) async fn connect(&self, deadline: Duration) -> Result<Node, Stop> {
+        let options = Options {
+            name: this_process(),
+            cluster: self.cluster.clone(),
+            client: true,
+            join: self.addresses.clone(),
+            keys: self.keys.as_deref().map(read_keys).transpose()?,
+            secret: self.secret.clone(),
+            deadline,
+            ..crate::flags::limits::options()
+        };
+        let probe = unreachable(&self.addresses);
+        let node = tokio::select! {
+            opened = Node::open(options) => opened.map_err(|error| self.stop(&error)),
+            problem = probe => Err(self.not_running(&problem)),
+        }?;
+        CLIENT.get_or_init(|| node.diagnostics());
+        Ok(node)
+    }
+
+    /// The cluster that the command line names, or else the running `ring dev` cluster.
+    pub(crate) fn of(common: &Common) -> Result<Self, Stop> {
         let named = common.cluster.clone();
         if !common.connect.is_empty() {
             let wrong = |e| Stop::new(Code::Usage, format!("--connect (or RING_CONNECT): {e}"));

@@ -78,6 +78,16 @@ impl State {
 impl Report {
     /// Queries all members concurrently, and queries lagging members again shortly afterwards.
     pub(crate) async fn of(node: &Node, time_limit: Duration) -> Self {
+        Self::of_those(node, time_limit, |_| true).await
+    }
+
+    /// Like [`Report::of`], but a member that `is_asked` rejects counts as not connected, without a
+    /// wait for its response.
+    pub(crate) async fn of_those(
+        node: &Node,
+        time_limit: Duration,
+        is_asked: impl Fn(&Member) -> bool,
+    ) -> Self {
         let asked = node.clone();
         let contended = tokio::spawn(async move { asked.contended().await });
         let (asked, time) = (node.clone(), time_limit / 3);
@@ -85,11 +95,13 @@ impl Report {
         let procs = tokio::spawn(Procs::of(node.clone(), time));
         let listed = node.members();
         let names = Names::of(&listed);
-        let mut answers = ask(node, listed.iter().map(|member| member.id)).await;
+        let ids: Vec<MemberId> = listed.iter().filter(|it| is_asked(it)).map(|it| it.id).collect();
+        let mut answers = ask(node, ids.iter().copied()).await;
         let answer = |member: Member| {
             let answer = answers.remove(&member.id);
             let status = match answer {
                 Some(Ok(status)) => Ok(status),
+                None if !ids.contains(&member.id) => Err(String::from("not connected")),
                 None | Some(Err(Error::Failed(Failure::Deadline))) => {
                     Err(format!("no answer within {}", output::span(time_limit)))
                 }

@@ -10,8 +10,8 @@ use crate::output;
 
 /// The in-doubt participants (oldest first) and the locked keys (busiest first) of all shards.
 pub(crate) struct Open<'a> {
-    parts: Vec<(GroupId, InDoubt)>,
-    keys: Vec<&'a LockedKey>,
+    pub(crate) parts: Vec<(GroupId, InDoubt)>,
+    pub(crate) keys: Vec<&'a LockedKey>,
 }
 
 impl<'a> Open<'a> {

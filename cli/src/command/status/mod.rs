@@ -1,7 +1,7 @@
 //! `ring status`: a one-sentence summary, then the problems; with `--all`, every shard.
 
 pub(super) mod health;
-mod in_doubt;
+pub(super) mod in_doubt;
 mod procs;
 
 use std::io::{self, IsTerminal};
@@ -213,7 +213,8 @@ impl Report {
         output::table(&["SHARD", "LEADER", "TERM", "COMMIT", "LAG", "REPLICAS"], rows.collect())
     }
 
-    fn json(&self) -> Value {
+    /// The members, the shards and the health, without the data that applications create.
+    pub(crate) fn json_of_health(&self) -> Value {
         let members = self.members.iter().map(|(registered, status)| match status {
             Ok(status) => json!({
                 "name": registered.name,
@@ -250,7 +251,7 @@ impl Report {
                 "replicas": lag.collect::<Vec<_>>(),
             })
         });
-        let mut report = json!({
+        json!({
             "members": members.collect::<Vec<_>>(),
             "shards": shards.collect::<Vec<_>>(),
             "directory": self.directory.as_ref().map(|table| json!({
@@ -261,7 +262,11 @@ impl Report {
             "state": self.state().word(),
             "summary": self.summary(),
             "problems": self.problems(),
-        });
+        })
+    }
+
+    fn json(&self) -> Value {
+        let mut report = self.json_of_health();
         if let Some(contended) = &self.contended {
             report["contended"] = sem::json_of_all(contended);
         }
@@ -275,7 +280,7 @@ impl Report {
     }
 
     /// Describes a shard's target replicas and its outgoing ones.
-    fn describe_move(&self, group: &Assignment) -> String {
+    pub(crate) fn describe_move(&self, group: &Assignment) -> String {
         let name = |replica: Replica| self.names.name(replica.member);
         let target: Vec<String> = group.target().map(name).collect();
         let retiring: Vec<String> = group.retiring.iter().copied().map(name).collect();

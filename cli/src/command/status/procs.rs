@@ -15,7 +15,7 @@ pub(crate) struct Procs {
     disabled: Vec<ProcStatus>,
     /// The procs that have unfinished records, largest lag first.
     behind: Vec<ProcStatus>,
-    unanswered: Vec<GroupId>,
+    pub(crate) unanswered: Vec<GroupId>,
 }
 
 impl Procs {
@@ -50,6 +50,11 @@ impl Procs {
         let (shown, hidden) = self.behind.split_at(most.min(self.behind.len()));
         let table = (!shown.is_empty()).then(|| format!("\n{}", table_of_procs(shown)));
         (table.unwrap_or_default(), hidden.len())
+    }
+
+    /// The disabled procs, then the other procs that have unfinished records.
+    pub(crate) fn worst(&self) -> impl Iterator<Item = &ProcStatus> {
+        self.disabled.iter().chain(self.behind.iter().filter(|proc| !proc.info.is_disabled))
     }
 
     pub(crate) fn json(&self) -> Value {

@@ -348,7 +348,7 @@ fn kept(Prune { age, bytes, count }: Prune) -> String {
     if limits.is_empty() { String::from("all") } else { limits.join(", ") }
 }
 
-fn json_of(info: &TopicInfo) -> Value {
+pub(crate) fn json_of(info: &TopicInfo) -> Value {
     let retention = info.retention.map(|retention| {
         json!({
             "age_ms": retention.excess.age.map(|age| age / 1_000_000),

@@ -1,0 +1,142 @@
+//! The calls of the page: `POST /api/read/NAME` and `POST /api/write/NAME`, each with a JSON object
+//! of arguments. The API is private to the page, and may change in any release.
+
+use std::sync::Arc;
+
+use hyper::StatusCode;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::shown::{Content, Hex};
+use super::{ACTIONS_MAX, Console, keys, locks, overview, topics};
+use crate::exit::{Code, Stop};
+
+/// A call that changes nothing. `from` and `after` come from the `next` of the previous page.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+enum Read {
+    Overview {},
+    Partitions { prefix: String, after: Option<String> },
+    Keys { partition: String, prefix: Hex, from: Option<Hex> },
+    Key { partition: String, key: Hex },
+    Topics { prefix: String, after: Option<String> },
+    Records { topic: String, before: Option<u64> },
+    Procs { topic: Option<String>, after: Option<(String, String)> },
+    WorstProcs {},
+    Locks {},
+    Lock { name: String },
+    Transactions {},
+}
+
+/// An action, which needs `--allow-writes`.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+enum Write {
+    Key { partition: String, key: Hex, revision: u64, value: Content },
+    Resume { topic: String, proc: String },
+    Replay { topic: String },
+    Member { name: String, runs: bool },
+}
+
+/// A failed request.
+#[derive(Debug)]
+pub(super) struct Problem {
+    pub(super) status: StatusCode,
+    pub(super) text: String,
+}
+
+/// Runs the call at `path`, which follows `/api/`.
+pub(super) async fn call(console: Arc<Console>, path: &str, body: &[u8]) -> Result<Value, Problem> {
+    match path.split_once('/') {
+        Some(("read", name)) => Ok(read(&console, parse(name, body)?).await?),
+        Some(("write", _)) if !console.allows_writes => {
+            let text = "this console is read-only: start it with `ring ui --allow-writes`";
+            Err(Problem::new(StatusCode::FORBIDDEN, text))
+        }
+        Some(("write", name)) => act(console, parse(name, body)?).await,
+        Some(_) | None => Err(Problem::new(StatusCode::NOT_FOUND, "no such call")),
+    }
+}
+
+fn parse<T: DeserializeOwned>(name: &str, body: &[u8]) -> Result<T, Problem> {
+    serde_json::from_slice::<Value>(body)
+        .and_then(|arguments| T::deserialize(json!({ name: arguments })))
+        .map_err(|e| Problem::new(StatusCode::BAD_REQUEST, format!("invalid call: {e}")))
+}
+
+async fn read(console: &Console, call: Read) -> Result<Value, Stop> {
+    let node = console.node().await?;
+    match call {
+        Read::Overview {} => Ok(overview::json(console, node).await),
+        Read::Partitions { prefix, after } => keys::partitions(node, &prefix, after).await,
+        Read::Keys { partition, prefix, from } => keys::list(node, &partition, prefix, from).await,
+        Read::Key { partition, key } => keys::get(node, &partition, key).await,
+        Read::Topics { prefix, after } => topics::list(node, &prefix, after).await,
+        Read::Records { topic, before } => topics::records(node, &topic, before).await,
+        Read::Procs { topic, after } => topics::procs(node, topic, after).await,
+        Read::WorstProcs {} => {
+            let sample = console.sampler.sample(node, console.deadline).await;
+            topics::worst_procs(node, &sample.report).await
+        }
+        Read::Locks {} => locks::list(node).await,
+        Read::Lock { name } => locks::get(node, &name).await,
+        Read::Transactions {} => locks::transactions(node).await,
+    }
+}
+
+/// Runs an action in its own task, so that closing the page does not cancel it halfway.
+async fn act(console: Arc<Console>, call: Write) -> Result<Value, Problem> {
+    let permit = Arc::clone(&console.actions).try_acquire_owned().map_err(|_| {
+        let text = format!("{ACTIONS_MAX} actions are in progress: wait until one has finished");
+        Problem::new(StatusCode::TOO_MANY_REQUESTS, text)
+    })?;
+    let task = tokio::spawn(async move {
+        let result = write(&console, call).await;
+        console.sampler.expire();
+        drop(permit);
+        result
+    });
+    Ok(task.await.map_err(|e| Stop::new(Code::Unknown, format!("the action failed: {e}")))??)
+}
+
+async fn write(console: &Console, call: Write) -> Result<Value, Stop> {
+    let node = console.node().await?;
+    match call {
+        Write::Key { partition, key, revision, value } => {
+            keys::replace(node, &partition, key, revision, value).await
+        }
+        Write::Resume { topic, proc } => topics::resume(node, &topic, &proc).await,
+        Write::Replay { topic } => topics::replay(node, &topic).await,
+        Write::Member { name, runs } => {
+            let why = "only the console of `ring dev` can stop and start members";
+            let members = console.members.as_ref().ok_or_else(|| Stop::new(Code::Refused, why))?;
+            members.switch(&name, runs).await.map(|()| json!({}))
+        }
+    }
+}
+
+impl Problem {
+    pub(super) fn new(status: StatusCode, text: impl Into<String>) -> Self {
+        Self { status, text: text.into() }
+    }
+}
+
+impl From<Stop> for Problem {
+    fn from(stop: Stop) -> Self {
+        let Stop::Error { code, line } = stop else {
+            return Self::new(StatusCode::INTERNAL_SERVER_ERROR, "the call was interrupted");
+        };
+        let status = match code {
+            Code::No => StatusCode::CONFLICT,
+            Code::Usage | Code::Refused => StatusCode::BAD_REQUEST,
+            Code::Denied => StatusCode::FORBIDDEN,
+            Code::Unreachable => StatusCode::SERVICE_UNAVAILABLE,
+            Code::Unknown => StatusCode::GATEWAY_TIMEOUT,
+            Code::Member | Code::Io | Code::Lost | Code::Cancelled | Code::Ended(_) => {
+                StatusCode::INTERNAL_SERVER_ERROR
+            }
+        };
+        Self::new(status, line)
+    }
+}

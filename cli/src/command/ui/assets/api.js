@@ -1,0 +1,188 @@
+// @ts-check
+// Calls the console's server. Views read while they render; each read that a view uses is refreshed
+// until the view stops using it.
+
+/**
+ * @typedef {{bytes: number, is_cut: boolean, text?: string, hex?: string}} Content
+ * @typedef {{name: string, id: number, address: string, up: boolean, why?: string,
+ *   boot?: number, uptime_ms?: number, clients?: number, disk_bytes?: number | null,
+ *   leads?: number, holds?: number, slots?: number}} Member
+ * @typedef {{shard: number, leader: number | null, term: number, commit: number,
+ *   replicas: {member: number, lag: number}[]}} Shard
+ * @typedef {{shard: number, target: number[], retiring: number[], is_moving: boolean}} Placed
+ * @typedef {{member: number, reads: number, writes: number, commits: number,
+ *   commit_ms: number}} Counters
+ * @typedef {{cluster: string, at_ms: number, state: 'healthy' | 'at risk' | 'not working',
+ *   summary: string, problems: string[], problems_omitted: number, members: Member[],
+ *   shards: Shard[], placement: Placed[], moves: string[], directory: {moving: number} | null,
+ *   ring: (number | null)[], allows_writes: boolean,
+ *   probe: {median_ms: number | null, failure: string | null}, counters: Counters[],
+ *   dev: {states: Record<string, string>, is_durable: boolean} | null}} Overview
+ * @typedef {{key: string, label: string, value: Content, revision: number}} KeyRow
+ * @typedef {{label: string, value: Content | null, revision: number, expires: string}} Key
+ * @typedef {{topic: string, length: number, bytes: number, last: string}} Topic
+ * @typedef {{id: string, ms: number, body: Content, headers: [string, string][]}} TopicRecord
+ * @typedef {{topic: string, name: string, status: string, shared: boolean, lag: number,
+ *   pending: number, retries: number, reclaims: number, oldest_age_ms: number | null,
+ *   dead_letter: string | null, dead_letters: number | null}} Proc
+ * @typedef {{holder: string, value: string, token: number, left_ms: number}} Holder
+ * @typedef {{name: string, kind: string, permits: number | null, held: number, waiting: number,
+ *   holders: Holder[]}} Lock
+ * @typedef {{transaction: string, age_ms: number, shard: number, waits_for_shard: number}} InDoubt
+ * @typedef {{partition: string, key: string, transaction: string, turned_away: number}} LockedKey
+ */
+
+/**
+ * One page of a list. `next` is the position of the next page.
+ * @template Row
+ * @typedef {{rows: Row[], next: unknown, unanswered?: number[]}} Page
+ */
+
+/**
+ * @typedef {{overview: Overview, partitions: Page<string>, keys: Page<KeyRow>, key: Key,
+ *   topics: Page<Topic>, procs: Page<Proc>, worst_procs: Page<Proc> & {total: number},
+ *   records: Page<TopicRecord> & {topic: Topic | null, dead_letters?: number | null},
+ *   locks: Page<Lock>, lock: Lock | null,
+ *   transactions: Page<LockedKey> & {in_doubt: InDoubt[], prepared: number}}} Reads
+ */
+
+/**
+ * The latest response to a read, and the error of the latest attempt. `isCurrent` is false while
+ * `data` belongs to another position in the same list.
+ * @template Data
+ * @typedef {{data?: Data, error?: Failure, isCurrent: boolean}} Result
+ */
+
+/** A failed call. `status` is the HTTP status, or 0 if the server did not respond. */
+export class Failure extends Error {
+  /** @param {number} status @param {string} message */
+  constructor(status, message) {
+    super(message);
+    this.status = status;
+  }
+}
+
+/**
+ * @typedef {Result<any> & {subject: string, body: string, due: number, isUsed: boolean,
+ *   isLoading: boolean}} Slot
+ * @type {Map<string, Slot>}
+ */
+const slots = new Map();
+const REFRESH_MS = { overview: 800, other: 2000, slow: 10_000 };
+const READ_TIMEOUT_MS = 20_000;
+let draw = () => {};
+let token = '';
+
+/** Moves the token from the address to the origin's storage, where other tabs find it. */
+export function takeToken() {
+  const given = /^#token=(\w+)$/.exec(location.hash)?.[1];
+  if (given) history.replaceState(null, '', '#/overview');
+  token = given ?? (token || stored('token'));
+  if (!given) return;
+  store('token', given);
+  slots.clear();
+}
+
+/** @param {string} name */
+export function stored(name) {
+  try {
+    return localStorage.getItem(name) ?? '';
+  } catch {
+    return '';
+  }
+}
+
+/** @param {string} name @param {string} value */
+export function store(name, value) {
+  try {
+    localStorage.setItem(name, value);
+  } catch {
+    // The browser blocks storage, so the value lasts only until the page is reloaded.
+  }
+}
+
+/** Sets the function that renders the page, and starts refreshing. @param {() => void} render */
+export function start(render) {
+  draw = render;
+  redraw();
+  setInterval(load, 200);
+}
+
+/** Renders the page, and then loads what it has read. */
+export function redraw() {
+  for (const slot of slots.values()) slot.isUsed = false;
+  draw();
+  for (const [name, slot] of slots) if (!slot.isUsed) slots.delete(name);
+  load();
+}
+
+/**
+ * Returns what is known about a read. When only `position` changes, the old data stays until the
+ * new data arrives.
+ * @template {keyof Reads} Name
+ * @param {Name} name @param {object} subject @param {object} position
+ * @returns {Result<Reads[Name]>}
+ */
+export function read(name, subject = {}, position = {}) {
+  const [about, body] = [JSON.stringify(subject), JSON.stringify({ ...subject, ...position })];
+  let slot = slots.get(name);
+  if (slot?.subject !== about) {
+    slot = { subject: about, body, due: 0, isUsed: true, isLoading: false, isCurrent: false };
+    slots.set(name, slot);
+  }
+  if (slot.body !== body) Object.assign(slot, { body, due: 0, isCurrent: false });
+  slot.isUsed = true;
+  return slot;
+}
+
+/** Runs an action, and then refreshes every read. @param {string} name @param {object} args */
+export async function write(name, args) {
+  try {
+    return await call(`write/${name}`, JSON.stringify(args), null);
+  } finally {
+    for (const slot of slots.values()) slot.due = 0;
+  }
+}
+
+function load() {
+  if (document.hidden) return;
+  for (const [name, slot] of slots) {
+    if (!slot.isLoading && slot.due <= performance.now()) refresh(name, slot);
+  }
+}
+
+/** @param {string} name @param {Slot} slot */
+async function refresh(name, slot) {
+  const [body, began] = [slot.body, performance.now()];
+  slot.isLoading = true;
+  slot.due = Infinity;
+  try {
+    slot.data = await call(`read/${name}`, body, AbortSignal.timeout(READ_TIMEOUT_MS));
+    slot.error = undefined;
+    slot.isCurrent = body === slot.body;
+  } catch (error) {
+    slot.error = /** @type {Failure} */ (error);
+    if (!slot.isCurrent) slot.data = undefined;
+  }
+  slot.isLoading = false;
+  // A slow read, such as one of large values, is repeated less often.
+  const slow = slot.error ? 0 : Math.min(REFRESH_MS.slow, 10 * (performance.now() - began));
+  const pause = name === 'overview' ? REFRESH_MS.overview : Math.max(REFRESH_MS.other, slow);
+  slot.due = Math.min(slot.due, performance.now() + pause);
+  redraw();
+}
+
+/** @param {string} path @param {string} body @param {AbortSignal | null} signal */
+async function call(path, body, signal) {
+  const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' };
+  let response, value;
+  try {
+    response = await fetch(`/api/${path}`, { method: 'POST', headers, body, signal });
+    value = await response.json();
+  } catch {
+    const outcome = signal ? '' : ', so the action may or may not have taken effect';
+    throw new Failure(0, `the console does not respond${outcome}`);
+  }
+  if (!response.ok) throw new Failure(response.status, value.error);
+  return value;
+}

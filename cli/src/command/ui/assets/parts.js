@@ -1,0 +1,249 @@
+// @ts-check
+// What the views share: addresses, formats, tables, paging and actions.
+
+import { read, redraw, write } from './api.js';
+import { h } from './dom.js';
+
+/**
+ * @import {Content, Page, Result} from './api.js'
+ * @import {Child, Leaf, Props} from './dom.js'
+ */
+
+/** The view and its parameters, from an address such as `#/keys?partition=users`. */
+export function route() {
+  const [, view, query] = /^#\/(\w+)(?:\?(.*))?$/.exec(location.hash) ?? [];
+  return { view: view ?? 'overview', params: Object.fromEntries(new URLSearchParams(query)) };
+}
+
+/** @param {string} view @param {Record<string, string>} params */
+export function href(view, params = {}) {
+  const query = String(new URLSearchParams(params));
+  return `#/${view}${query && `?${query}`}`;
+}
+
+/** The current address with other parameters. @param {Record<string, string>} params */
+export function hrefWith(params) {
+  return href(route().view, { ...route().params, ...params });
+}
+
+/** @param {number} value */
+export const number = (value) => value.toLocaleString('en-US');
+
+/** @param {number} value @param {string} noun */
+export const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? '' : 's'}`;
+
+/** @param {number} bytes */
+export function size(bytes) {
+  const power = Math.min(4, Math.floor(Math.log2(bytes || 1) / 10));
+  const unit = ['B', 'KiB', 'MiB', 'GiB', 'TiB'][power];
+  return `${(bytes / 1024 ** power).toFixed(power && 1)} ${unit}`;
+}
+
+/** @param {number} ms */
+export function span(ms) {
+  const [s, min, hours] = [1e3, 60e3, 3600e3].map((unit) => Math.floor(ms / unit));
+  if (min < 1) return `${s} s`;
+  if (hours < 1) return `${min} min ${s % 60} s`;
+  return hours < 24 ? `${hours} h ${min % 60} min` : `${Math.floor(hours / 24)} d ${hours % 24} h`;
+}
+
+/** The local time of day. @param {number} ms */
+export const clock = (ms) => new Date(ms).toLocaleTimeString('en-GB');
+
+/** The local date and time. @param {number} ms */
+export const date = (ms) => new Date(ms).toLocaleString('sv-SE');
+
+/** A message, with its commands in backquotes shown as code. @param {string} text */
+export function prose(text) {
+  return text.split('`').map((part, at) => (at % 2 ? h('code', {}, part) : part));
+}
+
+/** The text of a value, or its bytes in hexadecimal. @param {Content} content */
+export function textOf({ text, hex }) {
+  return text ?? (hex ?? '').replace(/..(?!$)/g, '$& ');
+}
+
+/** @param {string} text @param {string} tone */
+export const badge = (text, tone = '') => h('span.badge', { class: tone }, text);
+
+/** @param {string} text */
+export const empty = (text) => h('p.empty', {}, prose(text));
+
+/** @param {string} text @param {string} tone */
+export const note = (text, tone) => h('p.note', { class: tone }, prose(text));
+
+/** @param {Child} title @param {Child} tools @param {Child[]} content */
+export function card(title, tools, ...content) {
+  return h('section.card', {}, h('header', {}, h('h2', {}, title), tools), ...content);
+}
+
+/** @param {[string, Leaf][]} pairs */
+export function facts(pairs) {
+  return h('dl.facts', {}, pairs.map(([name, value]) => (
+    h('div', {}, h('dt', {}, name), h('dd', {}, value)))));
+}
+
+/**
+ * A button. While `isBusy` it ignores clicks, but unlike a disabled button it keeps the focus.
+ * @param {string} text @param {() => unknown} click @param {Props} props
+ */
+export function button(text, click, { isBusy = false, ...props } = {}) {
+  const onclick = () => {
+    if (isBusy) return;
+    click();
+    redraw();
+  };
+  return h('button', { type: 'button', 'aria-disabled': isBusy, onclick, ...props }, text);
+}
+
+/** A field that edits a parameter of the address. @param {string} param @param {string} label */
+export function search(param, label) {
+  /** @param {{target: HTMLInputElement}} event */
+  const oninput = ({ target }) => {
+    history.replaceState(null, '', hrefWith({ [param]: target.value }));
+    redraw();
+  };
+  const value = route().params[param] ?? '';
+  const props = { type: 'search', placeholder: label, 'aria-label': label, spellcheck: 'false' };
+  return h('input', { ...props, autocomplete: 'off', value, oninput });
+}
+
+/** A link that selects a row. @param {string} text @param {string} param @param {string} value */
+export function choice(text, param, value, address = hrefWith({ [param]: value })) {
+  return h('a.choice', { href: address, 'aria-current': route().params[param] === value }, text);
+}
+
+/**
+ * A table. A column has a title, a class, and the function that fills its cells.
+ * @template Row
+ * @param {Row[]} rows @param {(row: Row) => string | number} key
+ * @param {[string, string, (row: Row) => Child][]} columns
+ */
+export function table(rows, key, columns) {
+  const head = columns.map(([title, kind]) => h('th', { scope: 'col', class: kind }, title));
+  const body = rows.map((row) => h('tr', { key: key(row) },
+    columns.map(([, kind, cell]) => h('td', { class: kind }, cell(row)))));
+  return h('div.scroll', {},
+    h('table', {}, h('thead', {}, h('tr', {}, head)), h('tbody', {}, body)));
+}
+
+/**
+ * Renders the data of a read, with its error if the latest attempt has failed.
+ * @template Data
+ * @param {Result<Data>} result @param {(data: Data) => Child} render
+ */
+export function loaded({ data, error }, render) {
+  // The page's banner reports a console that does not respond.
+  const isNews = error && (error.status !== 0 || data === undefined);
+  const old = data === undefined ? '' : ' The data below may be out of date.';
+  return h('div', {},
+    isNews && note(`Not loaded: ${error.message}.${old}`, 'bad'),
+    data === undefined ? !error && h('p.empty.loading', {}, 'Loading…') : render(data));
+}
+
+/** @type {Map<string, {filter: string, positions: unknown[]}>} */
+const visited = new Map();
+
+/**
+ * The positions of the pages that lead to the current page of a list. Another filter starts at the
+ * first page.
+ * @param {string} list @param {unknown[]} filter
+ */
+export function pages(list, ...filter) {
+  let known = visited.get(list);
+  if (known?.filter !== JSON.stringify(filter)) {
+    known = { filter: JSON.stringify(filter), positions: [] };
+    visited.set(list, known);
+  }
+  return known.positions;
+}
+
+/**
+ * Renders one page of a list, with its controls.
+ * @template Row
+ * @param {Result<Page<Row>>} result @param {unknown[]} positions
+ * @param {string} none The text for a list without rows.
+ * @param {(rows: Row[]) => Child} render
+ */
+export function paged(result, positions, none, render) {
+  return loaded(result, ({ rows, next, unanswered }) => [
+    incomplete(unanswered),
+    h('div', { key: `page ${positions.length}` }, rows.length ? render(rows) : empty(none)),
+    pager(positions, next, !result.isCurrent),
+  ]);
+}
+
+/**
+ * Renders one page of a list that has been loaded whole.
+ * @template Row
+ * @param {string} list @param {Row[]} rows @param {number} most
+ * @param {(rows: Row[]) => Leaf} render
+ */
+export function sliced(list, rows, most, render) {
+  const positions = pages(list);
+  while (positions.length && positions.length * most >= rows.length) positions.pop();
+  const end = (positions.length + 1) * most;
+  return [render(rows.slice(end - most, end)), pager(positions, end < rows.length ? end : null)];
+}
+
+/** @param {number[] | undefined} shards */
+export function incomplete(shards) {
+  if (!shards?.length) return null;
+  return note(`This list is incomplete: ${count(shards.length, 'shard')} did not respond.`, 'warn');
+}
+
+/** @param {unknown[]} positions @param {unknown} next */
+function pager(positions, next, isLoading = false) {
+  if (next === null && !positions.length) return null;
+  return h('footer.pager', {},
+    h('span', {}, `Page ${number(positions.length + 1)}`),
+    button('Previous', () => positions.pop(), { isBusy: !positions.length }),
+    button('Next', () => positions.push(next), { isBusy: next === null || isLoading }));
+}
+
+/** The outcome of the latest action, and the question that waits for confirmation. */
+export const feedback = {
+  /** @type {{text: string, isError: boolean} | null} */
+  message: null,
+  /** @type {{title: string, text: string, verb: string, run: () => unknown} | null} */
+  question: null,
+  /** The id of the element to focus after the next rendering. */
+  focus: '',
+};
+/** The actions in progress. @type {Set<string>} */
+const running = new Set();
+
+export const allowsWrites = () => read('overview').data?.allows_writes ?? false;
+
+/** @param {string} text */
+export function announce(text, isError = false) {
+  const message = { text, isError };
+  feedback.message = message;
+  const expire = () => {
+    if (feedback.message === message) feedback.message = null;
+    redraw();
+  };
+  if (!isError) setTimeout(expire, 6000);
+}
+
+/**
+ * A button that runs an action and announces its outcome; nothing in a read-only console.
+ * @param {{verb: string, label: string, call: string, args: object, done: (reply: any) => string,
+ *   question?: string, isBusy?: boolean}} action
+ */
+export function action({ verb, label, call, args, done, question, isBusy = false }) {
+  const id = call + JSON.stringify(args);
+  const run = async () => {
+    running.add(id);
+    try {
+      announce(done(await write(call, args)));
+    } catch (error) {
+      announce(`${label}: ${/** @type {Error} */ (error).message}.`, true);
+    }
+    running.delete(id);
+    redraw();
+  };
+  const ask = () => (feedback.question = { title: `${label}?`, text: question ?? '', verb, run });
+  const props = { 'aria-label': label, class: 'small', isBusy: isBusy || running.has(id) };
+  return allowsWrites() && button(verb, question ? ask : run, props);
+}

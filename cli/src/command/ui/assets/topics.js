@@ -1,0 +1,120 @@
+// @ts-check
+// Topics with their latest records, and procs.
+
+import { read } from './api.js';
+import { h } from './dom.js';
+import {
+  action, badge, card, choice, count, date, empty, facts, href, number, paged, pages, route,
+  search, size, span, table, textOf,
+} from './parts.js';
+
+/** @import {Proc, TopicRecord} from './api.js' */
+
+export function topics() {
+  const { prefix = '', topic } = route().params;
+  const positions = pages('topics', prefix);
+  const result = read('topics', {}, { prefix, after: positions.at(-1) });
+  const none = prefix ? 'No topic has this prefix.' : 'There are no topics yet.';
+  const start = 'Select a topic, or create one with `ring topic commit orders hello`.';
+  return h('div.split', {},
+    card('Topics', search('prefix', 'Topic prefix'), paged(result, positions, none, (rows) => (
+      h('ul.list', {}, rows.map((row) => h('li', { key: row.topic },
+        choice(row.topic, 'topic', row.topic), h('span', {}, number(row.length)))))))),
+    topic ? records(topic) : card('Records', null, empty(start)));
+}
+
+/** @param {string} topic */
+function records(topic) {
+  const positions = pages('records', topic);
+  const result = read('records', { topic }, { before: positions.at(-1) });
+  const { topic: info, dead_letters: dead } = result.data ?? {};
+  const tools = h('div.buttons', {},
+    dead ? replay(topic, dead) : null,
+    h('a', { href: href('procs', { topic }) }, 'Show its procs'));
+  return card(h('span.name', {}, topic), tools,
+    info && facts([
+      ['Records', number(info.length)], ['Size', size(info.bytes)], ['Last id', info.last],
+      ...(dead == null ? [] : [/** @type {[string, string]} */ (['Not replayed', number(dead)])]),
+    ]),
+    paged(result, positions, info ? 'This topic has no records.' : 'This topic does not exist.',
+      (rows) => h('ol.records', { 'aria-label': 'Records, newest first' }, rows.map(record))));
+}
+
+/** @param {TopicRecord} record */
+function record({ id, ms, body, headers }) {
+  return h('li', { key: id },
+    h('p', {}, h('time', {}, date(ms)), h('span.mono', {}, id), h('span', {}, size(body.bytes)),
+      body.hex !== undefined && badge('hex'),
+      body.is_cut && badge('only the start is shown', 'warn')),
+    h('pre', {}, textOf(body)),
+    headers.length > 0 && h('ul.headers', { 'aria-label': 'Headers' },
+      headers.map(([name, value]) => h('li', {}, h('span', {}, name), ' ', value))));
+}
+
+/** @param {string} topic @param {number} letters */
+function replay(topic, letters) {
+  return action({
+    verb: 'Replay', label: `Replay ${topic}`, call: 'replay', args: { topic },
+    question: `This moves ${count(letters, 'dead letter')} back to the source topics. `
+      + 'Every proc of those topics receives them as new records.',
+    done: ({ moved }) => `Replayed ${count(moved, 'dead letter')}.`,
+  });
+}
+
+export function procs() {
+  const { topic = '', show } = route().params;
+  const isWorst = show === 'behind';
+  const tabs = h('nav.tabs', { 'aria-label': 'Filter' },
+    h('a', { href: href('procs'), 'aria-current': !isWorst }, 'All'),
+    h('a', { href: href('procs', { show: 'behind' }), 'aria-current': isWorst },
+      'Disabled or behind'));
+  const tools = h('div.buttons', {}, !isWorst && search('topic', 'Exact topic name'), tabs);
+  return card('Durable consumers', tools, isWorst ? worstProcs() : allProcs(topic));
+}
+
+/** @param {string} topic */
+function allProcs(topic) {
+  const positions = pages('procs', topic);
+  const result = read('procs', {}, { topic: topic || null, after: positions.at(-1) });
+  const none = topic ? 'No topic with this name has procs.'
+    : 'There are no procs yet. Create one with `ring topic configure TOPIC PROC`.';
+  return paged(result, positions, none, procTable);
+}
+
+function worstProcs() {
+  const result = read('worst_procs');
+  const { total = 0, rows = [] } = result.data ?? {};
+  const more = `${rows.length} of ${number(total)}: disabled procs first, then the largest lag.`;
+  return h('div', {}, paged(result, [], 'No proc is disabled or behind.', procTable),
+    total > rows.length && h('p.caption', {}, more));
+}
+
+/** @param {Proc[]} rows */
+function procTable(rows) {
+  /** @param {string} topic */
+  const link = (topic, text = topic) => (
+    h('a', { href: href('topics', { topic }), title: topic }, text));
+  /** @param {Proc} proc */
+  const dead = ({ dead_letter: topic, dead_letters: letters }) => (
+    topic === null ? '–' : link(topic, letters === null ? 'unknown' : number(letters)));
+  /** @param {Proc} proc */
+  const actions = ({ topic, name, status, dead_letter: deadTopic, dead_letters: letters }) => [
+    status === 'disabled' && action({
+      verb: 'Resume', label: `Resume ${name}`, call: 'resume', args: { topic, proc: name },
+      done: () => `${name} is active again.`,
+    }),
+    deadTopic && letters ? replay(deadTopic, letters) : null,
+  ];
+  return table(rows, (proc) => JSON.stringify([proc.topic, proc.name]), [
+    ['Proc', 'mono wide', (proc) => proc.name],
+    ['Topic', 'mono wide', (proc) => link(proc.topic)],
+    ['State', 'status', (proc) => badge(proc.status, proc.status === 'active' ? 'good' : 'bad')],
+    ['Kind', 'soft', (proc) => (proc.shared ? 'shared' : 'serial')],
+    ['Lag', 'number', (proc) => number(proc.lag)],
+    ['Oldest', 'number', ({ oldest_age_ms: age }) => (age === null ? '–' : span(age))],
+    ['Claimed', 'number', (proc) => number(proc.pending)],
+    ['Retries', 'number', (proc) => number(proc.shared ? proc.retries : proc.reclaims)],
+    ['Dead letters', 'number', dead],
+    ['', 'actions', actions],
+  ]);
+}

@@ -1,0 +1,112 @@
+//! Partitions and their keys.
+
+use libring::{Bytes, Error, Expect, Expiry, Failure, Node, Range, Revision, ScanError, Ttl};
+use ring_core::ids::len_u64;
+use serde_json::{Value, json};
+
+use super::PAGE_ROWS;
+use super::listing::READ_BYTES_MAX;
+use super::shown::{self, Content, Hex};
+use crate::exit::{Code, Stop};
+use crate::output;
+
+pub(super) async fn partitions(
+    node: &Node,
+    prefix: &str,
+    after: Option<String>,
+) -> Result<Value, Stop> {
+    let listed = node.partitions_page(prefix, after.as_deref(), PAGE_ROWS + 1).await;
+    let mut names = listed.map_err(|e| Stop::call("list of partitions", &e))?;
+    let next = (names.len() > PAGE_ROWS).then(|| names[PAGE_ROWS - 1].clone());
+    names.truncate(PAGE_ROWS);
+    Ok(json!({ "rows": names, "next": next }))
+}
+
+/// One page of the keys with a prefix. Long keys or values make the page shorter.
+pub(super) async fn list(
+    node: &Node,
+    partition: &str,
+    Hex(prefix): Hex,
+    from: Option<Hex>,
+) -> Result<Value, Stop> {
+    let from = from.map(|Hex(from)| from).unwrap_or_default().max(prefix.clone());
+    let range = Range::prefix(prefix).from(from).limit(len_u64(PAGE_ROWS + 1));
+    let mut scan = node.partition(partition).scan(range);
+    let failed = |error| {
+        let error = match error {
+            ScanError::Call(error) => error,
+            ScanError::Interrupted { .. } => Failure::Interrupted.into(),
+        };
+        Stop::call("scan", &error)
+    };
+    let (mut rows, mut key_bytes, mut value_bytes) = (Vec::new(), 0, 0);
+    while let Some(item) = scan.next().await.map_err(failed)? {
+        let key = output::hex(&item.key);
+        if rows.len() == PAGE_ROWS || key_bytes > KEYS_BYTES_MAX || value_bytes > READ_BYTES_MAX {
+            return Ok(json!({ "rows": rows, "next": key }));
+        }
+        key_bytes += item.key.len();
+        value_bytes += item.value.len();
+        rows.push(json!({
+            "key": key,
+            "label": shown::label(&item.key),
+            "value": shown::content(&item.value, PREVIEW_BYTES_MAX),
+            "revision": item.revision.0,
+        }));
+    }
+    Ok(json!({ "rows": rows, "next": null }))
+}
+
+/// One key. Its `value` is null if the key does not exist.
+pub(super) async fn get(node: &Node, partition: &str, Hex(key): Hex) -> Result<Value, Stop> {
+    let partition = node.partition(partition);
+    let (found, ttl) = tokio::join!(partition.get(key.clone()), partition.ttl(key.clone()));
+    let found = found.map_err(|e| Stop::call("get", &e))?;
+    let expiry = match ttl {
+        Ok(Some(Ttl::Left(left))) => format!("in {}", output::span(left)),
+        Ok(Some(Ttl::WhileUp)) => String::from("with its writer"),
+        Ok(Some(Ttl::Never) | None) => String::from("never"),
+        Err(Error::Failed(Failure::Older)) => String::from("unknown"),
+        Err(error) => return Err(Stop::call("read of a TTL", &error)),
+    };
+    Ok(json!({
+        "label": shown::label(&key),
+        "value": found.as_ref().map(|found| shown::content(&found.value, VALUE_BYTES_MAX)),
+        "revision": found.map_or(0, |found| found.revision.0),
+        "expires": expiry,
+    }))
+}
+
+/// Replaces the value of a key if the key still has `revision`. The key keeps its expiry.
+pub(super) async fn replace(
+    node: &Node,
+    partition: &str,
+    Hex(key): Hex,
+    revision: u64,
+    value: Content,
+) -> Result<Value, Stop> {
+    let (partition, revision) = (node.partition(partition), Revision(revision));
+    let changed = || {
+        let text = "the key was changed or deleted after the edit began, so nothing was saved: \
+                    cancel the edit to see the current value";
+        Stop::new(Code::No, text)
+    };
+    let found = partition.get(key.clone()).await.map_err(|e| Stop::call("get", &e))?;
+    let found = found.filter(|found| found.revision == revision).ok_or_else(changed)?;
+    // The page has seen only the start of such a value, so saving would truncate it.
+    if found.value.len() > VALUE_BYTES_MAX {
+        let text = "the value is too long to edit in the console: use `ring kv put`";
+        return Err(Stop::new(Code::Refused, text));
+    }
+    let expect = Expect::Revision(revision);
+    let set = partition.compare_and_set_with(key, expect, Bytes::from(value), Expiry::Keep).await;
+    let set = set.map_err(|e| Stop::call("compare-and-set", &e))?;
+    set.swapped.then(|| json!({ "revision": set.revision.0 })).ok_or_else(changed)
+}
+
+/// The length up to which a value is shown whole, and can be edited.
+const VALUE_BYTES_MAX: usize = 128 << 10;
+/// The length of the start of a value in a list.
+const PREVIEW_BYTES_MAX: usize = 160;
+/// A page ends once its keys exceed this size.
+const KEYS_BYTES_MAX: usize = 128 << 10;

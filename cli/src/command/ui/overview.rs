@@ -1,0 +1,165 @@
+//! The overview: the report of `ring status`, the hash ring, and the measurements for the charts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use libring::{Activity, GroupId, MemberId, Node};
+use serde_json::{Value, json};
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+
+use super::{Console, PAGE_ROWS};
+use crate::command::compact;
+use crate::command::status::health::Report;
+use crate::exit;
+
+/// Samples the cluster on demand. All open pages share one sample, and without an open page the
+/// console sends no queries.
+#[derive(Debug, Default)]
+pub(super) struct Sampler {
+    last: Mutex<Option<Arc<Sample>>>,
+    is_expired: AtomicBool,
+}
+
+#[derive(Debug)]
+pub(super) struct Sample {
+    pub(super) report: Report,
+    /// The counters of the members that report them.
+    activity: BTreeMap<MemberId, Activity>,
+    /// When the counters were read, in milliseconds since 1970.
+    at_ms: u128,
+    /// The latency of each probe read that succeeded, in ascending order.
+    probes: Vec<Duration>,
+    /// Why a probe read failed, if one did.
+    failure: Option<String>,
+    valid_until: Instant,
+}
+
+impl Sampler {
+    /// Returns a recent sample.
+    pub(super) async fn sample(&self, node: &Node, deadline: Duration) -> Arc<Sample> {
+        let mut last = self.last.lock().await;
+        let is_expired = self.is_expired.swap(false, Ordering::Relaxed);
+        match &*last {
+            Some(sample) if !is_expired && Instant::now() < sample.valid_until => {
+                Arc::clone(sample)
+            }
+            Some(_) | None => {
+                let sample = Sample::take(node, deadline, last.is_none()).await;
+                Arc::clone(last.insert(Arc::new(sample)))
+            }
+        }
+    }
+
+    /// Makes the next sample a new one, so that it shows the effect of an action.
+    pub(super) fn expire(&self) {
+        self.is_expired.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Sample {
+    async fn take(node: &Node, deadline: Duration, is_first: bool) -> Self {
+        let (probes, failure) = probe(node, deadline / 3).await;
+        let began = Instant::now();
+        // Waiting for a member that is down would delay every sample by the deadline. At the first
+        // sample, however, the client may still be connecting.
+        let mut report = Report::of_those(node, deadline, |it| is_first || it.connected).await;
+        // A slow sample is kept longer, which limits the load on a cluster with many procs.
+        let valid_for = began.elapsed().clamp(VALID_MIN, VALID_MAX);
+        let up = report.members.iter().filter(|(_, status)| status.is_ok());
+        let up: Vec<_> = up.map(|(member, _)| member.id).collect();
+        let at_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+        let usage = compact::usage(node, up.iter().copied(), deadline / 3);
+        let (disk, activity) = tokio::join!(usage, activity(node, &up, deadline / 3));
+        report.disk = disk;
+        Self { report, activity, at_ms, probes, failure, valid_until: Instant::now() + valid_for }
+    }
+}
+
+async fn activity(node: &Node, up: &[MemberId], within: Duration) -> BTreeMap<MemberId, Activity> {
+    let mut asked = JoinSet::new();
+    for &id in up {
+        let node = node.clone();
+        asked.spawn(async move {
+            Some((id, tokio::time::timeout(within, node.activity(id)).await.ok()?.ok()?))
+        });
+    }
+    asked.join_all().await.into_iter().flatten().collect()
+}
+
+/// Times linearizable reads of absent keys. The partition names spread them over the shards.
+async fn probe(node: &Node, deadline: Duration) -> (Vec<Duration>, Option<String>) {
+    let mut reads = JoinSet::new();
+    for number in 0..PROBES {
+        let partition = node.partition(&format!("console-probe-{number}")).with_deadline(deadline);
+        reads.spawn(async move {
+            let began = Instant::now();
+            partition.get("probe").await.map(|_| began.elapsed()).map_err(|e| exit::explain(&e))
+        });
+    }
+    let results = reads.join_all().await;
+    let mut times: Vec<Duration> = results.iter().flatten().copied().collect();
+    times.sort();
+    (times, results.into_iter().find_map(Result::err))
+}
+
+/// The JSON of `ring status`, with bounded lists, and the additions for the page.
+pub(super) async fn json(console: &Console, node: &Node) -> Value {
+    let sample = console.sampler.sample(node, console.deadline).await;
+    let Sample { report, probes, .. } = &*sample;
+    let mut page = report.json_of_health();
+    for member in page["members"].as_array_mut().into_iter().flatten() {
+        // These lists grow with the square of the number of members.
+        member.as_object_mut().map(|member| member.remove("connected"));
+    }
+    if let Some(problems) = page["problems"].as_array_mut() {
+        let omitted = problems.drain(problems.len().min(PAGE_ROWS)..).count();
+        page["problems_omitted"] = omitted.into();
+    }
+    let groups = || report.directory.iter().flat_map(|table| &table.groups);
+    let moving = || groups().filter(|group| !group.settled);
+    page["moves"] = moving().take(PAGE_ROWS).map(|group| report.describe_move(group)).collect();
+    let placed = groups().filter(|group| group.group != GroupId::DIRECTORY).map(|group| {
+        let target: Vec<_> = group.target().map(|replica| replica.member.0).collect();
+        let retiring: Vec<_> = group.retiring.iter().map(|replica| replica.member.0).collect();
+        json!({
+            "shard": group.group.0,
+            "target": target,
+            "retiring": retiring,
+            "is_moving": !group.settled,
+        })
+    });
+    page["placement"] = placed.collect();
+    let slots = (0..=u16::MAX).step_by(SLOT_STEP);
+    page["ring"] = slots.map(|slot| json!(report.ring.owner(slot).map(|it| it.0))).collect();
+    let ms = |time: &Duration| time.as_secs_f64() * 1e3;
+    let median = probes.get(probes.len() / 2).map(ms);
+    page["probe"] = json!({ "median_ms": median, "failure": sample.failure });
+    let counters = sample.activity.iter().map(|(member, activity)| {
+        json!({
+            "member": member.0,
+            "reads": activity.reads_served,
+            "writes": activity.writes_served,
+            "commits": activity.commit.count(),
+            "commit_ms": ms(&activity.commit.sum()),
+        })
+    });
+    page["counters"] = counters.collect();
+    page["at_ms"] = json!(sample.at_ms);
+    page["cluster"] = console.target.cluster.as_str().into();
+    page["allows_writes"] = console.allows_writes.into();
+    let members = console.members.as_ref();
+    page["dev"] =
+        json!(members.map(|it| json!({ "states": it.states(), "is_durable": it.are_durable() })));
+    page
+}
+
+/// The number of probe reads in a sample.
+const PROBES: usize = 8;
+/// The picture of the ring shows one slot in this many.
+const SLOT_STEP: usize = 512;
+/// The bounds of the time for which a sample is reused.
+const VALID_MIN: Duration = Duration::from_millis(700);
+const VALID_MAX: Duration = Duration::from_secs(3);

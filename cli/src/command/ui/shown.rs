@@ -1,0 +1,95 @@
+//! Keys, values and record bodies in JSON. They may be binary, and too long to show.
+
+use libring::Bytes;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::output;
+use crate::text::is_hidden_in_lines;
+
+/// Bytes that the page sends in hexadecimal.
+#[derive(Debug, Deserialize)]
+#[serde(try_from = "String")]
+pub(super) struct Hex(pub(super) Bytes);
+
+/// A value that the page sends.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Content {
+    Text(String),
+    Hex(Hex),
+}
+
+impl TryFrom<String> for Hex {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let digit = |digit: &u8| char::from(*digit).to_digit(16);
+        let byte =
+            |pair: &[u8]| u8::try_from(digit(pair.first()?)? * 16 + digit(pair.get(1)?)?).ok();
+        let bytes: Option<Bytes> = text.as_bytes().chunks(2).map(byte).collect();
+        bytes.map(Self).ok_or("expected two hexadecimal digits for each byte")
+    }
+}
+
+impl From<Content> for Bytes {
+    fn from(content: Content) -> Self {
+        match content {
+            Content::Text(text) => text.into(),
+            Content::Hex(Hex(bytes)) => bytes,
+        }
+    }
+}
+
+/// At most the first `most` bytes, with the full length. The content is `text` if a text field
+/// preserves it exactly, and otherwise `hex`.
+pub(super) fn content(bytes: &[u8], most: usize) -> Value {
+    let head = head(bytes, most);
+    let mut shown = json!({ "bytes": bytes.len(), "is_cut": head.len() < bytes.len() });
+    match str::from_utf8(head) {
+        Ok(text) if !text.chars().any(is_hidden_in_lines) => shown["text"] = text.into(),
+        Ok(_) | Err(_) => shown["hex"] = output::hex(head).into(),
+    }
+    shown
+}
+
+/// The start of a key or a name on one line, with the escapes of the command line.
+pub(super) fn label(bytes: &[u8]) -> String {
+    let head = head(bytes, LABEL_BYTES_MAX);
+    output::show(head) + if head.len() < bytes.len() { "…" } else { "" }
+}
+
+/// At most the first `most` bytes. Text is cut between two characters.
+fn head(bytes: &[u8], most: usize) -> &[u8] {
+    let head = bytes.get(..most).unwrap_or(bytes);
+    match str::from_utf8(head) {
+        Err(e) if e.error_len().is_none() && head.len() < bytes.len() => &head[..e.valid_up_to()],
+        Ok(_) | Err(_) => head,
+    }
+}
+
+const LABEL_BYTES_MAX: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_exact_text_is_shown_as_text() {
+        let whole = |bytes: &[u8]| content(bytes, 8);
+        assert_eq!(whole(b"a\tb\n"), json!({ "text": "a\tb\n", "bytes": 4, "is_cut": false }));
+        // A text field would turn CR LF into LF.
+        assert_eq!(whole(b"a\r\n")["hex"], "610d0a");
+        assert_eq!(whole(b"a\xc3")["hex"], "61c3");
+        let cut = content("aé".as_bytes(), 2);
+        assert_eq!(cut, json!({ "text": "a", "bytes": 3, "is_cut": true }));
+    }
+
+    #[test]
+    fn hexadecimal_input_must_be_whole_bytes() {
+        assert_eq!(Hex::try_from(String::from("00fF")).expect("valid").0, b"\x00\xff"[..]);
+        for text in ["0", "0g", "+1", "é"] {
+            assert!(Hex::try_from(String::from(text)).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! Topics, their records, and procs with their dead letters.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use libring::{
+    Action, Bytes, Error, Headers, Node, OnMaxReclaims, Position, ProcStatus, Reply, TopicAction,
+    TopicAnswer, TopicError, TopicQuery,
+};
+use ring_core::ids::len_u64;
+use ring_core::shard::command::show_name;
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+use super::listing::{Listing, READ_BYTES_MAX, failed};
+use super::{PAGE_ROWS, shown};
+use crate::command::status::health::Report;
+use crate::command::topic::{json_of as json_of_topic, json_of_proc};
+use crate::exit::{Code, Stop};
+
+/// One page of the topics with a prefix, sorted by name.
+pub(super) async fn list(node: &Node, prefix: &str, after: Option<String>) -> Result<Value, Stop> {
+    let rows = |answer| if let TopicAnswer::Topics(rows) = answer { Some(rows) } else { None };
+    let start = after.as_deref().unwrap_or_default().max(prefix);
+    // The listing begins after `start`, so it omits the topic whose name is the prefix itself.
+    let exact = async {
+        if after.is_some() || prefix.is_empty() {
+            return None;
+        }
+        node.topic(prefix).info().await.ok()
+    };
+    let (all, exact) = tokio::join!(ask(node, start, TopicQuery::Topics, rows), exact);
+    let mut all = all.map_err(failed("topics"))?;
+    all.rows.extend(exact);
+    all.rows.retain(|info| info.topic.starts_with(prefix.as_bytes()));
+    all.rows.sort_by(|a, b| a.topic.cmp(&b.topic));
+    let next = all.cut().and(all.rows.last()).map(|last| show_name(&last.topic).into());
+    Ok(all.json(all.rows.iter().map(json_of_topic).collect(), next))
+}
+
+/// One page of a topic's records, newest first. `topic` is null if the topic does not exist.
+pub(super) async fn records(node: &Node, name: &str, before: Option<u64>) -> Result<Value, Stop> {
+    let topic = node.topic(name);
+    let Some(info) = if_exists(topic.info().await).map_err(failed("records"))? else {
+        return Ok(json!({ "topic": null, "rows": [], "next": null }));
+    };
+    let end = before.map_or(Bound::Unbounded, |seq| Bound::Excluded(Position::Seq(seq)));
+    let mut records = topic.revrange((Bound::Unbounded, end)).limit(len_u64(RECORDS_MAX));
+    let (mut rows, mut bytes, mut oldest, mut is_dead) = (Vec::new(), 0, None, false);
+    while bytes <= READ_BYTES_MAX
+        && let Some((record, headers)) =
+            records.next_with_headers().await.map_err(failed("records"))?
+    {
+        bytes += record.body.len();
+        oldest = Some(record.id.seq);
+        is_dead |= headers.get(Headers::DEAD_TOPIC).is_some();
+        let headers = headers.iter().map(|(name, value)| json!([name, shown::label(value)]));
+        rows.push(json!({
+            "id": record.id.to_string(),
+            "ms": record.id.ms,
+            "body": shown::content(&record.body, BODY_BYTES_MAX),
+            "headers": headers.collect::<Value>(),
+        }));
+    }
+    let first = (info.last.seq + 1).saturating_sub(info.length);
+    let dead = if is_dead { Some(dead_letters(node, name).await) } else { None };
+    Ok(json!({
+        "topic": json_of_topic(&info),
+        "rows": rows,
+        "next": oldest.filter(|seq| *seq > first),
+        "dead_letters": dead.transpose().map_err(failed("dead letters"))?,
+    }))
+}
+
+/// One page of the procs of one topic, or of all. `after` holds a topic and a proc.
+pub(super) async fn procs(
+    node: &Node,
+    topic: Option<String>,
+    after: Option<(String, String)>,
+) -> Result<Value, Stop> {
+    let (start, after) = after.unwrap_or((topic.clone().unwrap_or_default(), String::new()));
+    let rows = |answer| if let TopicAnswer::Statuses(rows) = answer { Some(rows) } else { None };
+    let query = TopicQuery::InspectAll { after: after.into() };
+    let mut all = ask(node, &start, query, rows).await.map_err(failed("procs"))?;
+    all.rows.retain(|proc| topic.as_ref().is_none_or(|topic| proc.info.topic == *topic));
+    // This is the order in which a shard lists its procs.
+    all.rows.sort_by_key(|it| (it.info.topic.len(), it.info.topic.clone(), it.info.name.clone()));
+    let last = all.cut().and(all.rows.last());
+    let next = last.map(|last| json!([show_name(&last.info.topic), show_name(&last.info.name)]));
+    Ok(all.json(json_of_procs(node, &all.rows).await, next))
+}
+
+/// The first disabled procs, then those with the largest lag.
+pub(super) async fn worst_procs(node: &Node, report: &Report) -> Result<Value, Stop> {
+    let refused = || Stop::new(Code::Refused, "the cluster refused the list of procs");
+    let procs = report.procs.as_ref().ok_or_else(refused)?;
+    let rows = procs.worst().take(PAGE_ROWS).cloned().collect();
+    let all = Listing { rows, unanswered: procs.unanswered.clone() };
+    let mut page = all.json(json_of_procs(node, &all.rows).await, None);
+    page["total"] = procs.worst().count().into();
+    Ok(page)
+}
+
+pub(super) async fn resume(node: &Node, topic: &str, proc: &str) -> Result<Value, Stop> {
+    let resumed = node.topic(topic).existing_proc(proc).resume().await;
+    resumed.map(|()| json!({})).map_err(|e| Stop::call(&format!("resume of proc {proc:?}"), &e))
+}
+
+pub(super) async fn replay(node: &Node, topic: &str) -> Result<Value, Stop> {
+    let moved = node.topic(topic).replay(None).await;
+    let moved = moved.map_err(|e| Stop::call(&format!("replay of topic {topic:?}"), &e))?;
+    Ok(json!({ "moved": moved }))
+}
+
+async fn ask<T>(
+    node: &Node,
+    start: &str,
+    query: TopicQuery,
+    rows: impl Fn(TopicAnswer) -> Option<Vec<T>>,
+) -> Result<Listing<T>, Error> {
+    let action =
+        |shard| Action::Topic(TopicAction::Ask { query: query.clone(), shard: Some(shard) });
+    let rows = |reply| {
+        let Reply::TopicAnswer(answer) = reply else { return None };
+        rows(answer.since_6())
+    };
+    Listing::of(node, start, action, rows).await
+}
+
+/// Adds `dead_letters` to each proc. It is null without a dead-letter topic, or if the shard of
+/// that topic does not respond.
+async fn json_of_procs(node: &Node, procs: &[ProcStatus]) -> Vec<Value> {
+    let dead_topic = |proc: &ProcStatus| match &proc.info.rules.on_max_reclaims {
+        OnMaxReclaims::DeadLetter(topic) => Some(topic.clone()),
+        OnMaxReclaims::Disable | OnMaxReclaims::Continue => None,
+    };
+    let mut asked = JoinSet::new();
+    for topic in procs.iter().filter_map(dead_topic).collect::<BTreeSet<Bytes>>() {
+        let node = node.clone();
+        asked.spawn(async move {
+            let count = dead_letters(&node, &show_name(&topic)).await.ok()?;
+            Some((topic, count))
+        });
+    }
+    let counts: BTreeMap<Bytes, u64> = asked.join_all().await.into_iter().flatten().collect();
+    let row = |proc| {
+        let mut row = json_of_proc(proc);
+        row["dead_letters"] = json!(dead_topic(proc).and_then(|topic| counts.get(&topic)));
+        row
+    };
+    procs.iter().map(row).collect()
+}
+
+/// The number of records in a dead-letter topic that have not been replayed.
+async fn dead_letters(node: &Node, name: &str) -> Result<u64, Error> {
+    let topic = node.topic(name);
+    match if_exists(topic.existing_proc(&format!("replay:{name}")).inspect().await)? {
+        Some(replay) => Ok(replay.lag),
+        None => Ok(if_exists(topic.length().await)?.unwrap_or(0)),
+    }
+}
+
+fn if_exists<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(Error::Topic(TopicError::NoTopic | TopicError::NoProc)) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// The maximum number of records on a page.
+const RECORDS_MAX: usize = 20;
+/// The length up to which a record's body is shown.
+const BODY_BYTES_MAX: usize = 2 << 10;

@@ -1,0 +1,169 @@
+// @ts-check
+// Uses the console of a real `ring dev` in headless Chromium. RING names the command, and CHROMIUM
+// the browser.
+
+import assert from 'node:assert/strict';
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { test } from 'node:test';
+import { promisify } from 'node:util';
+import { chromium } from 'playwright-core';
+
+/** @import {Page} from 'playwright-core' */
+
+const RING = process.env.RING ?? assert.fail('set RING, or run `.ci/languages console`');
+const home = mkdtempSync(join(tmpdir(), 'ring-console-'));
+const options = { cwd: home, env: { XDG_STATE_HOME: home, RING_LOG: 'off' } };
+
+/** Runs a command of `ring`, and returns its output. @param {string[]} words */
+async function ring(...words) {
+  return (await promisify(execFile)(RING, words, options)).stdout.trim();
+}
+
+/** Starts `ring dev` below the range of ephemeral ports; a busy port causes another attempt. */
+async function startCluster() {
+  for (let attempt = 0; attempt < 5; attempt++) {
+    const port = String(10_000 + Math.floor(Math.random() * 9000));
+    const words = ['dev', '--port', port, '--shards', '6'];
+    const dev = spawn(RING, words, { ...options, stdio: ['ignore', 'pipe', 'inherit'] });
+    for await (const line of createInterface(dev.stdout)) {
+      if (line.startsWith('Console: ')) return { dev, url: line.slice('Console: '.length) };
+    }
+  }
+  throw new Error('`ring dev` does not start');
+}
+
+/** Creates a proc on a new topic, and fails its only record. @param {string[]} words */
+async function failOnce(topic = '', proc = '', ...words) {
+  await ring('topic', 'commit', topic, 'poison');
+  const claim = await ring('topic', 'claim', topic, proc, '--max-reclaims', '1', ...words);
+  await ring('topic', 'reclaim', claim.split('\n')[0]);
+}
+
+/** @param {Page} page @param {'link' | 'button'} role @param {string} name */
+const press = (page, role, name) => page.getByRole(role, { name, exact: true }).press('Enter');
+
+/** @param {Page} page */
+async function namesAreTextAndAnEditIsACompareAndSet(page) {
+  const markup = '<img src=x onerror="document.title=1">';
+  await Promise.all([ring('kv', 'put', '<script>', markup), ring('kv', 'put', 'other', 'x')]);
+  await press(page, 'link', 'Keys');
+  await press(page, 'link', 'default');
+  await page.getByRole('link', { name: 'other' }).waitFor();
+  await page.keyboard.press('/');
+  await page.keyboard.type('\\x3cs');
+  await page.getByRole('link', { name: 'other' }).waitFor({ state: 'detached' });
+  await press(page, 'link', '<script>');
+  assert.equal(await page.getByRole('region', { name: 'Value' }).textContent(), markup);
+  assert.equal(await page.locator('main script, main img').count(), 0);
+
+  await press(page, 'button', 'Edit');
+  await page.getByLabel('New value').fill('mine');
+  await ring('kv', 'put', '<script>', 'theirs');
+  await page.getByText('The key has changed').waitFor();
+  await page.keyboard.type('!');
+  assert.equal(await page.getByLabel('New value').inputValue(), 'mine!', 'a refresh keeps focus');
+  await press(page, 'button', 'Save');
+  await page.getByText('nothing was saved').waitFor();
+  assert.equal(await ring('kv', 'get', '<script>'), 'theirs');
+
+  await press(page, 'button', 'Cancel');
+  await press(page, 'button', 'Edit');
+  await page.getByLabel('New value').fill('mine');
+  await press(page, 'button', 'Save');
+  await page.getByText('Saved at revision').waitFor();
+  assert.equal(await ring('kv', 'get', '<script>'), 'mine');
+}
+
+/** @param {Page} page */
+async function aProcResumesAndDeadLettersAreReplayed(page) {
+  await Promise.all([failOnce('mail', 'send'), failOnce('jobs', 'work', '--dead-letter', 'dead')]);
+  await press(page, 'link', 'Procs');
+  await press(page, 'button', 'Resume send');
+  await page.getByRole('row', { name: 'send mail active' }).waitFor();
+  await press(page, 'button', 'Replay dead');
+  await press(page, 'button', 'Replay');
+  await page.getByText('Replayed 1 dead letter.').waitFor();
+  await press(page, 'link', 'jobs');
+  await page.getByText('poison').nth(1).waitFor();
+}
+
+/** @param {Page} page */
+async function aFailoverIsShown(page) {
+  await press(page, 'link', 'Overview');
+  await page.getByText('healthy: 3 members').waitFor();
+  const title = await page.locator('.matrix .leader').first().getAttribute('title');
+  const [, shard, name] = /(Shard \d+) on (\S+):/.exec(title ?? '') ?? [];
+  await press(page, 'button', `Stop ${name}`);
+  await page.getByText('at risk: 2 of 3 members answer, all 6 shards work').waitFor();
+  await page.getByTitle(new RegExp(`${shard} on (?!${name}).*: leader`)).waitFor();
+  await page.getByText('took over').first().waitFor();
+  await page.getByRole('img', { name: 'divided among 2 of 3 members' }).waitFor();
+  await page.getByRole('button', { name: `Start ${name}`, disabled: false }).waitFor();
+  await page.keyboard.press('Enter');
+  await page.getByText(`${name} is back`).waitFor();
+}
+
+/** Even with the token, a page of another origin changes nothing. @param {Page} page */
+async function anotherOriginIsRefused(page, url = '') {
+  const server = createServer((_, response) => response.end('another site'));
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  try {
+    const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
+    const [base, token] = url.split('#token=');
+    await page.goto(`http://127.0.0.1:${port}/`);
+    const session = await page.context().newCDPSession(page);
+    await session.send('Network.enable');
+    // The browser hides a cross-origin response from the page, but not from its developer tools.
+    const status = new Promise((resolve) => {
+      session.on('Network.responseReceivedExtraInfo', ({ statusCode }) => resolve(statusCode));
+    });
+    const outcome = await page.evaluate(([base, token]) => {
+      const headers = { authorization: `Bearer ${token}` };
+      const body = JSON.stringify({ name: 'dev-1', runs: false });
+      const sent = fetch(`${base}api/write/member`, { method: 'POST', headers, body });
+      return sent.then(() => 'served', () => 'refused');
+    }, [base, token]);
+    assert.deepEqual([outcome, await status], ['refused', 403]);
+  } finally {
+    await page.close();
+    server.close();
+  }
+}
+
+test('the console of `ring dev`', { timeout: 180_000 }, async (t) => {
+  const { dev, url } = await startCluster();
+  t.after(async () => {
+    if (dev.kill('SIGKILL')) await once(dev, 'exit');
+    rmSync(home, { recursive: true });
+  });
+  dev.stdout.resume();
+  const args = ['--disable-gpu', '--disable-quic'];
+  const browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args });
+  t.after(() => browser.close());
+  const page = await browser.newPage({ reducedMotion: 'reduce' });
+  /** @type {string[]} */
+  const errors = [];
+  page.on('pageerror', (error) => errors.push(error.message));
+  page.on('console', (message) => errors.push(message.text()));
+  await page.goto(url);
+  await page.getByText('healthy: 3 members').waitFor();
+  assert.doesNotMatch(page.url(), /token/);
+
+  await namesAreTextAndAnEditIsACompareAndSet(page);
+  await aProcResumesAndDeadLettersAreReplayed(page);
+  await anotherOriginIsRefused(await browser.newPage(), url);
+  await aFailoverIsShown(page);
+  // The browser reports violations of the content security policy here too.
+  assert.deepEqual(errors, [
+    'Failed to load resource: the server responded with a status of 409 (Conflict)',
+  ]);
+
+  dev.kill();
+  await page.getByText('The console does not respond.').waitFor();
+});
