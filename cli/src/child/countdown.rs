@@ -24,9 +24,11 @@ use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, Shutdown, recvmsg, sendmsg, shutdown,
 };
-use rustix::time::{ClockId, clock_gettime};
+use rustix::time::clock_gettime;
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
+
+use crate::child::platform;
 
 /// When to stop a command if its lease is not renewed. Times are readings of [`now`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -237,11 +239,7 @@ impl Notice {
 /// Reads the clock on which the library measures leases. All processes share this clock, and it
 /// keeps running while the machine sleeps.
 pub(crate) fn now() -> Duration {
-    #[cfg(target_os = "linux")]
-    let clock = ClockId::Boottime;
-    #[cfg(not(target_os = "linux"))]
-    let clock = ClockId::Monotonic;
-    Duration::try_from(clock_gettime(clock)).expect("a monotonic clock is not negative")
+    Duration::try_from(clock_gettime(platform::CLOCK)).expect("a monotonic clock is not negative")
 }
 
 /// The default of `--grace`.

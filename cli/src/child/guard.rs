@@ -16,12 +16,11 @@
 //! alone. Jobs of a shell with job control are in groups of their own and are not stopped.
 
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs::File;
 use std::future::poll_fn;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
 use std::process::Command;
 use std::task::Poll;
 use std::time::Duration;
@@ -35,6 +34,7 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{sleep, timeout};
 
 use crate::child::countdown::{Notice, Schedule, ToHolder, now};
+use crate::child::platform;
 use crate::exit::{Code, Stop};
 
 /// The program name under which a guard runs.
@@ -43,9 +43,7 @@ pub(crate) const NAME: &str = "ring-guard";
 /// Prepares a guard that runs `command`. `link` is the guard's end of the socket pair. The command
 /// inherits the guard's environment, stdout and stderr.
 pub(crate) fn command(command: &[OsString], link: OwnedFd) -> Command {
-    // An upgrade may have replaced this executable while the process waited for the lock.
-    let own = std::env::current_exe().ok().filter(|path| path.exists());
-    let mut guard = Command::new(own.unwrap_or_else(|| PathBuf::from("/proc/self/exe")));
+    let mut guard = Command::new(platform::own_program());
     guard.arg0(NAME).arg(getpgrp().as_raw_nonzero().to_string()).args(command);
     guard.stdin(link).process_group(0);
     guard
@@ -72,9 +70,8 @@ async fn guard(mut words: impl Iterator<Item = OsString>) -> Result<(), Stop> {
     // Signals reach the whole group, but are meant for the command.
     let signals = Signals::catch()?;
     let changed = listen(Signal::CHILD)?;
-    #[cfg(target_os = "linux")]
-    rustix::process::set_child_subreaper(Some(rustix::process::getpid()))
-        .map_err(|e| Stop::io("cannot watch the children of a command", &e.into()))?;
+    platform::adopt_orphans()
+        .map_err(|e| Stop::io("cannot watch the children of a command", &e))?;
     let mut schedule = Schedule::OVER;
     if !holder.update(&mut schedule) || now() >= schedule.terminate {
         holder.notify(Notice::Stopping);
@@ -243,11 +240,11 @@ impl Signals {
     /// Catches the terminating signals, so that they no longer end this process.
     pub(crate) fn catch() -> Result<Self, Stop> {
         let mut signals = Self(Vec::new());
-        let ignored = ignored();
+        let ignored = platform::ignored(&ENDING);
         for signal in ENDING {
             // A signal that is ignored (by `nohup`, or `&` in a script) stays ignored, also for the
             // command.
-            if ignored & (1 << (signal.as_raw() - 1)) == 0 {
+            if !ignored.contains(&signal) {
                 signals.add(signal)?;
             }
         }
@@ -278,14 +275,6 @@ impl Signals {
 pub(crate) fn listen(signal: Signal) -> Result<unix::Signal, Stop> {
     let kind = SignalKind::from_raw(signal.as_raw());
     unix::signal(kind).map_err(|e| Stop::io("cannot listen for signals", &e))
-}
-
-/// A bit mask of the signals that were ignored when this process started; 0 if the system does not
-/// report them.
-fn ignored() -> u64 {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    line.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default()
 }
 
 /// The offset that a shell adds to a fatal signal's number to form an exit code.

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 
 use crate::child::countdown::{Notice, Reserve, ToGuard, now};
 use crate::child::guard::{self, exit_code, listen, send};
+use crate::child::platform;
 use crate::exit::{Code, Stop};
 
 /// A command with its input.
@@ -137,24 +138,10 @@ async fn relay(
 /// Returns an unnamed file with this content. A pipe would be unsafe: if this process died while
 /// writing, the command would mistake the truncated input for the whole record.
 fn file_of(content: &[u8]) -> io::Result<File> {
-    let mut file = unnamed_file()?;
+    let mut file = platform::unnamed_file()?;
     file.write_all(content)?;
     file.rewind()?;
     Ok(file)
-}
-
-#[cfg(target_os = "linux")]
-fn unnamed_file() -> io::Result<File> {
-    Ok(rustix::fs::memfd_create("record", rustix::fs::MemfdFlags::CLOEXEC)?.into())
-}
-
-#[cfg(not(target_os = "linux"))]
-fn unnamed_file() -> io::Result<File> {
-    use std::hash::{BuildHasher, RandomState};
-    use std::os::unix::fs::OpenOptionsExt;
-    let path = std::env::temp_dir().join(format!("ring-{:x}", RandomState::new().hash_one(())));
-    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
-    std::fs::remove_file(path).map(|()| file)
 }
 
 /// The default capacity of a pipe, so that one read empties it.

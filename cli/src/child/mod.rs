@@ -9,6 +9,7 @@
 pub(crate) mod countdown;
 pub(crate) mod guard;
 pub(crate) mod job;
+mod platform;
 
 use std::ffi::OsString;
 use std::io;

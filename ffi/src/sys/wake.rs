@@ -5,7 +5,7 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
 /// A descriptor that is readable after `set`, until `clear`.
 #[derive(Debug)]
@@ -26,6 +26,7 @@ impl WakeFd {
 
     #[cfg(target_os = "linux")]
     fn eventfd() -> io::Result<Self> {
+        use std::os::fd::FromRawFd;
         // SAFETY: no pointers.
         let fd = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) };
         if fd < 0 {

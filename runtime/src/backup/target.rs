@@ -11,6 +11,7 @@ use super::error::SYNC_DIRECTORY;
 use super::read::Input;
 use super::{BackupError, Source};
 use crate::data_dir::sync_directory;
+use crate::sys::platform;
 
 /// Where a backup is written. A path converts into it.
 pub enum Target {
@@ -102,9 +103,8 @@ impl Part {
         if self.cached >= CACHED_MAX {
             self.cached = 0;
             // Syncing gigabytes at the end would stall WALs on the same disk. Start the writeback
-            // now. This call is only a hint to the kernel.
-            #[cfg(target_os = "linux")]
-            let _ = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed);
+            // now.
+            platform::start_writeback(&self.file);
         }
         self.file.write_all(bytes)
     }

@@ -114,18 +114,10 @@ pub(crate) fn create_private(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
-/// Fails if this process may not create and remove files in a directory. The check runs only on
-/// Linux.
+/// Fails if this process may not create and remove files in a directory.
 pub(crate) fn check_access(path: &Path) -> io::Result<()> {
-    #[cfg(target_os = "linux")]
-    {
-        use rustix::fs::{Access, AtFlags, CWD, accessat};
-        let needed = Access::WRITE_OK | Access::EXEC_OK;
-        accessat(CWD, path, needed, AtFlags::EACCESS)?;
-    }
-    #[cfg(not(target_os = "linux"))]
-    let _ = path;
-    Ok(())
+    use rustix::fs::{Access, AtFlags, CWD, accessat};
+    Ok(accessat(CWD, path, Access::WRITE_OK | Access::EXEC_OK, AtFlags::EACCESS)?)
 }
 
 /// Makes the entries of a directory durable. Without this, a new or renamed file may not survive a

@@ -3,10 +3,11 @@
 
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::{fmt, fs};
 
 use crate::sys::fd_retry::{IsFdExhausted, RAISE};
+use crate::sys::platform::file_system;
 
 /// The name of the operation that creates a temporary directory.
 pub(crate) const USE_TEMPORARY: &str = "make a temporary directory in";
@@ -80,42 +81,19 @@ fn whose(path: &Path) -> String {
         return String::from("check its permissions");
     };
     let (owner, mode, place) = (found.uid(), found.mode() & 0o7777, place.display());
-    match user() {
-        Some(0) | None => {
+    match rustix::process::geteuid().as_raw() {
+        0 => {
             format!("{place} belongs to user {owner} and has mode {mode:o}: check its permissions")
         }
-        Some(user) if user == owner => {
+        user if user == owner => {
             format!("{place} has mode {mode:o}: give its owner access (`chmod -R u+rwX`)")
         }
-        Some(user) => format!(
+        user => format!(
             "{place} belongs to user {owner} and has mode {mode:o}, and this process runs as user \
              {user}: start it as the owner, or give the whole data directory to this user \
              (`chown -R`)"
         ),
     }
-}
-
-/// The effective user of this process. Known on Linux only.
-fn user() -> Option<u32> {
-    #[cfg(target_os = "linux")]
-    return Some(rustix::process::geteuid().as_raw());
-    #[cfg(not(target_os = "linux"))]
-    None
-}
-
-/// The type of the file system under a path. Known on Linux only.
-fn file_system(path: &Path) -> Option<String> {
-    let path = path.canonicalize().ok()?;
-    let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
-    let mounts = mounts.lines().filter_map(|line| {
-        let (mount, kind) = line.split_once(" - ")?;
-        // Spaces and backslashes are escaped as octal numbers.
-        let place = mount.split(' ').nth(4)?.replace("\\040", " ").replace("\\134", "\\");
-        Some((PathBuf::from(place), kind.split(' ').next()?))
-    });
-    // If two file systems are mounted at the same path, the later one hides the earlier.
-    let mount = mounts.filter(|(place, _)| path.starts_with(place));
-    mount.max_by_key(|(place, _)| place.components().count()).map(|(_, kind)| kind.to_owned())
 }
 
 #[cfg(test)]

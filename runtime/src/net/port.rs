@@ -3,12 +3,16 @@
 //! `fork()` copies descriptors, and a port stays taken while any process has its socket. Without
 //! this module, a program that forks workers and closes its node could not open another node at the
 //! same address until the last worker has ended.
+//!
+//! Limits: only Linux frees the ports. macOS cannot stop a listener that another process has too.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpStream};
 use std::os::fd::{AsFd, OwnedFd};
 
 use tokio::net::{TcpListener, UdpSocket};
+
+use crate::sys::platform;
 
 /// Stops a listener in every process that has a copy of its descriptor.
 pub(super) fn stop_listening(listener: &impl AsFd) {
@@ -63,7 +67,7 @@ fn release_port(socket: &OwnedFd) -> io::Result<()> {
         ip @ (IpAddr::V4(_) | IpAddr::V6(_)) => ip,
     };
     socket.connect(SocketAddr::new(here, DISCARD))?;
-    share(&socket, true)
+    platform::share_port(&socket)
 }
 
 /// Binds a UDP socket. This also succeeds on a port that was freed while a forked child still has a
@@ -72,40 +76,10 @@ pub(crate) async fn bind_datagrams(address: SocketAddr) -> io::Result<UdpSocket>
     match UdpSocket::bind(address).await {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
             // This fails unless `release_port` has released the other socket.
-            bind_beside(address)?.ok_or(error)
+            UdpSocket::from_std(platform::bind_beside(address)?.ok_or(error)?.into())
         }
         bound => bound,
     }
-}
-
-#[cfg(target_os = "linux")]
-fn bind_beside(address: SocketAddr) -> io::Result<Option<UdpSocket>> {
-    use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with};
-    let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-    let socket = socket_with(family, SocketType::DGRAM, flags, None)?;
-    share(&socket, true)?;
-    if bind(&socket, &address).is_err() {
-        return Ok(None);
-    }
-    share(&socket, false)?;
-    UdpSocket::from_std(socket.into()).map(Some)
-}
-
-/// Sets whether another socket may share the port. Both sockets must allow it.
-#[cfg(target_os = "linux")]
-fn share(socket: &impl AsFd, shared: bool) -> io::Result<()> {
-    Ok(rustix::net::sockopt::set_socket_reuseaddr(socket, shared)?)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn bind_beside(_: SocketAddr) -> io::Result<Option<UdpSocket>> {
-    Ok(None)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn share(_: &impl AsFd, _: bool) -> io::Result<()> {
-    Ok(())
 }
 
 /// The discard port (RFC 863), which never answers.

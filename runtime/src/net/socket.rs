@@ -9,8 +9,6 @@ use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-#[cfg(not(target_vendor = "apple"))]
-use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
@@ -19,6 +17,7 @@ use super::reach;
 use crate::options::address::{UNIX, unix_path};
 use crate::options::transport::{Acceptor, Connection, Pending, Transport};
 use crate::sys::panics::{catch, panic_text};
+use crate::sys::platform;
 
 /// One end of a connection.
 pub(crate) enum Socket {
@@ -62,9 +61,7 @@ impl Socket {
     pub(crate) fn set_low_latency(&self) -> io::Result<()> {
         let Self::Tcp(socket) = self else { return Ok(()) };
         socket.set_nodelay(true)?;
-        #[cfg(target_os = "linux")]
-        socket2::SockRef::from(socket).set_tcp_notsent_lowat(UNSENT_BYTES)?;
-        Ok(())
+        platform::limit_unsent(socket, UNSENT_BYTES)
     }
 
     /// The socket's file descriptor number, if it has a descriptor.
@@ -132,20 +129,9 @@ fn is_early(sent: &io::Result<usize>) -> bool {
     sent.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
 }
 
-/// Sends several slices in one call. The standard library's vectored write omits `MSG_NOSIGNAL`, so
-/// a closed connection would raise `SIGPIPE` and kill a C program whose own thread made the write.
-#[cfg(not(target_vendor = "apple"))]
+/// Sends as many slices as one call takes, without raising `SIGPIPE`.
 fn send_all(socket: impl AsFd, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-    let slices = &slices[..slices.len().min(SLICES_MAX)];
-    let nothing = &mut SendAncillaryBuffer::default();
-    Ok(sendmsg(socket, slices, nothing, SendFlags::NOSIGNAL)?)
-}
-
-/// Sends several slices in one call. No socket raises SIGPIPE: `SO_NOSIGPIPE` is set on each.
-#[cfg(target_vendor = "apple")]
-fn send_all(socket: impl AsFd, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-    let slices = &slices[..slices.len().min(SLICES_MAX)];
-    Ok(rustix::io::writev(socket, slices)?)
+    platform::send_slices(socket, &slices[..slices.len().min(SLICES_MAX)])
 }
 
 /// Accepts the next connection on any of the listeners.
@@ -271,7 +257,6 @@ impl AsyncWrite for Socket {
 
 /// The limit on a socket's unsent bytes, excluding those in flight. The default allows 4 MiB, which
 /// delays a lease renewal by seconds on a slow link.
-#[cfg(target_os = "linux")]
 const UNSENT_BYTES: u32 = 256 << 10;
 /// The kernel's limit on slices per write (`IOV_MAX`).
 const SLICES_MAX: usize = 1024;

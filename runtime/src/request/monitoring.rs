@@ -17,6 +17,7 @@ use crate::node::activity::Activity;
 use crate::node::compaction::DiskState;
 use crate::shared::Shared;
 use crate::sys::locks::Mutex;
+use crate::sys::platform::{self, Memory};
 
 /// Reports the process's memory use in bytes: `{"resident":…,"virtual":…}`.
 const MEMORY: &str = "monitoring/memory";
@@ -86,15 +87,9 @@ pub(crate) fn add(inner: &Inner) -> Result<(), HandleError> {
 }
 
 fn memory() -> Result<Response, HandlerError> {
-    let status = std::fs::read_to_string("/proc/self/status")?;
     let unknown = || HandlerError::new(HandlerError::UNNAMED, "the system reports no memory use");
-    let of = |name| {
-        let line = status.lines().find_map(|line| line.strip_prefix(name));
-        let kib = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
-        kib.map(|kib| kib << 10).ok_or_else(unknown)
-    };
-    let (resident, size) = (of("VmRSS:")?, of("VmSize:")?);
-    Ok(Response::new(format!("{{\"resident\":{resident},\"virtual\":{size}}}")))
+    let Memory { resident, mapped } = platform::memory().ok_or_else(unknown)?;
+    Ok(Response::new(format!("{{\"resident\":{resident},\"virtual\":{mapped}}}")))
 }
 
 /// The node's shared state, which does not keep the node open while a handler waits.

@@ -451,7 +451,6 @@ fn expiring(at: u64, now: u64) -> Option<String> {
     }
 }
 
-#[cfg(unix)]
 fn warn_if_open(path: &Path) {
     use std::os::unix::fs::PermissionsExt;
     if let Ok(about) = fs::metadata(path)
@@ -460,9 +459,6 @@ fn warn_if_open(path: &Path) {
         tracing::warn!(path = %path.display(), "others may read this private key: chmod 600 it");
     }
 }
-
-#[cfg(not(unix))]
-fn warn_if_open(_: &Path) {}
 
 /// The message for a certificate that is not valid yet. This is the only problem with key files
 /// that resolves itself over time.

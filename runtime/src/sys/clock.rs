@@ -4,6 +4,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use ring_core::time::{Instant, Now};
 
+use crate::sys::platform;
+
 /// The wall clock, and monotonic time since this value was created.
 ///
 /// Where the system supports it, the monotonic clock keeps running during suspend, so that a
@@ -36,29 +38,10 @@ impl Clock {
 }
 
 /// Nanoseconds since some fixed moment.
-#[cfg(target_os = "linux")]
 fn raw() -> u64 {
-    use rustix::time::{ClockId, clock_gettime};
-    let t = clock_gettime(ClockId::Boottime);
+    let t = rustix::time::clock_gettime(platform::CLOCK);
     let (s, ns) = (u64::try_from(t.tv_sec), u64::try_from(t.tv_nsec));
     s.unwrap_or(0).saturating_mul(1_000_000_000) + ns.unwrap_or(0)
-}
-
-/// Nanoseconds since some fixed moment. Unlike std's clock, this one runs while a Mac sleeps.
-#[cfg(target_vendor = "apple")]
-fn raw() -> u64 {
-    use rustix::time::{ClockId, clock_gettime};
-    let t = clock_gettime(ClockId::Monotonic);
-    let (s, ns) = (u64::try_from(t.tv_sec), u64::try_from(t.tv_nsec));
-    s.unwrap_or(0).saturating_mul(1_000_000_000) + ns.unwrap_or(0)
-}
-
-/// Nanoseconds since some fixed moment.
-#[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
-fn raw() -> u64 {
-    use std::sync::LazyLock;
-    static ORIGIN: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
-    u64::try_from(ORIGIN.elapsed().as_nanos()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

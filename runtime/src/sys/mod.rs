@@ -8,6 +8,7 @@
 //! | `coop` | awaiting tokio's channels on any executor |
 //! | `node_thread` | the marker of threads that belong to a node |
 //! | `panics` | containment of panics |
+//! | `platform` | everything that differs between operating systems |
 //! | `fd_limit` | the file descriptor limit, divided between clients, members and files |
 //! | `fd_retry` | retries of operations that fail for lack of file descriptors |
 
@@ -19,3 +20,4 @@ pub(crate) mod locks;
 pub(crate) mod mailbox;
 pub(crate) mod node_thread;
 pub(crate) mod panics;
+pub(crate) mod platform;

@@ -6,6 +6,8 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 
+use crate::sys::platform::set_direct;
+
 /// A segment's open file.
 #[derive(Debug)]
 pub(crate) struct DirectFile {
@@ -33,18 +35,6 @@ impl DirectFile {
             written => written,
         }
     }
-}
-
-#[cfg(target_os = "linux")]
-fn set_direct(file: &File, is_direct: bool) -> io::Result<()> {
-    let mut flags = rustix::fs::fcntl_getfl(file)?;
-    flags.set(rustix::fs::OFlags::DIRECT, is_direct);
-    Ok(rustix::fs::fcntl_setfl(file, flags)?)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn set_direct(_: &File, _: bool) -> io::Result<()> {
-    Err(ErrorKind::Unsupported.into())
 }
 
 #[cfg(test)]

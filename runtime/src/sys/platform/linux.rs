@@ -1,0 +1,88 @@
+//! The system calls of Linux.
+
+use std::fs::{self, File};
+use std::io::{self, IoSlice};
+use std::net::SocketAddr;
+use std::os::fd::{AsFd, OwnedFd};
+use std::path::{Path, PathBuf};
+
+use rustix::net::sockopt::set_socket_reuseaddr;
+use rustix::net::{
+    AddressFamily, SendAncillaryBuffer, SendFlags, SocketFlags, SocketType, bind, sendmsg,
+    socket_with,
+};
+use rustix::time::ClockId;
+
+use super::Memory;
+
+/// A monotonic clock that keeps running while the machine sleeps.
+pub(crate) const CLOCK: ClockId = ClockId::Boottime;
+
+/// Switches direct I/O on or off.
+pub(crate) fn set_direct(file: &File, is_direct: bool) -> io::Result<()> {
+    let mut flags = rustix::fs::fcntl_getfl(file)?;
+    flags.set(rustix::fs::OFlags::DIRECT, is_direct);
+    Ok(rustix::fs::fcntl_setfl(file, flags)?)
+}
+
+/// Advises the kernel to write a file's dirty pages now.
+pub(crate) fn start_writeback(file: &File) {
+    let _: rustix::io::Result<()> =
+        rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+}
+
+/// The type of the file system under a path.
+pub(crate) fn file_system(path: &Path) -> Option<String> {
+    let path = path.canonicalize().ok()?;
+    let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
+    let mounts = mounts.lines().filter_map(|line| {
+        let (mount, kind) = line.split_once(" - ")?;
+        // Spaces and backslashes are escaped as octal numbers.
+        let place = mount.split(' ').nth(4)?.replace("\\040", " ").replace("\\134", "\\");
+        Some((PathBuf::from(place), kind.split(' ').next()?))
+    });
+    // If two file systems are mounted at the same path, the later one hides the earlier.
+    let mount = mounts.filter(|(place, _)| path.starts_with(place));
+    mount.max_by_key(|(place, _)| place.components().count()).map(|(_, kind)| kind.to_owned())
+}
+
+/// The memory use of this process, if the system reports it.
+pub(crate) fn memory() -> Option<Memory> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let of = |name| {
+        let line = status.lines().find_map(|line| line.strip_prefix(name))?;
+        Some(line.split_whitespace().next()?.parse::<u64>().ok()? << 10)
+    };
+    Some(Memory { resident: of("VmRSS:")?, mapped: of("VmSize:")? })
+}
+
+/// Sends several slices in one call. The standard library's vectored write omits `MSG_NOSIGNAL`, so
+/// a closed connection would raise `SIGPIPE` and kill a C program whose own thread made the write.
+pub(crate) fn send_slices(socket: impl AsFd, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+    Ok(sendmsg(socket, slices, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL)?)
+}
+
+/// Limits the bytes that a TCP socket holds and has not sent yet.
+pub(crate) fn limit_unsent(socket: &impl AsFd, bytes: u32) -> io::Result<()> {
+    socket2::SockRef::from(socket).set_tcp_notsent_lowat(bytes)
+}
+
+/// Lets [`bind_beside`] bind the port of this UDP socket.
+pub(crate) fn share_port(socket: &impl AsFd) -> io::Result<()> {
+    Ok(set_socket_reuseaddr(socket, true)?)
+}
+
+/// Binds a non-blocking UDP socket to a port whose socket has called [`share_port`]. Returns `None`
+/// if it has not.
+pub(crate) fn bind_beside(address: SocketAddr) -> io::Result<Option<OwnedFd>> {
+    let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let socket = socket_with(family, SocketType::DGRAM, flags, None)?;
+    // Both sockets must allow the sharing.
+    share_port(&socket)?;
+    if bind(&socket, &address).is_err() {
+        return Ok(None);
+    }
+    set_socket_reuseaddr(&socket, false)?;
+    Ok(Some(socket))
+}

@@ -1,0 +1,25 @@
+//! Everything that differs between operating systems.
+//!
+//! `linux` and `portable` have the same functions. macOS uses `portable`, and its tests also run on
+//! Linux.
+//!
+//! Limits: with `portable`, the WAL goes through the page cache, urgent messages wait behind a full
+//! socket buffer, and the ports of a closed node stay taken while a forked child has their sockets.
+
+#[cfg(target_os = "linux")]
+mod linux;
+#[cfg(any(test, not(target_os = "linux")))]
+mod portable;
+
+#[cfg(target_os = "linux")]
+pub(crate) use linux::*;
+#[cfg(not(target_os = "linux"))]
+pub(crate) use portable::*;
+
+/// The memory use of this process, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Memory {
+    pub(crate) resident: u64,
+    /// The size of the address space in use.
+    pub(crate) mapped: u64,
+}

@@ -1,0 +1,81 @@
+//! The functions of `linux`, for macOS. Those that only tune the kernel do nothing.
+
+#![cfg_attr(target_os = "linux", expect(dead_code, reason = "Linux only runs the tests"))]
+
+use std::fs::File;
+use std::io::{self, ErrorKind, IoSlice};
+use std::net::SocketAddr;
+use std::os::fd::{AsFd, OwnedFd};
+
+use rustix::time::ClockId;
+
+#[cfg(target_vendor = "apple")]
+pub(crate) use apple::{file_system, memory};
+
+/// Unlike the standard library's clock, this one keeps running while a Mac sleeps.
+pub(crate) const CLOCK: ClockId = ClockId::Monotonic;
+
+pub(crate) fn set_direct(_: &File, _: bool) -> io::Result<()> {
+    Err(ErrorKind::Unsupported.into())
+}
+
+pub(crate) fn start_writeback(_: &File) {}
+
+/// No socket raises `SIGPIPE` on macOS: tokio sets `SO_NOSIGPIPE` on each.
+pub(crate) fn send_slices(socket: impl AsFd, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+    Ok(rustix::io::writev(socket, slices)?)
+}
+
+pub(crate) fn limit_unsent(_: &impl AsFd, _: u32) -> io::Result<()> {
+    Ok(())
+}
+
+pub(crate) fn share_port(_: &impl AsFd) -> io::Result<()> {
+    Ok(())
+}
+
+pub(crate) fn bind_beside(_: SocketAddr) -> io::Result<Option<OwnedFd>> {
+    Ok(None)
+}
+
+/// The queries for which POSIX has no call.
+#[cfg(target_vendor = "apple")]
+mod apple {
+    use std::path::Path;
+
+    use ring_core::ids::len_u64;
+
+    use crate::sys::platform::Memory;
+
+    pub(crate) fn file_system(path: &Path) -> Option<String> {
+        let name = rustix::fs::statfs(path).ok()?.f_fstypename;
+        let name = name.into_iter().map(i8::cast_unsigned).take_while(|&byte| byte != 0);
+        Some(name.map(char::from).collect())
+    }
+
+    pub(crate) fn memory() -> Option<Memory> {
+        let stats = memory_stats::memory_stats()?;
+        Some(Memory { resident: len_u64(stats.physical_mem), mapped: len_u64(stats.virtual_mem) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+    use std::os::unix::net::UnixStream;
+
+    use super::*;
+
+    #[test]
+    fn slices_arrive_in_order_and_a_full_socket_does_not_block() {
+        let (from, mut to) = UnixStream::pair().unwrap();
+        from.set_nonblocking(true).unwrap();
+        assert_eq!(send_slices(&from, &[IoSlice::new(b"ab"), IoSlice::new(b"cde")]).unwrap(), 5);
+        let mut bytes = [0; 5];
+        to.read_exact(&mut bytes).unwrap();
+        assert_eq!(&bytes, b"abcde");
+
+        let mut sent = std::iter::repeat_with(|| send_slices(&from, &[IoSlice::new(&[0; 4096])]));
+        assert_eq!(sent.find_map(Result::err).unwrap().kind(), ErrorKind::WouldBlock);
+    }
+}
