@@ -1,4 +1,4 @@
-"""Builds the extension module that calls libring, and copies libring.so next to it.
+"""Builds the extension module that calls libring, and copies the library next to it.
 
 The library is looked up first in RING_LIB_DIR (with the header in RING_INCLUDE_DIR), then in the
 enclosing checkout (where cargo builds it), and finally through pkg-config.
@@ -6,9 +6,11 @@ enclosing checkout (where cargo builds it), and finally through pkg-config.
 
 import json
 import os
+import platform
 import re
 import shutil
 import subprocess
+import sys
 import sysconfig
 from pathlib import Path
 from typing import NamedTuple, NoReturn
@@ -23,8 +25,68 @@ CHECKOUT = HERE.parent.parent
 SOURCES = HERE / "src" / "libring"
 
 
+class Linux:
+    """The names and tools that differ between platforms."""
+
+    library = "libring.so"
+    tools = ("readelf", "strip")
+    compiler_hint = "Debian: apt install gcc"
+    run_path = "$ORIGIN"
+
+    def prepare(self, library: Path) -> str:
+        """Makes a copy of the library ready for linking. Returns the name that the loader seeks."""
+        self.strip(library)
+        soname = re.search(r"SONAME.*\[(.+)\]", self.read_elf("-d", library))
+        return soname[1] if soname else self.library
+
+    def strip(self, file: Path) -> None:
+        """Removes debug information and symbols."""
+        subprocess.run(["strip", str(file)], check=True)
+
+    def tag(self, tag: str, package: Path) -> str:
+        """Names the oldest glibc that the package's binaries support, as PyPI requires."""
+        symbols = "".join(self.read_elf("-V", file) for file in package.glob("*.so*"))
+        versions = [(int(x), int(y)) for x, y in re.findall(r"GLIBC_(\d+)\.(\d+)", symbols)]
+        if not versions or not tag.startswith("linux_"):
+            return tag
+        major, minor = max(versions)
+        return tag.replace("linux_", f"manylinux_{major}_{minor}_", 1)
+
+    def read_elf(self, option: str, file: Path) -> str:
+        variables = {**os.environ, "LC_ALL": "C"}
+        return subprocess.check_output(["readelf", option, str(file)], text=True, env=variables)
+
+
+class MacOS:
+    """Like `Linux`. Apple's tools sign a file again after they change it."""
+
+    library = "libring.dylib"
+    tools = ("install_name_tool", "strip")
+    compiler_hint = "xcode-select --install"
+    run_path = "@loader_path"
+
+    def __init__(self) -> None:
+        # A universal Python would compile for two processors, and cargo compiles for one.
+        os.environ.setdefault("ARCHFLAGS", f"-arch {platform.machine()}")
+
+    def prepare(self, library: Path) -> str:
+        name = f"@rpath/{self.library}"
+        subprocess.run(["install_name_tool", "-id", name, str(library)], check=True)
+        self.strip(library)
+        return self.library
+
+    def strip(self, file: Path) -> None:
+        subprocess.run(["strip", "-x", str(file)], check=True)
+
+    def tag(self, tag: str, package: Path) -> str:
+        return tag.replace("universal2", platform.machine())
+
+
+SYSTEM = MacOS() if sys.platform == "darwin" else Linux()
+
+
 class Library(NamedTuple):
-    """The locations of libring.so and its headers."""
+    """The locations of the shared library and its headers."""
 
     file: Path
     include: Path
@@ -38,7 +100,7 @@ def find_library() -> Library:
     include = os.environ.get("RING_INCLUDE_DIR")
     folder = os.environ.get("RING_LIB_DIR")
     if folder:
-        file = Path(folder) / "libring.so"
+        file = Path(folder) / SYSTEM.library
         if not file.exists():
             fail(f"RING_LIB_DIR: there is no {file}")
         beside = Path(folder).parent / "include"
@@ -61,7 +123,7 @@ def build_library() -> Path:
     if cargo is None:
         fail(
             "the library must be compiled, but `cargo` was not found. Install Rust 1.95 or later,"
-            " or name the folder of a compiled libring.so in RING_LIB_DIR."
+            f" or name the folder of a compiled {SYSTEM.library} in RING_LIB_DIR."
         )
     command = [cargo, "build", "--release", "--locked", "-p", "ring-ffi"]
     command.append("--message-format=json-render-diagnostics")
@@ -70,9 +132,9 @@ def build_library() -> Path:
         fail(f"`{' '.join(command[1:])}` failed: see above")
     for line in built.stdout.splitlines():
         for name in json.loads(line).get("filenames", []):
-            if Path(name).name == "libring.so":
+            if Path(name).name == SYSTEM.library:
                 return Path(name)
-    fail("cargo did not build libring.so: is this Linux?")
+    fail(f"cargo did not build {SYSTEM.library}: only Linux and macOS are supported")
 
 
 def ask_pkg_config() -> Library | None:
@@ -81,21 +143,9 @@ def ask_pkg_config() -> Library | None:
         return Path(subprocess.check_output(command, text=True, stderr=subprocess.DEVNULL).strip())
 
     try:
-        return Library(ask("libdir") / "libring.so", ask("includedir"))
+        return Library(ask("libdir") / SYSTEM.library, ask("includedir"))
     except (OSError, subprocess.CalledProcessError):
         return None
-
-
-def read_elf(tool: str, option: str, file: Path) -> str:
-    """Returns the output of a binutils tool for a file. Every C compiler comes with binutils."""
-    return subprocess.check_output(
-        [tool, option, str(file)], text=True, env={**os.environ, "LC_ALL": "C"}
-    )
-
-
-def strip(file: Path) -> None:
-    """Removes debug information and symbols."""
-    subprocess.run(["strip", str(file)], check=True)
 
 
 def without_home(library: bytes) -> bytes:
@@ -123,12 +173,10 @@ class BuildExt(build_ext):
         ffi.emit_c_code(str(source))
 
         # Link against the name that the library has in the package.
-        soname = re.search(r"SONAME.*\[(.+)\]", read_elf("readelf", "-d", library.file))
-        name = soname[1] if soname else "libring.so"
-        linked = build / "libring.so"
+        linked = build / SYSTEM.library
         linked.write_bytes(without_home(library.file.read_bytes()))
         linked.chmod(0o755)
-        strip(linked)
+        name = SYSTEM.prepare(linked)
         [module] = self.extensions
         module.sources = [str(source)]
         module.include_dirs = [str(library.include)]
@@ -136,7 +184,7 @@ class BuildExt(build_ext):
         self.force = True  # the output of an earlier build may be linked with another library
         super().run()
         built = Path(self.get_ext_fullpath("libring._ring"))
-        strip(built)
+        SYSTEM.strip(built)
         shutil.copy2(linked, built.with_name(name))
 
     def build_extensions(self) -> None:
@@ -147,13 +195,13 @@ class BuildExt(build_ext):
 
     def get_outputs(self) -> list[str]:
         package = Path(self.get_ext_fullpath("libring._ring")).parent
-        return [*super().get_outputs(), *map(str, package.glob("libring.so*"))]
+        return [*super().get_outputs(), *map(str, package.glob(f"{SYSTEM.library}*"))]
 
     def check_tools(self) -> None:
         compiler = (os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc").split()[0]
-        for tool in (compiler, "readelf", "strip"):
+        for tool in (compiler, *SYSTEM.tools):
             if shutil.which(tool) is None:
-                fail(f"`{tool}` was not found: a C compiler is needed (Debian: apt install gcc)")
+                fail(f"`{tool}` was not found: a C compiler is needed ({SYSTEM.compiler_hint})")
         if not Path(sysconfig.get_path("include"), "Python.h").exists():
             fail(
                 "Python.h was not found: install Python's headers (Debian: apt install python3-dev)"
@@ -161,24 +209,18 @@ class BuildExt(build_ext):
 
 
 class BdistWheel(bdist_wheel):
-    """Tags the wheel with the oldest glibc that its binaries support, as PyPI requires."""
+    """Tags the wheel with the platforms that its binaries support."""
 
     def get_tag(self) -> tuple[str, str, str]:
-        python, abi, platform = super().get_tag()
-        files = Path(self.bdist_dir or "", "libring").glob("*.so*")
-        symbols = "".join(read_elf("readelf", "-V", file) for file in files)
-        versions = [(int(x), int(y)) for x, y in re.findall(r"GLIBC_(\d+)\.(\d+)", symbols)]
-        if versions and platform.startswith("linux_"):
-            major, minor = max(versions)
-            platform = platform.replace("linux_", f"manylinux_{major}_{minor}_", 1)
-        return python, abi, platform
+        python, abi, tag = super().get_tag()
+        return python, abi, SYSTEM.tag(tag, Path(self.bdist_dir or "", "libring"))
 
 
 module = Extension(
     "libring._ring",
     sources=[],
     libraries=["ring"],
-    extra_link_args=["-Wl,-rpath,$ORIGIN", "-pthread"],
+    extra_link_args=[f"-Wl,-rpath,{SYSTEM.run_path}", "-pthread"],
     py_limited_api=True,
 )
 setup(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -13,6 +14,7 @@ from helpers import find_built, find_ports, one, until
 
 import libring
 from libring import InvalidArgument
+from libring._native.log import LogReader
 
 
 @pytest.mark.parametrize(
@@ -93,6 +95,20 @@ async def test_a_node_logs_to_python(caplog: pytest.LogCaptureFixture) -> None:
     lines.clear()
     async with one(log=lambda *line: lines.append(line), log_level=logging.DEBUG):
         await until(lambda: any(level == logging.DEBUG for level, _ in lines))
+
+
+async def test_log_lines_are_whole_however_the_socket_cuts_them() -> None:
+    frames = b"\xff\x03one\xfe" + b"\xff\x01cut sho" + b"\xff\x02tw\xc3\xb6\xfe"
+    lines: list[tuple[int, str]] = []
+    for cut in range(1, len(frames)):
+        reader, writer = socket.socketpair()
+        log = LogReader(asyncio.get_running_loop(), reader, lambda *line: lines.append(line))
+        with writer:
+            writer.sendall(frames)
+        log.read(cut)
+        log.close()
+        assert lines == [(logging.INFO, "one"), (logging.WARNING, "twö")], cut
+        lines.clear()
 
 
 async def test_a_log_callback_that_raises_stops_nothing() -> None:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import logging
 import os
-import socket
-import struct
 import warnings
 from asyncio import AbstractEventLoop
 from collections.abc import Callable, Iterable, Mapping
@@ -14,6 +12,7 @@ from typing import Any, Final, TypeAlias, TypedDict
 from libring._errors import InvalidArgument
 from libring._limits import Limits, to_limits
 from libring._native.core import Core
+from libring._native.log import LogReader, open_log
 from libring._native.values import Data, Duration, to_bytes, to_count, to_nanos, to_text, to_view
 from libring._ring import ffi, lib
 from libring._transport import Connections, Transport
@@ -230,44 +229,7 @@ class NodeOptions:
 
     def open_log(self, loop: AbstractEventLoop) -> LogReader:
         """Connects the node's log output. Called just before the node opens."""
-        reader, writer = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        level, write = self._log
-        lib.py_log_to(self.c, writer.detach(), to_ring_level(level))
-        return LogReader(loop, reader, write)
-
-
-class LogReader:
-    """Passes log lines to Python on the loop's thread, since the library never runs Python."""
-
-    def __init__(
-        self, loop: AbstractEventLoop, reader: socket.socket, write: Callable[[int, str], object]
-    ) -> None:
-        reader.setblocking(False)
-        self._loop = loop
-        self._reader = reader
-        self._write = write
-        loop.add_reader(reader, self.read)
-
-    def read(self) -> None:
-        """Writes up to one batch of pending lines. The loop calls again if more remain."""
-        for _ in range(LINES):
-            try:
-                message = self._reader.recv(8192)
-            except BlockingIOError:
-                return
-            if not message:  # the node has ended
-                self._loop.remove_reader(self._reader)
-                return
-            [level] = LEVEL.unpack_from(message)
-            line = message[LEVEL.size :].decode(errors="replace")
-            self._write(LEVELS.get(level, logging.INFO), line)
-
-    def close(self) -> None:
-        """Writes the remaining lines. Called after the node has ended."""
-        if not self._loop.is_closed():
-            self.read()
-            self._loop.remove_reader(self._reader)
-        self._reader.close()
+        return open_log(loop, self.c, *self._log)
 
 
 def to_secret(value: Data) -> bytes:
@@ -280,12 +242,6 @@ def to_secret(value: Data) -> bytes:
         text = "secret: empty; generate one with `openssl rand -hex 32`"
         raise InvalidArgument(text, code=lib.RING_INVALID)
     return secret
-
-
-def to_ring_level(level: int) -> int:
-    """Returns the library's most verbose level that is at least as severe as `level`."""
-    fitting = [ring for ring, own in LEVELS.items() if own >= level]
-    return max(fitting, default=lib.RING_LOG_ERROR)
 
 
 FLAGS: Final = {
@@ -312,12 +268,3 @@ TIMES: Final = (
     "probe_timeout",
     "sync_interval",
 )
-LEVEL: Final = struct.Struct("=i")
-LEVELS: Final = {
-    lib.RING_LOG_ERROR: logging.ERROR,
-    lib.RING_LOG_WARN: logging.WARNING,
-    lib.RING_LOG_INFO: logging.INFO,
-    lib.RING_LOG_DEBUG: logging.DEBUG,
-    lib.RING_LOG_TRACE: 5,
-}
-LINES: Final = 256  # the most log lines to forward in one iteration of the event loop

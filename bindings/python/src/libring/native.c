@@ -175,22 +175,25 @@ static int py_log_fd(void *arg) {
   return (int)(intptr_t)arg;
 }
 
-/* A message is the level followed by the line. Lines are dropped if they are not read in time,
- * because the library must not block. */
+/* Sends one frame, as _native/log.py describes. Lines are dropped if they are not read in time,
+ * because the library must not block. The limit on their length keeps a frame in one piece when
+ * several threads write. */
 static void py_log(void *arg, int32_t level, ring_bytes_t line) {
-  struct iovec parts[2] = {{&level, sizeof level}, {(void *)(uintptr_t)line.ptr, line.len}};
+  uint8_t start[2] = {0xff, (uint8_t)level}, end = 0xfe;
+  size_t len = line.len < 8192 ? line.len : 8192;
+  struct iovec parts[3] = {{start, sizeof start}, {(void *)(uintptr_t)line.ptr, len}, {&end, 1}};
   struct msghdr message;
   memset(&message, 0, sizeof message);
   message.msg_iov = parts;
-  message.msg_iovlen = 2;
-  (void)!sendmsg(py_log_fd(arg), &message, MSG_DONTWAIT | MSG_NOSIGNAL);
+  message.msg_iovlen = 3;
+  (void)!sendmsg(py_log_fd(arg), &message, MSG_NOSIGNAL);
 }
 
 static void py_log_free(void *arg) {
   close(py_log_fd(arg));
 }
 
-/* Lines go to the socket `fd`, which is closed after the last one. */
+/* Lines go to the non-blocking socket `fd`, which is closed after the last one. */
 static void py_log_to(ring_options_t *o, int fd, int32_t level) {
   o->log = py_log;
   o->log_free = py_log_free;

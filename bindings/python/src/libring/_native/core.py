@@ -28,7 +28,7 @@ Answer: TypeAlias = tuple[int, int, int, bytes, Fields | None]
 """A completion: the event's status, `a`, `b` and data, and the fields of a response."""
 
 if TYPE_CHECKING:
-    from libring._options import LogReader
+    from libring._native.log import LogReader
     from libring._request.messages import Request
     from libring._semaphore.leases import LeaseState
     from libring._transport import Connections
