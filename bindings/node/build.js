@@ -10,10 +10,11 @@
 const fs = require('node:fs');
 const path = require('node:path');
 const { spawnSync } = require('node:child_process');
+const { PLATFORM, system } = require('./lib/platform.js');
 
 const CHECKOUT = path.resolve(__dirname, '../..');
 const SOURCES = path.join(__dirname, 'src');
-const OUTPUT = path.join(__dirname, 'prebuilds', `${process.platform}-${process.arch}`);
+const OUTPUT = path.join(__dirname, 'prebuilds', PLATFORM);
 const ADDON = path.join(OUTPUT, 'libring.node');
 
 /**
@@ -56,16 +57,16 @@ function findLibrary() {
   const include = RING_INCLUDE_DIR ?? path.join(CHECKOUT, 'include');
   if (RING_LIB_DIR) {
     const beside = path.resolve(RING_LIB_DIR, '../include');
-    const library = path.resolve(RING_LIB_DIR, 'libring.so');
+    const library = path.resolve(RING_LIB_DIR, system.library);
     if (!fs.existsSync(library))
-      throw new Error(`libring: RING_LIB_DIR has no libring.so: ${RING_LIB_DIR}`);
+      throw new Error(`libring: RING_LIB_DIR has no ${system.library}: ${RING_LIB_DIR}`);
     return { library, include: fs.existsSync(path.join(include, 'ring.h')) ? include : beside };
   }
   if (isCheckout()) {
     if (!exists('cargo')) {
       throw new Error(
         'libring: cargo is needed to build the C library, but was not found. ' +
-          'Install Rust (https://rustup.rs), or set RING_LIB_DIR to the folder of a libring.so',
+          `Install Rust (https://rustup.rs), or set RING_LIB_DIR to the folder of a ${system.library}`,
       );
     }
     const target = path.resolve(CHECKOUT, CARGO_TARGET_DIR ?? 'target');
@@ -73,19 +74,20 @@ function findLibrary() {
       'libring: building the C library with cargo; the first time takes minutes\n',
     );
     run('cargo', ['build', '--release', '--package', 'ring-ffi', '--target-dir', target], CHECKOUT);
-    return { library: path.join(target, 'release/libring.so'), include };
+    return { library: path.join(target, 'release', system.library), include };
   }
   if (exists('pkg-config') && spawnSync('pkg-config', ['--exists', 'ring']).status === 0) {
     const variable = (/** @type {string} */ name) =>
       run('pkg-config', [`--variable=${name}`, 'ring']);
     return {
-      library: path.join(variable('libdir'), 'libring.so'),
+      library: path.join(variable('libdir'), system.library),
       include: variable('includedir'),
     };
   }
   throw new Error(
-    `libring: this package has no compiled library for ${process.platform}-${process.arch}, and none is installed. ` +
-      'Run `make install` in a checkout of libring, or set RING_LIB_DIR and RING_INCLUDE_DIR',
+    `libring: there is no compiled library for ${PLATFORM}. If libring has a package for this ` +
+      `platform, run \`npm install libring-${PLATFORM}\`. Otherwise run \`make install\` in a ` +
+      'checkout of libring, or set RING_LIB_DIR and RING_INCLUDE_DIR',
   );
 }
 
@@ -134,55 +136,49 @@ function isFresh() {
   return built !== undefined && built.mtimeMs >= newest([SOURCES, __filename, ...sources]);
 }
 
-/** Builds the addon. Several processes can do so concurrently. */
-function build() {
-  const { library, include } = findLibrary();
-  const headers = findNodeHeaders();
-  const compiler = process.env.CC ?? 'cc';
-  if (!exists(compiler))
-    throw new Error(`libring: a C compiler is needed, and \`${compiler}\` was not found`);
+/**
+ * Writes constants.h, which lists the constants of ring.h, and returns the compiler's arguments
+ * for the addon's sources.
+ * @param {string} include the folder of ring.h
+ * @param {string} folder where to write constants.h
+ * @returns {string[]}
+ */
+function prepareSources(include, folder) {
   const header = fs.readFileSync(path.join(include, 'ring.h'), 'utf8');
   const constants = [...header.matchAll(/^#define (RING_\w+) -?\d+$/gm)].map(
     (match) => `CONSTANT(${match[1]})\n`,
   );
-  // The installed library's name includes the ABI version, so another ABI is never loaded.
-  const name = `libring.so.${/^#define RING_ABI (\d+)$/m.exec(header)?.[1]}`;
+  fs.writeFileSync(path.join(folder, 'constants.h'), constants.join(''));
+  const flags = ['-std=c11', '-D_GNU_SOURCE', '-O2', '-Wall', '-Wextra', '-fPIC', '-pthread'];
+  const includes = [findNodeHeaders(), include, folder].map((place) => `-I${place}`);
+  const sources = fs.readdirSync(SOURCES).filter((file) => file.endsWith('.c'));
+  return [...flags, ...includes, ...sources.map((file) => path.join(SOURCES, file))];
+}
 
-  fs.mkdirSync(OUTPUT, { recursive: true });
-  const folder = fs.mkdtempSync(path.join(OUTPUT, 'new-'));
+/**
+ * Builds the addon. Several processes can do so concurrently.
+ * @param {string} [output] the folder for the addon and its copy of the library
+ */
+function build(output = OUTPUT) {
+  const { library, include } = findLibrary();
+  const compiler = process.env.CC ?? 'cc';
+  if (!exists(compiler))
+    throw new Error(`libring: a C compiler is needed, and \`${compiler}\` was not found`);
+  // The installed library's name includes the ABI version, so another ABI is never loaded.
+  const header = fs.readFileSync(path.join(include, 'ring.h'), 'utf8');
+  const name = system.versioned(String(/^#define RING_ABI (\d+)$/m.exec(header)?.[1]));
+
+  fs.mkdirSync(output, { recursive: true });
+  const folder = fs.mkdtempSync(path.join(output, 'new-'));
   try {
-    const copy = path.join(folder, name);
-    // Strip the debug information, which is five times as large as the rest of the library.
-    if (exists('strip')) run('strip', ['--strip-debug', '-o', copy, library]);
-    else fs.copyFileSync(library, copy);
-    fs.writeFileSync(path.join(folder, 'constants.h'), constants.join(''));
-    const sources = fs.readdirSync(SOURCES).filter((file) => file.endsWith('.c'));
-    const flags = [
-      '-std=c11',
-      '-D_GNU_SOURCE',
-      '-O2',
-      '-Wall',
-      '-Wextra',
-      '-fPIC',
-      '-shared',
-      '-pthread',
-      '-s',
-    ];
-    // A Worker unloads its addons when it ends, but a node that is still opening has a thread that
-    // runs this addon's code. The addon is therefore linked so that it is never unloaded.
-    const linking = [`-L${folder}`, `-l:${name}`, '-Wl,-rpath,$ORIGIN', '-Wl,-z,nodelete'];
-    const includes = [headers, include, folder].map((place) => `-I${place}`);
-    const addon = path.join(folder, 'libring.node');
-    run(compiler, [
-      ...flags,
-      ...includes,
-      ...sources.map((file) => path.join(SOURCES, file)),
-      '-o',
-      addon,
-      ...linking,
-    ]);
-    fs.renameSync(copy, path.join(OUTPUT, name));
-    fs.renameSync(addon, ADDON);
+    const [copy, addon] = [path.join(folder, name), path.join(folder, 'libring.node')];
+    fs.copyFileSync(library, copy);
+    fs.chmodSync(copy, 0o755);
+    for (const [tool, ...args] of system.prepare(copy)) if (exists(tool)) run(tool, args);
+    const sources = prepareSources(include, folder);
+    run(compiler, [...sources, '-o', addon, ...system.linking(folder, name)]);
+    fs.renameSync(copy, path.join(output, name));
+    fs.renameSync(addon, path.join(output, 'libring.node'));
   } finally {
     fs.rmSync(folder, { recursive: true });
   }
@@ -191,6 +187,7 @@ function build() {
 exports.ADDON = ADDON;
 exports.SOURCES = SOURCES;
 exports.build = build;
+exports.prepareSources = prepareSources;
 
 if (require.main === module && !(process.argv.includes('--if-needed') && isFresh())) {
   try {

@@ -1,10 +1,11 @@
 // @ts-check
 'use strict';
-// Loads the compiled addon, and builds it first if it is missing: npm does not run the install
-// scripts of every package.
+// Loads the compiled addon: the package's own, or that of the package for this platform. If there
+// is neither, it is built first, because npm does not run the install scripts of every package.
 
 const fs = require('node:fs');
 const { ADDON, SOURCES, build } = require('../build.js');
+const { PLATFORM } = require('./platform.js');
 
 /**
  * A completion queue of the addon.
@@ -55,16 +56,43 @@ const BUNDLED =
   'code: mark libring as external (esbuild: --external:libring; webpack: externals), and install ' +
   'it beside the bundle';
 
+/** @returns {string | undefined} the addon of the package for this platform, if it is installed */
+function findCompiled() {
+  const name = `libring-${PLATFORM}`;
+  const read = (/** @type {string} */ file) => JSON.parse(fs.readFileSync(file, 'utf8'));
+  // Only the package of a release has these dependencies. A checkout never loads a release's addon.
+  const wanted = read(`${__dirname}/../package.json`).optionalDependencies?.[name];
+  if (!wanted) return undefined;
+  let file;
+  try {
+    file = require.resolve(`${name}/package.json`);
+  } catch {
+    return undefined;
+  }
+  const { version } = read(file);
+  if (version === wanted) return file.replace(/package\.json$/, 'libring.node');
+  throw new Error(
+    `libring: ${name} has version ${version}, but ${wanted} is needed: ` +
+      `run \`npm install ${name}@${wanted}\``,
+  );
+}
+
+/** @returns {string} */
+function findAddon() {
+  if (fs.existsSync(ADDON)) return ADDON;
+  if (!fs.existsSync(`${SOURCES}/addon.h`)) throw new Error(BUNDLED);
+  const compiled = findCompiled();
+  if (compiled) return compiled;
+  build();
+  return ADDON;
+}
+
 /** @returns {Addon} */
 function load() {
-  if (!fs.existsSync(ADDON)) {
-    if (!fs.existsSync(`${SOURCES}/addon.h`)) throw new Error(BUNDLED);
-    build();
-  }
   // jest and hot reloaders evaluate this package again, but `require` would return the same addon.
   // Each `dlopen` makes an instance with its own state.
   const instance = { exports: /** @type {Addon} */ ({}) };
-  process.dlopen(instance, ADDON);
+  process.dlopen(instance, findAddon());
   const addon = instance.exports;
   if (addon.abi !== addon.constants.RING_ABI) {
     throw new Error(

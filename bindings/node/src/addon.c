@@ -1,6 +1,8 @@
 /* The addon's entry point. It exports the functions, and the numeric constants of ring.h. */
 #include "addon.h"
 
+#include <dlfcn.h>
+
 static napi_value slot(napi_env env, napi_callback_info info) {
   size_t argc = 1;
   napi_value arg, result;
@@ -40,6 +42,14 @@ static napi_value make_limits(napi_env env) {
   return table;
 }
 
+/* A Worker unloads its addons when it ends, but a node that is still opening has a thread that runs
+ * this addon's code. A reference that is never closed keeps the addon loaded. */
+static bool stay_loaded(void) {
+  static const char here = 0;
+  Dl_info self;
+  return dladdr(&here, &self) && dlopen(self.dli_fname, RTLD_LAZY | RTLD_NOLOAD | RTLD_NODELETE);
+}
+
 NAPI_MODULE_INIT() {
   static const struct {
     const char *name;
@@ -64,6 +74,10 @@ NAPI_MODULE_INIT() {
 #include "constants.h"
   };
   napi_value numbers, value;
+  if (!stay_loaded()) {
+    napi_throw_error(env, NULL, "libring: the addon's file was moved while it was being loaded");
+    return NULL;
+  }
   for (size_t i = 0; i < sizeof functions / sizeof *functions; i++) {
     napi_create_function(env, functions[i].name, NAPI_AUTO_LENGTH, functions[i].function, NULL, &value);
     napi_set_named_property(env, exports, functions[i].name, value);

@@ -7,6 +7,8 @@ const { spawnSync } = require('node:child_process');
 const fs = require('node:fs');
 const path = require('node:path');
 const { test } = require('node:test');
+const { ADDON } = require('../build.js');
+const { PLATFORM, nameOf } = require('../lib/platform.js');
 const { makeFolder, runAlone } = require('./nodes.js');
 
 const INDEX = require.resolve('../index.js');
@@ -39,4 +41,31 @@ test('code bundled without the addon advises keeping the package external', (t) 
   const { stderr } = spawnSync(process.execPath, [`${folder}/index.js`], { encoding: 'utf8' });
   assert.match(stderr, /^Error: libring: .*--external:libring/m);
   assert.ok(!fs.existsSync(`${folder}/prebuilds`));
+});
+
+test('the name of a platform tells glibc from musl', () => {
+  const map = (/** @type {string} */ file) => `7f00-7f10 r-xp 00000000 fe:00 7    ${file}\n`;
+  assert.equal(nameOf('linux', 'x64', map('/lib/ld-musl-x86_64.so.1')), 'linux-x64-musl');
+  assert.equal(nameOf('linux', 'x64', map('/usr/lib/x86_64-linux-musl/libc.so')), 'linux-x64-musl');
+  assert.equal(nameOf('linux', 'arm64', map('/home/musl/lib/libc.so.6')), 'linux-arm64-gnu');
+  assert.equal(nameOf('darwin', 'arm64', ''), 'darwin-arm64');
+});
+
+test('a release loads the package of its platform, in the same version only', (t) => {
+  const name = `libring-${PLATFORM}`;
+  const modules = path.join(makeFolder(t), 'node_modules');
+  for (const file of ['index.js', 'build.js', 'lib', 'src'])
+    fs.cpSync(path.join(INDEX, '..', file), `${modules}/libring/${file}`, { recursive: true });
+  const manifest = { optionalDependencies: { [name]: '1.0.0' } };
+  fs.writeFileSync(`${modules}/libring/package.json`, JSON.stringify(manifest));
+  const load = () =>
+    spawnSync(process.execPath, [`${modules}/libring`], { encoding: 'utf8', env: {} }).stderr;
+  assert.match(load(), new RegExp(`no compiled library .* \`npm install ${name}\``));
+
+  fs.cpSync(path.dirname(ADDON), `${modules}/${name}`, { recursive: true });
+  fs.writeFileSync(`${modules}/${name}/package.json`, '{"version": "1.0.1"}');
+  assert.match(load(), new RegExp(`version 1.0.1, .* \`npm install ${name}@1.0.0\``));
+
+  fs.writeFileSync(`${modules}/${name}/package.json`, '{"version": "1.0.0"}');
+  assert.equal(load(), '');
 });

@@ -9,11 +9,9 @@
 // holds the data to be restored in the new cluster. A member that crashes during a move therefore
 // keeps both that data and the replicas that it has received.
 
-const { createHash } = require('node:crypto');
-const { once } = require('node:events');
 const fs = require('node:fs/promises');
-const net = require('node:net');
 const path = require('node:path');
+const { system } = require('../../lib/platform.js');
 const { failure } = require('./callbacks.js');
 const { sync } = require('./directory.js');
 
@@ -28,7 +26,7 @@ class Seat {
 
   /**
    * @param {string} folder
-   * @param {net.Server} lock
+   * @param {import('../../lib/platform.js').Lock} lock
    * @param {Saved | undefined} saved
    */
   constructor(folder, lock, saved) {
@@ -48,13 +46,14 @@ class Seat {
     const root = await fs.realpath(directory);
     for (let number = 0; ; number++) {
       const folder = path.join(root, String(number));
-      const lock = await tryLock(folder);
+      // The node's own lock is not held between two generations.
+      const lock = await system.tryLock(folder);
       if (!lock) continue;
       try {
         await fs.mkdir(folder, { recursive: true });
         return new Seat(folder, lock, await readSaved(folder));
       } catch (error) {
-        lock.close();
+        await lock.close();
         throw error;
       }
     }
@@ -91,31 +90,12 @@ class Seat {
   async release() {
     this.#isReleased = true;
     await this.#written;
-    await new Promise((resolve) => this.#lock.close(resolve));
+    await this.#lock.close();
   }
 
   /** @param {number} generation */
   #data(generation) {
     return path.join(this.folder, `data-${generation}`);
-  }
-}
-
-/**
- * Locks a subdirectory by binding an abstract Unix socket, which has one owner and is released when
- * its process ends. The node's own lock is not held between two generations, and Node.js has no
- * `flock`.
- * @param {string} folder
- * @returns {Promise<net.Server | undefined>}
- */
-async function tryLock(folder) {
-  const name = `\0libring-${createHash('sha256').update(folder).digest('hex')}`;
-  const server = net.createServer((socket) => socket.destroy()).unref();
-  try {
-    await once(server.listen({ path: name, exclusive: true }), 'listening');
-    return server;
-  } catch (error) {
-    if (Object(error).code === 'EADDRINUSE') return undefined;
-    throw error;
   }
 }
 
