@@ -3,7 +3,7 @@
 SEED ?= 1
 N ?= 100
 
-.PHONY: verify fix sim swarm header install packages
+.PHONY: verify fix sim swarm header install packages dist dist-check
 
 verify:
 	.ci/run
@@ -32,3 +32,11 @@ install:
 # Tests every installation method in a clean directory, with the quick start of each language.
 packages:
 	tests/packages/all
+
+# Builds the files of a release in dist/, for all platforms or some: make dist FOR=linux-x64-gnu
+dist:
+	bindings/dist/build $(FOR)
+
+# Installs and runs the files in dist/.
+dist-check:
+	tests/packages/dist $(FOR)

@@ -1,0 +1,44 @@
+# shellcheck shell=bash
+# Runs cargo for another platform, with zig as the C compiler and linker. Sourced by `build`.
+
+# with_rust_source VERSION DIR: copies the toolchain, and adds the source of its standard library.
+with_rust_source() {
+  local sysroot
+  sysroot=$(rustc --print sysroot)
+  from_conda --no-deps "rust-src=$1" "$2"
+  # rustc finds its libraries relative to its real path, so symbolic links would not do.
+  cp -al "$sysroot/bin" "$sysroot/lib" "$2" 2> /dev/null || cp -an "$sysroot/bin" "$sysroot/lib" "$2"
+}
+
+# use_rust TRIPLE...: gets the standard libraries from rustup. If that fails, or if STD=source,
+# cargo compiles them, which is an unstable feature.
+use_rust() {
+  wants cargo "Rust builds the library (https://rustup.rs)"
+  std_from_source=
+  if [ "${STD:-}" = source ] || ! timeout 300 rustup target add "$@"; then
+    cached rust with_rust_source "$(rustc --version | cut -d ' ' -f 2)"
+    PATH=${tools:?}/rust/bin:$PATH
+    std_from_source=1
+    # Set for all targets: build scripts watch this variable, and the targets share them.
+    export RUSTC_BOOTSTRAP=1
+  fi
+}
+
+# cross SUBCOMMAND TARGET [ARGS...]: runs cargo on the command and the C library.
+cross() {
+  local subcommand=$1 target=$2 home=${CARGO_HOME:-$HOME/.cargo} flags
+  shift 2
+  # Panic messages contain source paths. The last prefix that matches applies.
+  flags=("--remap-path-prefix=${root:?}=libring" "--remap-path-prefix=$home=cargo")
+  flags+=("--remap-path-prefix=$(rustc --print sysroot)=rust")
+  # A shared library cannot contain its own copy of musl.
+  [[ $target != *-musl ]] || flags+=(-Ctarget-feature=-crt-static)
+  if [ -n "$std_from_source" ] && [[ $target != x86_64-unknown-linux-gnu* ]]; then
+    set -- -Zbuild-std "$@"
+  fi
+  CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f' && echo "${flags[*]}") \
+    TARGET_CFLAGS="-g0 -ffile-prefix-map=$root=libring -ffile-prefix-map=$home=cargo" \
+    CARGO_PROFILE_RELEASE_DEBUG=false CARGO_PROFILE_RELEASE_STRIP=symbols \
+    cargo-zigbuild "$subcommand" --release --locked --manifest-path "$root/Cargo.toml" \
+    --target-dir "${cache:?}/cargo" --target "$target" -p ring-cli -p ring-ffi "$@"
+}

@@ -1,0 +1,43 @@
+# shellcheck shell=bash
+# Sourced by the tests of this folder, after they set `root` to the checkout.
+
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+unset RUSTFLAGS RUSTDOCFLAGS RING_CONNECT RING_KEYS RING_SECRET
+
+# block FILE LANGUAGE: prints the first code block of that language in a page.
+block() {
+  awk -v fence="\`\`\`$2" '$0 == fence { inside = 1; next } inside && $0 == "```" { exit } inside' "${root:?}/$1"
+}
+
+# expect TEXT COMMAND...: checks that the last line of the command's output is TEXT.
+expect() {
+  local wanted=$1 said
+  shift
+  said=$("$@")
+  if [ "${said##*$'\n'}" != "$wanted" ]; then
+    printf 'expected: %s\nprinted: %s\n' "$wanted" "$said" >&2
+    return 1
+  fi
+}
+
+# folder NAME: creates an empty directory and changes into it.
+folder() {
+  mkdir "$work/$1"
+  cd "$work/$1" || exit
+}
+
+# step NAME COMMAND...: runs a test and reports its result. A failure ends the script.
+step() {
+  local name=$1 begin=$SECONDS
+  shift
+  # Run each test in a subshell, to isolate its variables and working directory. It is a background
+  # job because `set -e` has no effect inside an `if` condition.
+  "$@" > "$work/log" 2>&1 &
+  if ! wait $!; then
+    tail -n 40 "$work/log"
+    echo "FAILED  $name ($((SECONDS - begin)) s)"
+    exit 1
+  fi
+  echo "ok      $name ($((SECONDS - begin)) s)"
+}
