@@ -150,7 +150,7 @@ function prepareSources(include, folder) {
   );
   fs.writeFileSync(path.join(folder, 'constants.h'), constants.join(''));
   const flags = ['-std=c11', '-D_GNU_SOURCE', '-O2', '-Wall', '-Wextra', '-fPIC', '-pthread'];
-  const includes = [findNodeHeaders(), include, folder].map((place) => `-I${place}`);
+  const includes = [findNodeHeaders(), include, folder].map((place) => `-I${path.resolve(place)}`);
   const sources = fs.readdirSync(SOURCES).filter((file) => file.endsWith('.c'));
   return [...flags, ...includes, ...sources.map((file) => path.join(SOURCES, file))];
 }
@@ -161,7 +161,8 @@ function prepareSources(include, folder) {
  */
 function build(output = OUTPUT) {
   const { library, include } = findLibrary();
-  const compiler = process.env.CC ?? 'cc';
+  const { CC = 'cc' } = process.env;
+  const compiler = CC.includes('/') ? path.resolve(CC) : CC;
   if (!exists(compiler))
     throw new Error(`libring: a C compiler is needed, and \`${compiler}\` was not found`);
   // The installed library's name includes the ABI version, so another ABI is never loaded.
@@ -176,7 +177,8 @@ function build(output = OUTPUT) {
     fs.chmodSync(copy, 0o755);
     for (const [tool, ...args] of system.prepare(copy)) if (exists(tool)) run(tool, args);
     const sources = prepareSources(include, folder);
-    run(compiler, [...sources, '-o', addon, ...system.linking(folder, name)]);
+    // The addon records the library's name as it is given here, unless the library has a soname.
+    run(compiler, [...sources, name, '-o', addon, ...system.linking], folder);
     fs.renameSync(copy, path.join(output, name));
     fs.renameSync(addon, path.join(output, 'libring.node'));
   } finally {

@@ -15,8 +15,7 @@ const net = require('node:net');
  * @property {(abi: string) => string} versioned its file name next to the addon
  * @property {(file: string) => string[][]} prepare the commands that make a copy of the library
  *   ready for linking
- * @property {(folder: string, name: string) => string[]} linking the flags that link an addon to
- *   that copy
+ * @property {string[]} linking the flags that link an addon which loads the library next to it
  * @property {(folder: string) => Promise<Lock | undefined>} tryLock locks a directory until the
  *   lock is closed or the process ends; undefined if it is already locked
  */
@@ -27,14 +26,7 @@ const linux = {
   versioned: (abi) => `libring.so.${abi}`,
   // The debug information is five times as large as the rest of the library.
   prepare: (file) => [['strip', '--strip-debug', file]],
-  linking: (folder, name) => [
-    '-shared',
-    '-s',
-    `-L${folder}`,
-    `-l:${name}`,
-    '-ldl',
-    '-Wl,-rpath,$ORIGIN',
-  ],
+  linking: ['-shared', '-s', '-ldl', '-Wl,-rpath,$ORIGIN'],
   // Node.js has no `flock`, but an abstract Unix socket also has one owner.
   async tryLock(folder) {
     const name = `\0libring-${createHash('sha256').update(folder).digest('hex')}`;
@@ -61,13 +53,7 @@ const macos = {
     ['strip', '-x', file],
   ],
   // The functions of Node-API are in the program that loads the addon.
-  linking: (folder, name) => [
-    '-bundle',
-    '-undefined',
-    'dynamic_lookup',
-    `${folder}/${name}`,
-    '-Wl,-rpath,@loader_path',
-  ],
+  linking: ['-bundle', '-undefined', 'dynamic_lookup', '-Wl,-rpath,@loader_path'],
   async tryLock(folder) {
     await fs.promises.mkdir(folder, { recursive: true });
     try {
