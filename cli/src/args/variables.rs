@@ -72,8 +72,10 @@ impl Variables {
         }
         environment.remove(secret::VARIABLE);
         let longs: Vec<&str> = flags().filter_map(Arg::get_long).collect();
+        let mut given = flags().filter(|arg| is_typed(arg)).chain(active);
+        let has_peers = given.any(|arg| matches!(arg.get_long(), Some("member" | "join")));
         for name in environment.keys() {
-            variables.on_unknown(name, &longs)?;
+            variables.on_unknown(name, &longs, has_peers)?;
         }
         Ok(variables)
     }
@@ -104,13 +106,14 @@ impl Variables {
     }
 
     /// Handles a variable that belongs to no flag. Most are not mistakes: Kubernetes sets
-    /// `RING_PORT` and others for a service named `ring`.
-    fn on_unknown(&mut self, name: &str, longs: &[&str]) -> Result<(), Stop> {
+    /// `RING_PORT` and others for a service named `ring`. `has_peers` is true if a flag or a
+    /// variable names other members.
+    fn on_unknown(&mut self, name: &str, longs: &[&str], has_peers: bool) -> Result<(), Stop> {
         let word = name.trim_start_matches(PREFIX).to_lowercase().replace('_', "-");
         let Some(meant) = nearest(&word, longs) else { return Ok(()) };
         let line = format!("{name}: unknown variable; did you mean {}?", name_of_long(meant));
         // Without its list, a member would bootstrap a cluster of its own.
-        if word == "members" {
+        if word == "members" && !has_peers {
             return Err(Stop::new(Code::Usage, line));
         }
         self.warnings.push(line);
@@ -223,6 +226,12 @@ mod tests {
             let Stop::Error { code: Code::Usage, line } = &stop else { panic!("{stop:?}") };
             assert!(line.contains(expected), "{line}");
         }
+    }
+
+    #[test]
+    fn a_script_may_build_its_flags_from_a_variable_named_members() {
+        assert_eq!(serve("RING_MEMBERS=a=h:1", "--member a=h:1").1.members.len(), 1);
+        assert_eq!(serve("RING_MEMBERS=h:1 RING_JOIN=h:1", "").1.join.len(), 1);
     }
 
     #[test]
