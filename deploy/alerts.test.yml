@@ -1,5 +1,5 @@
 # Unit tests of alerts.yml: promtool test rules deploy/alerts.test.yml
-# In each test instance `a` has the problem. Instance `b` has not, and must cause no alert.
+# In each test, instance `a` has the problem. Instance `b` is healthy, and must cause no alert.
 
 rule_files: [alerts.yml]
 evaluation_interval: 1m

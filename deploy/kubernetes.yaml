@@ -67,7 +67,8 @@ spec:
               valueFrom: {secretKeyRef: {name: ring, key: secret}}
             - name: RING_ADVERTISE
               value: $(RING_NAME).ring.$(NAMESPACE).svc:4701
-            # Leave the next two unchanged when you add replicas: further members join these three.
+            # Leave the next two variables unchanged when you add replicas. New members join through
+            # the first three pods.
             - name: RING_EXPECT
               value: "3"
             - name: RING_JOIN

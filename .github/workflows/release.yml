@@ -12,7 +12,7 @@ permissions:
 jobs:
   build:
     runs-on: ubuntu-24.04
-    # The check unpacks Debian's Node.js for arm64.
+    # The image is Debian because `make dist-check` unpacks Debian's Node.js package for arm64.
     container: rust:1.95.0-bookworm
     timeout-minutes: 120
     defaults:

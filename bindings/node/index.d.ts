@@ -465,8 +465,8 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   /** Returns the cluster's id as a decimal number. It distinguishes clusters with the same name. */
   clusterId(): string;
   /**
-   * Checks whether this node has a majority and has caught up, for a health route. It neither
-   * blocks nor throws.
+   * Checks whether this node is connected to a majority of the members and has caught up. Use it in
+   * a health endpoint: it neither blocks nor throws.
    */
   readiness(): Health;
   /** Checks that this node is open, has not halted, and makes progress. */

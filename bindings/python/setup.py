@@ -34,7 +34,7 @@ class Linux:
     run_path = "$ORIGIN"
 
     def prepare(self, library: Path) -> str:
-        """Makes a copy of the library ready for linking. Returns the name that the loader seeks."""
+        """Prepares a copy of the library for linking. Returns the file name to load it by."""
         self.strip(library)
         soname = re.search(r"SONAME.*\[(.+)\]", self.read_elf("-d", library))
         return soname[1] if soname else self.library
@@ -44,7 +44,7 @@ class Linux:
         subprocess.run(["strip", str(file)], check=True)
 
     def tag(self, tag: str, package: Path) -> str:
-        """Names the oldest glibc that the package's binaries support, as PyPI requires."""
+        """Adds the oldest supported glibc version to the platform tag, as PyPI requires."""
         symbols = "".join(self.read_elf("-V", file) for file in package.glob("*.so*"))
         versions = [(int(x), int(y)) for x, y in re.findall(r"GLIBC_(\d+)\.(\d+)", symbols)]
         if not versions or not tag.startswith("linux_"):
@@ -58,7 +58,7 @@ class Linux:
 
 
 class MacOS:
-    """Like `Linux`. Apple's tools sign a file again after they change it."""
+    """The macOS version of `Linux`. Apple's tools re-sign each file that they change."""
 
     library = "libring.dylib"
     tools = ("install_name_tool", "strip")
@@ -66,7 +66,7 @@ class MacOS:
     run_path = "@loader_path"
 
     def __init__(self) -> None:
-        # A universal Python would compile for two processors, and cargo compiles for one.
+        # A universal Python compiles for two CPU architectures by default, but cargo for only one.
         os.environ.setdefault("ARCHFLAGS", f"-arch {platform.machine()}")
 
     def prepare(self, library: Path) -> str:

@@ -74,7 +74,7 @@ fn run_with_timeline(plan: &Plan) -> Report {
     run_plan(plan, &Options { timeline: true, ..Options::default() })
 }
 
-/// The data of a timeline's page, delimited as a browser would do it.
+/// Extracts the data from a timeline page. The script element ends where a browser would end it.
 fn data_of(report: &Report) -> Json {
     let mut page = Vec::new();
     report.write_timeline(&mut page).expect("the run has a timeline");

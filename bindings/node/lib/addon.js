@@ -1,7 +1,8 @@
 // @ts-check
 'use strict';
-// Loads the compiled addon: the package's own, or that of the package for this platform. If there
-// is neither, it is built first, because npm does not run the install scripts of every package.
+// Loads the compiled addon, either from this package or from the prebuilt package for this
+// platform. If neither has an addon, this module builds one first, because npm does not run the
+// install scripts of every package.
 
 const fs = require('node:fs');
 const { ADDON, SOURCES, build } = require('../build.js');
@@ -56,11 +57,12 @@ const BUNDLED =
   'code: mark libring as external (esbuild: --external:libring; webpack: externals), and install ' +
   'it beside the bundle';
 
-/** @returns {string | undefined} the addon of the package for this platform, if it is installed */
+/** @returns {string | undefined} the path of the prebuilt addon, if its package is installed */
 function findCompiled() {
   const name = `libring-${PLATFORM}`;
   const read = (/** @type {string} */ file) => JSON.parse(fs.readFileSync(file, 'utf8'));
-  // Only the package of a release has these dependencies. A checkout never loads a release's addon.
+  // Only a released package lists the prebuilt packages as dependencies, so a checkout never loads
+  // a prebuilt addon.
   const wanted = read(`${__dirname}/../package.json`).optionalDependencies?.[name];
   if (!wanted) return undefined;
   let file;

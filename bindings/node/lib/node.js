@@ -222,12 +222,12 @@ class RingNode extends Topics {
     return this.#calls.ask(CLUSTER_ID);
   }
 
-  /** Whether this node has a majority and has caught up, or else the reason. */
+  /** Checks whether this node is connected to a majority and has caught up. */
   readiness() {
     return toHealth(addon.health(this.#calls.queue, true));
   }
 
-  /** Whether this node is running, or else the reason. */
+  /** Checks whether this node is open, has not halted, and makes progress. */
   liveness() {
     return toHealth(addon.health(this.#calls.queue, false));
   }

@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
-// What differs between platforms: the name of the compiled package, how the addon is linked, and
-// how a directory is locked.
+// Platform-specific code: the name of the prebuilt package, how the addon is linked, and how a
+// directory is locked.
 
 const { createHash } = require('node:crypto');
 const { once } = require('node:events');
@@ -12,10 +12,12 @@ const net = require('node:net');
 /**
  * @typedef {object} System
  * @property {string} library the file name that cargo gives the C library
- * @property {(abi: string) => string} versioned its file name next to the addon
+ * @property {(abi: string) => string} versioned the file name of the library's copy, which is
+ *   stored next to the addon
  * @property {(file: string) => string[][]} prepare the commands that make a copy of the library
  *   ready for linking
- * @property {string[]} linking the flags that link an addon which loads the library next to it
+ * @property {string[]} linking the linker flags that make the addon load the library from the
+ *   addon's own folder
  * @property {(folder: string) => Promise<Lock | undefined>} tryLock locks a directory until the
  *   lock is closed or the process ends; undefined if it is already locked
  */
@@ -27,7 +29,8 @@ const linux = {
   // The debug information is five times as large as the rest of the library.
   prepare: (file) => [['strip', '--strip-debug', file]],
   linking: ['-shared', '-s', '-ldl', '-Wl,-rpath,$ORIGIN'],
-  // Node.js has no `flock`, but an abstract Unix socket also has one owner.
+  // Node.js has no `flock`. An abstract Unix socket serves as the lock, because only one process
+  // can bind its name.
   async tryLock(folder) {
     const name = `\0libring-${createHash('sha256').update(folder).digest('hex')}`;
     const server = net.createServer((socket) => socket.destroy()).unref();
@@ -52,7 +55,7 @@ const macos = {
     ['install_name_tool', '-id', `@rpath/${file.slice(file.lastIndexOf('/') + 1)}`, file],
     ['strip', '-x', file],
   ],
-  // The functions of Node-API are in the program that loads the addon.
+  // The Node-API functions are resolved at load time, from the program that loads the addon.
   linking: ['-bundle', '-undefined', 'dynamic_lookup', '-Wl,-rpath,@loader_path'],
   async tryLock(folder) {
     await fs.promises.mkdir(folder, { recursive: true });
@@ -76,7 +79,7 @@ function nameOf(os, cpu, maps) {
   return `${os}-${cpu}-${/\/ld-musl-|-linux-musl\/libc\.so/.test(maps) ? 'musl' : 'gnu'}`;
 }
 
-/** `process.report` also names the C library, but it waits for every Worker. */
+/** Reads /proc/self/maps. `process.report` also names the C library, but waits for every Worker. */
 function readMaps() {
   try {
     return fs.readFileSync('/proc/self/maps', 'latin1');

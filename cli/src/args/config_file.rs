@@ -24,7 +24,8 @@ use crate::flags::{self, Origins};
 use crate::text;
 
 /// Merges the configuration file into the command line. `typed` is the parsed command line,
-/// including the flags that variables have added. `variables` has the id and name of each variable.
+/// including the flags added by environment variables. `variables` lists the flag id and the name
+/// of each of those variables.
 pub(crate) fn add(
     path: &Path,
     words: Vec<OsString>,

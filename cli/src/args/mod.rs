@@ -103,8 +103,8 @@ pub(crate) struct Manual {
     pub(crate) dir: PathBuf,
 }
 
-/// Parses the command line, and for `ring serve` the variables and the configuration file. Prints
-/// help or the version if requested, which ends the command.
+/// Parses the command line. For `ring serve`, also reads the environment variables and the
+/// configuration file. Prints help or the version if requested, which ends the command.
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Stop> {
     parse_in(args.into_iter().collect(), std::env::vars_os())
 }

@@ -1,8 +1,9 @@
-//! The environment variables of `ring serve`. The flag `--probe-interval` is `RING_PROBE_INTERVAL`.
+//! The environment variables of `ring serve`. For example, `RING_PROBE_INTERVAL` sets the flag
+//! `--probe-interval`.
 //!
-//! Like the configuration file, variables are converted to flags, so every flag has one. A flag
-//! overrides its own variable and the variables that conflict with it. A variable overrides the
-//! file in the same way.
+//! Like the settings in the configuration file, variables are converted to flags, so every flag has
+//! a variable. A flag on the command line overrides its own variable and any variable that
+//! conflicts with the flag. A variable overrides the file in the same way.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -30,7 +31,7 @@ pub(super) struct Variables {
 }
 
 impl Variables {
-    /// Reads the variables of the flags of `serve`. `typed` is the parsed command line.
+    /// Reads the environment variable of each flag of `serve`. `typed` is the parsed command line.
     pub(super) fn read(
         environment: impl IntoIterator<Item = (OsString, OsString)>,
         serve: &Command,
@@ -44,7 +45,7 @@ impl Variables {
         let flags = || serve.get_arguments().filter(|arg| is_setting(arg));
         let source = |arg: &Arg| typed.value_source(arg.get_id().as_str());
         let is_typed = |arg: &Arg| source(arg) == Some(ValueSource::CommandLine);
-        // The parser itself reads the variables that other commands have too.
+        // clap itself reads the variables that `serve` shares with other commands.
         let mut active: Vec<&Arg> =
             flags().filter(|arg| source(arg) == Some(ValueSource::EnvVariable)).collect();
         let mut variables = Self::default();
@@ -105,14 +106,15 @@ impl Variables {
         Ok(())
     }
 
-    /// Handles a variable that belongs to no flag. Most are not mistakes: Kubernetes sets
-    /// `RING_PORT` and others for a service named `ring`. `has_peers` is true if a flag or a
-    /// variable names other members.
+    /// Handles a `RING_` variable that belongs to no flag. Most such variables are not mistakes:
+    /// Kubernetes sets `RING_PORT` and others for a service named `ring`. `has_peers` is true if a
+    /// flag or a variable names other members.
     fn on_unknown(&mut self, name: &str, longs: &[&str], has_peers: bool) -> Result<(), Stop> {
         let word = name.trim_start_matches(PREFIX).to_lowercase().replace('_', "-");
         let Some(meant) = nearest(&word, longs) else { return Ok(()) };
         let line = format!("{name}: unknown variable; did you mean {}?", name_of_long(meant));
-        // Without its list, a member would bootstrap a cluster of its own.
+        // If no other setting names peers, ignoring `RING_MEMBERS` would make this member bootstrap
+        // a cluster of its own, so it is an error.
         if word == "members" && !has_peers {
             return Err(Stop::new(Code::Usage, line));
         }
@@ -134,7 +136,7 @@ fn name_of_long(long: &str) -> String {
 }
 
 const PREFIX: &str = "RING_";
-/// The values of a flag that takes none.
+/// The variable values that switch a boolean flag on or off.
 const ON: [&str; 2] = ["true", "1"];
 const OFF: [&str; 2] = ["false", "0"];
 

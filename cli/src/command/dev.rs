@@ -110,7 +110,8 @@ pub(crate) async fn run(common: &Common, args: &Dev) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Serves the console on a free port, and returns its address. The cluster also runs without it.
+/// Serves the console on a free port, and returns its address. The cluster keeps running if the
+/// console fails to start.
 async fn start_console(common: &Common, plan: &Plan, members: &Arc<Members>) -> Option<String> {
     let target = Target {
         addresses: plan.addresses(),

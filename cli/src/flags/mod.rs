@@ -93,7 +93,8 @@ impl Times {
     }
 }
 
-/// The origin of each setting that is not a flag, by flag id: `FILE:LINE`, or a variable's name.
+/// The origin of each setting that does not come from the command line, by flag id. An origin is
+/// `FILE:LINE` or the name of an environment variable.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Origins(pub(crate) Vec<(String, String)>);
 

@@ -235,7 +235,7 @@ pub struct Node {
     is_ready: bool,
     /// The connected or registered members have changed since readiness was computed.
     ready_due: bool,
-    /// [`Node::check_readiness`] has succeeded in this start.
+    /// Whether [`Node::check_readiness`] has succeeded since this node started.
     has_been_ready: bool,
     /// Set by [`Node::resign`].
     stopping: Option<Stopping>,

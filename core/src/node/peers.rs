@@ -100,8 +100,8 @@ impl Node {
         }
     }
 
-    /// The number of registered members that are connected or are this node, and the number of all
-    /// registered members. `None` if this node does not know them yet.
+    /// Returns the number of connected registered members (including this node, if it is one) and
+    /// the total number of registered members. `None` if this node does not know the members yet.
     pub(super) fn count_connected(&self) -> Option<(usize, usize)> {
         let registered: Vec<MemberId> = match (&self.table, &self.genesis) {
             (Some(table), _) => table.members.iter().map(|member| member.id).collect(),

@@ -6,17 +6,19 @@
 //!
 //! 1. *The group has a leader.* An interruption of up to two election timeouts is tolerated, so
 //!    that an ordinary election does not change readiness.
-//! 2. *The replica has applied what was committed when it rejoined*, which is at startup, and after
-//!    any loss of the majority or the leader. A read index that was requested since then proves
-//!    this (see `stale_reads.rs`). A request is replaced after one election timeout, so a replica
-//!    that is far behind becomes ready only when it is nearly up to date.
+//! 2. *The replica has applied all entries that were committed when it rejoined its group.* A
+//!    replica rejoins at startup, and after any loss of the majority or the leader. To prove this
+//!    condition, it requests a read index after rejoining (see `stale_reads.rs`). A new request
+//!    replaces the old request after one election timeout, so a replica that is far behind becomes
+//!    ready only when it is nearly up to date.
 //! 3. *The replica does not fall behind by more than [`LAG_MAX`].* The periodic read index requests
 //!    prove this, so a ready member sends no additional messages.
 //! 4. *The replica may vote.* After a crash it does not vote for one election timeout.
 //!
 //! Until a member is ready for the first time, it also waits for the replicas that the registry has
-//! assigned to it. Later, a new replica counts only once it is a voter. Otherwise the failure of
-//! one member would make all the members that take over its replicas unready at the same time.
+//! assigned to it. After that, a new replica affects readiness only once it is a voter. Otherwise,
+//! when one member fails, all the members that take over its replicas would become unready at the
+//! same time.
 
 use alloc::format;
 use alloc::string::String;
@@ -44,17 +46,17 @@ pub enum Unready {
     },
     /// One of this member's replicas does not hear from a leader.
     NoLeader {
-        /// The first such group.
+        /// The group of the first replica that has no leader.
         group: GroupId,
     },
     /// One of this member's replicas has not caught up, or cannot vote yet.
     CatchingUp {
-        /// The first such group.
+        /// The group of the first replica that is catching up.
         group: GroupId,
     },
     /// One of this member's replicas is quarantined, because its group has lost committed entries.
     Quarantined {
-        /// The first such group.
+        /// The group of the first quarantined replica.
         group: GroupId,
     },
     /// The member has left the cluster.
@@ -63,7 +65,8 @@ pub enum Unready {
     Stopping,
     /// The node has halted because it cannot continue safely.
     Halted,
-    /// The thread that runs the node's protocols makes no progress. Only a world can detect this.
+    /// The thread that runs the node's protocols makes no progress. The runtime detects this; core
+    /// never reports it.
     Stalled,
 }
 
@@ -79,9 +82,9 @@ pub(crate) struct CatchUp {
 }
 
 impl Node {
-    /// Checks whether this node is ready. A world that reports readiness calls this once per
-    /// heartbeat interval, before [`Node::flush`]. Replicas that have yet to catch up then request
-    /// a read index, so a later call succeeds.
+    /// Checks whether this node is ready. To report readiness, call this once per heartbeat
+    /// interval, before [`Node::flush`]. The call requests a read index for each replica that has
+    /// not caught up, so that a later call can succeed.
     ///
     /// # Errors
     /// The first reason why the node is not ready.
@@ -101,7 +104,7 @@ impl Node {
         result
     }
 
-    /// The conditions that do not depend on a replica.
+    /// Checks the readiness conditions that apply to the node as a whole.
     fn check_standing(&self) -> Result<(), Unready> {
         if self.halted {
             return Err(Unready::Halted);
@@ -145,8 +148,9 @@ impl Node {
         Err(Unready::CatchingUp { group: id })
     }
 
-    /// Checks that each voter that the registry has assigned to this member exists and votes, and
-    /// that the replicas that were lost with an earlier data directory have been replaced.
+    /// Checks that this member has a voting replica in each group in which the registry has made it
+    /// a voter. If this member has lost an earlier data directory, also checks that the replicas in
+    /// that directory have been replaced.
     fn check_assignments(&self) -> Result<(), Unready> {
         let Some(table) = &self.table else { return Ok(()) };
         let is_predecessor = |member| {
@@ -185,7 +189,8 @@ impl Group {
         state.contact.map(|(rejoined, _)| rejoined)
     }
 
-    /// Returns the latest moment since `rejoined` before which all writes have been applied.
+    /// Updates and returns the latest time such that the store has applied every write acknowledged
+    /// before that time. `None` if no such time is known at or after `rejoined`.
     fn note_applied(&mut self, rejoined: Instant) -> Option<Instant> {
         let state = &mut self.catch_up;
         let known = self.freshness.known().filter(|&at| at >= rejoined && Some(at) > state.applied);
@@ -263,5 +268,6 @@ fn name_of(group: GroupId) -> String {
     }
 }
 
-/// How far a ready replica may fall behind. Two periodic read index requests in a row may fail.
+/// How far a ready replica may fall behind. This is long enough to tolerate the failure of two
+/// consecutive periodic read index requests.
 const LAG_MAX: Duration = Duration::from_secs(CONFIRM_EVERY.as_secs() * 7 / 2);

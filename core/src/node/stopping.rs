@@ -6,8 +6,9 @@
 //!    the new leader.
 //! 3. It skips a group whose other reachable voters are not a majority, because no successor could
 //!    serve that group after the shutdown.
-//! 4. It stops waiting when it is offered the leadership of another group. The sender is probably
-//!    stopping too, and accepts no proposals for that group until this member's connection closes.
+//! 4. It stops waiting when another member offers it the leadership of a group that it has not led
+//!    during the shutdown. That member is probably stopping too, and accepts no proposals for the
+//!    group until this member's connection closes.
 //! 5. It waits for at most `election_min`. The remaining groups elect a leader as after a crash.
 //!
 //! The transfers use only messages that all releases understand.
@@ -40,7 +41,7 @@ impl Node {
         self.groups.values_mut().for_each(|group| group.raft.stop_campaigning());
     }
 
-    /// Whether the transfers that [`Node::resign`] has started are worth waiting for.
+    /// Whether the node is still waiting for the transfers that [`Node::resign`] has started.
     #[must_use]
     pub fn is_resigning(&self) -> bool {
         let is_running = !self.halted && self.awake_at.is_none();
@@ -49,7 +50,8 @@ impl Node {
 
     /// Rule 4: handles a `TimeoutNow` for a group.
     pub(super) fn on_leadership_offered(&mut self, id: GroupId) {
-        // A successor may offer a group back, because this member is its preferred leader.
+        // Ignore a group that this member has just transferred. The successor may offer it back,
+        // because this member is the group's preferred leader.
         if let Some(stopping) = self.stopping.as_mut().filter(|s| !s.led.contains(&id)) {
             stopping.until = None;
         }
@@ -81,7 +83,7 @@ impl Node {
         self.stopping = Some(stopping);
     }
 
-    /// Rule 3.
+    /// Rule 3: whether the group's reachable voters on other members form a majority.
     fn has_majority_without_me(&self, now: Instant, raft: &Raft) -> bool {
         let membership = raft.membership();
         let mut others = membership.replicas();
@@ -89,7 +91,8 @@ impl Node {
         membership.has_quorum(|id| others.iter().any(|replica| replica.id == id))
     }
 
-    /// Whether `replica` is on another member that is connected, and responds to this leader.
+    /// Whether `replica` is on another member that is connected. If `raft` is the leader, `replica`
+    /// must also be responding to it.
     fn is_reachable(&self, now: Instant, raft: &Raft, replica: Replica) -> bool {
         replica.member != self.me
             && self.links.conn_of(replica.member).is_some()

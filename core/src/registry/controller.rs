@@ -75,8 +75,8 @@ enum Stage {
         /// changes.
         is_idle: bool,
     },
-    /// `next` is to replace the table of revision `on`. `asked` is whether the write has been
-    /// issued.
+    /// The controller is replacing the stored table with `next`. The write succeeds only if the
+    /// stored table still has revision `on`. `asked` is whether the write has been issued.
     Writing { next: Table, on: Revision, asked: bool },
 }
 
@@ -142,7 +142,9 @@ impl Director {
         self.stage != Stage::Idle
     }
 
-    /// The current table, if this node leads, no replica is moving and no write is in progress.
+    /// Returns the current table if the cluster is settled. Returns `None` if this node does not
+    /// lead the registry, if a replica is moving, or if the controller is reading or writing the
+    /// table.
     #[must_use]
     pub fn settled_table(&self) -> Option<&Table> {
         let Stage::Ready { table, .. } = &self.stage else { return None };

@@ -323,9 +323,9 @@ pub unsafe extern "C" fn ring_lease_left(n: *mut ring_node_t, holder: ring_bytes
     if status == status::RING_OK { left } else { status.into() }
 }
 
-/// Checks whether the node is ready, for a service's health route. A client is ready while it is
-/// connected to a majority of the members. A member must also have caught up in all its replicas,
-/// so that another member can be restarted.
+/// Checks whether the node is ready. Use it in a service's health endpoint. A client is ready while
+/// it is connected to a majority of the members. On a member, all replicas must also have caught
+/// up, so that another member can safely be restarted.
 /// Ownership: none. `err` may be NULL.
 /// Threads: any, but not in callbacks; does not block.
 /// Returns: RING_OK, RING_AGAIN (not ready: `err->detail` is one of RING_UNREADY_*, and `err->text`

@@ -4,7 +4,8 @@
 //! this module, a program that forks workers and closes its node could not open another node at the
 //! same address until the last worker has ended.
 //!
-//! Limits: only Linux frees the ports. macOS cannot stop a listener that another process has too.
+//! Limits: the ports are freed only on Linux. macOS cannot shut down a listening socket while
+//! another process holds a copy of it.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpStream};

@@ -129,7 +129,7 @@ fn is_early(sent: &io::Result<usize>) -> bool {
     sent.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
 }
 
-/// Sends as many slices as one call takes, without raising `SIGPIPE`.
+/// Sends as much of `slices` as one system call accepts, without raising `SIGPIPE`.
 fn send_all(socket: impl AsFd, slices: &[IoSlice<'_>]) -> io::Result<usize> {
     platform::send_slices(socket, &slices[..slices.len().min(SLICES_MAX)])
 }

@@ -1,4 +1,4 @@
-//! A node's latencies and throughput, and their form in the response to `monitoring/info`.
+//! A node's latencies and throughput, and their encoding in the response to `monitoring/info`.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -28,14 +28,15 @@ pub struct Activity {
     pub read_calls: Histogram,
     /// The duration of this node's own writes, including failed ones.
     pub write_calls: Histogram,
-    /// The reads that this member's store has answered, for any node.
+    /// The number of reads that this member's store has answered, whichever node sent them.
     pub reads_served: u64,
-    /// The commands that this member has applied as a leader, for any node.
+    /// The number of commands that this member has applied as a leader, whichever node sent them.
     pub writes_served: u64,
     /// The number of times that one of this member's replicas has learned of a new leader.
     pub leader_changes: u64,
-    /// The shards that this member leads now with fewer connected voters than the replication
-    /// factor, or than the number of registered members if that is lower.
+    /// The number of shards that this member currently leads and that have too few connected
+    /// voters. The required number is the replication factor or the number of registered members,
+    /// whichever is lower.
     pub under_replicated: u64,
 }
 
@@ -118,7 +119,7 @@ fn under_replicated(view: View<'_>, replication: u32) -> u64 {
     let short = view.groups().filter(|(id, group)| {
         let voters = group.raft().membership().voters.iter();
         let voters = voters.filter(|voter| reached.contains(&voter.member));
-        // The registry has its own number of replicas.
+        // Skip the registry, because the replication factor does not apply to it.
         *id != GroupId::DIRECTORY && group.raft().is_leader() && len_u64(voters.count()) < wanted
     });
     len_u64(short.count())

@@ -13,7 +13,7 @@ pub(super) struct CommitTimer(BTreeMap<GroupId, Appends>);
 
 struct Appends {
     term: Term,
-    /// The last index that is timed or committed.
+    /// The highest log index that needs no new timer, because it is already timed or committed.
     last: LogIndex,
     /// The last index and the time of each uncommitted append, oldest first.
     open: VecDeque<(LogIndex, Instant)>,

@@ -54,7 +54,8 @@ pub(crate) struct Engine {
     /// Held until core has completed the waiting watches. See [`Item::EndWaits`].
     ending_waits: Option<mpsc::Sender<()>>,
     commit_timer: CommitTimer,
-    /// Held until core has transferred its leaderships, with their number. See [`Item::Resign`].
+    /// The sender to drop when core has transferred its leaderships, and the number of groups that
+    /// this member led when the transfers began. See [`Item::Resign`].
     resigning: Option<(mpsc::Sender<()>, usize)>,
     /// When the readiness is next checked.
     next_check: Instant,
@@ -245,7 +246,8 @@ impl Engine {
         }
     }
 
-    /// Publishes the readiness about once per heartbeat. Core's ticks cause the turns for this.
+    /// Checks and publishes the node's readiness about once per heartbeat. This needs no timer,
+    /// because core's ticks already cause regular turns.
     fn check_readiness(&mut self, now: Now) {
         if now.instant < self.next_check {
             return;

@@ -99,7 +99,7 @@ async fn answer(mut socket: TcpStream, shared: &Weak<Shared>) -> io::Result<()> 
     socket.shutdown().await
 }
 
-/// Reads the head of a request, and returns its route or the status that refuses it.
+/// Reads the head of a request. Returns its route, or the HTTP status with which to reject it.
 async fn read_route(
     socket: &mut (impl AsyncRead + Unpin),
 ) -> io::Result<Result<Route, &'static str>> {

@@ -302,13 +302,14 @@ impl Node {
         metrics::scrape(&self.inner.shared).await
     }
 
-    /// Checks whether this node is ready, for a service's health route. This never blocks: it
-    /// returns the result of a check that runs once per heartbeat.
+    /// Checks whether this node is ready. Use it in a service's health endpoint. This never blocks:
+    /// it returns the result of a check that runs once per heartbeat.
     ///
     /// A client is ready while it is connected to a majority of the members. A member must also
-    /// have caught up: each of its replicas hears from a leader, and has applied what was committed
-    /// when it rejoined. Another member can then be restarted. An ordinary election does not make a
-    /// node unready. [`Event::Ready`] reports only the majority.
+    /// have caught up: each of its replicas hears from a leader, and has applied all entries that
+    /// were committed when the replica rejoined its group. Another member can then be restarted. An
+    /// ordinary election does not make a node unready. [`Event::Ready`] reports only that a
+    /// majority is connected.
     ///
     /// # Errors
     /// The reason why the node is not ready.

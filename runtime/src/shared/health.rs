@@ -20,7 +20,7 @@ pub(crate) struct Health {
 impl Health {
     pub(crate) const STARTING: Self = Self { result: Err(Unready::Starting), checked: None };
 
-    /// Whether core has missed its checks for so long that it must be stuck.
+    /// Whether the last check is so old that the core thread must be stuck.
     fn is_stalled(&self, now: Instant, election_max: Duration) -> bool {
         let patience = STALL_MIN.max(election_max * 4);
         self.checked.is_some_and(|at| now.since(at) > patience)
@@ -63,8 +63,8 @@ impl Shared {
     }
 }
 
-/// The minimum time without a check after which core counts as stalled. It is long, because a
-/// supervisor restarts a process that is not live.
+/// The minimum time without a check after which core counts as stalled. This time is long, because
+/// a supervisor restarts a process that fails its liveness check.
 const STALL_MIN: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

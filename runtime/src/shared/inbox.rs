@@ -331,7 +331,7 @@ impl Inbox {
         self.put_and_wait(Item::EndWaits, END_WAITS_TIMEOUT);
     }
 
-    /// Transfers this member's leaderships, and blocks until that is done or core has given up.
+    /// Transfers this member's leaderships, and blocks until the transfers end or time out.
     pub(crate) fn resign(&self) {
         self.put_and_wait(Item::Resign, RESIGN_TIMEOUT);
     }

@@ -147,7 +147,7 @@ impl Cluster {
         }
     }
 
-    /// Makes a new cluster record a timeline, if `is_wanted`.
+    /// Makes a new cluster record a timeline if `is_wanted` is true.
     pub(crate) fn with_timeline(self, is_wanted: bool) -> Self {
         if is_wanted {
             TimelineRecorder::attach(&self.sim, self.plan.shards);

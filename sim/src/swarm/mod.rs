@@ -248,7 +248,7 @@ fn run_world(
     let result = panics::catch(AssertUnwindSafe(|| {
         runtime.block_on(live(plan.clone(), options.clone(), Arc::clone(&remains)))
     }));
-    // Taken first, because ending the tasks also ends their calls.
+    // Copy the timeline before ending the tasks, because ending a task also ends its calls.
     let timeline = lock(&remains).sim.as_ref().map(|sim| sim.timeline(TimelineRecorder::timeline));
     let mut timeline = timeline.flatten();
     let buried = panics::catch(AssertUnwindSafe(|| bury(&runtime, &remains)));

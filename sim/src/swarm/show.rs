@@ -52,14 +52,15 @@ impl fmt::Display for Report {
     }
 }
 
-/// Two lines: the commands that replay and that draw the run which `arguments` select.
+/// Formats two commands, one per line: the first replays the run that `arguments` select, and the
+/// second draws its timeline.
 #[must_use]
 pub fn commands(arguments: &str, seed: u64) -> String {
     let command = format!("cargo run --release -p sim --bin swarm -- {arguments}");
     format!("replay: {command}\ntimeline: {command} --timeline seed-{seed}.html")
 }
 
-/// The flags with which `swarm` generates a plan from its seed, if there are any.
+/// The flags that make `swarm` generate this plan from its seed, or `None` if no flags do.
 fn flags_of(plan: &Plan) -> Option<String> {
     let chaos = Some(Duration::from_secs(plan.chaos.as_secs()));
     let changes = [(false, None), (true, None), (false, chaos), (true, chaos)];
@@ -73,7 +74,7 @@ fn flags_of(plan: &Plan) -> Option<String> {
 }
 
 impl Options {
-    /// The `swarm` flags of the options that change a plan, each after a space.
+    /// Formats the options that change a plan as `swarm` flags, with a space before each flag.
     #[must_use]
     pub fn override_flags(&self) -> String {
         let chaos = self.chaos.map(|chaos| format!(" --chaos {}", chaos.as_secs()));

@@ -163,8 +163,8 @@ impl Inbox {
         self.submit(ask, recorder)
     }
 
-    /// Like `call`, but adds nothing to the timeline. For the simulator's own calls, and for those
-    /// that the timeline takes from the client history.
+    /// Like `call`, but adds nothing to the timeline. Used for the simulator's own calls, and for
+    /// calls that the timeline already gets from the client history.
     pub(crate) fn call_unrecorded(&self, ask: Ask) -> Pending {
         self.submit(ask, None)
     }

@@ -73,7 +73,7 @@ pub(crate) struct Call {
     pub(crate) received: Option<Nanos>,
 }
 
-/// The outcome of a call, as the picture distinguishes it.
+/// The outcome of a call, in the categories that the timeline page shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum CallKind {
@@ -168,7 +168,8 @@ impl TimelineRecorder {
         CallRecorder { recorder: self.clone(), place: timeline.calls.len() - 1 }
     }
 
-    /// Ends the open span of an aspect if its text differs, and begins one unless `text` is empty.
+    /// Sets the text of an aspect. If the text has changed, ends the open span and begins a new
+    /// span. An empty `text` begins no span.
     fn set(&self, machine: usize, aspect: Aspect, text: &str) {
         let Timeline { spans, open, .. } = &mut *lock(&self.timeline);
         if let Some(&place) = open.get(&(machine, aspect)) {
@@ -191,7 +192,8 @@ impl TimelineRecorder {
 
 impl CallRecorder {
     pub(crate) fn on_ended(&self, ended: &Ended) {
-        // A panic drops the calls of its process. They were still open when the run ended.
+        // A panic drops the calls of the process that panicked. Leave those calls open in the
+        // timeline, because they had not finished when the run ended.
         if std::thread::panicking() {
             return;
         }

@@ -1,4 +1,4 @@
-//! The server of the console: its guards and its calls. `tests/console` tests the page.
+//! Tests of the console's server: its access checks and its API. `tests/console` tests the page.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -61,7 +61,7 @@ impl Console {
         assert!(found == status && body.to_string().contains(cause), "{found} {body}");
     }
 
-    /// Follows `next` through a list, and returns one field of each row.
+    /// Reads all pages of a list by following `next`, and returns one field of each row.
     fn walk(&self, list: &str, mut arguments: Value, position: &str, field: &str) -> Vec<String> {
         let mut all = Vec::new();
         loop {

@@ -70,7 +70,7 @@ fn the_stateful_set_forms_a_cluster_and_passes_its_probes() {
         drop(member.wait_line("of 3 members"));
         site.wait_for(k, probe("readinessProbe:"), member);
     }
-    // As `kubectl exec` would run it.
+    // Run a command with the pod's environment, as `kubectl exec` does.
     let put = Launch { words: [PROGRAM, "kv", "put", "k", "v"].map(String::from).into(), ..pod(1) };
     site.start(1, &put).wait_exit().ok();
     stop(&members);
@@ -145,7 +145,7 @@ fn pod(k: usize) -> Launch {
     }
 }
 
-/// Three imitated machines: two loopback ports and a directory for each.
+/// Three stand-ins for machines. Each has two loopback ports and a directory.
 struct Site {
     dir: TempDir,
     ports: Ports,
@@ -169,7 +169,8 @@ impl Site {
         Program::spawn(command)
     }
 
-    /// Replaces an address or a path as machine `k` sees it. An unknown one fails the test.
+    /// Maps an address or path from a deployment file to its local equivalent for machine `k`. An
+    /// unknown address or path fails the test.
     fn local(&self, k: usize, value: &str) -> String {
         let path = |name: &str| self.dir.path().join(name).display().to_string();
         let domains = ["example.com", "ring", "ring.default.svc"];
@@ -208,7 +209,7 @@ impl Site {
     }
 }
 
-/// Stops members as systemd and Kubernetes do. None may have met an unknown variable.
+/// Stops members as systemd and Kubernetes do, and checks that none reported an unknown variable.
 fn stop(members: &[Program]) {
     members.iter().for_each(Program::terminate);
     for member in members {

@@ -46,7 +46,7 @@ class Seat {
     const root = await fs.realpath(directory);
     for (let number = 0; ; number++) {
       const folder = path.join(root, String(number));
-      // The node's own lock is not held between two generations.
+      // A separate lock is needed, because no node locks the directory between two generations.
       const lock = await system.tryLock(folder);
       if (!lock) continue;
       try {

@@ -24,7 +24,7 @@ Reason = Literal[
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """The result of a health check. It is true if the check has passed."""
+    """The result of a health check. The object is truthy if the check has passed."""
 
     reason: Reason | None = None
     """Why the check has failed."""

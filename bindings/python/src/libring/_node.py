@@ -238,7 +238,7 @@ class Node(Topics):
         return self._ask(Op(lib.RING_OP_CLUSTER_ID))[0]
 
     def readiness(self) -> Health:
-        """Whether this node has a majority and has caught up. This does not block."""
+        """Checks, without blocking, that this node is connected to a majority and has caught up."""
         health = check_health(self.core, is_readiness=True)
         # `close` waits for incoming requests before it stops the node.
         return STOPPING if health and self._closing is not None else health

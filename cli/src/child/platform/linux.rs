@@ -1,4 +1,4 @@
-//! The system calls of Linux.
+//! The Linux implementation of the platform functions.
 
 use std::fs::{self, File};
 use std::io;
@@ -22,7 +22,8 @@ pub(crate) fn adopt_orphans() -> io::Result<()> {
     Ok(set_child_subreaper(Some(getpid()))?)
 }
 
-/// Those of the signals that this process ignores; none if the system does not report them.
+/// Returns the signals in `signals` that this process ignores. The result is empty if the system
+/// does not report ignored signals.
 pub(crate) fn ignored(signals: &[Signal]) -> Vec<Signal> {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

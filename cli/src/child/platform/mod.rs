@@ -1,7 +1,7 @@
 //! Everything in the command that differs between operating systems.
 //!
-//! `linux` and `portable` have the same functions. macOS uses `portable`, and its tests also run on
-//! Linux.
+//! The modules `linux` and `portable` have the same functions. macOS uses `portable`. The tests of
+//! `portable` also run on Linux.
 
 #[cfg(target_os = "linux")]
 mod linux;

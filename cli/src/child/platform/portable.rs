@@ -18,7 +18,7 @@ pub(crate) fn own_program() -> PathBuf {
     std::env::current_exe().unwrap_or_else(|_| PathBuf::from("ring"))
 }
 
-/// Orphans go to `init`, so the guard waits for the command alone.
+/// Does nothing. `init` adopts orphaned processes, so the guard waits only for the command itself.
 pub(crate) fn adopt_orphans() -> io::Result<()> {
     Ok(())
 }
@@ -27,8 +27,8 @@ pub(crate) fn ignored(signals: &[Signal]) -> Vec<Signal> {
     ignored_by(Command::new("/bin/sh"), signals)
 }
 
-/// Asks a shell, because `sigaction` is unsafe. A child inherits the ignored signals, and a shell
-/// cannot trap a signal that it inherited as ignored (POSIX, `trap`).
+/// Finds the ignored signals by running a shell, because calling `sigaction` needs unsafe code. The
+/// shell inherits the ignored signals, and cannot trap any of them (POSIX, `trap`).
 fn ignored_by(mut shell: Command, signals: &[Signal]) -> Vec<Signal> {
     let number = |signal: &Signal| signal.as_raw().to_string();
     let script = r#"for n; do trap "echo $n" "$n"; kill "-$n" $$; done"#;

@@ -161,7 +161,7 @@ async fn close(name: String, node: Node, follower: AbortHandle) -> Result<(), St
     node.close().await.map_err(|e| Stop::call(&format!("closing member \"{name}\""), &e))
 }
 
-/// Starts the task that forwards a member's events, and finally its halt.
+/// Starts the task that forwards a member's events, and reports if the member halts.
 fn follow(name: &str, node: Node, news: &mpsc::Sender<News>) -> State {
     let (node_name, followed, news) = (String::from(name), node.clone(), news.clone());
     let mut events = node.events();

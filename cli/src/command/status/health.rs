@@ -81,8 +81,8 @@ impl Report {
         Self::of_those(node, time_limit, |_| true).await
     }
 
-    /// Like [`Report::of`], but a member that `is_asked` rejects counts as not connected, without a
-    /// wait for its response.
+    /// Like [`Report::of`], but queries only the members for which `is_asked` returns true. The
+    /// other members are reported as not connected.
     pub(crate) async fn of_those(
         node: &Node,
         time_limit: Duration,

@@ -1,4 +1,4 @@
-//! Readiness, as a world sees it that checks on every heartbeat.
+//! Tests of readiness, which is checked on every heartbeat as in the runtime.
 
 use super::*;
 use crate::raft::message::Body;
@@ -20,7 +20,7 @@ impl Cluster {
     }
 }
 
-/// Starts three members, of which the first is checked and ready.
+/// Starts three members, and checks that the first member is ready.
 fn ready_cluster() -> Cluster {
     let mut cluster = Cluster::start(3);
     assert_eq!(cluster.members[0].node.check_readiness(cluster.now), Err(Unready::Starting));
@@ -110,7 +110,7 @@ fn a_new_member_waits_for_its_replicas_but_a_ready_member_does_not() {
     let mut cluster = ready_cluster();
     let new = cluster.join("m3");
     cluster.net.loses = Some(|message| {
-        // The replicas of the genesis have the lower ids.
+        // The replicas that were created at bootstrap have the lower ids.
         is_append(message) && matches!(message, Message::Raft(raft) if raft.to.0 > 15)
     });
     cluster.run(Duration::from_secs(3));

@@ -1,4 +1,4 @@
-//! The system calls of Linux.
+//! The Linux implementation of the platform functions.
 
 use std::fs::{self, File};
 use std::io::{self, IoSlice};
@@ -62,7 +62,7 @@ pub(crate) fn send_slices(socket: impl AsFd, slices: &[IoSlice<'_>]) -> io::Resu
     Ok(sendmsg(socket, slices, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL)?)
 }
 
-/// Limits the bytes that a TCP socket holds and has not sent yet.
+/// Limits the number of unsent bytes in a TCP socket's buffer.
 pub(crate) fn limit_unsent(socket: &impl AsFd, bytes: u32) -> io::Result<()> {
     socket2::SockRef::from(socket).set_tcp_notsent_lowat(bytes)
 }
@@ -72,8 +72,8 @@ pub(crate) fn share_port(socket: &impl AsFd) -> io::Result<()> {
     Ok(set_socket_reuseaddr(socket, true)?)
 }
 
-/// Binds a non-blocking UDP socket to a port whose socket has called [`share_port`]. Returns `None`
-/// if it has not.
+/// Binds a second, non-blocking UDP socket to a port that is in use. Returns `None` unless
+/// [`share_port`] was called on the socket that holds the port.
 pub(crate) fn bind_beside(address: SocketAddr) -> io::Result<Option<OwnedFd>> {
     let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;

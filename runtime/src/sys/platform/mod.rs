@@ -1,7 +1,7 @@
 //! Everything that differs between operating systems.
 //!
-//! `linux` and `portable` have the same functions. macOS uses `portable`, and its tests also run on
-//! Linux.
+//! The modules `linux` and `portable` have the same functions. macOS uses `portable`. The tests of
+//! `portable` also run on Linux.
 //!
 //! Limits: with `portable`, the WAL goes through the page cache, urgent messages wait behind a full
 //! socket buffer, and the ports of a closed node stay taken while a forked child has their sockets.

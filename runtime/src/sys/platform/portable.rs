@@ -1,4 +1,4 @@
-//! The functions of `linux`, for macOS. Those that only tune the kernel do nothing.
+//! The macOS versions of the functions in `linux`. Functions that only tune the kernel do nothing.
 
 #![cfg_attr(target_os = "linux", expect(dead_code, reason = "Linux only runs the tests"))]
 
@@ -21,7 +21,8 @@ pub(crate) fn set_direct(_: &File, _: bool) -> io::Result<()> {
 
 pub(crate) fn start_writeback(_: &File) {}
 
-/// No socket raises `SIGPIPE` on macOS: tokio sets `SO_NOSIGPIPE` on each.
+/// Sends several slices in one call. This cannot raise `SIGPIPE` on macOS, because tokio sets
+/// `SO_NOSIGPIPE` on every socket.
 pub(crate) fn send_slices(socket: impl AsFd, slices: &[IoSlice<'_>]) -> io::Result<usize> {
     Ok(rustix::io::writev(socket, slices)?)
 }
@@ -38,7 +39,7 @@ pub(crate) fn bind_beside(_: SocketAddr) -> io::Result<Option<OwnedFd>> {
     Ok(None)
 }
 
-/// The queries for which POSIX has no call.
+/// System information that POSIX does not provide.
 #[cfg(target_vendor = "apple")]
 mod apple {
     use std::path::Path;

@@ -63,14 +63,14 @@ impl Report {
             calls,
             involved,
         };
-        // Without `<`, no text of the run can end the script element.
+        // Escape `<`, so that no string in the data can close the script element.
         let data = serde_json::to_string(&data)?.replace('<', "\\u003c");
         writeln!(out, "{PAGE}<script id=\"data\" type=\"application/json\">\n{data}\n</script>")?;
         writeln!(out, "<script type=\"module\">\n{SCRIPT}</script>")
     }
 
-    /// The positions of the calls that the failure involves, each with the reason. `calls` begins
-    /// with the calls of `operations`.
+    /// Returns the index in `calls` of each call that the failure involves, and the reason why it
+    /// is involved. The first elements of `calls` correspond to `operations`, in order.
     fn involved(
         &self,
         timeline: &Timeline,
@@ -87,7 +87,7 @@ impl Report {
                 .violated
                 .is_some_and(|at| [call.to, call.received].contains(&Some(at)))
             {
-                // Time advances between any two turns, so only the failing turn has this time.
+                // Each turn has a distinct time, so this call ended in the turn that failed.
                 let write = operation.and_then(|one| last_write_before(one, operations));
                 involved.extend(write.map(|place| (place, "the last acknowledged write before")));
                 involved.push((place, "ended as the check failed"));
@@ -113,7 +113,8 @@ fn call_of(operation: &Operation<'_>, history: &History, timeline: &Timeline) ->
     };
     let group = |key: &&Key| shard_of(key.partition().as_bytes(), timeline.shards).0;
     Call {
-        // The keys that a restored cluster inherits have no node. The first machine restores them.
+        // The writes that a restored cluster inherits from its backup have no node. Show them on
+        // the first machine, which restores them.
         machine: operation.node.map_or(0, |node| len_usize(node - 1)),
         from: event(operation.invoked).time,
         to: end.map(|event| event.time),
@@ -124,7 +125,7 @@ fn call_of(operation: &Operation<'_>, history: &History, timeline: &Timeline) ->
     }
 }
 
-/// The position of the newest write to the keys of `call` that was acknowledged before it began.
+/// The index of the newest write to the keys of `call` that was acknowledged before `call` began.
 fn last_write_before(call: &Operation<'_>, operations: &[Operation<'_>]) -> Option<usize> {
     let concerns = |key: &&Key| {
         if let Op::Scan { from, to, .. } = call.op {

@@ -1,5 +1,5 @@
-// Draws the timeline of a run. Times are nanoseconds of virtual time. Texts of the run enter the
-// document only through `textContent` and attributes.
+// Draws the timeline of a run. Times are nanoseconds of virtual time. Strings from the run's data
+// are inserted into the document only through `textContent` and attributes.
 
 /**
  * @typedef {object} Item A bar: a leadership, a fault or a call.
@@ -32,14 +32,17 @@
  */
 
 const SECOND = 1e9;
-/** Pixels: the column of names, a row with text, a row without, and a column of a histogram. */
+/**
+ * Sizes in pixels: the width of the name column, the height of a row with text and of a row without
+ * text, and the width of a histogram column.
+ */
 const [LEFT, ROW, THIN, COLUMN] = [64, 18, 6, 4];
 const CALL_ROWS_MAX = 6;
-/** A lane with more rows of leaders draws them without text. */
+/** If a lane has more rows of leaders than this, they are drawn without text. */
 const LEADER_ROWS_MAX = 6;
-/** A lane with more calls in view draws a histogram. */
+/** If a lane has more calls in view than this, they are drawn as a histogram. */
 const CALLS_MAX = 500;
-/** Further involved calls are highlighted, but have no row of their own. */
+/** How many involved calls get a row of their own. Any others are only highlighted. */
 const MARKED_MAX = 20;
 
 /** @type {(id: string) => any} */
@@ -282,7 +285,7 @@ function showAll() {
   show(0, data.end * 1.06 + 1e6);
 }
 
-/** Shows the failure, its calls, and the last fault before them. */
+/** Zooms to the failure, the calls that it involves, and the last fault before those calls. */
 function showFailure() {
   const first = Math.min(data.moment, ...marked.map((call) => call.from));
   const fault = data.faults.findLast(([at]) => at <= first)?.[0] ?? 0;
@@ -323,7 +326,10 @@ function listen() {
   window.onresize = draw;
 }
 
-/** Offers each group, and selects those of the involved calls or of the failure's message. */
+/**
+ * Fills the group filter. By default, it selects the groups that the involved calls use or that the
+ * failure message names.
+ */
 function offerGroups() {
   const sorted = (groups) => [...new Set(groups)].filter((g) => g !== null).sort((a, b) => a - b);
   const named = [...headline.matchAll(/\bg(\d+)\b/g)].map((match) => Number(match[1]));

@@ -1,7 +1,7 @@
 """Passes log lines to Python on the loop's thread, since the library never runs Python.
 
-The lines travel over a stream socket. A frame is START, the level, the line and END. UTF-8 contains
-neither marker, so the reader can skip a frame that a full socket has cut short.
+The lines travel over a stream socket. A frame is START, the level, the line and END. Neither marker
+byte occurs in UTF-8, so the reader can skip a frame that was truncated because the socket was full.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class LogReader:
         loop.add_reader(reader, self.read)
 
     def read(self, size: int = 32 << 10) -> None:
-        """Writes the lines in the next `size` bytes. The loop calls again if more remain."""
+        """Reads up to `size` bytes and logs the lines. The loop calls this while data remains."""
         try:
             received = self._reader.recv(size)
         except BlockingIOError:

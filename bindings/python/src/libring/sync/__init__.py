@@ -149,7 +149,7 @@ class Node(Topics):
         return self._node.cluster_id()
 
     def readiness(self) -> libring.Health:
-        """Whether this node has a majority and has caught up. This does not block."""
+        """Checks, without blocking, that this node is connected to a majority and has caught up."""
         return self._node.readiness()
 
     def liveness(self) -> libring.Health:
