@@ -87,7 +87,8 @@ impl Right {
             | Action::Semaphore(
                 SemaphoreAction::Read
                 | SemaphoreAction::Leader { .. }
-                | SemaphoreAction::Busiest { .. },
+                | SemaphoreAction::Busiest { .. }
+                | SemaphoreAction::InUse { .. },
             )
             | Action::Transaction(TransactionAction::Open { .. })
             | Action::Key(

@@ -243,6 +243,14 @@ pub enum SemaphoreAction {
     /// already returned. The lease is kept if another call of the same holder also relies on it.
     /// Returns `Released` immediately. The call's partition is ignored.
     Cancel(RequestId),
+    /// Lists the first names in one shard that have holders or waiters. The call's partition is
+    /// ignored.
+    InUse {
+        /// The shard.
+        shard: GroupId,
+        /// The first name (inclusive), at most 256 bytes.
+        from: Bytes,
+    },
 }
 
 /// An operation on transactions.
@@ -543,8 +551,8 @@ impl Action {
         match self {
             // Before version 2 a node holds no leases, so these actions have nothing to release.
             Self::Semaphore(SemaphoreAction::ReleaseAll | SemaphoreAction::Cancel(_)) => 1,
+            Self::Key(_) | Self::Semaphore(SemaphoreAction::InUse { .. }) => 6,
             Self::PutLiving { .. } | Self::Semaphore(_) => 2,
-            Self::Key(_) => 6,
             Self::Transaction(TransactionAction::Commit { ops }) => {
                 ops.iter().map(Op::since).fold(3, u8::max)
             }
@@ -592,7 +600,7 @@ impl Action {
             Self::Semaphore(action) => match action {
                 SemaphoreAction::Read
                 | SemaphoreAction::Leader { .. }
-                | SemaphoreAction::Busiest { .. }
+                | SemaphoreAction::Busiest { .. } | SemaphoreAction::InUse { .. }
                 | SemaphoreAction::Cancel(_)
                 // If the caller gets no reply, it holds no lease, because the node releases any
                 // lease that was granted.

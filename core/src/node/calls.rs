@@ -48,6 +48,7 @@ impl Node {
         }
         if let Action::Transaction(TransactionAction::Open { shard })
         | Action::Backup { shard, .. }
+        | Action::Semaphore(SemaphoreAction::InUse { shard, .. })
         | Action::Key(KeyAction::Partitions { shard, .. })
         | Action::Topic(TopicAction::Ask { shard: Some(shard), .. }) = call.action
             && !(1..=self.shards()).contains(&shard.0)
@@ -196,6 +197,7 @@ fn check_call(call: &Call, limits: &Limits) -> Result<usize, Refused> {
             | Action::Backup { .. }
             | Action::Semaphore(
                 SemaphoreAction::Busiest { .. }
+                    | SemaphoreAction::InUse { .. }
                     | SemaphoreAction::ReleaseAll
                     | SemaphoreAction::Cancel(_)
             )

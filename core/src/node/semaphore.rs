@@ -48,6 +48,9 @@ impl Node {
                 ask(self, group, SemaphoreQuery::Leader { name, known }, true);
             }
             SemaphoreAction::Busiest { shard } => ask(self, shard, SemaphoreQuery::Busiest, true),
+            SemaphoreAction::InUse { shard, from } => {
+                ask(self, shard, SemaphoreQuery::InUse { from }, true);
+            }
             SemaphoreAction::Acquire { holder, want, lease, wait, keep, value } => {
                 let undo = match self.versions.cluster {
                     ..6 => Undo::without_call_ids(&self.config.name, &holder, keep),
@@ -160,6 +163,9 @@ impl Node {
     }
 }
 
+/// The maximum length of a position in a listing: the longest name, and one byte to start after it.
+const POSITION_BYTES_MAX: usize = 256;
+
 /// Validates a semaphore call.
 pub(super) fn check(action: &SemaphoreAction) -> Result<(), Refused> {
     let is_holder = |holder: &Bytes| match holder.len() {
@@ -184,6 +190,9 @@ pub(super) fn check(action: &SemaphoreAction) -> Result<(), Refused> {
             check_lease(*lease)
         }
         SemaphoreAction::Release { holder, token: _ } => is_holder(holder),
+        SemaphoreAction::InUse { from, .. } => {
+            within("start of a listing", from.len(), POSITION_BYTES_MAX).map(|_| ())
+        }
         SemaphoreAction::Create { .. }
         | SemaphoreAction::Read
         | SemaphoreAction::ReleaseAll

@@ -403,7 +403,8 @@ impl Leases {
             SemaphoreAnswer::Waiting
             | SemaphoreAnswer::Info(_)
             | SemaphoreAnswer::Leader(_)
-            | SemaphoreAnswer::Busiest(_) => self.await_turn(now, id),
+            | SemaphoreAnswer::Busiest(_)
+            | SemaphoreAnswer::InUse(_) => self.await_turn(now, id),
         }
     }
 

@@ -425,6 +425,9 @@ fn about_semaphore(
             SemaphoreAnswer::Leader(state.semaphores.leader(name, now))
         }
         SemaphoreQuery::Busiest => SemaphoreAnswer::Busiest(state.semaphores.busiest()),
+        SemaphoreQuery::InUse { from } => {
+            SemaphoreAnswer::InUse(state.semaphores.in_use(from, now))
+        }
     })
 }
 

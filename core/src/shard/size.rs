@@ -36,7 +36,9 @@ impl Answer {
                 match &**answer {
                     SemaphoreAnswer::Info(found) => found.as_ref().map_or(0, info),
                     SemaphoreAnswer::Leader(leader) => leader.as_ref().map_or(0, holder),
-                    SemaphoreAnswer::Busiest(all) => all.iter().map(info).sum(),
+                    SemaphoreAnswer::Busiest(all) | SemaphoreAnswer::InUse(all) => {
+                        all.iter().map(info).sum()
+                    }
                     SemaphoreAnswer::Held { .. }
                     | SemaphoreAnswer::Waiting
                     | SemaphoreAnswer::Over => 0,

@@ -180,6 +180,7 @@ fn leader_of(answer: &SemaphoreAnswer) -> Option<Option<Token>> {
         | SemaphoreAnswer::Waiting
         | SemaphoreAnswer::Over
         | SemaphoreAnswer::Info(_)
-        | SemaphoreAnswer::Busiest(_) => None,
+        | SemaphoreAnswer::Busiest(_)
+        | SemaphoreAnswer::InUse(_) => None,
     }
 }

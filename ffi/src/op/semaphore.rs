@@ -145,6 +145,7 @@ pub(crate) fn found(event: Event, answer: &SemaphoreAnswer) -> Event {
             failed(event.tag, event.id, &Error::from(SemaphoreError::NotFound).into())
         }
         SemaphoreAnswer::Busiest(_)
+        | SemaphoreAnswer::InUse(_)
         | SemaphoreAnswer::Held { .. }
         | SemaphoreAnswer::Waiting
         | SemaphoreAnswer::Over

@@ -112,7 +112,9 @@ impl Operation {
             SemaphoreAction::Leader { .. } => "observe of election",
             SemaphoreAction::ReleaseAll => return Self::new("release of all leases"),
             SemaphoreAction::Cancel(_) => return Self::new("cancellation of an acquire"),
-            SemaphoreAction::Busiest { .. } => return Self::new("list of semaphores"),
+            SemaphoreAction::Busiest { .. } | SemaphoreAction::InUse { .. } => {
+                return Self::new("list of semaphores");
+            }
         };
         Self::on(call, name)
     }

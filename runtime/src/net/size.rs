@@ -50,7 +50,9 @@ pub(super) fn size(message: &Message) -> usize {
                 Query::Backup { after, .. } => after.len(),
                 Query::Info { partition } => partition.len(),
                 Query::Semaphore(
-                    SemaphoreQuery::Read { name } | SemaphoreQuery::Leader { name, .. },
+                    SemaphoreQuery::Read { name }
+                    | SemaphoreQuery::Leader { name, .. }
+                    | SemaphoreQuery::InUse { from: name },
                 ) => name.len(),
                 Query::ScanNext { .. }
                 | Query::ScanClose { .. }

@@ -197,7 +197,8 @@ impl Wish {
             | SemaphoreAction::Cancel(_)
             | SemaphoreAction::Destroy
             | SemaphoreAction::Leader { .. }
-            | SemaphoreAction::Busiest { .. } => None,
+            | SemaphoreAction::Busiest { .. }
+            | SemaphoreAction::InUse { .. } => None,
         }
     }
 }

@@ -119,7 +119,12 @@ impl Holder {
         let (machine, name) = (self.host(), self.a_name());
         let action = match self.rng.below(4) {
             0 => SemaphoreAction::Read,
-            1 => SemaphoreAction::Busiest { shard: self.a_shard() },
+            1 => match self.a_shard() {
+                shard if shard.0 % 2 == 1 || self.sim.may_be_older(machine) => {
+                    SemaphoreAction::Busiest { shard }
+                }
+                shard => SemaphoreAction::InUse { shard, from: name.clone().into() },
+            },
             2 => SemaphoreAction::Leader { known: None },
             _ => SemaphoreAction::Leader { known: Some(None) },
         };

@@ -224,7 +224,7 @@ async fn the_pages_of_each_list_contain_every_row_once() {
 }
 
 #[test]
-fn a_lock_is_found_by_name_and_listed_once_it_has_a_waiter() {
+fn a_held_lock_is_listed_with_its_holder_and_its_waiters() {
     let user = User::new();
     let (_dev, console) = user.cluster_of_one();
     user.run(&["sem", "create", "s", "1"]).ok();
@@ -232,14 +232,13 @@ fn a_lock_is_found_by_name_and_listed_once_it_has_a_waiter() {
     let (_, holder) = held.ok().trim().split_once('\t').expect("a token and a holder");
     assert_eq!(console.ok("read/lock", &json!({ "name": "s" }))["holders"][0]["holder"], holder);
     assert_eq!(console.ok("read/lock", &json!({ "name": "other" })), Value::Null);
+    let rows = |prefix| console.ok("read/locks", &json!({ "prefix": prefix }))["rows"].take();
+    assert_eq!((&rows("s")[0]["name"], rows("r")), (&json!("s"), json!([])));
 
     let _waiter = Program::spawn(user.command(&["sem", "acquire", "s", "--wait", "1h"]));
     let end = Instant::now() + PATIENCE;
-    let row = loop {
-        if let Some(row) = console.ok("read/locks", &json!({}))["rows"].get(0) {
-            break row.clone();
-        }
+    while rows("")[0]["waiting"] != 1 {
         assert!(Instant::now() < end, "the waiter is not listed");
-    };
-    assert!(row["waiting"] == 1 && row["holders"][0]["holder"] == holder, "{row}");
+    }
+    assert_eq!(rows("")[0]["holders"][0]["holder"], holder);
 }

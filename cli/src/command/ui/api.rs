@@ -24,7 +24,7 @@ enum Read {
     Records { topic: String, before: Option<u64> },
     Procs { topic: Option<String>, after: Option<(String, String)> },
     WorstProcs {},
-    Locks {},
+    Locks { prefix: String, from: Option<String> },
     Lock { name: String },
     Transactions {},
 }
@@ -79,7 +79,7 @@ async fn read(console: &Console, call: Read) -> Result<Value, Stop> {
             let sample = console.sampler.sample(node, console.deadline).await;
             topics::worst_procs(node, &sample.report).await
         }
-        Read::Locks {} => locks::list(node).await,
+        Read::Locks { prefix, from } => locks::list(node, &prefix, from).await,
         Read::Lock { name } => locks::get(node, &name).await,
         Read::Transactions {} => locks::transactions(node).await,
     }

@@ -45,7 +45,7 @@ impl<T> Listing<T> {
     }
 
     /// Keeps the first page of the sorted rows. Returns the first row of the next page. This is
-    /// exact because a shard's own page of topics or procs is longer than `PAGE_ROWS`.
+    /// exact because a shard's own page is longer than `PAGE_ROWS`.
     pub(super) fn cut(&mut self) -> Option<T> {
         self.rows.drain(self.rows.len().min(PAGE_ROWS)..).next()
     }
@@ -66,3 +66,4 @@ pub(super) fn failed(what: &str) -> impl Fn(Error) -> Stop {
 pub(super) const READ_BYTES_MAX: usize = 4 << 20;
 
 const _: () = assert!(PAGE_ROWS < ring_core::shard::topic::query::LISTED_MAX);
+const _: () = assert!(PAGE_ROWS < ring_core::shard::semaphore::command::IN_USE_MAX);

@@ -1,8 +1,8 @@
 //! Locks, semaphores and elections; transactions in doubt, and the keys that they lock.
 
 use libring::{
-    Action, Error, Node, Reply, SemaphoreAction, SemaphoreAnswer, SemaphoreError, SemaphoreInfo,
-    TransactionAction,
+    Action, Bytes, Error, Node, Reply, SemaphoreAction, SemaphoreAnswer, SemaphoreError,
+    SemaphoreInfo, TransactionAction,
 };
 use serde_json::{Value, json};
 
@@ -12,31 +12,19 @@ use crate::command::sem;
 use crate::command::status::in_doubt::Open;
 use crate::exit::Stop;
 
-/// The names with the most waiters, each with its first holder. A shard cannot list the names that
-/// have no waiters.
-pub(super) async fn list(node: &Node) -> Result<Value, Stop> {
-    let action = |shard| Action::Semaphore(SemaphoreAction::Busiest { shard });
+/// One page of the names with a prefix that have holders or waiters.
+pub(super) async fn list(node: &Node, prefix: &str, from: Option<String>) -> Result<Value, Stop> {
+    let from = Bytes::from(from.unwrap_or_default().max(prefix.into()));
+    let action = |shard| Action::Semaphore(SemaphoreAction::InUse { shard, from: from.clone() });
     let rows = |reply| {
         let Reply::SemaphoreAnswer(answer) = reply else { return None };
-        if let SemaphoreAnswer::Busiest(rows) = *answer { Some(rows) } else { None }
+        if let SemaphoreAnswer::InUse(rows) = *answer { Some(rows) } else { None }
     };
     let mut all = Listing::of(node, "", action, rows).await.map_err(failed("locks"))?;
-    all.rows.sort_by(|a, b| b.waiting.cmp(&a.waiting).then_with(|| a.name.cmp(&b.name)));
-    all.rows.truncate(PAGE_ROWS);
-    let with_holder = |listed: SemaphoreInfo| {
-        let semaphore = node.semaphore(&listed.name, None);
-        tokio::spawn(async move {
-            // The name may have been released since it was listed.
-            let mut info = semaphore.read().await.unwrap_or(listed);
-            info.holders.truncate(1);
-            json_of(&info)
-        })
-    };
-    let mut rows = Vec::new();
-    for read in all.rows.drain(..).map(with_holder).collect::<Vec<_>>() {
-        rows.extend(read.await);
-    }
-    Ok(all.json(rows, None))
+    all.rows.retain(|info| info.name.starts_with(prefix));
+    all.rows.sort_by(|a, b| a.name.cmp(&b.name));
+    let next = all.cut().map(|info| info.name.into());
+    Ok(all.json(all.rows.iter().map(json_of).collect(), next))
 }
 
 /// One name with its holders, or null if the name is not in use.

@@ -234,6 +234,12 @@ pub enum SemaphoreQuery {
     },
     /// Lists the names in this shard with the most waiters. Answered with `Busiest`.
     Busiest,
+    /// Lists the first [`IN_USE_MAX`] names in this shard that have holders or waiters. Answered
+    /// with `InUse`. Needs version 6.
+    InUse {
+        /// The first name (inclusive).
+        from: Bytes,
+    },
 }
 
 /// The response to a semaphore query.
@@ -254,6 +260,8 @@ pub enum SemaphoreAnswer {
     Leader(Option<Holder>),
     /// The busiest names, in descending order of their number of waiters.
     Busiest(#[serde(deserialize_with = "bounded::list::<HOLDERS_MAX, _, _>")] Vec<SemaphoreInfo>),
+    /// The names in use, in ascending order, each with only its first holder.
+    InUse(#[serde(deserialize_with = "bounded::list::<IN_USE_MAX, _, _>")] Vec<SemaphoreInfo>),
 }
 
 /// The state of a semaphore, a lock or an election.
@@ -302,6 +310,8 @@ pub const HOLDER_BYTES_MAX: usize = 255;
 pub const HOLDER_VALUE_MAX: usize = 4096;
 /// The maximum number of holders in a response.
 pub const HOLDERS_MAX: usize = 256;
+/// The maximum number of names in a [`SemaphoreAnswer::InUse`].
+pub const IN_USE_MAX: usize = 64;
 /// The assumed bound on clock drift: a clock runs at most 1/`DRIFT` too fast or too slow.
 const DRIFT: u64 = 100;
 

@@ -483,6 +483,19 @@ impl Semaphores {
         busy.into_iter().map(info).collect()
     }
 
+    /// Returns the first names in use, starting at `from`. The leases of ephemeral keys are
+    /// omitted.
+    pub(super) fn in_use(&self, from: &Bytes, now: u64) -> Vec<SemaphoreInfo> {
+        let queues = self.queues.range::<Bytes, _>(from..);
+        let queues = queues.filter(|(_, queue)| queue.kind != Kind::Life);
+        let infos = queues.filter_map(|(name, queue)| self.info(name, Some(queue.permits), now));
+        let brief = |mut info: SemaphoreInfo| {
+            info.holders.truncate(1);
+            info
+        };
+        infos.take(command::IN_USE_MAX).map(brief).collect()
+    }
+
     /// Asserts the invariants in the module documentation.
     #[cfg(test)]
     pub(super) fn check(&self, now: u64) {

@@ -17,6 +17,8 @@ use ring_core::shard::semaphore::command::{
 const PLACE: u64 = 10_000_000_000;
 /// The maximum numbers of holders and of busy names in a response.
 const REPORTED_MAX: (usize, usize) = (256, 16);
+/// The maximum number of names in a listing of the names in use.
+const IN_USE_MAX: usize = 64;
 /// The maximum number of acquire calls per place that are tracked for withdrawal.
 const CALLS_MAX: usize = 16;
 
@@ -395,17 +397,30 @@ impl Queues {
                 SemaphoreAnswer::Leader(leader.map(|leader| self.holder(leader, now)))
             }
             SemaphoreQuery::Busiest => {
-                let mut names: Vec<&Bytes> = self.places.iter().map(|place| &place.name).collect();
-                names.sort();
-                names.dedup();
-                let infos = names.into_iter().filter_map(|name| self.info(name, index, 0));
+                let infos = self.sorted_names().filter_map(|name| self.info(name, index, 0));
                 let mut busy: Vec<_> = infos.filter(|info| info.waiting > 0).collect();
                 busy.sort_by_key(|info| std::cmp::Reverse(info.waiting));
                 busy.truncate(REPORTED_MAX.1);
                 busy.iter_mut().for_each(|info| info.holders.clear());
                 SemaphoreAnswer::Busiest(busy)
             }
+            SemaphoreQuery::InUse { from } => {
+                let names = self.sorted_names().filter(|name| *name >= from);
+                let infos = names.filter_map(|name| self.info(name, index, now));
+                let used = infos.filter(|it| it.kind != Kind::Life && it.active + it.waiting > 0);
+                let mut used: Vec<_> = used.take(IN_USE_MAX).collect();
+                used.iter_mut().for_each(|info| info.holders.truncate(1));
+                SemaphoreAnswer::InUse(used)
+            }
         }
+    }
+
+    /// All names that have ever had a place, in ascending order.
+    fn sorted_names(&self) -> impl Iterator<Item = &Bytes> {
+        let mut names: Vec<&Bytes> = self.places.iter().map(|place| &place.name).collect();
+        names.sort();
+        names.dedup();
+        names.into_iter()
     }
 
     /// The places of a name that were open after the entry at `index`.

@@ -4,22 +4,24 @@
 import { read } from './api.js';
 import { h } from './dom.js';
 import {
-  badge, card, choice, count, empty, facts, incomplete, loaded, number, paged, route, search,
-  sliced, span, table,
+  badge, card, choice, count, empty, facts, incomplete, loaded, number, paged, pages, route,
+  search, sliced, span, table,
 } from './parts.js';
 
 /** @import {Lock} from './api.js' */
 
 export function locks() {
-  const { name } = route().params;
-  const none = 'No lock, semaphore or election has waiters. To see the holders of one without '
-    + 'waiters, enter its name.';
+  const { prefix = '', name } = route().params;
+  const positions = pages('locks', prefix);
+  const result = read('locks', {}, { prefix, from: positions.at(-1) });
+  const none = prefix ? 'No name in use has this prefix.'
+    : 'No lock, semaphore or election has a holder or a waiter.';
   /** @param {Lock} lock */
   const holder = ({ holders: [first], held }) => (
     [first?.holder ?? '–', held > 1 && ` and ${number(held - 1)} more`]);
   return h('div.pair', {},
-    card('Most waiters', search('name', 'Exact name of any lock'),
-      paged(read('locks'), [], none, (rows) => table(rows, (lock) => lock.name, [
+    card('In use', search('prefix', 'Name prefix'),
+      paged(result, positions, none, (rows) => table(rows, (lock) => lock.name, [
         ['Name', 'mono wide', (lock) => choice(lock.name, 'name', lock.name)],
         ['Kind', 'soft', (lock) => lock.kind],
         ['Holder', 'mono wide soft', holder],

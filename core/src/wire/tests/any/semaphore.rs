@@ -46,6 +46,7 @@ pub(super) fn query() -> BoxedStrategy<Query> {
         (data(), option::of(option::of(token())))
             .prop_map(|(name, known)| SemaphoreQuery::Leader { name, known }),
         Just(SemaphoreQuery::Busiest),
+        data().prop_map(|from| SemaphoreQuery::InUse { from }),
     ];
     query.prop_map(Query::Semaphore).boxed()
 }
@@ -80,6 +81,7 @@ pub(super) fn answer() -> BoxedStrategy<Answer> {
         option::of(info()).prop_map(SemaphoreAnswer::Info),
         option::of(holder()).prop_map(SemaphoreAnswer::Leader),
         vec(info(), 0..3).prop_map(SemaphoreAnswer::Busiest),
+        vec(info(), 0..3).prop_map(SemaphoreAnswer::InUse),
     ];
     answer.prop_map(|answer| Answer::Semaphore(Box::new(answer))).boxed()
 }

@@ -39,6 +39,7 @@ pub(super) fn semaphores() -> Vec<Golden> {
         ("leader", asked(leader(None)), "0dc80103060201650001"),
         ("leader change", asked(leader(Some(Some(token)))), "0dc80103060201650101ac0201"),
         ("busiest names", asked(SemaphoreQuery::Busiest), "0dc80103060301"),
+        ("in use", asked(SemaphoreQuery::InUse { from: b(b"s") }), "0dc801030604017301"),
         ("held", answered(SemaphoreAnswer::Held { ends: 300 }), "0ec801000600ac02"),
         ("waiting", answered(SemaphoreAnswer::Waiting), "0ec801000601"),
         ("over", answered(SemaphoreAnswer::Over), "0ec801000602"),
@@ -56,6 +57,11 @@ pub(super) fn semaphores() -> Vec<Golden> {
             "busiest",
             answered(SemaphoreAnswer::Busiest(vec![info()])),
             "0ec80100060501017301010203010168ac02050176",
+        ),
+        (
+            "names in use",
+            answered(SemaphoreAnswer::InUse(vec![info()])),
+            "0ec80100060601017301010203010168ac02050176",
         ),
     ]
 }
