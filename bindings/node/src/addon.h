@@ -156,6 +156,10 @@ napi_value transport_connected(napi_env env, napi_callback_info info);
 napi_value transport_failed(napi_env env, napi_callback_info info);
 napi_value transport_accept(napi_env env, napi_callback_info info);
 
+/* platform.c */
+/* Creates a pair of connected stream sockets, which do not block and are closed by `exec`. */
+bool make_pair(int ends[2]);
+
 /* transport.c */
 bool transport_begin(napi_env env, node_t *node, napi_value wanted);
 void transport_end(node_t *node);

@@ -2,7 +2,6 @@
  * the other. */
 #include "addon.h"
 
-#include <sys/socket.h>
 #include <unistd.h>
 
 /*
@@ -53,10 +52,6 @@ static napi_value keep_second(napi_env env, const int ends[2], ring_status_t sta
   close(ends[0]);
   if (status != RING_OK) close(ends[1]);
   return make_number(env, status == RING_OK ? ends[1] : status);
-}
-
-static bool make_pair(int ends[2]) {
-  return socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends) == 0;
 }
 
 /* (queue, id) => a descriptor that the caller owns, or a negative status. */

@@ -2,12 +2,14 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `platform` | the system calls that differ between Linux and macOS |
 //! | `raw` | reads and writes through the host's pointers |
 //! | `guard` | protection against panics, forks, calls from callbacks, and signals |
 //! | `wake` | the file descriptor that an event loop polls |
 //! | `sync` | locks that ignore poisoning |
 
 pub(crate) mod guard;
+pub(crate) mod platform;
 pub(crate) mod raw;
 pub(crate) mod sync;
 pub(crate) mod wake;

@@ -7,6 +7,8 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
+use crate::sys::platform;
+
 /// A descriptor that is readable after `set`, until `clear`.
 #[derive(Debug)]
 pub(crate) struct WakeFd {
@@ -18,26 +20,9 @@ pub(crate) struct WakeFd {
 impl WakeFd {
     /// Creates an eventfd if the system has them, and otherwise a pipe.
     pub(crate) fn new() -> io::Result<Self> {
-        #[cfg(target_os = "linux")]
-        return Self::eventfd();
-        #[cfg(not(target_os = "linux"))]
-        return Self::pipe();
+        platform::eventfd()?.map_or_else(Self::pipe, |read| Ok(Self { read, write: None }))
     }
 
-    #[cfg(target_os = "linux")]
-    fn eventfd() -> io::Result<Self> {
-        use std::os::fd::FromRawFd;
-        // SAFETY: no pointers.
-        let fd = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) };
-        if fd < 0 {
-            return Err(io::Error::last_os_error());
-        }
-        // SAFETY: just opened, and not shared.
-        let read = File::from(unsafe { OwnedFd::from_raw_fd(fd) });
-        Ok(Self { read, write: None })
-    }
-
-    #[cfg(any(test, not(target_os = "linux")))]
     fn pipe() -> io::Result<Self> {
         let (read, write) = io::pipe()?;
         let (read, write) = (File::from(OwnedFd::from(read)), File::from(OwnedFd::from(write)));

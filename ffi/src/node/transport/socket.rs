@@ -14,6 +14,7 @@ use tokio::net::TcpStream;
 
 use crate::error::Fault;
 use crate::node::system;
+use crate::sys::platform;
 
 /// The library's duplicate of the host's descriptor: a connected stream socket of any family.
 pub(crate) struct Socket(OwnedFd);
@@ -40,6 +41,7 @@ impl Socket {
         // `TcpStream` only needs `recv` and `send`, which work for every family.
         let stream = std::net::TcpStream::from(self.0);
         stream.set_nonblocking(true)?;
+        platform::suppress_sigpipe(&stream)?;
         // This fails for sockets other than TCP, which do not delay small writes anyway.
         let _: io::Result<()> = stream.set_nodelay(true);
         Ok(Box::new(Registered(TcpStream::from_std(stream)?)))
