@@ -231,8 +231,8 @@ fn every_operation_has_an_example() {
     }
 }
 
-/// Runs the example of a request with streams in two processes, with texts both shorter and much
-/// longer than either may buffer.
+/// Runs the example of a request with streams in two processes, with short texts and with texts
+/// that far exceed the processes' stream buffers.
 #[test]
 fn a_stream_goes_through_two_processes_and_back() {
     let Some(place) = Place::new("a_stream_goes_through_two_processes_and_back", Library::Plain)

@@ -213,8 +213,8 @@ napi_value op_submit(napi_env env, napi_callback_info info) {
   return result;
 }
 
-/* (queue, key, bodies) => status. Runs a synchronous operation, and writes its record after the
- * space for the records of `drain`. */
+/* (queue, key, bodies) => status. Runs a synchronous operation, and packs its completion event
+ * into `host->records`, after the part of that buffer that `drain` uses. */
 napi_value op_ask(napi_env env, napi_callback_info info) {
   size_t argc = 3;
   napi_value args[3];

@@ -277,7 +277,8 @@ enum Purpose {
     Lease(CallPurpose),
     /// A step of a transaction of this node.
     Transaction(coordinator::CallPurpose),
-    /// A resolver task that one of this node's replicas has requested.
+    /// A transaction task, such as delivering a commit to the other participants, that one of this
+    /// node's replicas has requested.
     Chore(resolver::CallPurpose),
     /// A query or a transaction that serves a claim on topic records.
     Claim(consumer::CallPurpose),

@@ -184,9 +184,9 @@ impl Node {
                     self.connected_peers.insert(peer.member, connected_peer);
                 }
                 if peer.member.is_joiner() && !is_listed {
-                    // An unregistered member has acknowledged nothing, so its start is not
-                    // persisted yet. Keep its latest start in memory, because the member may be
-                    // assigned replicas during that start.
+                    // An unregistered member has acknowledged nothing, so its start (the identity
+                    // of its current process run) is not persisted yet. Keep the start in memory,
+                    // because the member may be assigned replicas during that run.
                     self.boots.insert(peer.member, peer.boot);
                 }
                 // A client persists nothing. It gives no guarantee that a rollback of a peer's disk
@@ -491,7 +491,7 @@ impl Node {
         founders.chain(known).collect()
     }
 
-    /// The initial members. Members that join later are not part of the agreement hash.
+    /// The initial members. Handshakes compare a hash of this list, so it omits later members.
     fn founders(&self) -> BTreeMap<MemberId, (String, Option<u64>)> {
         match &self.genesis {
             Some(genesis) => {

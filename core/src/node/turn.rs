@@ -271,7 +271,8 @@ impl Node {
         self.end_wal_compaction();
     }
 
-    /// Activates the member once this start's counter is durable. It may now send messages.
+    /// Activates the member once its start counter, which numbers its process runs, is durable. It
+    /// may now send messages.
     fn wake(&mut self, now: Instant) {
         self.next_heartbeat = now;
         if self.bootstrap.is_bootstrapped() {

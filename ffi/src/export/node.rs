@@ -197,11 +197,12 @@ pub unsafe extern "C" fn ring_node_cancel_open(events: *mut ring_cq_t) -> ring_s
 }
 
 /// Starts a graceful shutdown. The node accepts no new operations. It cancels scans, watches,
-/// handlers, tracks, jobs, ranges, tails, and waits for claims and procs, and responds to delivered
-/// requests with RING_CODE_DROPPED. Other operations run to completion, or end with the node after
-/// `timeout_ns` (negative: no limit beyond each operation's deadline). Then streams are reset, all
-/// data is written, and RING_EV_CLOSED arrives in `cq` with `tag`; it is the node's last event in
-/// any queue. A closed member does not leave the cluster: it is down until it is opened again.
+/// handlers, tracks, jobs, ranges, tails, and any operation that waits for a claim or for procs. It
+/// responds to delivered requests with RING_CODE_DROPPED. Other operations run to completion, or
+/// end with the node after `timeout_ns` (negative: no limit beyond each operation's deadline). Then
+/// streams are reset, all data is written, and RING_EV_CLOSED arrives in `cq` with `tag`; it is the
+/// node's last event in any queue. A closed member does not leave the cluster: it is down until it
+/// is opened again.
 /// Ownership: ring_node_free() is still required, after RING_EV_CLOSED or earlier to stop at once.
 /// Threads: any, but not in callbacks, and also during other calls on the node; does not block.
 /// Later calls return RING_CLOSED. A ring_call() on another thread ends with its operation.

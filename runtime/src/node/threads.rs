@@ -138,7 +138,8 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
     };
     let seed = getrandom::u64().map_err(|e| OpenError::System(io::Error::other(e)))?;
     let mut node = Node::new(config, restored, seed, shared.clock.now())?;
-    // Make core pass on every request. The runtime rejects those that have no handler.
+    // Make core deliver every request to the runtime. The runtime rejects those that have no
+    // handler.
     node.serve_requests();
     shared.me.get_or_init(|| node.view().me());
     let gossip = datagrams
@@ -327,8 +328,8 @@ impl Threads {
             drop(self);
             let _: Result<(), mpsc::SendError<()>> = done.send(());
         });
-        // A waker may drop the last handle on one of the node's threads, and a thread cannot wait
-        // for its own exit.
+        // This may run on one of the node's own threads, if a waker drops the node's last handle
+        // there. A thread cannot wait for its own exit.
         if let Ok(thread) = started
             && !is_node_thread()
             && stopped.recv_timeout(STOP_TIME).is_ok()

@@ -29,7 +29,7 @@ struct Waiting {
     guard: Instant,
 }
 
-/// How long after a request's deadline core is considered stuck.
+/// Core is considered stuck if a request is still open this long after its deadline.
 const GUARD: Duration = Duration::from_secs(2);
 
 impl PendingRequests {

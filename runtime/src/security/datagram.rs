@@ -153,7 +153,7 @@ pub struct Opened<'a> {
     pub plain: &'a [u8],
 }
 
-/// Why a datagram was dropped. A drop changes no state except the counter for its reason.
+/// Why a datagram was dropped. A drop changes no state except the drop statistics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Dropped {
     /// The length is out of range.

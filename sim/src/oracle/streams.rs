@@ -4,7 +4,8 @@
 //!    read to its end.
 //! 2. A writer is never more than [`STREAM_WINDOW`] ahead of its reader, and never gets credit
 //!    beyond that window, so neither end buffers more than one window.
-//! 3. Each end closes once, and has no events afterwards (checked by the process).
+//! 3. Each end closes once, and has no events afterwards (checked by the simulated process that
+//!    holds the end).
 //! 4. When one end closes, the other closes within bounded time. On *wild* links, which lose frames
 //!    that the core considers sent, a direction may stay open until its ends cancel it.
 //! 5. In a healthy cluster, a direction is read to its end within bounded time if both ends

@@ -24,14 +24,15 @@ const PROBE_TIMEOUT = 1500;
  * @param {string} address
  * @param {() => Promise<Greeting>} greeting called once connected, so that the rank is current
  * @param {AbortSignal} signal
- * @returns {Promise<Rank | undefined>} the member's rank; undefined if it is moving or leaving
+ * @returns {Promise<Rank | undefined>} the member's rank; undefined if it is changing clusters or
+ *   leaving
  */
 async function probe(opener, address, greeting, signal) {
   const quiet = { metrics: undefined, log: () => {}, logLevel: /** @type {const} */ ('error') };
   const options = { ...quiet, timeout: PROBE_TIMEOUT, openTimeout: undefined, signal };
   const client = await opener.openClient([address], options);
-  // The member disconnects when it moves. Abort the request at that point, or the request would
-  // wait until its timeout.
+  // The member disconnects when it moves to another cluster. Abort the request at that point, or
+  // the request would wait until its timeout.
   const stop = new AbortController();
   const abort = () => stop.abort();
   client.on('disconnect', () => setImmediate(abort));

@@ -12,7 +12,8 @@ use super::shown::{Content, Hex};
 use super::{ACTIONS_MAX, Console, keys, locks, overview, topics};
 use crate::exit::{Code, Stop};
 
-/// A call that changes nothing. `from` and `after` come from the `next` of the previous page.
+/// A call that changes nothing. To continue a listing, pass the `next` of the previous response as
+/// `from` or `after`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 enum Read {

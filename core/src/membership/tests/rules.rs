@@ -17,7 +17,7 @@ pub(super) struct Bench {
 /// A sent datagram: destination, header, body and updates.
 pub(super) type Said = (SocketAddr, Header, Body, Vec<Update>);
 
-/// The first incarnation of a peer's start number `start`.
+/// The incarnation with which a peer begins when its start counter is `start`.
 pub(super) fn life(start: u64) -> Incarnation {
     Incarnation(start << 40)
 }
@@ -77,7 +77,8 @@ impl Bench {
         Self { machine, now, seqs: alloc::collections::BTreeMap::new() }
     }
 
-    /// Member 1 with these peers, each of which has proven freshness.
+    /// Member 1 with these peers, each of which has *proven freshness*: it has echoed a challenge,
+    /// which shows that its datagrams are not replays.
     pub(super) fn among(ids: &[u64]) -> Self {
         let mut bench = Self::new();
         ids.iter().for_each(|id| bench.introduce(*id));
@@ -449,8 +450,8 @@ fn an_accused_member_refutes_with_a_greater_incarnation() {
     assert_eq!(bench.machine.incarnation(), mine.next(), "an old accusation needs no refutation");
 }
 
-/// A member whose disk was rolled back learns of an incarnation that it used in a run after the
-/// state on that disk.
+/// A member whose disk was rolled back hears of one of its own incarnations that is newer than any
+/// that the disk records.
 #[test]
 fn an_incarnation_above_a_later_life_is_used_only_once_durable() {
     let mut bench = Bench::among(&[2]);

@@ -28,7 +28,7 @@ fn snapshot(chunk: u64, last: bool) -> Body {
     }
 }
 
-/// Section 5: the index is acknowledged once the store has installed the snapshot and the WAL has
+/// A snapshot's index is acknowledged once the store has installed the snapshot and the WAL has
 /// recorded the installation.
 #[test]
 fn a_snapshot_is_accepted_when_installed_and_recorded() {

@@ -1,4 +1,5 @@
-//! Tests of recovery from a power cut between any two batches, and of store failures.
+//! Tests of recovery from a power cut between any two batches, and of store failures. An *epoch* is
+//! one copy of a group's state in the store; a pointer key selects the current one.
 
 use alloc::rc::Rc;
 use core::cell::{Cell, RefCell};

@@ -20,9 +20,9 @@ use crate::shard::ttl::LIFE_MAX;
 use crate::store::View;
 
 /// Returns the name of the lock that an operation takes. The name starts with a zero byte (an empty
-/// partition name), so it differs from the lock name of every key. The second byte is a letter. The
-/// lock name of a lease has the top byte of a token in that position, so the name also differs from
-/// the lock name of every lease.
+/// partition name), so it differs from the lock name of every key. It also differs from the lock
+/// name of every lease, because its second byte is a letter, whereas a lease's second byte is the
+/// top byte of its token.
 pub(in crate::shard) fn lock_of(topic: &[u8], op: &TopicOp<&[u8]>) -> Vec<u8> {
     match op {
         TopicOp::Append { .. } | TopicOp::Publish { .. } | TopicOp::ReadEnd => end_lock(topic),

@@ -5,7 +5,8 @@
 //! 1. The `seq` ranges of a proc's claims and retries are disjoint, and all lie below the proc's
 //!    `next`. A record below `next` is finished if none of these ranges contains it.
 //! 2. A claim that ended without an ack has a row in `unacked`, or its number is at most the
-//!    proc's floor. Any other ended claim was acked.
+//!    proc's *floor*: the highest claim number whose outcome may have been forgotten. Any other
+//!    ended claim was acked.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

@@ -100,14 +100,14 @@ impl Worker<MemoryStore> {
         (answer.unwrap(), LockedReads::default().keep(&read, state))
     }
 
-    /// The holders of a name.
+    /// The holders of the semaphore, lock or election with this name.
     pub(crate) fn holders(&self, group: GroupId, name: &Bytes) -> Vec<Holder> {
         let state = self.state(group).expect("the group was created");
         let info = state.semaphores.info(name, None, state.meta.stamp);
         info.map(|info| info.holders).unwrap_or_default()
     }
 
-    /// The waiters of all names.
+    /// The waiters of all semaphores, locks and elections.
     pub(crate) fn waiters(&self, group: GroupId) -> Vec<Token> {
         let semaphores = &self.state(group).expect("the group was created").semaphores;
         let tokens = (1..=semaphores.last().0).map(Token);

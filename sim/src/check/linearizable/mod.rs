@@ -161,7 +161,8 @@ struct Broken {
 }
 
 impl Case<'_, '_> {
-    /// Checks the operations under `beliefs`, on the keys in `focus` or on all keys.
+    /// Checks the operations on the keys in `focus`, or on all keys. `beliefs` says how much of
+    /// each operation's record to use.
     fn check_beliefs(&mut self, beliefs: &[Belief], focus: Option<&[usize]>) -> Checked {
         let mut tasks = Vec::with_capacity(self.operations.len());
         for (at, operation) in self.operations.iter().enumerate() {

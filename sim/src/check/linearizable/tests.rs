@@ -205,7 +205,7 @@ fn a_torn_batch_is_found() {
     }
 }
 
-/// A scan finds one key before a write and another after a later write.
+/// A scan that misses one write but sees a later write to another key is a violation.
 #[test]
 fn a_scan_of_two_snapshots_is_found() {
     let mut script = Script::new();

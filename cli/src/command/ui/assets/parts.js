@@ -145,8 +145,8 @@ export function loaded({ data, error }, render) {
 const visited = new Map();
 
 /**
- * The positions of the pages that lead to the current page of a list. Another filter starts at the
- * first page.
+ * The positions of the pages that lead to the current page of a list. When the filter changes, the
+ * list returns to its first page.
  * @param {string} list @param {unknown[]} filter
  */
 export function pages(list, ...filter) {

@@ -1,4 +1,5 @@
-//! The validation of registry tables, and the tracking of unregistered members.
+//! The validation of registry tables, and the tracking of unregistered members. A *start* is one
+//! run of a member on its data directory.
 
 use super::*;
 use crate::wire::message::Refusal;

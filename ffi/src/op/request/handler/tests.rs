@@ -39,8 +39,8 @@ fn drain(queue: &Queue) -> Vec<u64> {
     ids
 }
 
-/// However often callers cancel, an undrained queue holds no more events than the handler has
-/// places.
+/// However often callers cancel, a handler never exceeds its fixed number of events (its *places*)
+/// in an undrained queue.
 #[test]
 fn a_request_that_ended_keeps_its_place_until_its_event_leaves_the_queue() {
     let queue = Arc::new(Queue::new(None).unwrap());
