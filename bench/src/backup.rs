@@ -1,8 +1,8 @@
 //! `bench backup`: `ring backup` and `ring restore` compared with `cp`, and writes during a backup.
 //!
-//! Three member processes are filled as in `bench move`. Each shard has one replica, so that the
-//! data, the backup and its copy fit on the disk. `cp` copies the backup and syncs the copy. Each
-//! command begins with none of its input in the page cache.
+//! Three member processes are filled with values of 16 KiB, as in `bench move`. Each shard has one
+//! replica, so that the data, the backup and its copy fit on the disk. `cp` copies the backup and
+//! syncs the copy. Each command begins with none of its input in the page cache.
 //!
 //! Not measured: a network, and small values, which cost more CPU time per byte.
 

@@ -18,7 +18,7 @@ use crate::cluster::{self, Servers, System, Use};
 use crate::process::{Directory, Memory, Server};
 use crate::report::{Columns, Section, float, show};
 
-/// The empty task. An idle cluster gets only the write that checks that it is up.
+/// The empty task. An idle cluster gets only one write, which checks that the cluster is up.
 struct Nothing;
 
 impl Use for Nothing {

@@ -11,7 +11,8 @@
 //! some time after its holder dies.
 //!
 //! *Handover.* Two client nodes pass one lock back and forth. The time runs from the start of the
-//! release until the waiter has the lock. Before that, the holder puts a value to the same shard.
+//! release until the waiter has the lock. For comparison, the holder times a put to the lock's
+//! shard before each release.
 //!
 //! *A held lock.* The CPU time of an idle cluster, alternately with and without a held lock. The
 //! kernel reports CPU time per process, in units of 10 ms.
@@ -47,7 +48,7 @@ pub(crate) struct Plan {
     pub(crate) turns: usize,
     pub(crate) window: Duration,
     pub(crate) hand_overs: usize,
-    /// How long the cluster is left alone before a lock is held.
+    /// How long the cluster stays idle before the cost of a held lock is measured.
     pub(crate) settle: Duration,
     /// The number of measurements with and without a held lock, and the length of each.
     pub(crate) watches: usize,

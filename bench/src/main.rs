@@ -439,8 +439,8 @@ impl Common {
             rounds: given.rounds.map_or(self.pick(3, 1), NonZeroUsize::get),
             jobs: given.jobs.unwrap_or(self.pick(30_000, 2_000)),
             scheduled: self.pick(1_000_000, 10_000),
-            // A proc stops delivering new records once 100,000 records are claimed or await a
-            // retry, so stay below that number.
+            // A proc (durable consumer) stops delivering new records once 100,000 records are
+            // claimed or await a retry, so stay below that number.
             retries: self.pick(99_000, 1_000),
             window: Duration::from_secs_f64(self.pick(1.0, 0.25)),
             data: self.data.clone(),

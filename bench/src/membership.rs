@@ -3,8 +3,8 @@
 //! All members run in one thread, in virtual time. Each state machine in turn gets the datagrams
 //! and timers that are due, and a datagram takes 0.5 to 5 ms. Members start with the full member
 //! list, and warm up for as many periods as there are members, so that all updates have spread and
-//! every pair has met. Then a number of periods is timed, without loss and with 5% of the datagrams
-//! lost. The two implementations alternate by round.
+//! every pair of members has been in contact. Then a number of periods is timed, without loss and
+//! with 5% of the datagrams lost. The two implementations alternate by round.
 //!
 //! Both have a period of 1 s. foca is configured as its manual proposes for a local network of that
 //! size (`Config::new_lan`), and sends an address and a generation for each member. libring has its
@@ -191,7 +191,7 @@ fn objects(figures: &[Figures]) -> Vec<Value> {
 }
 
 impl<M: Machine> Cluster<M> {
-    /// Creates a cluster, and runs it until every pair of members has met.
+    /// Creates a cluster, and runs it until every pair of members has been in contact.
     fn warm(members: usize) -> Self {
         let mut cluster = Self {
             machines: Vec::with_capacity(members),
@@ -411,7 +411,7 @@ fn dice_of(place: usize) -> Rng {
     Rng::new(2).fork(number(place))
 }
 
-/// The incarnation of a first start.
+/// The incarnation of a member that starts for the first time.
 fn incarnation_of(place: usize) -> Incarnation {
     Incarnation::default().following(dice_of(place).next())
 }

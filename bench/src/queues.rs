@@ -1,4 +1,5 @@
-//! `bench queues`: many workers on one shared proc, the cost of waiting records, and counters.
+//! `bench queues`: many workers on one *shared proc* (a durable consumer that hands different
+//! records to different workers), the cost of records that are not yet due, and counters.
 //!
 //! Each part starts its own three members, and calls them from one client in this process. A *run*
 //! processes a fixed number of no-op jobs that were committed earlier, one record per claim. It
@@ -8,7 +9,7 @@
 //!
 //! In `workers`, JetStream has a stream and a pull consumer with three replicas each, and syncs
 //! every write. Each ack is explicit and confirmed. Workers of both systems either request each
-//! job separately, or read ahead as a processor does.
+//! job separately, or prefetch jobs, as libring's worker loop (a *processor*) does.
 //!
 //! Not measured: a network, failing jobs, commits during a run.
 

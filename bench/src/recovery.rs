@@ -1,11 +1,11 @@
 //! `bench recovery`: the time that a member takes to recover from a long WAL.
 //!
-//! A cluster of one whose WAL is never compacted is filled by 256 callers with values of 1 KiB, and
-//! killed. Each measurement then runs in a new process. One step reads the WAL until Raft's state
-//! is in memory. Another step opens the member, and takes two times: when the member is up, and
-//! when it has served linearizable reads of 256 partitions. A plain read of the same files is the
-//! baseline. *Cold* means that the files were first dropped from the page cache (`posix_fadvise`);
-//! the caches of the disk and of a hypervisor cannot be dropped.
+//! First, 256 callers write values of 1 KiB to a one-member cluster that never compacts its WAL,
+//! and the member is killed. Each measurement then runs in a new process. One step reads the WAL
+//! until Raft's state is in memory. Another step opens the member, and measures two durations:
+//! until the member is up, and until it has served linearizable reads of 256 partitions. A plain
+//! read of the same files is the baseline. *Cold* means that the files were first dropped from the
+//! page cache (`posix_fadvise`); the caches of the disk and of a hypervisor cannot be dropped.
 //!
 //! Not measured: a normal WAL, which is compacted at 256 MiB; a member that gets its state from
 //! others.
@@ -71,7 +71,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
             }
         }
     }
-    // Open the member last, because that changes the WAL: every start begins a new segment.
+    // Open the member last, because opening adds a new segment to the WAL.
     for (place, cold) in [(2, true), (5, false)] {
         timed[place].2.push(time(Step::Open, &member, &member, cold)?);
     }

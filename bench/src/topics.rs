@@ -134,8 +134,8 @@ async fn take_turns(
     Ok(all)
 }
 
-/// Creates the procs that read. Their topics (one, or four if spread) are filled with more records
-/// than a proc can read in a window.
+/// Creates the readers' procs. Their topics (one, or four for `libring, spread`) are filled with
+/// more records than a proc can read in a window.
 async fn readers(client: &Ring) -> Result<Vec<Work>, Error> {
     let mut readers = Vec::new();
     for number in 0..len_u64(PROCS) {
@@ -152,8 +152,8 @@ async fn readers(client: &Ring) -> Result<Vec<Work>, Error> {
     Ok(readers)
 }
 
-/// Measures how long after a commit's response a waiting claim returns, as a multiple of the commit
-/// latency.
+/// Measures the delay from a commit's response until a waiting claim returns, as a multiple of the
+/// commit latency.
 async fn wake(topic: &Topic) -> Result<f64, Error> {
     let proc = topic.proc("waiter", ProcOptions::default());
     let mut ratios = Vec::new();

@@ -151,7 +151,7 @@ async fn take_turns<C: Transacts>(
     Ok(all)
 }
 
-/// Medians of the per-turn ratios.
+/// Medians of the ratios between measurements that were taken back to back.
 fn ratios(results: &Results) -> Columns {
     let mut table =
         Columns::new(&["call", "callers", "system", "rate / put", "p50 / put", "rate / etcd"]);

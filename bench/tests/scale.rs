@@ -1,4 +1,4 @@
-//! `bench scale --quick` runs the selected parts, and reports a failure of the product as a row.
+//! `bench scale --quick` runs the selected parts, and reports a failure of libring as a table row.
 
 use std::ffi::OsStr;
 use std::process::Command;

@@ -82,7 +82,7 @@ export interface RecoveredShard {
   source?: string;
   /** The Raft log index of that state. */
   index: number;
-  /** When that entry was written, in milliseconds since 1970, if the WAL still has it. */
+  /** When the entry at `index` was written, in milliseconds since 1970, if the WAL still has it. */
   lastAt?: number;
   /** The data that the shard may have lost. */
   missing: 'nothing' | 'last_writes' | 'all';

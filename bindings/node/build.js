@@ -4,7 +4,7 @@
 // first `require`.
 //
 // The library is searched for in RING_LIB_DIR, then in the enclosing checkout (where cargo builds
-// it), then with pkg-config. The Node.js headers are next to its binary, or in the package
+// it), then with pkg-config. The Node.js headers are next to the `node` binary, or in the package
 // node-api-headers.
 
 const fs = require('node:fs');

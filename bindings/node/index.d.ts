@@ -405,7 +405,10 @@ export interface MemberStatus {
   stays: unknown;
 }
 
-/** Ranges of slots, each from a start (inclusive) to an end (exclusive). */
+/**
+ * Ranges of slots (the 65,536 parts of the hash ring), each from a start (inclusive) to an end
+ * (exclusive).
+ */
 export type Slots = [start: number, end: number][];
 
 /** The events of a node, by name. */
@@ -505,7 +508,9 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   partition(name: string): Partition;
   /** Lists the partitions that have keys. The order is stable, but not alphabetical. */
   partitions(options?: PartitionsOptions): Promise<string[]>;
-  /** Begins a transaction that the caller commits. The options apply to each of its calls. */
+  /**
+   * Begins a transaction that must be committed explicitly. The options apply to each of its calls.
+   */
   transaction(options?: CallOptions): Transaction;
   /**
    * Runs a function in a transaction and commits it. On a conflict the function runs again, so it
@@ -524,7 +529,10 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   /** As `topic.gc`, for every topic. */
   gc(options: PruneOptions): Promise<number>;
   findProc(name: string, options?: CallOptions): Promise<Proc>;
-  /** Claims records from any of these procs, rotating among those that have records. */
+  /**
+   * Claims records from any of these procs (durable consumers), rotating among those that have
+   * records.
+   */
   available(procs: readonly Proc[], options?: ClaimOptions): Promise<Claim | undefined>;
   ack(token: string, options?: CallOptions): Promise<void>;
   ackCommit(
@@ -542,8 +550,8 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
    */
   waitForProcs(names?: string | readonly string[], options?: CallOptions): Promise<void>;
   /**
-   * Starts a processor. If `handler` is the path or URL of a module, the module's default export
-   * runs on worker threads.
+   * Starts a processor: a loop that claims records and passes them to `handler`. If `handler` is
+   * the path or URL of a module, the module's default export runs on worker threads.
    */
   processor(
     name: string,
@@ -691,8 +699,8 @@ declare class Queue {
    */
   read(options?: CallOptions): Promise<Holders | undefined>;
   /**
-   * Acquires for a named holder, which must call `renew`, from this or any other process. The call
-   * is idempotent: repeating it returns the holder's current lease.
+   * Acquires a lease for a named holder. The holder must call `renew`, and may do so from any
+   * process. The call is idempotent: repeating it returns the holder's current lease.
    */
   acquireAs(holder: string, options?: HoldOptions): Promise<Holding>;
   /** Acquires without waiting. Returns undefined if no permit is free or there are waiters. */

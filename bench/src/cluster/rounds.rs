@@ -60,7 +60,7 @@ struct Row {
     clients: usize,
 }
 
-/// The rounds of each load, by the contender's number.
+/// The measurements of all rounds, keyed by load and contender number.
 type Results = BTreeMap<(Row, usize), Vec<Measured>>;
 
 /// Runs the benchmark.

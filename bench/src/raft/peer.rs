@@ -76,7 +76,7 @@ impl Group {
         self.nodes[0].step(message).expect("the first node leads");
     }
 
-    /// Every replica ends its turn, and then all messages are delivered.
+    /// Every replica flushes its output, and then all messages are delivered.
     fn turn(&mut self) {
         for from in 0..self.nodes.len() {
             self.carry_out(from);

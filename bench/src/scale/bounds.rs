@@ -152,8 +152,8 @@ pub(super) async fn expiry(rig: &mut Rig, keys: u64) -> Outcome<Verdict> {
         let partition = partition.clone();
         async move {
             let ttl = end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
-            // The TTL starts before the reply arrives, so the time of the reply plus the TTL is the
-            // latest possible expiry.
+            // The TTL starts before the reply arrives, so the key expires at most one TTL after the
+            // reply.
             partition.put_for(key(n), "v", ttl).await.map(|_| Instant::now() + ttl)
         }
     };

@@ -188,7 +188,7 @@ impl Run {
     fn measure<T>(&mut self, part: &Part<T>, n: u64) -> Result<Option<T>, String> {
         eprintln!("scale: {} at {n}", part.name);
         let dir = Directory::new(&self.data, "scale")?;
-        // Dropping the runtime ends every task that the load has left.
+        // Dropping the runtime ends every task that the load has left running.
         let runtime = Runtime::new().map_err(|e| format!("cannot start worker threads: {e}"))?;
         let outcome: Outcome<T> = runtime.block_on(async {
             let mut rig = Rig::start(&self.ring, dir.path(), self.quick).await?;

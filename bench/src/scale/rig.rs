@@ -1,4 +1,5 @@
-//! The member under test with its client, and the loads and gauges that the parts share.
+//! The member under test with its client, and the loads and gauges that the parts of `bench scale`
+//! share.
 
 use std::error::Error;
 use std::fs;
@@ -108,7 +109,7 @@ impl Rig {
         Ok((self.cpu() - before) / float(count))
     }
 
-    /// The median cost of a call that is repeated, one at a time.
+    /// Repeats a call sequentially, and returns its median cost.
     pub(super) async fn typical<T, E>(
         &self,
         mut call: impl AsyncFnMut(u64) -> Result<T, E>,

@@ -201,6 +201,6 @@ impl Caller for Asker {
     }
 }
 
-/// The number of records that the stream is filled with. It exceeds the number that a consumer can
-/// read during one measurement.
+/// The number of records in the prefilled stream: more than a consumer can read during one
+/// measurement.
 const BACKLOG: u64 = 20_000;

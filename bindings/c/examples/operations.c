@@ -261,7 +261,7 @@ static void election(void) {
   release(next_event());
 }
 
-/* Operations without an argument: JSON, or text for Prometheus. */
+/* Runs an operation that takes no argument and returns JSON or Prometheus text. */
 static void tell(uint16_t code) {
   ring_event_t done = call(ring_op(code));
   must(done.status == RING_OK && done.data.len > 0, "status, members, metrics");
@@ -412,7 +412,8 @@ static void schedule(void) {
   must(succeed(on_key(RING_OP_UNSCHEDULE, text, "")) == 1, "the record is cancelled");
 }
 
-/* Fails a job of a shared proc. The job moves to the topic "fruit-dead", and is then replayed. */
+/* Fails a job of a shared proc (a durable consumer that several workers share). The job moves to
+ * the topic "fruit-dead", and is then replayed. */
 static void work_queue(void) {
   ring_proc_t proc = ring_proc(ring_text("fruit"), ring_text("juice"));
   proc.flags = RING_PROC_SHARED;

@@ -1,5 +1,5 @@
 /* A request with streams: a member that echoes a text in upper case while receiving it, and its
- * client. Neither side buffers more than one chunk, however long the text or slow the peer.
+ * client. Neither side buffers more than one chunk, even if the text is long or the peer is slow.
  *
  *   cc upper.c $(pkg-config --cflags --libs ring) -o upper
  *   ./upper serve 127.0.0.1:4801 1 &        # ends after one request
@@ -42,8 +42,8 @@ static ring_op_t new_op(uint16_t code) {
 }
 
 /*
- * Continues a write. Returns RING_OK when the chunk is written, or RING_AGAIN if it must be called
- * again at RING_EV_WRITABLE.
+ * Continues a write. Returns RING_OK when the chunk is written, or RING_AGAIN if this function must
+ * be called again after RING_EV_WRITABLE.
  */
 static ring_status_t write_on(ring_node_t *node, ring_id_t stream, struct chunk *chunk) {
   ring_bytes_t rest = {chunk->bytes + chunk->at, chunk->len - chunk->at};

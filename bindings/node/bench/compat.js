@@ -5,7 +5,7 @@
 //     node bench/compat.js [MODULE...]
 //
 // The two variants alternate, and a case's ratio is the median of its rounds. The exit code is 1 if
-// a ratio is below its floor. Use a release build of the library.
+// a ratio is below the case's minimum (`floor`). Use a release build of the library.
 
 const fs = require('node:fs');
 const path = require('node:path');

@@ -147,7 +147,7 @@ async function startLibring(folder, names) {
         return handler();
       });
       await lastRun;
-      await processor.stop(); // Waits for the runs and their acks.
+      await processor.stop(); // Waits for the running jobs and their acks.
       const end = performance.now();
       assert.equal((await processor.procs[0].inspect()).lag, 0);
       return end;

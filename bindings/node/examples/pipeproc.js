@@ -1,4 +1,5 @@
-// A pipeline: a systemProc in a worker process turns orders into invoices.
+// A pipeline: a systemProc (a record handler that runs in a worker process) turns orders into
+// invoices.
 'use strict';
 
 const { PipeProc } = require('libring/pipeproc');

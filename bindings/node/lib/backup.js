@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Backups, restores and recoveries. Each is a job of the library, with a queue of its own.
+// Backups, restores and recoveries. Each runs as a background job in the C library, with its own
+// completion queue.
 
 const { fileURLToPath } = require('node:url');
 const abort = require('./abort.js');

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The operations of one node: submitted here, and completed by the events of its queue.
+// The operations of one node: submitted here, and completed by the events of its completion queue.
 
 const abort = require('./abort.js');
 const addon = require('./addon.js');
@@ -214,7 +214,7 @@ class Calls {
    */
   consumers = new Set();
   #goesOn = false;
-  /** The number of records read since this object last yielded to the event loop. */
+  /** The number of event records read since this object last yielded to the event loop. */
   #records = 0;
   isClosing = false;
   /** Receives the node's own events. @type {(record: Record) => void} */

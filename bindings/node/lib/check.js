@@ -18,7 +18,10 @@ const UNSUPPORTED = new Map([
   ['PX', NO_TTL],
   ['delay', 'only a record can be scheduled, with its own `delay` or `at`'],
 ]);
-/** The calls that append records. If such a call cannot deduplicate, passing `dedupe` throws. */
+/**
+ * The names of the calls that append records. If such a call cannot deduplicate, passing `dedupe`
+ * throws.
+ */
 const APPENDING = ['commit', 'ack', 'transaction.append'];
 
 /**
@@ -264,7 +267,7 @@ function callOptions(value, known = []) {
 }
 
 /**
- * Checks the options of a call that only warns about unknown names.
+ * Checks the options of a call, but only warns about unknown names.
  * @param {string} call
  * @param {unknown} value
  * @param {readonly string[]} known

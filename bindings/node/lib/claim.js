@@ -75,7 +75,10 @@ class Claim {
     }
   }
 
-  /** Whether the proc itself delays the next delivery after a failure. @param {Claim} claim */
+  /**
+   * Whether the proc (durable consumer) itself delays the next delivery after a failure.
+   * @param {Claim} claim
+   */
   static hasBackoff(claim) {
     return claim.#hasBackoff;
   }

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Dispatches the addon's messages. Each queue has a number, which identifies its reader.
+// Dispatches the addon's messages. Each completion queue has a number, which identifies its reader.
 
 const addon = require('./addon.js');
 const { Record, listen } = require('./record.js');

@@ -53,8 +53,8 @@ function findInside(parent) {
 }
 
 /**
- * Returns a hint on how to make a value encodable, or undefined if it already is. It avoids
- * `instanceof` with global classes, because test runners such as jest give each test its own
+ * Returns a hint on how to make a value encodable, or undefined if it already is. This function
+ * avoids `instanceof` with global classes, because test runners such as jest give each test its own
  * globals.
  * @param {any} value
  * @returns {string | undefined}

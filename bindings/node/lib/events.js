@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Converts the addon's records to the node events that listeners receive.
+// Converts the addon's packed event records to the events that a `RingNode` emits.
 
 const addon = require('./addon.js');
 const { RingError } = require('./error.js');
@@ -29,7 +29,7 @@ const CHANGES = {
 };
 
 /**
- * The ranges of slots of a record, each from a start (inclusive) to an end (exclusive).
+ * The ranges of hash ring slots in a record, each from a start (inclusive) to an end (exclusive).
  * @param {Record} record
  * @returns {[start: number, end: number][]}
  */

@@ -46,7 +46,8 @@ function newHolder(calls) {
 }
 
 /**
- * Acquires for a holder. After an error the library releases anything that this call acquired.
+ * Acquires a lease for a holder. After an error the library releases anything that this call
+ * acquired.
  * @param {Calls} calls
  * @param {string} name
  * @param {string} holder

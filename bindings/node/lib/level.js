@@ -2,8 +2,8 @@
 'use strict';
 // A partition as an abstract-level database.
 //
-// abstract-level is not a dependency: few users need it, and a database must share one copy with
-// the modules around it. The application's copy is therefore loaded.
+// abstract-level is not a dependency: few users need it, and a database must use the same copy of
+// that package as the modules that wrap it. The application's copy is therefore loaded.
 
 const path = require('node:path');
 const { RingError } = require('./error.js');
@@ -202,8 +202,8 @@ function define() {
     }
 
     /**
-     * Seeks within the snapshot if the target is in the part already read. Otherwise reads the
-     * current state.
+     * Seeks within the snapshot if the target is among the entries already read. Otherwise starts a
+     * new scan of the partition's current state.
      * @param {Bytes} target
      */
     _seek(target) {

@@ -345,7 +345,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * The slot of a key, 0 to 65,535.
+   * The slot of a key: its position on the hash ring, 0 to 65,535.
    * @param {Bytes} key
    */
   slot(key) {
@@ -457,7 +457,7 @@ class RingNode extends Topics {
   }
 
   /**
-   * Begins a transaction that the caller commits. Dropping it aborts it.
+   * Begins a transaction that must be committed explicitly. To abort it, discard it.
    * @param {CallOptions} [options] for each read and for the commit
    */
   transaction(options) {

@@ -64,7 +64,7 @@ function fed(target, consume) {
  * @param {typeof LOG | (typeof LOG)[]} logs
  */
 function commits(name, concurrency, logs) {
-  // Each of the two forms has its own overload.
+  // `commit` has separate overloads for one log and for an array, hence the cast.
   const given = /** @type {typeof LOG} */ (logs);
   return {
     name: `${name}, ${concurrency} at once`,

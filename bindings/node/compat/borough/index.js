@@ -171,8 +171,8 @@ class Node extends EventEmitter {
   }
 
   /**
-   * Runs a call, and repeats it if it was interrupted or a meeting (`shared/meeting.js`) replaced
-   * the node. A write with an unknown outcome is not repeated.
+   * Runs a call, and repeats it if it was interrupted or a move to another cluster
+   * (`shared/meeting.js`) replaced the node. A write with an unknown outcome is not repeated.
    * @template T
    * @param {'use' | 'write'} access
    * @param {(node: RingNode) => Promise<T>} call
@@ -215,7 +215,7 @@ class Node extends EventEmitter {
       if (listeners.length === 0) throw new Error('no request listener');
       const partition = this.#callable(String(request.partition?.name));
       const incoming = { body: unpack(request), partition, otherPartition: this.#otherPartition };
-      // `emit` would leave the caller without an answer when an async listener rejects.
+      // `emit` would leave the request without an answer when an async listener rejects.
       for (const listener of listeners) listener.call(this, incoming, reply)?.catch?.(fail);
     } catch (thrown) {
       fail(thrown);
@@ -223,7 +223,8 @@ class Node extends EventEmitter {
   }
 
   /**
-   * The partition of a request, which also works as a function that returns another partition.
+   * Returns a request's partition object. The object can also be called as a function, to get
+   * another partition.
    * @param {string} given
    */
   #callable(given) {

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The replicas of partitions: their addresses, and waiting for them after a start or a join.
+// The replicas of partitions: their addresses, and waiting for them after a node starts or joins.
 
 const { setTimeout: delay } = require('node:timers/promises');
 const { failure } = require('../shared/callbacks.js');
@@ -10,7 +10,7 @@ const { parseAddress } = require('../shared/network.js');
 /** @typedef {{ address: string, skiff: string, leader: boolean, connected: boolean }} Replica */
 
 const SLOTS = 65_536;
-/** Milliseconds for which a start or join waits for replicas. Large data may take longer. */
+/** Milliseconds for which `start` or `join` waits for replicas. Copying may continue after that. */
 const REPLICAS_WAIT = 5000;
 
 /**

@@ -11,8 +11,8 @@ const { failure, toError } = require('../shared/callbacks.js');
 
 const MARK = 0xff;
 /**
- * The tags: `b` for bytes, `j` for JSON, and `v` for the V8 serialization of objects that JSON
- * would change, such as those with a date.
+ * The tags: `b` for bytes, `j` for JSON, and `v` for the V8 serialization of objects that would not
+ * survive a JSON round trip, such as those with a date.
  */
 const [BYTES, JSON_TEXT, CLONE] = [0x62, 0x6a, 0x76];
 

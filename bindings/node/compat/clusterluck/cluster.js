@@ -8,7 +8,10 @@ const { hostOf, startKernel } = require('./kernel.js');
 /** @typedef {import('./gossip.js').GossipRing} GossipRing */
 /** @typedef {import('./kernel.js').NetKernel} NetKernel */
 
-/** A kernel and its gossip, started and stopped together. Events: `ready`, `stop` and `error`. */
+/**
+ * A node's network endpoint (`NetKernel`) and its membership (`GossipRing`), started and stopped
+ * together. Events: `ready`, `stop` and `error`.
+ */
 class ClusterNode extends EventEmitter {
   #kernel;
   #gossip;

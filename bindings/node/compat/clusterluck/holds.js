@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Calls on semaphores and locks: their order, their timeouts, and waiting for a grant.
+// Calls on semaphores and locks: their order, their timeouts, and waiting for a grant. A *hold* is
+// one holder's lease on a permit or a lock.
 
 const { setTimeout: delay } = require('node:timers/promises');
 const { failure } = require('../shared/callbacks.js');
@@ -78,7 +79,7 @@ class Holds {
    */
   release(hold, timeout) {
     const { name, holder } = hold;
-    // The release of a lock has two steps, which a later acquire must not overtake.
+    // Releasing a lock takes two steps, and a later acquire must wait for both.
     const kind = isLock(hold) ? 'unlock' : 'hold';
     return this.#run({ name, kind, holder }, timeout, (store) => store.release(hold));
   }
@@ -133,8 +134,8 @@ class Holds {
   async #wait(node, hold, { time, wait, timeout }) {
     const queue = queueOf(node, hold);
     const outage = new AbortController();
-    // A queued acquire would wait through any outage, but the call must fail without a majority.
-    // Periodic reads detect that case.
+    // A queued acquire would wait through any outage, but this call must fail if the cluster loses
+    // its majority. Periodic reads detect that loss.
     const limit = timeout === Infinity ? this.#host.timeout : timeout;
     const probe = () => queue.read({ timeout: limit }).catch((error) => outage.abort(error));
     const probes = setInterval(probe, Math.min(Math.max(limit, PROBE_INTERVAL_MIN), 60_000));

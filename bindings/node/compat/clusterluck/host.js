@@ -33,9 +33,9 @@ const SETTLE_TIME = 5000;
 const closing = new Map();
 
 /**
- * The state that a kernel, its gossip and its servers share, including the `Member`. The host
- * exists before the member, because a program creates the kernel, the gossip and the servers before
- * it passes the cookie.
+ * The state, including the `Member`, that is shared by a node's kernel (network endpoint), gossip
+ * (membership) and servers. The host exists before the member, because a program creates the
+ * kernel, the gossip and the servers before it passes the cookie (the shared secret).
  *
  * Events: `view` after each refresh of the peers, `left`, and `halt` with an error.
  */
@@ -58,7 +58,7 @@ class Host extends EventEmitter {
   #started;
   #stopped = Promise.resolve();
   #stopLongHolds = () => {};
-  /** Resolves when the last leave or change of ring id has ended. @type {Promise<unknown>} */
+  /** Resolves when the latest `leave` call or ring id change has ended. @type {Promise<unknown>} */
   #left = Promise.resolve();
   #meetings = 0;
   #settledAt = 0;
@@ -89,7 +89,7 @@ class Host extends EventEmitter {
     return this.#ring?.timeout ?? 10_000;
   }
 
-  /** Whether more nodes are about to appear. */
+  /** Whether a recent or ongoing cluster merge may still add nodes to the ring. */
   get isSettling() {
     return this.#meetings > 0 || performance.now() < this.#settledAt;
   }
@@ -153,7 +153,8 @@ class Host extends EventEmitter {
     this.#meetings++;
     this.peers.remember(node.id());
     try {
-      // A leave aborts all meetings in progress, so a later meeting must wait for the leave to end.
+      // Leaving aborts all `meet` calls in progress, so a later call must wait until the node has
+      // left.
       await this.#left;
       await this.#withMember((member) => member.meet([address()]));
     } finally {

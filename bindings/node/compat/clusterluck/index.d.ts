@@ -125,7 +125,7 @@ export class GossipRing extends EventEmitter<GossipEvents> {
   mremove(nodes: readonly Node[], force?: boolean): this;
 }
 
-/** A kernel and its gossip, started and stopped together. */
+/** A `NetKernel` and its `GossipRing`, started and stopped together. */
 export class ClusterNode extends EventEmitter<{ ready: []; stop: []; error: [CallError] }> {
   constructor(kernel: NetKernel, gossip: GossipRing);
   kernel(): NetKernel;
@@ -186,7 +186,7 @@ export class GenServer extends EventEmitter {
   ): this;
   cast(to: Address, event: string, data?: unknown): this;
   abcast(nodes: readonly Node[], name: string, event: string, data?: unknown): this;
-  /** Throws for a cast. */
+  /** Throws if the message was a cast, which expects no reply. */
   reply(from: From, data?: unknown): this;
   decodeJob(buffer: Buffer | string): Job | CallError;
   decodeSingleton(message: unknown): Job | CallError;
@@ -202,8 +202,8 @@ declare class HoldServer extends GenServer {
 }
 
 /**
- * Acquires and holds for `timeout` ms. The call waits at most `retries` times the mean of
- * `minWaitTimeout` and `maxWaitTimeout`. Without `retries` it waits indefinitely.
+ * Acquires a permit or a lock, and holds it for `timeout` ms. The call waits at most `retries`
+ * times the mean of `minWaitTimeout` and `maxWaitTimeout`. Without `retries` it waits indefinitely.
  */
 type Acquire<Self, T> = (
   id: string,

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Validates the arguments of semaphore and lock calls, which clusterluck calls jobs.
+// Validates the arguments of semaphore and lock operations (*jobs*, in clusterluck's terms).
 
 const { failure } = require('../shared/callbacks.js');
 

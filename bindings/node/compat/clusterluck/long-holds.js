@@ -1,8 +1,8 @@
 // @ts-check
 'use strict';
-// Renews holders whose requested time exceeds the longest lease. Each holder is renewed by the
-// member that owns the holder's key in the catalog (`store.js`), so renewal does not depend on the
-// node that acquired the lease.
+// Renews the leases of holders that asked for more than the maximum lease duration. Each lease is
+// renewed by the member that owns the holder's key in the catalog partition (`store.js`), so
+// renewal does not depend on the node that acquired the lease.
 
 const { LONG, storeOf } = require('./store.js');
 

@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Messages between servers: one route, and a table of the names on this node.
+// Messages between `GenServer`s. All messages use one request route, and the receiving node looks
+// up the server by name.
 
 const { HandlerError } = require('../../index.js');
 const { failure } = require('../shared/callbacks.js');
@@ -210,8 +211,8 @@ class Mail {
   }
 
   /**
-   * Fails the calls that the native node does not track: messages that wait for their node to
-   * appear (`#parked`), and unanswered calls.
+   * Fails the calls that the native node does not track: messages that wait for their destination
+   * to appear (`#parked`), and unanswered calls.
    * @param {Error} error
    */
   close(error) {

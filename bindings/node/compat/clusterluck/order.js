@@ -4,7 +4,8 @@
 const { QUEUED_MAX, overloaded } = require('./limits.js');
 
 /**
- * Calls of one `kind` on a name may overlap if their holders differ.
+ * Describes a call on the semaphore or lock `name`. Calls with the same `name` and `kind` may
+ * overlap if their holders differ.
  * @typedef {{ name: string, kind: string, holder: unknown }} Place
  */
 /**

@@ -149,7 +149,7 @@ class Store {
   }
 
   /**
-   * Acquires without waiting. A repeated call restarts the holder's time.
+   * Acquires without waiting. A repeated call restarts the holder's lease.
    * @param {Hold} hold
    * @param {number} time milliseconds
    * @param {AbortSignal} [signal]
@@ -177,12 +177,12 @@ class Store {
   }
 
   /**
-   * Records the end time of a hold that outlasts its lease. A repeated call never moves that time
-   * back.
+   * Records the end time of a holder that asked for more time than one lease covers. A repeated
+   * call never makes the end time earlier.
    * @param {Hold} hold
    * @param {number} token
    * @param {number} time
-   * @returns {Promise<boolean>} false if the lease covers the whole hold, so nothing is recorded
+   * @returns {Promise<boolean>} false if the lease covers all of `time`, so nothing is recorded
    */
   async #recordLong(hold, token, time) {
     const key = keyOf(LONG, hold);

@@ -1,11 +1,12 @@
 // @ts-check
 'use strict';
-// Decides from the links whether a new node bootstraps a cluster or joins one.
+// Decides whether a new node bootstraps a cluster or joins one, based on the statuses that its
+// peers report over links (`link.js`).
 //
 // A node's closure is the node, its listed peers, their listed peers, and so on. The nodes of a
 // closure bootstrap together if each has all the others in its own closure. This rule ensures that
-// they all compute the same initial members, which a count of the listed peers would not ensure.
-// Every other node joins.
+// they all compute the same initial members. Merely counting the listed peers would not ensure
+// that. Any node that fails the rule joins instead.
 
 /** @typedef {import('./link.js').Status} Status */
 /** @typedef {Pick<import('./mesh.js').Mesh, 'own' | 'at' | 'wasTried'>} Links */

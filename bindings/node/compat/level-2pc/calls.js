@@ -3,7 +3,8 @@
 // The program's reads and writes: their order, their grouping and their timeout.
 //
 // One batch is committed at a time and contains the writes that were waiting, which preserves their
-// order. Likewise, one read of the head key (`partition.js`) serves all reads that began before it.
+// order. Likewise, reads share one lookup of the *head key*, which every batch updates
+// (`partition.js`). A lookup serves all reads that began before it.
 
 const { failure, toError } = require('../shared/callbacks.js');
 

@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Keeps one outgoing link to one address, and emits the events of a peer.
+// Maintains an outgoing link (a status connection, see `link.js`) to one address, and emits the
+// connection events of that peer.
 
 const { LINK, Link } = require('./link.js');
 

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The state that a node keeps between starts. It is in `libring/` inside the database's directory:
+// The state that a node keeps across restarts. It is in `libring/` inside the database's directory:
 // the file `state.json`, and a subdirectory for each member name.
 
 const { createHash } = require('node:crypto');

@@ -2,8 +2,8 @@
 'use strict';
 // Keeps the program's database equal to the partition.
 //
-// The database stores no position. Each start compares the database with the partition, so a power
-// cut that loses the database's latest writes does no harm.
+// The database does not record which revision it has reached. At each startup it is compared with
+// the partition, so a power cut that loses the database's latest writes does no harm.
 
 const { failure, toError } = require('../shared/callbacks.js');
 const { pause } = require('./condition.js');

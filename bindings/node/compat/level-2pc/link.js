@@ -11,7 +11,7 @@ const { notAPeer, readLines } = require('./wire.js');
 /** @typedef {import('node:stream').Duplex} Duplex */
 /**
  * @typedef {object} Status
- * @property {string} id a random id of the replicator, which two addresses may share
+ * @property {string} id the replicator's random id; two addresses may lead to the same replicator
  * @property {string[]} listed the peers configured at startup, which determine the initial members
  * @property {string[]} peers the current peers
  * @property {string} [address] the replicator's own address, if known

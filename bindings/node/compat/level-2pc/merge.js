@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
-// Merges two clusters that a link connects, for example after `addPeer` on a node that started
-// alone.
+// Merges two clusters when a link (a status connection, see `link.js`) forms between them, for
+// example after `addPeer` on a node that started alone.
 //
 // A cluster of one node moves to the other cluster, unless a key has different values in the two
 // clusters. Larger clusters stay apart. A link is not authenticated, so it only suggests the move.
@@ -35,7 +35,8 @@ function mustMove(own, other) {
  * @param {Session} session
  * @param {Context} context
  * @param {Status} other
- * @returns {Promise<string | undefined>} the cluster to join; undefined: the sides have changed
+ * @returns {Promise<string | undefined>} the cluster to join; undefined if either cluster has
+ *   changed meanwhile
  */
 async function moveData(session, context, other) {
   const { mesh, settings, store, changed } = context;

@@ -1,8 +1,8 @@
 // @ts-check
 'use strict';
-// All connections of a replicator. The mesh keeps links (`link.js`) to the peers and to their
-// peers, so that it can reach every member by name. It also carries the connections of the native
-// node.
+// All connections of a replicator. The mesh keeps links (status connections, see `link.js`) to the
+// peers and to their peers, so that it can reach every member by name. It also carries the
+// connections of the native node.
 
 const { Transport } = require('../../index.js');
 const { formatAddress, parseAddress } = require('../shared/network.js');
@@ -17,7 +17,7 @@ const { dial, incoming, notAPeer, readLines } = require('./wire.js');
 
 const HEARTBEAT = 1000;
 const INCOMING_MAX = 1024;
-/** Milliseconds for which calls wait for a merge or a backlog that a link has announced. */
+/** Milliseconds for which calls wait after a link announces a cluster merge or queued writes. */
 const GRACE = 3000;
 
 class Mesh {
@@ -249,8 +249,8 @@ class Mesh {
   }
 
   /**
-   * Adds each replicator that dials this replicator as a peer, unless it is already a peer at
-   * another address.
+   * If another replicator dials this one, adds the dialling replicator to the peers, unless it is
+   * already a peer at another address.
    */
   #adoptCallers() {
     const peers = [...this.#dialers.values()].filter(({ isPeer }) => isPeer);

@@ -126,7 +126,8 @@ class Replicas {
     const behind = [...this.#all.values()].filter(({ applied }) => applied < revision);
     if (settings.minConsensus !== undefined)
       return this.#all.size - behind.length >= settings.minConsensus;
-    // A member whose database is closed keeps its link, and still counts.
+    // A member whose database is closed keeps its status connection (`link.js`), so writes still
+    // wait for it.
     const isLinked = (/** @type {string} */ name) =>
       mesh.others().some((status) => status.name === name && status.cluster === mesh.own.cluster);
     const required = behind.filter(

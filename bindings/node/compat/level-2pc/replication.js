@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
-// One replicator: it connects the database, the links and the native node, and decides when to emit
-// `ready`.
+// One replicator: it connects the database, the status connections to peers (`link.js`) and the
+// native node, and decides when to emit `ready`.
 
 const { failure } = require('../shared/callbacks.js');
 const { earlierClosed, markClosing } = require('../shared/directory.js');
@@ -86,7 +86,8 @@ class Replication {
       report: (/** @type {Error} */ error) => this.#report(error),
     };
     const membership = new Membership(context, life.signal);
-    // Read these promises now. Later they could include this run's own close, and deadlock.
+    // Read these promises now. Later they could include the closing of the node that is opened
+    // here, and the node would wait for itself.
     const earlier = Promise.all([this.#stopped, directory.root && earlierClosed(directory.root)]);
     // Start after the constructor's tick, in which the program may still add peers.
     const ended = earlier.then(() => new Promise(setImmediate)).then(() => membership.run());

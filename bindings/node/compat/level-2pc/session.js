@@ -27,12 +27,12 @@ class Session {
   isServing = false;
   /** The number of write and read groups in progress. */
   busy = 0;
-  /** Why the start cannot complete: a key breaks a limit. @type {Error | undefined} */
+  /** Why `start` cannot complete: a key breaks a limit. @type {Error | undefined} */
   refusal;
   #context;
   #partition;
   /**
-   * The value that this node's writes put in the head key (`partition.js`).
+   * The value that this node's writes store in the head key, which names the last writer.
    * @type {string | undefined}
    */
   #head;

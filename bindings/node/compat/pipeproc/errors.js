@@ -57,7 +57,7 @@ function isClaimEnded(thrown) {
 }
 
 /**
- * Rethrows an error, unless it says that the claim or its proc is gone.
+ * Rethrows an error, unless it says that the claim or its proc (durable consumer) is gone.
  * @param {unknown} error
  */
 function ignoreEnded(error) {
@@ -65,7 +65,7 @@ function ignoreEnded(error) {
 }
 
 /**
- * Reports a failure that has no caller.
+ * Reports a background failure, which no call can return.
  * @param {string} what
  * @param {unknown} [thrown]
  */

@@ -9,7 +9,7 @@ export interface NewLog {
   body: object;
 }
 export interface Log {
-  /** The log's id, `MS-SEQ`: a timestamp in milliseconds and a sequence number. */
+  /** The id of the log (record), `MS-SEQ`: a timestamp in milliseconds and a sequence number. */
   id: string;
   body: Body;
   /** The same as `body`. It is not enumerable. */
@@ -38,13 +38,16 @@ export interface SpawnOptions extends AddressOptions {
   memory?: boolean | undefined;
   /** The data directory. Default: `./pipeproc_data`. */
   location?: string | undefined;
-  /** Processes that run systemProcs. Default: 1. */
+  /** The number of processes that run systemProcs (stored log handlers). Default: 1. */
   workers?: number | undefined;
   /** The number of concurrent processor runs in each worker. Default: 1. */
   workerConcurrency?: number | undefined;
   /** The number of runs after which a worker is replaced. Default: 0, never. */
   workerRestartAfter?: number | undefined;
-  /** Removes old logs that all procs have acked. Both times default to 30,000 ms. */
+  /**
+   * Removes old logs that all procs (durable consumers) have acked.
+   * `minPruneTime` and `interval` default to 30,000 ms.
+   */
   gc?: boolean | { minPruneTime?: number | undefined; interval?: number | undefined } | undefined;
 }
 export interface ConnectOptions extends AddressOptions {
@@ -143,7 +146,9 @@ export interface LiveProc {
 }
 
 export interface PipeProcClient {
-  /** Set from the start until `shutdown`. `address` is a value for the option `socket`. */
+  /**
+   * Set from `spawn` or `connect` until `shutdown`. `address` is a value for the option `socket`.
+   */
   pipeProcNode: { address: string } | undefined;
   spawn(options?: SpawnOptions): Promise<'spawned_and_connected' | 'node_already_active'>;
   connect(options?: ConnectOptions): Promise<'connected' | 'already_connected'>;

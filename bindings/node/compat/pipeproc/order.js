@@ -20,7 +20,10 @@ class Order {
   #waiting = 0;
   /** Resolves when all commits so far have ended. @type {Promise<unknown>} */
   #commit = Promise.resolve();
-  /** The last call under way on each proc. @type {Map<unknown, Promise<unknown>>} */
+  /**
+   * The last call under way on each proc (durable consumer).
+   * @type {Map<unknown, Promise<unknown>>}
+   */
   #lanes = new Map();
   /** The calls under way, except commits. @type {Set<Promise<unknown>>} */
   #running = new Set();
@@ -67,7 +70,8 @@ class Order {
 
   /**
    * Like `read`, but all later calls wait until this one ends. It is for calls that span several
-   * procs, that both ack and add logs, or that create a proc which must not miss the next commit.
+   * procs, that both ack and add records, or that create a proc which must not miss the next
+   * commit.
    * @template T
    * @param {() => Promise<T>} work
    */

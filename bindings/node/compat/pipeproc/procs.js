@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Procs by name, as one client uses them.
+// One client's calls on procs (durable consumers). A *claim* reserves a batch of logs (records)
+// until the client acks or reclaims it.
 
 const { failure } = require('../shared/callbacks.js');
 const { INTEGER_MAX, codeOf, invalid, isClaimEnded, positive } = require('./errors.js');

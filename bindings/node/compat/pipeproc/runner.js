@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Claims logs for the systemProcs in a worker process, and runs their processors.
+// The loop of a worker process: it claims logs (records) and runs the systemProcs on them. A
+// *systemProc* is a set of procs (durable consumers) with a stored handler, its *processor*.
 
 const { setMaxListeners } = require('node:events');
 const { setTimeout: sleep } = require('node:timers/promises');
@@ -35,7 +36,7 @@ class Runner {
   /** The groups, in round-robin order. @type {Group[]} */
   #groups = [];
   #stop = new AbortController();
-  /** Aborted when the jobs change, and at the stop. */
+  /** Aborted when the jobs change, and by `stop`. */
   #current = new AbortController();
   /** The number of running processors. */
   #busy = 0;
@@ -54,7 +55,7 @@ class Runner {
     this.#watchdog = watchdog;
   }
 
-  /** Resolves after `stop` or the last permitted run, when all claims have ended. */
+  /** Resolves once all claims have ended, after `stop` or after `restartAfter` processor runs. */
   async run() {
     await Promise.all([this.#follow(), this.#serve()]);
     await Promise.all(this.#open.values());
@@ -173,7 +174,8 @@ class Runner {
     if (signal.aborted) return;
     if (isTransient(error)) return sleep(PAUSE_STEP, undefined);
     if (codeOf(error) !== 'RING_NO_PROC') throw error;
-    // One destroyed proc fails the claim call of its whole group, so drop the jobs of such procs.
+    // A destroyed proc makes the claim call fail for its whole group, so drop the jobs of destroyed
+    // procs.
     const jobs = this.#jobs;
     const names = await this.#node.procs().then((all) => all.map(({ name }) => name), nothing);
     if (names && jobs === this.#jobs)

@@ -56,14 +56,14 @@ class Session {
   }
 
   /**
-   * Whether a call may create a proc that starts at the next commit.
+   * Whether a call may create a proc (durable consumer) that starts at the next commit.
    * @param {import('./index.js').ProcOptions} options
    */
   mayCreateAtEnd({ name, offset }) {
     return offset === '$>' && !this.#opened?.procs.knows(name);
   }
 
-  /** Closes the node after the calls that were made before. */
+  /** Closes the node once all earlier calls have ended. */
   close() {
     this.#end.abort();
     const closed = this.order.drained().then(() => this.opened.close());

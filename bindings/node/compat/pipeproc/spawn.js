@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The implementation of `spawn`: the member, its workers, and the removal of old logs.
+// The implementation of `spawn`: the member, its workers, and the removal of old records.
 
 const { existsSync } = require('node:fs');
 const path = require('node:path');

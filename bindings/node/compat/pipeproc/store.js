@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// The module's private partition: the last acked ranges of each proc, and the systemProcs.
+// The module's private partition: the last acked ranges of each proc (durable consumer), and the
+// definitions of the systemProcs (procs that worker processes run).
 
 const { failure } = require('../shared/callbacks.js');
 const { lastSeq } = require('./logs.js');
@@ -52,7 +53,7 @@ async function readAcked(node, reader) {
 }
 
 /**
- * Acks a claim, adds logs and records the range, in one transaction.
+ * In one transaction: acks a claim, appends `logs` to their topics, and stores the acked range.
  * @param {RingNode} node
  * @param {Reader} reader
  * @param {Held} held

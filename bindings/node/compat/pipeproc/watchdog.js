@@ -1,8 +1,8 @@
 // @ts-check
 'use strict';
-// A watchdog thread in each worker process. It keeps running while a processor blocks the main
-// thread. The watchdog kills the process when the pipe to the parent closes, or when the main
-// thread is still blocked after all its claims have timed out.
+// A watchdog thread in each worker process. It keeps running while a processor (the program's
+// record handler) blocks the main thread. The watchdog kills the process when the pipe to the
+// parent closes, or when the main thread is still blocked after all its claims have timed out.
 
 const { writeSync } = require('node:fs');
 const net = require('node:net');
@@ -17,7 +17,7 @@ const BLOCKED =
   'replaced. Fix the processor, or raise reclaimTimeout\n';
 
 class Watchdog {
-  /** The latest deadline of the runs under way, in seconds of `process.uptime()`. */
+  /** The latest deadline of the running processors, in seconds of `process.uptime()`. */
   #deadline = new Int32Array(new SharedArrayBuffer(4)).fill(NEVER);
   /** @type {number[]} */
   #runs = [];
@@ -49,7 +49,8 @@ class Watchdog {
 function guard(shared) {
   const kill = () => process.kill(process.pid, 'SIGKILL');
   new net.Socket({ fd: 4, writable: false }).on('error', kill).on('close', kill).resume();
-  // Two checks must find the same deadline missed, so that a paused process can run its timers.
+  // Kill only at the second check after a deadline, so that a process that was merely paused can
+  // first run its timers.
   let missed = NEVER;
   setInterval(() => {
     const deadline = Atomics.load(shared, 0);

@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
-// The program of a worker process. It connects to the node as a client, and runs the stored
-// systemProcs.
+// The program of a worker process. It connects to the node as a client, and runs the systemProcs
+// (stored record handlers, also called processors).
 
 const { once } = require('node:events');
 const { deserialize } = require('node:v8');

@@ -1,6 +1,8 @@
 // @ts-check
 'use strict';
-// Starts and replaces the worker processes, and frees the claims of those that die.
+// Starts and replaces the worker processes, and frees the claims of those that die. A *claim*
+// reserves a batch of records for one run of a *processor*, the handler of a systemProc
+// (`system.js`).
 //
 // A worker reports each claim before it runs the processor. When the worker dies, its reported
 // claims count as failed. The worker may also have held a claim that it never reported. The parent

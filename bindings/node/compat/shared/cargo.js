@@ -7,9 +7,9 @@
 // because a second restore would undo later changes.
 //
 // The destination may itself be moving, and may have saved its own cargo before the arriving cargo
-// was restored. A member therefore keeps a restored cargo for `KEEP_TIME`, and offers it again
-// after its next move. The repeated offer is harmless, because a saved cargo includes the markers
-// of all cargos that were restored into its data.
+// was restored. A member therefore keeps a restored cargo for `KEEP_TIME`, and tries to restore it
+// again after the member's next move. The repeated attempt is harmless, because a saved cargo
+// includes the markers of all cargos that were restored into its data.
 
 const { setTimeout: delay } = require('node:timers/promises');
 const { failure, toError } = require('./callbacks.js');

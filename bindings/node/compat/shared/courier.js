@@ -40,13 +40,13 @@ const { discard, pack, send, unpack } = require('./messages.js');
  */
 /** @typedef {{ node: RingNode | undefined, watch: Watch | undefined }} Attempt */
 
-/** The handler code of a request whose node closed before the handler answered. */
+/** The `handlerCode` of a request if the handling node closed before it answered. */
 const DROPPED = 0xfffffffd;
 /**
  * Milliseconds between two reachability checks of a target, and between two attempts of a request.
  */
 const [CHECK_INTERVAL, RETRY_DELAY] = [500, 50];
-/** The abort reason when a target has moved to another member, or has no member. */
+/** The abort reason when a target has moved to another member, or no member serves it. */
 const RELOCATED = Symbol('relocated');
 
 class Courier {
@@ -128,7 +128,7 @@ class Courier {
   }
 
   /**
-   * Whether a request failed only because its node or the handler's node closed or reopened.
+   * Whether a request failed only because the sending or the handling node closed or reopened.
    * @param {RingError} error
    * @param {RingNode | undefined} node the node that sent the request
    */

@@ -6,12 +6,12 @@ const { setTimeout: delay } = require('node:timers/promises');
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
 
-/** Milliseconds without a completed replica transfer after which a leave is abandoned. */
+/** The member stops trying to leave if no replica transfer completes for this many milliseconds. */
 const PATIENCE = { healthy: 60_000, degraded: 5000 };
 
 /**
  * Transfers a member's replicas to the other members, and waits while that makes progress. If
- * in-memory members closed one by one without this, the cluster would lose its majority.
+ * in-memory members closed one by one without this transfer, the cluster would lose its majority.
  * @param {RingNode} node
  * @returns {Promise<boolean>} whether the member has left
  */

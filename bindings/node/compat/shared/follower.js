@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Reconnects a client when its members move to another cluster.
+// Reconnects a client when the members that it uses move to another cluster.
 
 const { setTimeout: delay } = require('node:timers/promises');
 const { toError } = require('./callbacks.js');
@@ -37,7 +37,7 @@ class Follower {
     for (const address of addresses) this.#base.add(address);
     await this.#follow(addresses, Math.max(timeout, PROBE_TIMEOUT)).catch(async (error) => {
       if (error.code !== 'RING_TIMEOUT') throw error;
-      // An open that reaches its `openTimeout` reports no cause, so probe the addresses to find it.
+      // When `open` times out, it reports no cause. Probe the addresses to find the cause.
       const { opener, signal } = this.#host;
       const cause = await probe(opener, addresses[0], async () => ({}), signal).catch(toError);
       throw joinFailed(addresses, cause instanceof Error ? cause : error);

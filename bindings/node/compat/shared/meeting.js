@@ -9,7 +9,7 @@
 // another round.
 //
 // In the background, a member also greets addresses that should be in its cluster: former peers
-// that missed a move, `base` addresses that did not respond, and in-memory members that have
+// that missed a move, seed addresses (`base`) that did not respond, and in-memory members that have
 // restarted.
 
 const { setMaxListeners } = require('node:events');
@@ -45,8 +45,8 @@ const REOPEN_TIMEOUT = 15_000;
 /** Milliseconds between two rounds. */
 const ROUND = 25;
 /**
- * Milliseconds that a meeting waits for unresponsive addresses after it has succeeded with another
- * address.
+ * Once a meeting has succeeded with one address, the other addresses get this many milliseconds to
+ * respond.
  */
 const STRAGGLE = 100;
 /**
@@ -68,7 +68,10 @@ class Meeting {
    * @type {string[]}
    */
   #history = [];
-  /** The number of calls of `leave`. A meeting that began before a leave must not undo it. */
+  /**
+   * The number of calls of `leave`. A meeting that began before such a call must not rejoin the
+   * cluster.
+   */
   #leaves = 0;
   /** The node whose cluster is known to hold data. @type {RingNode | undefined} */
   #withData;

@@ -44,7 +44,7 @@ const { Opener } = require('./opener.js');
  * @property {Carry} [carry]
  */
 
-/** Milliseconds that calls under way get to finish before their node is replaced or closed. */
+/** How long running calls may continue before their node is replaced or closed, in milliseconds. */
 const GRACE = 300;
 
 /**
@@ -61,7 +61,7 @@ class Member extends EventEmitter {
   #node;
   /** @type {RingNode | undefined} */
   #announced;
-  /** Calls wait while this count is above 0. It starts at 1, which `start` releases. */
+  /** Calls wait while this count is above 0. It is initially 1, and `start` decrements it. */
   #holds = 1;
   #writes = 0;
   #seals = 0;
@@ -132,8 +132,9 @@ class Member extends EventEmitter {
   }
 
   /**
-   * Like `use`, for a call that stores data. A meeting never loses a write that has resolved. A
-   * write that ends while its cluster is moving fails with `RING_CLOSED` and an unknown outcome.
+   * Like `use`, for a call that stores data. A move to another cluster never loses an acknowledged
+   * write. A write that ends while its cluster is moving fails with `RING_CLOSED` and an unknown
+   * outcome.
    * @template T
    * @param {(node: RingNode) => T | Promise<T>} call
    * @returns {Promise<T>}

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Moves the members of the lower-ranked cluster of a meeting into the other cluster.
+// Merges two clusters (`meeting.js`) by moving the members of the lower-ranked one into the other.
 //
 // 1. One member leads the move. It records the destination in the cluster (see `rank.js`). If the
 //    cluster holds data, the leading member instead seals all connected members, which stops their
@@ -100,7 +100,7 @@ class Mover {
         if (!this.#carrier) return;
         const [sealed, own] = await Promise.all([broadcast(node, peers, SEAL), this.#seal()]);
         peers = [...sealed.keys()];
-        // Members that lead the move concurrently save the same state, and agree on its id.
+        // If several members lead the move at once, they save the same state and agree on its id.
         const [id] = [own, ...sealed.values()].sort();
         move.cargo = await this.#carrier.save(node, id).catch((error) => {
           this.#unseal();
@@ -156,8 +156,8 @@ class Mover {
     const { opener, signal } = this.#host;
     const open = () => this.#join(move.to, move.into).catch(() => opener.restart([], signal));
     // The destination may seal this member's new node before this move ends. That new seal must
-    // stay in force after the move. It also needs its own id, because only one of two cargos with
-    // the same id would be restored.
+    // stay in force after the move. It also needs its own id, because saved data is identified by a
+    // seal's id, and each id is restored only once.
     const seals = this.#seals;
     this.#seals = new Set();
     try {

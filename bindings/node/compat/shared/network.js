@@ -49,7 +49,7 @@ function externalHost() {
 }
 
 /**
- * The error of a start that would listen beyond loopback without protection.
+ * The error for a node that would listen beyond loopback without protection.
  * @param {string} address
  * @param {unknown} [cause]
  * @returns {Error}

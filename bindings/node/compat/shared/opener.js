@@ -90,7 +90,8 @@ class Opener {
     // Try the previous port first, because the other members expect this member there.
     return this.#open(options, name, port).catch(async (error) => {
       if (!isPortTaken(error)) throw error;
-      // With port 0, a restarted member would learn its port only from a majority.
+      // Pick a free port here. With port 0, a restarted member would not learn its own port until
+      // it reached a majority.
       return this.#open(options, name, await findPort(this.#host));
     });
   }

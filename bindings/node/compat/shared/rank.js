@@ -17,7 +17,7 @@
  * @property {'none' | 'movable' | 'fixed' | 'unknown'} data whether the cluster holds data, and
  *   whether that can be carried over; `unknown` data may be `fixed`
  * @property {boolean} hasMajority whether the cluster can admit members
- * @property {boolean} isUp whether the member has completed its start
+ * @property {boolean} isUp whether the member has finished starting
  * @property {string[]} dissolved clusters that have moved, and left no data behind
  * @property {string[]} left clusters that the member has left on purpose
  */

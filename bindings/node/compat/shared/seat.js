@@ -2,7 +2,7 @@
 'use strict';
 // A seat: the numbered subdirectory that one member occupies in the program's data directory.
 //
-//     DIRECTORY/0/member.json    name, port, current generation, and notes of its meetings
+//     DIRECTORY/0/member.json    name, port, current generation, and state of its cluster moves
 //     DIRECTORY/0/data-N/        the node's data; each move to another cluster increments N
 //
 // N is the *generation*. `member.json` records a new generation before its directory exists, and

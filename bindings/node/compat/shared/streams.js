@@ -138,8 +138,8 @@ function connect(stream, { read, write }, wire) {
   finished(own, { readable: read !== null, writable: write !== null }, (error) => {
     if (error) return void remote.destroy();
     if (!write || remote.readableEnded) return;
-    // The program ended its writable side itself. A duplex stream still delivers the data that it
-    // has produced, unless the other end writes more.
+    // The program itself ended the stream's writable side. A duplex stream still delivers the data
+    // that it has produced, unless the other end writes more.
     if (read) remote.on('data', () => remote.destroy()).resume();
     else remote.destroy();
   });

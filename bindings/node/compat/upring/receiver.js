@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Incoming messages: from the node, or from this instance itself, to the program's handlers.
+// Passes incoming messages to the program's handlers. They come from the native node or from this
+// instance itself.
 
 const { failure } = require('../shared/callbacks.js');
 const { discard, handlerError, replyTo, unpack } = require('../shared/messages.js');

@@ -13,7 +13,10 @@ const { parseAddress } = require('../shared/network.js');
 /** @typedef {import('./types.js').Key} Key */
 /** @typedef {import('./types.js').Peer} Peer */
 
-/** The number of slots, and also the number of 32-bit hashes per slot. */
+/**
+ * The number of slots (equal parts of the hash ring), and also the number of 32-bit hashes per
+ * slot.
+ */
 const SLOTS = 65_536;
 const MEMBERS_MAX = 1024;
 /** In milliseconds: how long `peerUp` waits for a peer's `meta`, and how long `converge` waits. */
@@ -217,10 +220,10 @@ class Ring {
   }
 
   /**
-   * Handles a peer's request from `converge`. Throws until the caller is in this ring and its
+   * Handles a peer's request from `converge`. Throws until that peer is in this ring and its
    * `peerUp` has been emitted.
    * @param {RingNode} node
-   * @param {string} address the caller's; empty for a client
+   * @param {string} address the peer's address; empty for a client
    * @returns {string[]} the addresses of the ring
    */
   #knows(node, address) {
@@ -252,7 +255,7 @@ class Ring {
       if (!address) continue;
       const isAlive = standing === 'Active' && (state === 'alive' || state === 'suspect');
       this.#isBehind ||= isAlive !== owning.has(id);
-      // Programs keep peers, and compare them by identity.
+      // Reuse the peer object, because programs keep these objects and compare them by identity.
       const peer = before.get(address) ?? toPeer(address);
       this.#known.set(id, peer);
       if (!owning.has(id)) continue;
@@ -297,8 +300,8 @@ class Ring {
   }
 
   /**
-   * Emits `move` for the slots that this member lost in a reopen. Slots that it gained cause no
-   * `steal`, as when a node joins.
+   * Emits `move` for the slots that this member lost in a reopen. As for a newly joined node, no
+   * `steal` is emitted for the slots that it gained.
    * @param {RingNode} node
    */
   #compare(node) {

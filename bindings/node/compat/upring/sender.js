@@ -143,7 +143,7 @@ class Sender {
    * @returns {Target}
    */
   #toPeer(address, isOneWay) {
-    // A peer's member id changes after a meeting or a restart.
+    // A peer's member id changes when it moves to another cluster or restarts.
     const id = () => this.#ring.memberAt(address) ?? 0n;
     return {
       name: `the peer ${address}`,
@@ -155,7 +155,10 @@ class Sender {
   }
 }
 
-/** Any member can take over any key, so all keys share one location. */
+/**
+ * Any member can take over any key, so the courier tracks the reachability of all keys as one
+ * location.
+ */
 const anyMember = () => 'any';
 
 /** @param {RingNode} node */

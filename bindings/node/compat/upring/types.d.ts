@@ -26,7 +26,9 @@ export interface Peer {
   /** `host:port` */
   id: string;
   meta: { upring: { address: string; port: number }; [field: string]: any };
-  /** Always empty: the ring has slots instead of points. */
+  /**
+   * Always empty: libring divides the ring into fixed slots instead of placing hash points on it.
+   */
   points: number[];
 }
 
