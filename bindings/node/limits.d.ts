@@ -17,7 +17,7 @@ export interface Limits {
   requests?: number | undefined;
   /** Maximum bytes in requests awaiting a response. Default: 64 MiB. */
   requestsBytes?: number | undefined;
-  /** Maximum tracked keys. Default: 65,536. */
+  /** Maximum keys whose owner is watched with `track`. Default: 65,536. */
   tracks?: number | undefined;
   /** Maximum size of a request or response body. Default: 8 MiB. */
   bodyBytes?: number | undefined;

@@ -60,7 +60,10 @@ export interface LogRangeOptions extends CallOptions {
   exclusive?: boolean | 'start' | 'end' | undefined;
   limit?: number | undefined;
 }
-/** Selects the records to remove: those that exceed any limit and that all procs have acked. */
+/**
+ * Selects the records to remove: those that exceed any limit and that all procs (durable consumers)
+ * have acked.
+ */
 export interface PruneOptions extends CallOptions {
   /** Removes records of at least this age, in milliseconds. */
   age?: number | undefined;
@@ -126,7 +129,7 @@ export interface ProcessorOptions extends ProcOptions {
   from: string | string[];
   /** The output topics. Each receives all of the output. */
   to?: string | string[] | undefined;
-  /** Maximum number of records in one run. Default: 1. */
+  /** Maximum number of records in one run (one call of the handler). Default: 1. */
   count?: number | undefined;
   /**
    * Maximum concurrent runs on this node. With `shared` it is at most 4,096, and 16 by default.

@@ -50,7 +50,7 @@ const upTo65535 = (/** @type {string} */ field, /** @type {unknown} */ value) =>
   check.positive(field, value, 0xffff);
 
 /**
- * Numeric options and their checks, in the order in which src/node.c reads them after the flags.
+ * Numeric options and their checks, in the order in which src/node.c reads them.
  */
 const NUMBERS = {
   shards: (/** @type {string} */ field, /** @type {unknown} */ value) =>
@@ -83,7 +83,7 @@ const TEXTS = {
 };
 
 /**
- * Boolean options: the value that sets a flag, and that flag.
+ * For each boolean option: the value that turns a flag on, and the flag that it turns on.
  * @type {{ [name: string]: [when: boolean, flag: number] }}
  */
 const FLAGS = {
@@ -100,7 +100,7 @@ const KNOWN = [...Object.keys(FLAGS), ...Object.keys(TEXTS), ...Object.keys(NUMB
 /** @typedef {import('./transport.js').Transport} Transport */
 /** @typedef {(level: string, line: string) => void} Log */
 
-/** Without `log`, only warnings about procs are shown. @type {Log} */
+/** Without `log`, only warnings about procs (durable consumers) are shown. @type {Log} */
 function warnOfProcs(_, line) {
   const [, text] = /^(.*) \[libring::procs\]$/.exec(line) ?? [];
   if (text) process.emitWarning(text, 'RingWarning');

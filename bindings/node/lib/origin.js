@@ -3,9 +3,9 @@
 // Gives errors the stack of the code that made the call. An error is created when its event
 // arrives, and no frame of the caller is on the stack then.
 //
-// Capturing a stack costs more than a whole put, so the rate of captures is limited. A failed call
-// without a capture gets the frames of the async functions that await it instead. V8 finds those
-// frames at no cost to calls that succeed.
+// Capturing a stack costs more than a whole `put` call, so the rate of captures is limited. If a
+// call fails and its stack was not captured, its error gets the frames of the async functions that
+// await the call. V8 finds those frames at no cost to calls that succeed.
 
 /** @typedef {{ stack?: string }} Origin */
 

@@ -133,7 +133,7 @@ class Pages {
     return this.#state === 'ended' && !this.#error;
   }
 
-  /** Waits for the first event, which fixes the state being read. */
+  /** Waits for the first event, which determines the state that the operation reads. */
   async begun() {
     await this.#begun;
     if (this.#error) throw this.#error;
@@ -199,7 +199,7 @@ class Pages {
   }
 
   #onWake() {
-    // Read the first events immediately, because a caller may be waiting only for the start.
+    // Read the first events immediately, because a caller may be waiting in `begun`.
     if (!this.#isBegun) this.#fill();
     this.#wake();
   }

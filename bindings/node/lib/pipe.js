@@ -44,7 +44,7 @@ function hasEnded(stream) {
 }
 
 /**
- * Runs code of a stream that is being discarded, and ignores its errors.
+ * Calls `run` and ignores any error. Used for calls on a stream that is being discarded.
  * @param {() => void} run
  */
 function quietly(run) {
@@ -56,8 +56,8 @@ function quietly(run) {
 }
 
 /**
- * Closes a stream. `end` comes first: old streams have no `destroy`, and a piped stream propagates
- * only its end.
+ * Closes a stream. `end` comes first: old streams have no `destroy`, and `pipe()` propagates only
+ * `end`.
  * @param {Stream} stream
  */
 function discard(stream) {

@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Procs: durable consumers of a topic.
+// Procs: durable consumers of a topic. A *claim* reserves records for one worker until the worker
+// acks them or the claim fails.
 
 const { setTimeout: sleep } = require('node:timers/promises');
 const { constants } = require('./addon.js');

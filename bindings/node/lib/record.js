@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Memory that the addon and JavaScript share: an operation's numbers, and the records of events.
+// Memory that the addon and JavaScript share: an operation's numeric arguments and results, and the
+// *records*, which are events in packed form.
 
 const addon = require('./addon.js');
 

@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
-// Handles return values that represent unfinished work: generators, streams, and promises inside
-// arrays. Worker threads load this file, so it does not use the addon.
+// Deals with returned values that represent unfinished work: generators, streams, and promises
+// inside arrays. Worker threads load this file, so it does not use the addon.
 
 const { Stream, finished } = require('node:stream');
 const { isGeneratorFunction, isGeneratorObject, isPromise } = require('node:util/types');
@@ -29,7 +29,7 @@ async function outputOf(returned, hasOutput, run) {
   if (!hasOutput) return complete(result, run).then(() => []);
   if (Array.isArray(result))
     return Array.from(result.some(isThenable) ? await all(result) : result, toBody);
-  // The chunks of a byte stream have arbitrary boundaries, so `toBody` rejects it.
+  // The chunks of a byte stream have arbitrary boundaries, so `toBody` rejects such a stream.
   if (!isIterator(result) && !result.readableObjectMode) return [toBody(result)];
   const bodies = [];
   for await (const item of result) {

@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Encodes a proc's options for the addon, and merges them with the stored options.
+// Encodes the options of a proc (durable consumer) for the addon, and merges them with the stored
+// options.
 
 const { isDeepStrictEqual } = require('node:util');
 const { constants } = require('./addon.js');
@@ -81,7 +82,7 @@ function backoffOf(backoff) {
 }
 
 /**
- * Returns a copy of `old` in which the options set in `given` are overridden.
+ * Returns a copy of `old`, overridden by each option that `given` sets.
  * @param {ProcOptions} old
  * @param {ProcOptions} given
  * @returns {ProcOptions}

@@ -1,8 +1,8 @@
 // @ts-check
 'use strict';
-// Tracks the deadlines of a processor's runs. A run is the processing of one claim. Most runs end
-// before their first deadline, so all runs share one timer, and each run creates its AbortSignal
-// only on demand.
+// Tracks the deadlines of a processor's runs. A run is the processing of one claim (records that
+// are reserved for a limited time). Most runs end before their first deadline, so all runs share
+// one timer, and each run creates its AbortSignal only on demand.
 
 /** @typedef {import('./claim.js').Claim} Claim */
 
@@ -73,7 +73,7 @@ class Run {
    * @param {Runs} runs
    * @param {Claim} claim
    * @param {number | undefined} maxRunTime if undefined, the claim is not extended
-   * @param {number} timeout the proc's `reclaimTimeout`, or 0 if it is unknown
+   * @param {number} timeout the consumer's `reclaimTimeout`, or 0 if it is unknown
    */
   constructor(runs, claim, maxRunTime, timeout) {
     const left = claim.left;

@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Runners, which execute a processor's handler on this thread or on a worker thread.
+// Runners, which execute a processor's handler on this thread or on a worker thread. A *run* is one
+// call of the handler.
 
 const { pathToFileURL } = require('node:url');
 const { Worker } = require('node:worker_threads');

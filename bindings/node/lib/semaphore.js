@@ -115,8 +115,8 @@ class Queue {
   }
 
   /**
-   * Acquires for a named holder, which must call `renew`. Repeating the call returns its current
-   * lease.
+   * Acquires for a named holder, which must call `renew`. Repeating the call returns the holder's
+   * current lease.
    * @param {string} holder
    * @param {HoldOptions} [options]
    * @returns {Promise<Holding>}

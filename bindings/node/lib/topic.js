@@ -208,8 +208,8 @@ class Topic {
   }
 
   /**
-   * Returns a handle to a proc of this topic. The first claim creates the proc, or applies these
-   * options if the proc exists.
+   * Returns a handle to a proc (durable consumer) of this topic. The first claim creates the proc,
+   * or applies these options if the proc exists.
    * @param {string} name
    * @param {import('../index.js').ProcOptions} [options]
    */

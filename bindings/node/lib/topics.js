@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The calls of a node that concern topics and procs.
+// The calls of a node that concern topics and procs (durable consumers).
 
 const { EventEmitter } = require('node:events');
 const check = require('./check.js');

@@ -313,7 +313,7 @@ class Transaction {
   /**
    * Commits the recorded reads together with the steps in `further`.
    * @param {Step[]} further
-   * @returns {Promise<RingError | undefined>} the conflict of a read; other failures are thrown
+   * @returns {Promise<RingError | undefined>} an error if a read was stale; other errors are thrown
    */
   async #send(further) {
     const reads = [...Array.from(this.#reads.values(), ({ step }) => step), ...this.#scans];

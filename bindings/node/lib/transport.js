@@ -51,7 +51,7 @@ function checkTransport(field, value) {
   throw check.invalid(`${field}: in use by another node; close it or use a new Transport`);
 }
 
-/** The attempts and connections of a node, from the start of `open` until the node has ended. */
+/** A node's connections and connection attempts, from the start of `open` until the node ends. */
 class Connections {
   #state;
   #queue;

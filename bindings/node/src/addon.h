@@ -76,9 +76,9 @@ struct node {
 
 enum { EVENTS = 256, INLINE_MAX = 1024 };
 
-/* A record of `drain`, laid out as by ring_cq_drain_packed(), with one difference: if `body` is not
- * 0, the data does not follow the record. `body` is then the data's 1-based index in the list of
- * bodies. */
+/* A record: one event as `drain` writes it. The layout is that of ring_cq_drain_packed(), with one
+ * difference: if `body` is not 0, the data does not follow the record. `body` is then the data's
+ * 1-based index in the list of bodies. */
 typedef struct {
   uint64_t tag, id;
   uint32_t kind;

@@ -19,7 +19,7 @@ typedef struct {
 
 /*
  * Posts a message to the host's thread. A message is one machine word: either a queue's number with
- * the kind in the low bits, or the address of a `line_t`, whose low bits are zero.
+ * the kind in the low bits, or the address of a `line_t`. The low bits of such an address are zero.
  */
 void host_post(host_t *host, enum message message, uint32_t number) {
   void *word = (void *)((uintptr_t)number << KIND_BITS | message);

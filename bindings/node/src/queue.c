@@ -1,4 +1,4 @@
-/* Completion queues, and the records that JavaScript reads. */
+/* Completion queues, and the records (packed events) that JavaScript reads. */
 #include "addon.h"
 
 #include <stdlib.h>
@@ -80,8 +80,8 @@ napi_value queue_free(napi_env env, napi_callback_info info) {
 }
 
 /* Writes a record at `to` and returns its length. Large data becomes its own buffer in `bodies`,
- * so it is copied only once. Small data follows the record, because a buffer costs more than a
- * second copy. */
+ * so it is copied only once. Small data follows the record, because creating a buffer costs more
+ * than a second copy. */
 size_t pack(napi_env env, const ring_event_t *event, unsigned char *to, napi_value bodies,
             uint32_t *n_bodies) {
   record_t record = {.tag = event->tag,

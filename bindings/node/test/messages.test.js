@@ -101,7 +101,7 @@ test('a named holder keeps its permit when a repeated acquire is aborted late', 
   const jobs = client.semaphore('jobs', 1);
   const { token } = await jobs.acquireAs('me', { lease: 600_000 });
   const end = new AbortController();
-  // The signal is aborted between the grant and the continuation of the call.
+  // The signal is aborted after the permit is granted, but before the call's promise resolves.
   const { Call } = require('../lib/calls.js');
   const ended = Call.prototype.end;
   t.mock.method(Call.prototype, 'end', /** @this {any} @param {any} record */ function (record) {

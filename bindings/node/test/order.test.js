@@ -92,7 +92,8 @@ test('requests that wait for a connection keep their order', { timeout }, async 
   const sent = ALL.map((number) =>
     client.requestTo(member, 'often', '', { headers: { number: `${number}` }, timeout }),
   );
-  // The handlers are added before the client can connect: it still dials the old socket path.
+  // The handlers are added before the client can connect, because the client still dials the old
+  // socket path.
   const second = await open({ ...options, listen: `${options.listen}.new` });
   try {
     const seen = record(second);

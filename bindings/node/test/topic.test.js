@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// This package's additions to topics and procs. tests/conformance covers the calls themselves.
+// This package's additions to topics and procs (durable consumers). tests/conformance covers the
+// calls themselves.
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');

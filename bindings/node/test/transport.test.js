@@ -323,7 +323,9 @@ async function isSecured(t, ofMember, ofClient) {
   await assert.rejects(wires.client(t, 'a', { transport: wires.at('stranger'), timeout: 500 }));
 }
 
-/** Prints how many descriptors three rounds leak, and then exits with connected nodes. */
+/**
+ * Prints the number of descriptors leaked in three rounds, then exits while nodes are connected.
+ */
 const ALONE = `
   const fs = require('node:fs');
   const net = require('node:net');
@@ -366,7 +368,7 @@ const IN_WORKER = `
   });
 `;
 
-/** Prints how many descriptors a Worker with connected nodes leaks. */
+/** Prints the number of descriptors leaked by a Worker that has connected nodes. */
 const TERMINATED = `
   const { Worker } = require('node:worker_threads');
   const round = async () => {

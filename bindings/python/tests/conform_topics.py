@@ -1,4 +1,4 @@
-"""The calls of conform.py for topics and procs."""
+"""The calls of conform.py for topics and procs (durable consumers)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A program that forks under load. `test_forks.py` runs it, also as an application of gunicorn."""
+"""A program that forks under load. `test_forks.py` runs it directly and under gunicorn."""
 
 from __future__ import annotations
 

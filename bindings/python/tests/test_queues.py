@@ -1,4 +1,4 @@
-"""Shared procs and their processors, extended claims, backoff and dead letters."""
+"""Job queues: shared consumers, their processors, extended claims, backoff and dead letters."""
 
 from __future__ import annotations
 

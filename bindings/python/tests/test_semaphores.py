@@ -183,7 +183,8 @@ async def test_a_cancelled_waiter_leaves_the_queue() -> None:
         for task in tasks:
             task.cancel()
         await until_read(door, active=1, waiting=0)
-        # Also cancel around the time of the grant: the waiter then holds or has released the lock.
+        # Also cancel around the time of the grant. The cancelled waiter must either get the lease
+        # or leave the lock free.
         for at in range(100):
             gives_up, waits = (asyncio.create_task(door.acquire()) for _ in range(2))
             releasing = asyncio.create_task(lease.release())

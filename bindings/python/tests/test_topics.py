@@ -1,4 +1,4 @@
-"""This package's additions to topics and procs. tests/conformance covers the calls themselves."""
+"""Python's additions to topics and their consumers. tests/conformance covers the shared calls."""
 
 from __future__ import annotations
 

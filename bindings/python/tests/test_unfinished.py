@@ -1,4 +1,4 @@
-"""Nothing is acked or committed before its work has ended, and no work outlives its run."""
+"""Nothing is acked or committed before its work has ended, and no work outlives its handler."""
 
 from __future__ import annotations
 

@@ -55,7 +55,7 @@ fn merge(
     let is_overruled = |entry: &Entry| {
         is_typed(&entry.id) || ids.iter().any(|id| is_typed(id) && exclude(command, id, &entry.id))
     };
-    // A variable that switches a flag off adds nothing to the command line.
+    // An environment variable that turns a flag off adds nothing to the command line.
     let has_variable = |entry: &Entry| variables.iter().any(|(id, _)| *id == entry.id);
     entries.retain(|entry| !is_overruled(entry) && !has_variable(entry));
     for (place, entry) in entries.iter().enumerate() {

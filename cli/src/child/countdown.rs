@@ -88,10 +88,10 @@ struct Socket {
 }
 
 impl Reserve {
-    /// The reserve for `--lease` and `--grace`.
+    /// Computes the reserve from `--lease` and `--grace`.
     ///
-    /// A lease is renewed when two thirds of it are left. A larger reserve shortens the outage that
-    /// a command survives, so `grace` may be at most half of the lease.
+    /// A lease is renewed when two thirds of it are left. The larger the reserve, the shorter the
+    /// outage that a command can survive, so `grace` may be at most half of the lease.
     pub(crate) fn new(lease: Duration, grace: Option<Duration>) -> Result<Self, String> {
         let lead = grace.unwrap_or(GRACE.min(lease / 5));
         if lead > lease / 2 {

@@ -6,8 +6,8 @@
 //!
 //! 1. If `ring lock` is killed or suspended, it cannot stop the command. The guard knows when the
 //!    lease ends ([`super::countdown`]), and stops the group before that time.
-//! 2. Only the foreground group can pass the terminal on without being stopped. The guard returns
-//!    the terminal when the command has exited.
+//! 2. Only the foreground process group can hand over the terminal without being suspended. The
+//!    guard returns the terminal when the command has exited.
 //! 3. The group's id cannot be reused while its leader is alive.
 //! 4. A signal ends a shell at once, while the shell's children may still be cleaning up. The guard
 //!    adopts them, and exits after the last of them has ended.

@@ -228,7 +228,7 @@ impl Running<'_> {
         });
     }
 
-    /// Handles a stop of the command by Ctrl-Z, or by terminal access from the background.
+    /// Handles the command's suspension by Ctrl-Z, or by terminal access from the background.
     async fn on_stopped(&mut self, guard: Pid, signal: Signal, resumed: &mut unix::Signal) {
         if ![Signal::TSTP, Signal::TTIN, Signal::TTOU].contains(&signal) {
             return; // A deliberate SIGSTOP: its sender is responsible for resuming the command.
@@ -236,8 +236,9 @@ impl Running<'_> {
         if signal != Signal::TSTP && hand_terminal(guard) {
             self.has_terminal = true;
         } else {
-            // Suspend the whole job until its shell resumes it, as would happen if the command had
-            // no group of its own. Use SIGTTOU, because this process catches and forwards SIGTSTP.
+            // Suspend the whole shell job until the shell resumes it, as would happen if the
+            // command had no group of its own. Use SIGTTOU, because this process catches and
+            // forwards SIGTSTP.
             self.has_terminal = false;
             let _: rustix::io::Result<()> = kill_current_process_group(Signal::TTOU);
             // The wait has a timeout, because the job is not suspended unless a shell with job

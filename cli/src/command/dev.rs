@@ -463,7 +463,8 @@ async fn follow_all(
     let names = nodes.first().map_or_else(Names::default, |node| Names::of(&node.members()));
     let mut leaders = Leaders::default();
     let mut ready = Some(ready);
-    // The first check is immediate: elections may have ended before the subscription.
+    // The first check is immediate, because elections may have ended before this process subscribed
+    // to events.
     let mut looked = false;
     let mut looks = tokio::time::interval(LOOK_AGAIN);
     let mut repeats = events::Repeats::default();

@@ -30,7 +30,7 @@ pub(crate) struct Leave {
     pub(crate) force: bool,
 }
 
-/// Prints the members from the registry.
+/// Prints the members from the registry, the Raft group that records members and shard placement.
 pub(crate) async fn run(common: &Common) -> Result<(), Stop> {
     let node = connect_and_learn(common).await?;
     let members = node.members();
@@ -76,8 +76,8 @@ pub(crate) async fn run(common: &Common) -> Result<(), Stop> {
     output::write(output::table(&head, rows.collect()).as_bytes())
 }
 
-/// Requests that a member leave, and waits until it has left. An impossible leave fails at once,
-/// without waiting for members that are down.
+/// Requests that a member leave, and waits until it has left. If the member cannot leave, the
+/// command fails at once, without waiting for members that are down.
 pub(crate) async fn leave(common: &Common, args: &Leave) -> Result<(), Stop> {
     let node = connect_and_learn(common).await?;
     let mut events = node.events();
@@ -259,7 +259,8 @@ pub(crate) fn names(members: &[Member]) -> String {
     health::all_of(&members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>())
 }
 
-/// Describes a lost majority that blocks the leave. Neither `--force` nor waiting helps then.
+/// If a lost majority prevents the member from leaving, describes that loss. Neither `--force`
+/// nor waiting helps then.
 fn majority_lost(node: &Node, member: &Member, here: &BTreeSet<MemberId>) -> Option<String> {
     let away = away(node, here);
     let lost = match node.directory() {
@@ -404,6 +405,6 @@ fn standing(standing: Standing) -> &'static str {
     }
 }
 
-/// The interval at which a command that waits for replicas to move checks whether the moves are
+/// While a command waits for replicas to move, it checks at this interval whether the moves are
 /// blocked.
 pub(crate) const LOOK: Duration = Duration::from_millis(200);

@@ -19,7 +19,7 @@ impl Names {
         Self(members.iter().map(|m| (m.id, m.name.clone())).collect())
     }
 
-    /// The names in the registry.
+    /// The names in the registry, the Raft group that records members and shard placement.
     pub(crate) fn of_table(table: &Table) -> Self {
         Self(table.members.iter().map(|m| (m.id, m.name.clone())).collect())
     }
@@ -144,8 +144,8 @@ impl Repeats {
         names: &Names,
     ) -> Option<Line> {
         let (level, kind) = classify(event);
-        // The library logs a peer's refusal only if this node dialled the connection, so such a
-        // line may be missing from the log output.
+        // When a peer refuses a connection, the library logs that only if this node dialled, so the
+        // event may be missing from the log output.
         let is_logged = !matches!(event, Event::PeerRefused { by_us: false, .. });
         let line = Line { level, kind, is_logged, text: describe(node_name, event, names)? };
         let peer = if let Event::PeerConnected { member, .. }

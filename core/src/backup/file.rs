@@ -2,8 +2,9 @@
 //!
 //! [`MAGIC`] is followed by frames: `shard:4 length:4 checksum:8 body`, with sizes in bytes and
 //! little-endian numbers. The first frame has shard 0, and its body holds the format version
-//! (`PAYLOAD_VERSION`) and the [`Header`]. The last frame has shard 0 and no body. Every other
-//! frame holds a [`Piece`]; the pieces of several shards may be interleaved.
+//! (`PAYLOAD_VERSION`) and the [`Header`]. The last frame has shard 0 and no body. Each of the
+//! remaining frames holds a [`Piece`], which is a part of one shard's data; the pieces of several
+//! shards may be interleaved.
 //!
 //! Each checksum (XXH64) is seeded with the previous checksum, so the last checksum covers the
 //! whole file.

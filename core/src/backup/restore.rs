@@ -56,7 +56,8 @@ pub fn found(
 ) -> Result<Founded, StoreError> {
     let birth = new.birth.max(1);
     // The member gets the same kind of id as a member that joins a cluster. It therefore reads the
-    // shard count and the replication factor from its registry.
+    // shard count and the replication factor from the registry (the Raft group that records the
+    // cluster's configuration).
     let id = MemberId::joiner(birth);
     let genesis = Genesis {
         cluster: cluster_id(&new.cluster, iter::once((id, birth))),

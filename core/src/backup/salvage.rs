@@ -1,9 +1,9 @@
 //! Recovers the newest state of a shard from the data directories of lost members.
 //!
-//! The newest Raft log is the log that would win an election (Raft, section 5.4.1). All its entries
-//! are kept, since any of them may have been acknowledged. That log is guaranteed to have every
-//! committed entry if the available data directories include at least one member of every majority
-//! of the voters.
+//! The newest Raft log is the one whose replica would win an election (Raft, section 5.4.1). All
+//! its entries are kept, since any of them may have been acknowledged. That log is guaranteed to
+//! have every committed entry if the available data directories include at least one member of
+//! every majority of the voters.
 
 use alloc::format;
 use alloc::vec::Vec;

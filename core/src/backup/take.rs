@@ -1,8 +1,8 @@
-//! The caller's side of a backup: issues the calls and turns their replies into the file.
+//! The client side of a backup: issues the calls and turns their replies into the file.
 //!
 //! A backup first *holds* every shard, which blocks multi-shard transactions. It then *pins* every
-//! shard, which makes the replicas keep a snapshot, and copies the snapshots. The caller's state is
-//! not durable. If the caller dies, its holds and snapshots expire.
+//! shard, which makes the replicas keep a snapshot, and copies the snapshots. The client's state is
+//! not durable. If the client dies, its holds and snapshots expire.
 //!
 //! 1. No shard is held until all shards have responded, so an outage of one shard blocks no other
 //!    shard.

@@ -46,8 +46,8 @@
 //!   must empty their directories, which hold no other acknowledged data yet.
 //! - A member that restarts on an old *copy* of its directory may have forgotten its genesis or its
 //!   decision. Each holder therefore persists the `Boot` of each listed member, which identifies
-//!   that member's current process start. The holder refuses a member whose history of starts does
-//!   not include the persisted `Boot`.
+//!   the current run of that member's process. The holder refuses a member whose history of runs
+//!   does not include the persisted `Boot`.
 //!
 //! # Limits
 //!

@@ -99,7 +99,7 @@ async function writesStayInMemory(t) {
   const { below, pick } = seeded(t, 1);
   const cluster = new Cluster(t);
   while (cluster.nodes.length < 3) await cluster.start(cluster.nodes.slice(0, 1));
-  // The first node held the only copy a moment ago.
+  // Kill the first node, which until a moment ago held the only copy of the data.
   await cluster.inflict('kill', cluster.nodes[0]);
   for (let round = 0; round < ROUNDS; round++) {
     /** @type {('kill' | 'pause' | 'cut')[]} */

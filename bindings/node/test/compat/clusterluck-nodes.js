@@ -12,7 +12,7 @@ const cl = require('../../compat/clusterluck/index.js');
 delete process.env.RING_SECRET;
 delete process.env.RING_INSECURE;
 
-/** A hold duration that outlasts any test. */
+/** A lease duration that outlasts any test. */
 const HOUR = 3_600_000;
 /** Members of these tests never die, and must not be declared dead on a loaded machine. */
 const STEADY = { shards: 1, suspicionMin: 100, replaceAfter: HOUR, timeout: 30_000 };
@@ -56,7 +56,8 @@ function promised(dsm, dlm) {
 }
 
 /**
- * A ring of one with the servers `dsm`, `dlm` and `server`. It is stopped when the test ends.
+ * Starts a one-node ring with the servers `dsm`, `dlm` and `server`. It is stopped when the test
+ * ends.
  * @param {TestContext} t
  * @param {string} id
  * @param {{ cookie?: string, ringID?: string, port?: number, ring?: OpenOptions,

@@ -40,7 +40,8 @@ async function work(take, release, worker) {
       await delay(50);
       continue;
     }
-    // The lease began after the call did, and the clocks may drift by 2 %.
+    // The lease began after `asked`, so it lasts at least `TIME` from then. Subtract 2 % for clock
+    // drift.
     const from = now();
     await delay(40);
     report('held', { take, holder, from, to: Math.min(now(), asked + 0.98 * TIME) });

@@ -264,7 +264,7 @@ describe('GenServer', { concurrency: 3 }, () => {
         outcome((done) => a.server.call({ id, node: self }, event, null, done, timeout));
       server.on('mute', () => {}).on('ping', (_, from) => server.reply(from, 'pong'));
       const timeout = { name: 'Error', message: 'Timeout.', code: 'RING_TIMEOUT' };
-      // A message to another node may not even have been sent in that time.
+      // A message to another node may not even have been sent before the call times out.
       const known = server === a.server ? { outcomeUnknown: true } : {};
       await assert.rejects(call('mute', 50), { ...timeout, ...known });
       await assert.rejects(call('ping', 50, 'absent'), timeout);

@@ -87,7 +87,7 @@ class Cluster {
 class Clients {
   /** @type {Map<string, Operation[]>} */
   histories = new Map(KEYS.map((key) => [key, []]));
-  /** For each write's receipt key: true if the write was acknowledged, false if it was refused. */
+  /** Each write also sets a unique key. Maps that key to true (acknowledged) or false (refused). */
   receipts = new Map();
   /** Successful writes of each node. */
   written = [0, 0, 0];

@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Meetings of real processes, under seeded orders of starts, meetings, leaves and faults.
+// Tests *meetings*, in which separately started processes merge into one cluster. A random seed
+// determines the order in which processes start, meet, leave and fail.
 
 const assert = require('node:assert/strict');
 const { randomUUID } = require('node:crypto');

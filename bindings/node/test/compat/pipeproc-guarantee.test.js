@@ -145,7 +145,8 @@ class Spawner {
   }
 
   /**
-   * Pauses all workers until a claim of `second` has timed out, so that its holder acks late.
+   * Pauses all workers until a claim of the processor `second` has timed out, so that the claim's
+   * holder acks late.
    * @returns {Promise<boolean>} false if no claim was open
    */
   async outlastClaim() {

@@ -94,8 +94,8 @@ async function requestsEnd(t) {
   for (const node of all()) {
     const { answered, failed } = await node.call('tally');
     assert.ok(answered > 0);
-    // A member can always take over a key itself, so its requests by key must succeed. Only streams
-    // and requests to named peers may fail.
+    // A member can always take over a key itself, so every request that it routes by key must
+    // succeed. Only streams and requests to named peers may fail.
     const unexpected = failed.filter((/** @type {string} */ text) => text.startsWith('key'));
     if (node !== client) assert.deepEqual(unexpected, []);
     t.diagnostic(`${answered} answered, ${failed.length} failed`);

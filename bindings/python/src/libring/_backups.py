@@ -69,7 +69,7 @@ class BackupListing:
     """Each semaphore's number of permits."""
     topics: dict[str, Size]
     procs: dict[str, str]
-    """Each proc's topic."""
+    """The topic of each proc (durable consumer)."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,7 @@ class Event:
     """The other member, if it is known."""
     name: str = ""
     """The other member's name. For `lease_lost`, the name of the semaphore, lock or election. For
-    `proc_disabled`, the name of the proc, which reads `topic`.
+    `proc_disabled`, the name of the proc (durable consumer), which reads `topic`.
     """
     address: str = ""
     """The member's actual or expected address."""
@@ -35,7 +35,7 @@ class Event:
     """`member`: the member is connected. `ready`: a majority is connected."""
     shard: int | None = None
     slots: tuple[range, ...] = ()
-    """`move`, `steal`: the slots that this member lost or gained."""
+    """`move`, `steal`: the hash ring slots that this member lost or gained."""
     found: tuple[str, ...] = ()
     """`gathering`: the names of the members discovered so far."""
     expected: int = 0
@@ -46,7 +46,7 @@ class Event:
     """`lease_lost`: the lease's token."""
     topic: str = ""
     ms: int = 0
-    """`topic_ahead`: by how many milliseconds the ids of `topic` are ahead of the clock."""
+    """`topic_ahead`: by how many milliseconds the record ids of `topic` are ahead of the clock."""
     text: str = ""
     """A human-readable description, with the remedy."""
 

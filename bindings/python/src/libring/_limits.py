@@ -31,7 +31,7 @@ class Limits(TypedDict, total=False):
     requests_bytes: int
     """Maximum bytes in requests awaiting a response. Default: 64 MiB."""
     tracks: int
-    """Maximum tracked keys. Default: 65,536."""
+    """Maximum keys whose owner is watched with `track`. Default: 65,536."""
     body_bytes: int
     """Maximum size of a request or response body. Default: 8 MiB."""
     headers_bytes: int

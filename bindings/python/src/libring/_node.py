@@ -285,7 +285,7 @@ class Node(Topics):
         return [id for (id,) in ID.iter_unpack(self._ask(op)[1])]
 
     def slot_owners(self, slot: int, count: int) -> list[int]:
-        """Returns a slot's owner and its successors in order, `count` members at most."""
+        """Returns a hash ring slot's owner and its successors in order, `count` members at most."""
         op = Op(lib.RING_OP_SLOT_OWNERS)
         op.c.target = to_count(slot, "slot", most=65_535)
         op.c.limit = to_count(count, "count", least=1)
@@ -304,14 +304,14 @@ class Node(Topics):
         return self.owner(key) == self._id
 
     def slot(self, key: Data) -> int:
-        """The slot of a key, 0 to 65,535, the same on every member."""
+        """A key's slot on the hash ring, 0 to 65,535. It is the same on every member."""
         return slot(key)
 
     def track(self, key: Data) -> Track:
         """Waits until a key moves to another member: `new_owner = await node.track(key)`.
 
-        `async for` yields the key's successor meanwhile. Raises `Conflict` if another member owns
-        the key.
+        Meanwhile, `async for` yields the key's successor: the member that is next in line to own
+        it. Raises `Conflict` if another member owns the key.
         """
         return Track(self.core, key)
 
@@ -409,8 +409,8 @@ class Node(Topics):
         """Sends a request to the owner of a key, and returns the response.
 
         `body` is bytes, text, JSON, or an async iterable, which is sent as a stream. A request that
-        may already have been handled is resent, to the owner's successor. With `once`, or with a
-        streamed body, the call raises `OutcomeUnknown` instead.
+        may already have been handled is resent, to the next member on the hash ring. With `once`,
+        or with a streamed body, the call raises `OutcomeUnknown` instead.
         """
         return await ask(
             self.core, self.core, 0, 0, to_view(key, "key"), route, body, headers, once, timeout

@@ -35,7 +35,7 @@ class Options(TypedDict, total=False):
     join: str | Iterable[str]
     """Seed addresses, for a client or for a member that joins a cluster."""
     expect: int
-    """Bootstraps the cluster once this number of members have discovered each other by `join`."""
+    """Bootstraps the cluster once this number of members have found each other through `join`."""
     advertise: str
     """The address at which others reach this member. Default: from `members`, or `listen`."""
     weight: int
@@ -61,7 +61,7 @@ class Options(TypedDict, total=False):
     insecure: bool
     """Allows listening on a non-local address without keys or a secret."""
     hold_requests: bool
-    """Rejects requests without a handler until `serve()`, so that callers try the next member."""
+    """Until `serve()`, rejects requests that have no handler, so callers try the next member."""
     shards: int
     """Number of shards. Default: 0, which means the cluster's number, or 16 for a new cluster."""
     replication: int
@@ -85,7 +85,7 @@ class Options(TypedDict, total=False):
     suspicion_min: int
     """Gossip: the suspicion timeout, in probe intervals. Default: 5."""
     suspicion_max: int
-    """Gossip: multiplier for the suspicion timeout while no member confirms it. Default: 6."""
+    """Gossip: multiplies the suspicion timeout while a suspicion is unconfirmed. Default: 6."""
     log: Log
     """The destination of log output. Default: `logging.getLogger("libring")`."""
     log_level: int

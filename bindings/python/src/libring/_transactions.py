@@ -253,7 +253,7 @@ class Transaction:
         return None
 
     async def _send(self, further: list[Step]) -> Conflict | None:
-        """Commits the reads and `further` steps. Returns a read conflict; raises other errors."""
+        """Commits the reads and `further`. Returns the error if a read was stale; raises others."""
         reads = [
             Step(lib.RING_STEP_EXPECT, *place, expect=0 if found is None else found.revision)
             for place, found in self._reads.items()

@@ -99,11 +99,11 @@ fn choose(authority: &mut Authority, args: &Revoke) -> Result<Vec<Certificate>, 
     Ok(chosen)
 }
 
-/// Reads all revocations so far. The valid copies in the nodes' key directories are merged in,
-/// because the CA's list may have been lost or restored from an older version.
+/// Reads all revocations so far. Any valid copies of the list in the nodes' key directories are
+/// merged in, because the CA's list may have been lost or restored from an older version.
 ///
 /// Also returns the other PEM blocks of the CA's file, such as the lists of other CAs. These blocks
-/// must stay in the file, because otherwise a node that starts would accept the certificates that
+/// must stay in the file, because otherwise a newly started node would accept the certificates that
 /// those lists revoke.
 fn read_list(
     path: &Path,

@@ -373,8 +373,8 @@ fn stuck(table: &Table, here: &BTreeSet<MemberId>) -> Vec<GroupId> {
     stuck.map(|group| group.group).collect()
 }
 
-/// The groups that block a member's leave because they lack a majority. A leave needs the registry
-/// and every group with a replica on that member.
+/// The groups that block a member's leave because they lack a majority. Leaving needs the registry
+/// (the Raft group that records the members) and every group with a replica on that member.
 pub(crate) fn holding_up(
     table: &Table,
     here: &BTreeSet<MemberId>,

@@ -1,4 +1,4 @@
-//! The disabled and the lagging procs in `ring status`.
+//! The part of `ring status` that lists disabled or lagging procs (durable consumers).
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! `ring topic`: appends, reads and removes records, manages procs, and runs workers.
+//! `ring topic`: appends, reads and removes records, manages procs (durable consumers), and runs
+//! workers.
 
 mod commit;
 mod input;

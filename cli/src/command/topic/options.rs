@@ -1,4 +1,4 @@
-//! The flags that set the options of a proc.
+//! The flags that set the options of a proc (durable consumer).
 
 use std::time::Duration;
 
@@ -79,7 +79,8 @@ impl ProcFlags {
         if given.exceeds_rules() || found.is_shared {
             return proc.update(GivenOptions { offset: None, ..given }.into()).await;
         }
-        // Use `create`, because `update` does not work in a cluster whose format is older than 6.
+        // Use `create`, because `update` does not work in a cluster whose data format is older than
+        // version 6.
         let ProcRules { max_reclaims, reclaim_timeout, on_max_reclaims } =
             given.over(&found.info.rules);
         let offset = given.offset.unwrap_or_default();

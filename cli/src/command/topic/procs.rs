@@ -1,4 +1,4 @@
-//! The subcommands of `ring topic` that manage procs.
+//! The subcommands of `ring topic` that manage procs (durable consumers).
 
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -1,4 +1,5 @@
-//! `ring topic work`: runs a command for each record of a proc.
+//! `ring topic work`: runs a command for each record of a proc (durable consumer). The worker
+//! *claims* each record, which reserves the record for a limited time.
 //!
 //! The worker does not use [`libring::Processor`], because that type cancels a handler by dropping
 //! it and fails the claim at once. A child process takes time to stop, and must have exited before

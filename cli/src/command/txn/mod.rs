@@ -108,7 +108,7 @@ fn item(partition: &str, key: &[u8], value: Option<&[u8]>) -> Value {
 }
 
 /// Reads the script. Returns a single string for a file or stdin, or one string per `-e` flag. A
-/// quote does not continue from one `-e` to the next.
+/// quoted string cannot continue from one `-e` to the next.
 fn read(args: &Txn) -> Result<Vec<String>, Stop> {
     if !args.line.is_empty() {
         return Ok(args.line.clone());

@@ -1,5 +1,6 @@
-//! The calls of the page: `POST /api/read/NAME` and `POST /api/write/NAME`, each with a JSON object
-//! of arguments. The API is private to the page, and may change in any release.
+//! The calls that the console's web page makes: `POST /api/read/NAME` and `POST /api/write/NAME`,
+//! each with a JSON object of arguments. The API is private to the page, and may change in any
+//! release.
 
 use std::sync::Arc;
 

@@ -106,7 +106,7 @@ pub(super) async fn replace(
 
 /// The length up to which a value is shown whole, and can be edited.
 const VALUE_BYTES_MAX: usize = 128 << 10;
-/// The length of the start of a value in a list.
+/// How many leading bytes of each value a list shows.
 const PREVIEW_BYTES_MAX: usize = 160;
 /// A page ends once its keys exceed this size.
 const KEYS_BYTES_MAX: usize = 128 << 10;

@@ -44,8 +44,8 @@ impl<T> Listing<T> {
         if all.unanswered.len() == count { Err(Failure::Deadline.into()) } else { Ok(all) }
     }
 
-    /// Keeps the first page of the sorted rows. Returns the first row of the next page. This is
-    /// exact because a shard's own page is longer than `PAGE_ROWS`.
+    /// Keeps the first page of the sorted rows. Returns the first row of the next page. No row is
+    /// skipped, because the page that each shard returns can hold more than `PAGE_ROWS` rows.
     pub(super) fn cut(&mut self) -> Option<T> {
         self.rows.drain(self.rows.len().min(PAGE_ROWS)..).next()
     }

@@ -12,7 +12,8 @@ use crate::command::sem;
 use crate::command::status::in_doubt::Open;
 use crate::exit::Stop;
 
-/// One page of the names with a prefix that have holders or waiters.
+/// One page of the locks, semaphores and elections that have holders or waiters, and whose names
+/// begin with `prefix`.
 pub(super) async fn list(node: &Node, prefix: &str, from: Option<String>) -> Result<Value, Stop> {
     let from = Bytes::from(from.unwrap_or_default().max(prefix.into()));
     let action = |shard| Action::Semaphore(SemaphoreAction::InUse { shard, from: from.clone() });
@@ -27,7 +28,7 @@ pub(super) async fn list(node: &Node, prefix: &str, from: Option<String>) -> Res
     Ok(all.json(all.rows.iter().map(json_of).collect(), next))
 }
 
-/// One name with its holders, or null if the name is not in use.
+/// One lock, semaphore or election with its holders, or null if the name is not in use.
 pub(super) async fn get(node: &Node, name: &str) -> Result<Value, Stop> {
     match node.semaphore(name, None).read().await {
         Ok(info) => Ok(json_of(&info)),

@@ -66,7 +66,8 @@ impl Sample {
         // Waiting for a member that is down would delay every sample by the deadline. At the first
         // sample, however, the client may still be connecting.
         let mut report = Report::of_those(node, deadline, |it| is_first || it.connected).await;
-        // A slow sample is kept longer, which limits the load on a cluster with many procs.
+        // A sample that was slow to take is reused for longer, which limits the load on a cluster
+        // with many procs (durable consumers).
         let valid_for = began.elapsed().clamp(VALID_MIN, VALID_MAX);
         let up = report.members.iter().filter(|(_, status)| status.is_ok());
         let up: Vec<_> = up.map(|(member, _)| member.id).collect();
@@ -89,7 +90,8 @@ async fn activity(node: &Node, up: &[MemberId], within: Duration) -> BTreeMap<Me
     asked.join_all().await.into_iter().flatten().collect()
 }
 
-/// Times linearizable reads of absent keys. The partition names spread them over the shards.
+/// Times linearizable reads of absent keys. Each read uses a different partition name, which
+/// spreads the reads over the shards.
 async fn probe(node: &Node, deadline: Duration) -> (Vec<Duration>, Option<String>) {
     let mut reads = JoinSet::new();
     for number in 0..PROBES {

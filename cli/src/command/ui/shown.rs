@@ -41,8 +41,8 @@ impl From<Content> for Bytes {
     }
 }
 
-/// At most the first `most` bytes, with the full length. The content is `text` if a text field
-/// preserves it exactly, and otherwise `hex`.
+/// Returns JSON with the full length and up to `most` leading bytes. The bytes go in `text` if
+/// a browser's text field would preserve them exactly, and otherwise in `hex`.
 pub(super) fn content(bytes: &[u8], most: usize) -> Value {
     let head = head(bytes, most);
     let mut shown = json!({ "bytes": bytes.len(), "is_cut": head.len() < bytes.len() });

@@ -1,4 +1,4 @@
-//! Topics, their records, and procs with their dead letters.
+//! Topics, their records, and procs (durable consumers) with their dead letters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -90,7 +90,7 @@ pub(super) async fn procs(
     Ok(all.json(json_of_procs(node, &all.rows).await, next))
 }
 
-/// The first disabled procs, then those with the largest lag.
+/// One page of procs: first the disabled ones, then those with the largest lag.
 pub(super) async fn worst_procs(node: &Node, report: &Report) -> Result<Value, Stop> {
     let refused = || Stop::new(Code::Refused, "the cluster refused the list of procs");
     let procs = report.procs.as_ref().ok_or_else(refused)?;

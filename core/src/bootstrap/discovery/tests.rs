@@ -37,7 +37,8 @@ fn connect(one: &mut Discovery, birth: u64) -> MemberId {
     id
 }
 
-/// Builds the state message of a member whose seeds have the births in `told`.
+/// Builds the state message of a member whose seeds (the members at its `join` addresses) are
+/// listed in `told`. Members are identified by *birth*, the random number of their data directory.
 fn report(birth: u64, told: &[u64], holds: Option<ClusterId>) -> Gather {
     let told = told.iter().map(|&birth| founder(birth).id).collect();
     Gather { address: founder(birth).address, told, is_complete: true, holds, ..Gather::default() }
@@ -383,7 +384,8 @@ impl Model {
         self.members[place].writes.push_back(write);
     }
 
-    /// Asserts that every initial member holds the genesis durably.
+    /// Asserts that every initial member durably holds the genesis (the cluster's initial
+    /// configuration).
     fn assert_may_exist(&self, genesis: &Genesis) {
         assert_eq!(genesis.members.len(), self.expect);
         for founder in &genesis.members {

@@ -146,7 +146,7 @@ def settle(future: Future[None]) -> None:
 
 
 def cut(at: int, size: int, head: int) -> tuple[bytes, bytes]:
-    """Copies an event's data, split at offset `head`. Returns the tail, then the head."""
+    """Copies an event's data, split at offset `head`. Returns the second part, then the first."""
     if not size:
         return b"", b""
     view = buffer(cast(CHARS, at), size)

@@ -1,4 +1,4 @@
-"""Stops the nodes that a program has not closed: when they are collected, or at its exit."""
+"""Stops each unclosed node when it is garbage-collected, or when the program exits."""
 
 from __future__ import annotations
 

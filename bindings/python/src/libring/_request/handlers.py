@@ -61,7 +61,7 @@ class Handlers:
         self._rest = handler
 
     def remove(self, what: str | Pattern | None) -> bool:
-        """Removes a handler and returns whether it existed. Running requests still complete."""
+        """Removes a handler and returns whether it existed. Requests in progress still complete."""
         count = len(self._entries)
         if what is None:
             found, self._rest = self._rest is not None, None
@@ -162,7 +162,7 @@ def refuse(request: Request) -> Body:
 
 
 def to_fields(request: Request) -> dict[str, Any]:
-    """Returns the fields that patterns match: headers, overridden by the JSON body's fields."""
+    """Returns the fields to match against patterns: headers, overridden by JSON body fields."""
     fields: dict[str, Any] = {
         name: value.decode(errors="replace") for name, value in request.headers.items()
     }

@@ -190,7 +190,7 @@ class Lease:
 
 
 class Entered(Generic[T]):
-    """The leases taken by `with`, kept per task or thread so that tasks can share one object."""
+    """The leases that `with` took, stored per task or thread so tasks can share one handle."""
 
     def __init__(self) -> None:
         self._taken: dict[object, list[T]] = {}

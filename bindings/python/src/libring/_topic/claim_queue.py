@@ -1,4 +1,4 @@
-"""The completion queue for the claim calls of a processor."""
+"""The completion queue for the calls with which a processor claims (reserves) topic records."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Converts a caller's proc options, and merges them with the options of an existing proc."""
+"""Converts the options of a proc (durable consumer), and merges them with its stored options."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class ProcOptions(TypedDict, total=False):
     """The options of a proc."""
 
     offset: Position
-    """The start: the first record (">", default), the next commit ("$>"), or after a position."""
+    """Start at the first record (">", default), the next commit ("$>"), or after a position."""
     max_reclaims: int
     """Consecutive failed claims after which `on_max_reclaims` applies. Default: 10."""
     reclaim_timeout: Duration | None

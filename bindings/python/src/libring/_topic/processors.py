@@ -1,4 +1,8 @@
-"""Processors: handlers that claim records automatically and commit their output with the ack."""
+"""Processors: handlers that claim records automatically and commit their output with the ack.
+
+A processor reads each source topic through a *proc* (durable consumer). A *run* is one call of the
+handler. A *shared* processor handles many records of a topic at once, in any order.
+"""
 
 from __future__ import annotations
 
@@ -256,7 +260,7 @@ class Processor:
 
     @contextmanager
     def _released_in_time(self, claim: Claim) -> Iterator[None]:
-        """Releases the claim before it times out, unless the block has ended by then.
+        """Releases the claim before it times out, unless the `with` block has ended by then.
 
         An outage of the output topic's shard then does not count as a failure of the records. If
         the ack and the release race, whichever is applied first wins.

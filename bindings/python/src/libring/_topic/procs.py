@@ -1,4 +1,4 @@
-"""Procs and their claims."""
+"""Procs (durable consumers of a topic) and their claims (records reserved for one worker)."""
 
 from __future__ import annotations
 
@@ -141,7 +141,7 @@ class Link(NamedTuple):
             if proc._unapplied:
                 await proc._apply(timeout)
         answer = await self.obtain(op)
-        if len(procs) == 1:  # the claim has created a missing proc with its options
+        if len(procs) == 1:  # if the proc was missing, the claim created it with these options
             procs[0]._unapplied = False
         return self.to_claim(answer)
 

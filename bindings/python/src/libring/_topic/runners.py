@@ -1,4 +1,7 @@
-"""Runs a processor's handler in a task, on a thread, or in a process."""
+"""Runs a processor's handler in a task, on a thread, or in a process.
+
+A *run* is one call of the handler.
+"""
 
 from __future__ import annotations
 
@@ -200,7 +203,7 @@ def frame(message: object) -> bytes:
 
 def serve(channel: socket.socket) -> None:
     """The child's main function: receives the handler, then batches. Sends failures as text."""
-    os.setsid()  # in the old session, terminal access would stop this background group
+    os.setsid()  # in the parent's session, terminal access would suspend this process group
     leave_signals_to_parent()
     running = threading.Event()
     threading.Thread(target=end_with_parent, args=(running,), daemon=True).start()

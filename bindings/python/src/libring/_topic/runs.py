@@ -1,4 +1,7 @@
-"""One run of a processor's handler: its time limit, and the extension of its claim."""
+"""Enforces the time limit of one call of a processor's handler, and extends its claim meanwhile.
+
+A *claim* reserves records for a limited time. A *run* is one call of the handler.
+"""
 
 from __future__ import annotations
 

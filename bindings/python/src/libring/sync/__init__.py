@@ -183,7 +183,7 @@ class Node(Topics):
         return self._node.owners(key, count)
 
     def slot_owners(self, slot: int, count: int) -> list[int]:
-        """Returns a slot's owner and its successors in order, `count` members at most."""
+        """Returns a hash ring slot's owner and its successors in order, `count` members at most."""
         return self._node.slot_owners(slot, count)
 
     def next(self, key: Data, skip: Iterable[int] = ()) -> int | None:
@@ -195,7 +195,7 @@ class Node(Topics):
         return self._node.is_mine(key)
 
     def slot(self, key: Data) -> int:
-        """The slot of a key, 0 to 65,535, the same on every member."""
+        """A key's slot on the hash ring, 0 to 65,535. It is the same on every member."""
         return slot(key)
 
     def track(self, key: Data) -> Track:

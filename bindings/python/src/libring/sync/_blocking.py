@@ -91,7 +91,7 @@ class Blocking:
         try:
             answer = pending.wait()
         except BaseException:
-            # The queue is dropped, so that no later operation receives this operation's event.
+            # Do not reuse the queue, or a later operation could receive this operation's event.
             lib.py_cancel(self.node, id)
             raise
         self._spare.append(pending)

@@ -1,6 +1,6 @@
 // @ts-check
-// Calls the console's server. Views read while they render; each read that a view uses is refreshed
-// until the view stops using it.
+// Calls the console's server. A view requests its data by calling `read` while it renders. That
+// data is refreshed until the view stops requesting it.
 
 /**
  * @typedef {{bytes: number, is_cut: boolean, text?: string, hex?: string}} Content
@@ -73,7 +73,7 @@ const READ_TIMEOUT_MS = 20_000;
 let draw = () => {};
 let token = '';
 
-/** Moves the token from the address to the origin's storage, where other tabs find it. */
+/** Moves the access token from the URL to the origin's storage, where other tabs find it. */
 export function takeToken() {
   const given = /^#token=(\w+)$/.exec(location.hash)?.[1];
   if (given) history.replaceState(null, '', '#/overview');
@@ -108,7 +108,7 @@ export function start(render) {
   setInterval(load, 200);
 }
 
-/** Renders the page, and then loads what it has read. */
+/** Renders the page, and then loads the data that its views have requested. */
 export function redraw() {
   for (const slot of slots.values()) slot.isUsed = false;
   draw();
@@ -117,8 +117,8 @@ export function redraw() {
 }
 
 /**
- * Returns what is known about a read. When only `position` changes, the old data stays until the
- * new data arrives.
+ * Returns the latest result of a read call. When only `position` changes, the old data stays until
+ * the new data arrives.
  * @template {keyof Reads} Name
  * @param {Name} name @param {object} subject @param {object} position
  * @returns {Result<Reads[Name]>}

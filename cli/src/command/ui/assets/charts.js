@@ -21,8 +21,8 @@ export function colour(id) {
 export const share = (member) => ((member.slots ?? 0) * 100) / SLOTS;
 
 /**
- * The hash ring. The outer marks are evenly spaced slots, in the colour of their owners. The inner
- * arcs are the members' shares.
+ * The hash ring. The outer marks show evenly spaced slots, each in the colour of its owner. The
+ * inner arcs are the members' shares.
  * @param {Overview} overview @param {(mark: number) => boolean} hasMoved
  */
 export function ring({ ring: owners, members }, hasMoved) {

@@ -56,7 +56,7 @@ function list(partition) {
 }
 
 /**
- * The bytes of a prefix in hexadecimal. It may contain the escapes with which keys are shown.
+ * Converts a key prefix to hexadecimal. `text` may contain the escapes used to display keys.
  * @param {string} text
  */
 function hexOf(text) {

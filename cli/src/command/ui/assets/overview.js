@@ -19,11 +19,11 @@ const CHANGES_MAX = 6;
 let last;
 /** @type {({at: number} & ReturnType<typeof measure>)[]} */
 let samples = [];
-/** What the page has seen change, newest first. @type {{at: number, text: string}[]} */
+/** The changes that the page has seen, newest first. @type {{at: number, text: string}[]} */
 let changes = [];
 /** When each mark of the ring last changed its owner. @type {number[]} */
 const movedAt = [];
-/** Each shard's latest leader, and since when. @type {Map<number, {id: number, at: number}>} */
+/** Each shard's leader, and when it took over. @type {Map<number, {id: number, at: number}>} */
 const leaders = new Map();
 
 /** Records a sample for the charts, and what has changed. @param {Overview} now */

@@ -133,7 +133,7 @@ export function table(rows, key, columns) {
  * @param {Result<Data>} result @param {(data: Data) => Child} render
  */
 export function loaded({ data, error }, render) {
-  // The page's banner reports a console that does not respond.
+  // If the server does not respond, the page's banner already says so.
   const isNews = error && (error.status !== 0 || data === undefined);
   const old = data === undefined ? '' : ' The data below may be out of date.';
   return h('div', {},
@@ -227,7 +227,7 @@ export function announce(text, isError = false) {
 }
 
 /**
- * A button that runs an action and announces its outcome; nothing in a read-only console.
+ * A button that runs an action and announces its outcome. A read-only console shows no button.
  * @param {{verb: string, label: string, call: string, args: object, done: (reply: any) => string,
  *   question?: string, isBusy?: boolean}} action
  */

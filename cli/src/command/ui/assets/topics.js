@@ -1,5 +1,5 @@
 // @ts-check
-// Topics with their latest records, and procs.
+// Topics with their latest records, and procs (durable consumers).
 
 import { read } from './api.js';
 import { h } from './dom.js';
