@@ -234,8 +234,8 @@ impl Play {
         }
     }
 
-    /// Restarts a sender with a higher start counter, or with a counter of 1, as after a rollback
-    /// of its data directory.
+    /// Restarts a sender with a higher start counter (which numbers its process runs), or with a
+    /// counter of 1, as after a rollback of its data directory.
     fn restart(&mut self, u: &mut Unstructured<'_>, place: usize) -> Result<()> {
         let host = &mut self.hosts[place];
         let back = u.ratio(1, 4)?;

@@ -11,9 +11,9 @@
 //! | [`node`] | a whole member among hostile peers, with an honest disk and store |
 //! | [`membership`] | the failure detector |
 //! | [`world`] | helper: the disk, store and peers of the member under test |
-//! | [`topics`] | helper: generators of topic and proc operations |
+//! | [`topics`] | helper: generators of operations on topics and their consumers |
 //! | [`keys`] | helper: generators of key operations with an expiry, and of counters |
-//! | [`datagrams`] | the opener of sealed datagrams |
+//! | [`datagrams`] | the decryption of datagrams |
 
 pub mod datagrams;
 pub mod entries;

@@ -1,7 +1,8 @@
 //! Fuzzes a member of a bootstrapped cluster. Its peers send arbitrary messages, while its own disk
 //! and store work correctly.
 //!
-//! - No message makes the member panic, and every invariant holds after each turn (`Node::check`).
+//! - No message makes the member panic, and every invariant holds (`Node::check`) after each
+//!   *turn*, in which the member processes a batch of inputs.
 //! - The disk never causes a halt, and the member can restart from its own data whatever its peers
 //!   sent.
 //! - Memory stays bounded (the fuzzer's own limit), and so do the outputs of a turn.
@@ -307,7 +308,8 @@ fn call(u: &mut Unstructured<'_>, lone: &Lone) -> Result<Message> {
     })
 }
 
-/// Generates a registry as a peer could send it: usually well-formed, but rarely plausible.
+/// Generates a registry table (members and shard placement) as a peer could send it: usually
+/// well-formed, but rarely plausible.
 fn table(u: &mut Unstructured<'_>) -> Result<Table> {
     let mut members = Vec::new();
     for id in 1..=u.int_in_range(1..=4)? {

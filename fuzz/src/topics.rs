@@ -18,7 +18,8 @@ use ring_core::shard::topic::options::Backoff;
 use ring_core::shard::topic::query::{Idle, TopicQuery};
 use ring_core::shard::transaction::command::Op;
 
-/// Generates a topic write outside a transaction, or an operation on the claims of a proc.
+/// Generates a topic write outside a transaction, or an operation on the claims of a proc (durable
+/// consumer).
 pub fn command(u: &mut Unstructured<'_>) -> Result<Command<Bytes>> {
     if u.ratio(1, 3)? {
         return Ok(Command::Proc { topic: name(u)?, name: name(u)?, step: step(u)? });
@@ -235,7 +236,7 @@ fn bodies(u: &mut Unstructured<'_>) -> Result<Vec<Bytes>> {
     (0..count).map(|n| Ok(vec![n; *u.choose(&[0, 1, 2, 3, 5, 8, 13, 17_000])?].into())).collect()
 }
 
-/// Generates a name, for example for a topic or a proc (durable consumer). Some names are invalid.
+/// Generates a name, for example for a topic or a proc. Some names are invalid.
 pub(crate) fn name(u: &mut Unstructured<'_>) -> Result<Bytes> {
     let rare: [&[u8]; 8] = [b"q", b"a.b", b"~s", b"{p}q", b"", b"a@b", &[b'n'; 255], &[b'n'; 256]];
     let name = if u.ratio(3, 4)? { &b"p"[..] } else { *u.choose(&rare)? };

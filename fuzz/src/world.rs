@@ -146,7 +146,7 @@ impl Lone {
         lone
     }
 
-    /// Passes one input to the member, and ends the turn.
+    /// Passes one input to the member, and processes the member's outputs.
     pub fn input(&mut self, input: Input) {
         self.node.handle(self.now, input);
         self.flush();
@@ -312,7 +312,7 @@ impl Lone {
         self.segments.iter().map(|(&segment, bytes)| (segment, bytes))
     }
 
-    /// The identity that an honest peer sends after a new start.
+    /// The identity that an honest peer sends after it restarts.
     pub fn introduce(&mut self, member: MemberId, name: &str) -> Option<Identity> {
         let me = self.identity.clone()?;
         let starts = self.boots.entry(member).or_default();

@@ -39,11 +39,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// A world with a virtual clock, a store in memory, and no network.
+/// The node's environment: a virtual clock, a store in memory, and no network.
 struct MemoryWorld {
     now: Now,
     worker: Worker<MemoryStore>,
-    /// The inputs of the next turn.
+    /// The inputs of the next *turn*, in which the node processes a batch of inputs.
     inputs: Vec<Input>,
     reply: Option<Result<Reply, Failure>>,
 }

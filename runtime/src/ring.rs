@@ -29,8 +29,8 @@ impl Node {
         self.inner.shared().events.placement()
     }
 
-    /// The slot of a key, in `0..`[`SLOTS`](crate::SLOTS): the same on every member and in every
-    /// language.
+    /// The *slot* of a key: its position on the ring, in `0..`[`SLOTS`](crate::SLOTS). It is the
+    /// same on every member and in every language.
     #[must_use]
     pub fn slot(&self, key: impl AsRef<[u8]>) -> u32 {
         u32::from(slot_of(key.as_ref()))

@@ -315,8 +315,8 @@ impl Write for Stalling {
     }
 }
 
-/// The replicas that a backup is reading disappear. If the cluster has two members and one of them
-/// hands its shards to a new member, the backup succeeds. If the only member stops, the backup
+/// Replicas disappear while a backup is reading them. If the cluster has two members and one of
+/// them hands its shards to a new member, the backup succeeds. If the only member stops, the backup
 /// fails.
 #[tokio::test]
 async fn a_backup_outlives_a_move_or_names_the_shard_whose_replicas_are_gone() {
@@ -339,7 +339,8 @@ async fn a_backup_outlives_a_move_or_names_the_shard_whose_replicas_are_gone() {
             let new = Options { join, listen: free_addresses(1).pop(), ..in_memory() };
             let new = if count == 2 { Some(Node::open(new).await.unwrap()) } else { None };
             if let Some(new) = &new {
-                // The registry's leader refuses a leave while it is not connected to every member.
+                // The leader of the registry (the Raft group for cluster metadata) lets a member
+                // leave only while that leader is connected to every member.
                 for node in nodes.iter().chain([new]) {
                     until(node, |status| status.connected.len() == 2).await;
                 }

@@ -87,7 +87,7 @@ impl Pair {
     }
 }
 
-/// Asserts that no event was emitted that a datagram could cause.
+/// Asserts that the node has emitted none of the events that a datagram could cause.
 async fn nothing_happened(events: &mut Events) {
     while let Ok(event) = timeout(Duration::ZERO, events.next()).await {
         let event = event.expect("the member is up");

@@ -116,8 +116,8 @@ impl Cluster {
         for proxy in silent {
             proxy.carry(false);
         }
-        // Earlier requests may end only when forwarding resumes. Later requests must not wait for
-        // that.
+        // Requests that began before the pause may be stuck until forwarding resumes. Later
+        // requests must complete during the pause.
         askers.go_on(Kind::goes_elsewhere).await;
         for _ in 0..losers {
             losing.join_next().await.unwrap().unwrap();

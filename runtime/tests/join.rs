@@ -60,8 +60,8 @@ fn moved(options: &[Options], addresses: &[String]) -> Vec<Options> {
     options.iter().zip(addresses).map(elsewhere).collect()
 }
 
-/// Waits until a node's registry lists exactly these addresses, every shard has all its voters (up
-/// to three), and no replica is moving.
+/// Waits until a node's registry (its table of members and shard placement) lists exactly these
+/// addresses, every shard has all its voters (up to three), and no replica is moving.
 async fn knows(node: &Node, addresses: &[String]) {
     let mut events = node.events();
     let told = async {
@@ -202,7 +202,7 @@ async fn a_bad_list_is_no_obstacle(authority: Option<Authority>) {
                 );
                 return assert_eq!(*reason, expected);
             }
-            // With keys the handshake does not get this far.
+            // With keys, the TLS handshake fails first, so expect a peer fault instead.
             if authority.is_some() && matches!(event, Event::PeerFault { .. }) {
                 return;
             }
@@ -505,9 +505,9 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// A copy of a member's data directory is started beside the original. The original continues, and
-/// the copy halts and reports why. A copy made before the original's last restart is immediately
-/// detected as a rolled-back directory.
+/// A copy of a member's data directory is started while the original member is still running. The
+/// original continues, and the copy halts and reports why. A copy made before the original's last
+/// restart is immediately detected as a rolled-back directory.
 async fn a_copy_beside_its_original_halts(copied_while_it_runs: bool) {
     let dir = tempfile::tempdir().unwrap();
     let options = members(3, Some(dir.path()));
@@ -551,9 +551,9 @@ async fn a_copy_of_a_running_member_halts() {
     a_copy_beside_its_original_halts(true).await;
 }
 
-/// The data directory of a running member is copied, and the copy replaces the directory after the
-/// member has acknowledged more entries. The other members report the lost acknowledged writes, and
-/// bring the member up to date.
+/// The data directory of a running member is copied. The member then acknowledges more entries, and
+/// finally the copy replaces its directory. The other members report the lost acknowledged writes,
+/// and bring the member up to date.
 #[tokio::test]
 async fn a_copy_that_is_put_back_catches_up() {
     let dir = tempfile::tempdir().unwrap();

@@ -51,7 +51,8 @@ async fn restart(node: Node, options: Options) -> Node {
     let _taken = UdpSocket::bind(old);
     let node = Node::open(options).await.unwrap();
     assert_ne!(node.address(), Some(old));
-    // A restarted joiner lists only the initial members until it has received the registry again.
+    // A restarted joiner lists only the initial members until it has received the current member
+    // list again.
     let old = old.to_string();
     assert!(node.members().iter().all(|member| member.address != old), "{:#?}", node.members());
     node

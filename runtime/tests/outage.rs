@@ -1,4 +1,5 @@
-//! Streams resume after an outage, and calls that fail during the outage report the cause.
+//! Long-running reads, such as watches, resume after an outage, and calls that fail during the
+//! outage report the cause.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;

@@ -1,4 +1,5 @@
-//! Job queues through the whole runtime: shared procs, retries, schedules, dead letters, deletion.
+//! Job queues through the whole runtime: shared procs (durable consumers with many workers),
+//! retries, schedules, dead letters, deletion.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;
@@ -323,8 +324,8 @@ async fn a_worker_that_is_paused_past_its_claim_is_fenced() {
     held.ack().await.unwrap();
 }
 
-/// The handler runs until a control claim has timed out. The control claim begins later, has the
-/// same timeout, and is never extended.
+/// The handler runs until a second claim, which serves as a control, has timed out. That claim
+/// begins after the handler's claim, has the same timeout, and is never extended.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_handler_that_outlasts_its_claim_is_extended_and_runs_once() {
     let check = async |settings: ProcSettings| {

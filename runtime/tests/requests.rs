@@ -350,7 +350,8 @@ async fn requests_end_when_their_node_is_closed() {
     assert_eq!(failure(never), RequestFailure::Closed { maybe: false });
 }
 
-/// Values captured by a handler, including the node itself, are dropped when the node closes.
+/// The values that a handler has captured, including the node itself, are dropped when the node
+/// closes.
 #[tokio::test]
 async fn handlers_are_dropped_with_their_node() {
     let node = alone().await;
@@ -467,7 +468,8 @@ async fn streams_outlive_the_answer() {
     close(nodes).await;
 }
 
-/// A reader that never reads blocks its writer after one window, and delays no other stream.
+/// If a reader never reads, its writer is blocked after one flow-control window. No other stream is
+/// delayed.
 #[tokio::test]
 async fn a_reader_that_never_reads_holds_up_its_own_stream_alone() {
     let nodes = three().await;

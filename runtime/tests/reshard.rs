@@ -21,7 +21,7 @@ use ring_core::ring::shard_of;
 const HOUR: Duration = Duration::from_secs(3600);
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The data of one partition, with a semaphore, a topic and a proc of its own.
+/// The data of one partition, with a semaphore, a topic and a proc (durable consumer) of its own.
 struct Tenant {
     name: String,
     revision: Revision,

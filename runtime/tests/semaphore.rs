@@ -201,7 +201,7 @@ async fn keys_expire_on_time() {
     node.close().await.unwrap();
 }
 
-/// A waiter that cancels frees its place for the next waiter at once.
+/// When a waiter cancels, the next waiter takes its position in the queue at once.
 #[tokio::test]
 async fn a_dropped_wait_leaves_the_queue() {
     let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await.unwrap();
@@ -246,7 +246,8 @@ async fn ten_thousand_wait_in_line() {
     node.close().await.unwrap();
 }
 
-/// A holder that acquires again under its name gets no false report of a lost lease.
+/// If a holder acquires a permit again under the same name, its lease is not falsely reported as
+/// lost.
 #[tokio::test]
 async fn a_holder_that_acquires_twice_keeps_its_lease() {
     let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await.unwrap();

@@ -1,4 +1,5 @@
-//! Topics, procs and processors, through the whole runtime.
+//! Topics, procs (durable consumers) and processors (handler loops on procs), through the whole
+//! runtime.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;
@@ -466,7 +467,8 @@ async fn a_fenced_ack_is_no_failure_of_the_handler() {
     let (node, heard) = with_jobs().await;
     let mut options = ProcessorOptions::new(&["jobs"], &[]);
     options.proc.reclaim_timeout = None;
-    // The processor does not learn of a reclaim by token, so it still sends its ack.
+    // The claim is failed through its token, which the processor does not notice. The processor
+    // therefore still sends its ack.
     let other = node.clone();
     let lose_first_claim = move |claim: Claim| {
         let other = other.clone();

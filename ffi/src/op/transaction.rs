@@ -1,4 +1,5 @@
-//! Transactions: parses the host's steps, and reports the step of a conflict.
+//! Transactions: parses the steps that the host program passes, and reports which step caused a
+//! conflict.
 
 #![expect(unsafe_code, reason = "reads the host's views")]
 
@@ -24,7 +25,7 @@ use crate::sys::raw;
 /// Reads the steps of RING_OP_TRANSACT.
 ///
 /// # Safety
-/// Every step, and every view in it, is readable.
+/// Every step is readable, and so is every view (pointer and length) in a step.
 pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
     // SAFETY: guaranteed by the caller.
     let steps = unsafe { raw::array(op.steps, op.n_steps, OPS_MAX, "steps")? };
@@ -44,7 +45,7 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
     Ok(What::Topic(Box::new(Call::transaction(ops, Ending::Steps(logs, places)))))
 }
 
-/// The DONE of a transaction whose condition failed.
+/// The completion event of a transaction whose condition failed.
 pub(crate) fn conflict(tag: u64, id: u64, conflict: Box<Conflict>) -> Event {
     let a = conflict.op.into();
     Event { a, ..failed(tag, id, &Error::Conflict(conflict).into()) }

@@ -4,10 +4,10 @@
 //!
 //! Invariants:
 //! 1. `signalled` is true from when an event is queued until a drain finds both buffers empty. The
-//!    descriptor is made readable after the flag is set. The two are only cleared together, under
-//!    the lock. An unreadable descriptor therefore means an empty queue; at worst there is a
-//!    spurious wakeup.
-//! 2. After `free`, no call of the host's `wake` is running, and none follows.
+//!    descriptor is made readable after the flag is set. The flag and the descriptor are only
+//!    cleared together, under the lock. An unreadable descriptor therefore means an empty queue; at
+//!    worst there is a spurious wakeup.
+//! 2. After `free`, no call of the host program's `wake` callback is running, and none follows.
 //!
 //! No lock is held while the host's `wake` runs.
 //!

@@ -1,4 +1,4 @@
-//! The destination of an operation's DONE.
+//! The destination of an operation's completion event (DONE).
 
 use std::sync::{Arc, Condvar, Mutex};
 
@@ -31,7 +31,7 @@ pub(crate) struct OneEvent {
 }
 
 impl Sink {
-    /// The queue, for an operation with several events.
+    /// Returns the target queue, which an operation needs if it emits several events.
     pub(crate) fn queue(&self) -> Result<Arc<Queue>, Fault> {
         match &self.target {
             Target::Queue(queue) => Ok(Arc::clone(queue)),

@@ -1,7 +1,7 @@
-//! The wrapper around every export, and the spawning of library threads. The wrapper catches
-//! panics, rejects a parent's handles in a forked child, and rejects calls from callbacks. A panic
-//! is reported in the status and message of the failed call or event. If the panic occurs on a
-//! node's thread, it also appears in that node's log output.
+//! The wrapper around every exported C function (*export*), and the spawning of library threads.
+//! The wrapper catches panics, rejects a parent's handles in a forked child, and rejects calls from
+//! callbacks. A panic is reported in the status and message of the failed call or event. If the
+//! panic occurs on a node's thread, it also appears in that node's log output.
 
 #![expect(unsafe_code, reason = "signal masks and fork handlers")]
 

@@ -1,6 +1,6 @@
-//! Reads and writes through the host's pointers. These functions check for NULL, alignment, sizes
-//! and lengths. The host must guarantee what they cannot check: that a pointer points to valid
-//! memory of its type.
+//! Reads and writes through the pointers that the host program passes. These functions check for
+//! NULL, alignment, sizes and lengths. The host must guarantee what they cannot check: that a
+//! pointer points to valid memory of its type.
 
 #![expect(unsafe_code, reason = "dereferences C pointers")]
 
@@ -79,7 +79,8 @@ pub(crate) unsafe fn read<T: Sized32>(from: *const T, what: &'static str) -> Res
         }
         let mut value = MaybeUninit::<T>::zeroed();
         // SAFETY: the caller guarantees `size` readable bytes, and they fit because a `T` is
-        // larger. The destination is local, so the two do not overlap. Any bit pattern is valid.
+        // larger. The destination is local, so it does not overlap the source. Any bit pattern is
+        // valid.
         return Ok(unsafe {
             value.as_mut_ptr().cast::<u8>().copy_from_nonoverlapping(from.cast::<u8>(), size);
             value.assume_init()
@@ -101,7 +102,7 @@ pub(crate) unsafe fn read<T: Sized32>(from: *const T, what: &'static str) -> Res
     Ok(unsafe { from.read() })
 }
 
-/// The bytes of a view.
+/// The bytes of a *view*, which is a pointer and a length.
 ///
 /// # Safety
 /// The view is empty, or its bytes are readable and do not change while the result is used.

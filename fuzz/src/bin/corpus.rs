@@ -49,7 +49,8 @@ fn life() -> Lone {
     lone
 }
 
-/// Writes the member's messages as seeds: the target's header, then frames.
+/// Writes the member's messages as seeds. Each seed is the fuzz target's header, followed by
+/// frames.
 fn frames(lone: &mut Lone, folder: &Path) -> std::io::Result<()> {
     fs::create_dir_all(folder)?;
     let mut kinds = Vec::new();
@@ -76,7 +77,7 @@ fn frames(lone: &mut Lone, folder: &Path) -> std::io::Result<()> {
     fs::write(folder.join("together"), bytes)
 }
 
-/// Writes the member's WAL as seeds: the target's header, then a segment.
+/// Writes the member's WAL as seeds. Each seed is the fuzz target's header, followed by a segment.
 fn segments(lone: &Lone, folder: &Path) -> std::io::Result<()> {
     fs::create_dir_all(folder)?;
     for (segment, bytes) in lone.segments() {

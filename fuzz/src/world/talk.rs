@@ -14,7 +14,7 @@ use ring_core::ids::{ConnId, RequestId, len_u64};
 use ring_core::request::{Effect, Gone, Half, HandleId, Side, StreamId};
 use ring_core::wire::request::{Part, StreamOf};
 
-/// The requests and streams of one run of a member, and its peers' messages about them.
+/// The requests and streams of a member since its last restart, and its peers' messages about them.
 #[derive(Clone, Debug, Default)]
 pub struct Talk {
     /// The application's pending requests, each with its number of streams.

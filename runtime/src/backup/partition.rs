@@ -34,8 +34,8 @@ pub struct PartitionRestore {
 
 impl Partition {
     /// Writes a partition's keys from a backup into this partition, with new revisions, and returns
-    /// the number of keys written. Keys with a TTL get their remaining TTL; ephemeral keys are
-    /// skipped.
+    /// the number of keys written. Keys with a TTL get their remaining TTL; ephemeral keys (those
+    /// tied to a running node) are skipped.
     ///
     /// The whole file is verified before anything changes. The keys are then written in order, in
     /// batches, so readers may see a mix of old and restored keys. Stop the partition's writers

@@ -13,7 +13,7 @@ use ring_core::shard::command::show_name;
 use super::control::Job;
 use super::{BackupError, Control};
 
-/// Where a backup is read from. A path converts into it.
+/// The source of a backup. A path converts into this type.
 pub enum Source {
     /// A file.
     File(PathBuf),

@@ -53,12 +53,12 @@ pub async fn restore(
     control.run(move |job| load(Input::open(source)?, member, job)).await
 }
 
-/// Like [`restore()`], for a cluster of 1 to 65,536 `shards`. All data moves to its new shard and
+/// Like [`restore()`], for a cluster of 1 to 65,536 `shards`. Each item moves to its new shard, and
 /// keeps its revision, id and remaining TTL. The summary describes the backup.
 ///
 /// # Errors
 /// The same as [`restore()`]. Also [`OpenError::Config`] if the number is out of range, or so small
-/// that a shard would exceed its limit of topics or procs.
+/// that a shard would exceed its limit of topics or procs (durable consumers).
 pub async fn restore_with_shards(
     from: impl Into<Source>,
     member: NewMember,

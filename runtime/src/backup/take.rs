@@ -103,8 +103,9 @@ impl Node {
         }
     }
 
-    /// Queries the registry for the replication factor, and falls back to the last known value, so
-    /// that a backup also works while the registry has no majority.
+    /// Queries the registry (the Raft group for cluster metadata) for the replication factor, and
+    /// falls back to the last known value, so that a backup also works while the registry has no
+    /// majority.
     fn newest_replication(&self, job: &mut Job<'_>) -> Result<u32, BackupError> {
         let (sender, reply) = mpsc::channel();
         let done = move |_, result| drop(sender.send(result));

@@ -13,7 +13,7 @@ use super::{BackupError, Source};
 use crate::data_dir::sync_directory;
 use crate::sys::platform;
 
-/// Where a backup is written. A path converts into it.
+/// Where a backup is written. A path converts into this type.
 pub enum Target {
     /// A file that only its owner may read. It is written as `NAME.part`, and replaces an earlier
     /// backup only once it is complete.

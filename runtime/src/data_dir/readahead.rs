@@ -1,7 +1,7 @@
 //! Reads the WAL into the page cache ahead of recovery.
 //!
-//! WAL writes bypass the cache, so each start reads from the disk. A second thread reads the next
-//! segment while recovery decodes the current one.
+//! WAL writes bypass the cache, so recovery always has to read from the disk. A second thread reads
+//! the next segment while recovery decodes the current one.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader};
@@ -11,8 +11,8 @@ use std::thread;
 use ring_core::ids::SegmentId;
 use ring_core::wal::segment_name;
 
-/// Runs `recover` while reading ahead all large segments except the first. Read errors are left to
-/// `recover`.
+/// Runs `recover`, and meanwhile prefetches all large segments except the first. Read errors are
+/// left to `recover`.
 pub(crate) fn beside<T>(dir: &Path, ids: &[SegmentId], recover: impl FnOnce() -> T) -> T {
     let mut paths: Vec<_> = ids.iter().skip(1).map(|id| dir.join(segment_name(*id))).collect();
     paths.retain(|path| fs::metadata(path).is_ok_and(|file| file.len() >= SEGMENT_BYTES_MIN));

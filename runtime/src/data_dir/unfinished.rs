@@ -1,5 +1,5 @@
-//! A data directory that a restore is filling. The marker is written last, so that no member starts
-//! on partial data.
+//! A data directory that a restore is filling. The marker file that identifies a data directory is
+//! written last, so that no member starts on partial data.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -81,5 +81,5 @@ impl Drop for Unfinished {
 }
 
 /// The file that marks a directory as unfinished. It remains after a failed restore, because a
-/// member started on an empty directory would bootstrap an empty cluster.
+/// member that starts on an empty directory would bootstrap an empty cluster.
 pub(super) const UNFINISHED: &str = "LIBRING.unfinished";

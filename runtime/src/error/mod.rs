@@ -37,7 +37,7 @@ pub enum Error {
     Failed(Failure),
     /// A request was accepted but ended without a response.
     Request(request::Failure),
-    /// The registry does not allow the member to leave.
+    /// The registry (the Raft group for cluster metadata) does not allow the member to leave.
     Leave(ChangeRefused),
     /// The key cannot be tracked.
     Track(TrackError),

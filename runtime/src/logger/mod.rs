@@ -7,10 +7,10 @@
 //!    ([`Logger::run`], [`Logger::enter`]). Without a logger no default is set, and there is no
 //!    overhead.
 //! 2. *Foreign threads* (all other threads) may run core right after submitting a call
-//!    ([`crate::shared::inbox`]), and keep their own subscriber. The log output of such a turn is
-//!    queued, in order, for the core thread ([`crate::node::engine`]). Setting a temporary default
-//!    would panic on a thread that is inside a subscriber, because `tracing` has borrowed the
-//!    default there.
+//!    ([`crate::shared::inbox`]), and keep their own subscriber. The log output of such a run of
+//!    core is queued, in order, for the core thread ([`crate::node::engine`]). Setting a temporary
+//!    default would panic on a thread that is inside a subscriber, because `tracing` has borrowed
+//!    the default there.
 //!
 //! A thread-local id identifies the node whose logger is the default. One node's threads are
 //! therefore foreign to every other node in the process.

@@ -47,8 +47,8 @@ fn memory(logger: Option<Dispatch>) -> (Arc<Shared>, Threads) {
 /// subscriber would hide a violation.
 ///
 /// First, `tracing` caches the interest in each callsite, and the first thread to reach a callsite
-/// must not disable it for other threads. Second, if an application thread runs a turn, one of the
-/// node's own threads logs that turn's output, exactly once.
+/// must not disable it for other threads. Second, if an application thread runs a *turn* (one batch
+/// of core's work), one of the node's own threads logs that turn's output, exactly once.
 #[test]
 fn a_line_is_logged_whichever_thread_reached_it_first() {
     let heard = Heard::default();

@@ -12,8 +12,8 @@ use ring_core::wire::{Encoder, Message};
 
 use super::size::size;
 
-/// Bulk messages, numbered in order. The oldest messages are in the encoder, and the others wait
-/// here.
+/// Bulk messages, numbered in order. The oldest messages are in the encoder, and the others wait in
+/// this struct.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     /// Messages that are not encoded yet. Until then they share their buffers with the rest of the

@@ -31,7 +31,7 @@ pub(crate) struct Link {
     queue: Mutex<Queue>,
     /// The sending side of the socket. `None` before the connection opens and after it ends.
     outlet: Mutex<Option<Outlet>>,
-    /// Empty vectors for incoming messages, which core returns for reuse.
+    /// Empty vectors for incoming messages. Core returns these vectors for reuse.
     spare: Mutex<Vec<Vec<Message>>>,
     /// Wakes the writer.
     more: Notify,

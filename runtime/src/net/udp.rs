@@ -2,9 +2,10 @@
 //!
 //! # Format
 //!
-//! - With keys, core's datagram is sealed ([`crate::security::datagram`]), so it cannot be read or
-//!   forged without the cluster's key. Core's `Stamp` (cluster id, sender and sequence number) is
-//!   omitted, because the sealed format authenticates the same values.
+//! - With keys, core's datagram is *sealed*, that is, encrypted and authenticated
+//!   ([`crate::security::datagram`]), so it cannot be read or forged without the cluster's key.
+//!   Core's `Stamp` (cluster id, sender and sequence number) is omitted, because the sealed format
+//!   authenticates the same values.
 //! - Without keys, core's datagram is prefixed with a little-endian CRC-32 of the cluster's name
 //!   and the datagram.
 //!
@@ -18,8 +19,8 @@
 //! With keys, a sender's datagrams are accepted once core has admitted the sender over a secured
 //! connection. `Hello` and `Welcome` identify the member and its *start* (process run), and the
 //! connection's reader has checked these messages against the certificate. An attacker can still
-//! replay an earlier datagram of that start once. This is harmless, because core trusts only
-//! senders that respond to its current messages.
+//! replay an earlier datagram of that start once. This is harmless, because core trusts a sender
+//! only if that sender responds to core's current messages.
 //!
 //! # Bounds
 //!
@@ -28,8 +29,8 @@
 //!
 //! # Limits
 //!
-//! Only members that have completed a handshake with a restarted member accept its datagrams. The
-//! remaining members learn about the restart through gossip.
+//! After a member restarts, its datagrams are accepted only by members that have since completed a
+//! handshake with it. The remaining members learn about the restart through gossip.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

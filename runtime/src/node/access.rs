@@ -16,9 +16,9 @@ use crate::shared::Shared;
 impl Shared {
     /// Returns whether the peer's certificate permits a message. A forbidden message is dropped.
     ///
-    /// Clients check their own calls, so a forbidden message is reported as a peer fault. A
-    /// forbidden write is only logged, because the write may have started before the client's
-    /// permission was lowered.
+    /// A correct client checks its own permission before each call, so a forbidden message is
+    /// reported as a peer fault. A forbidden write is only logged, because the write may have
+    /// started before the client's permission was lowered.
     pub(super) fn admits(&self, link: &Link, peer: &Peer, message: &Message) -> bool {
         let Some(proof) = peer.proof.as_ref().filter(|proof| proof.right < Right::Admin) else {
             return true;
@@ -64,8 +64,8 @@ impl Shared {
         if is_revoked { End::Unsecured(Fault::revoked()) } else { End::Dropped }
     }
 
-    /// Accepts datagrams from a member with a certificate, once core has admitted it on this link.
-    /// Returns the reason if the introduction is rejected.
+    /// Accepts datagrams from a member with a certificate, once core has admitted the member on
+    /// this link. Returns the reason if the datagram layer rejects the member.
     pub(crate) fn introduce(&self, link: &Link) -> Option<NotIntroduced> {
         let (datagrams, (who, proof)) = (self.datagrams.get()?, &**link.proven.get()?);
         let mut introduced = self.introduced.lock();

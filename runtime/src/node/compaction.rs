@@ -22,7 +22,8 @@ use crate::shared::store_control::Progress;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DiskUsage {
-    /// Bytes of the store's tables. Replaced tables that an open scan still reads are not counted.
+    /// Bytes of the store's tables. A table that was replaced does not count, even if an open scan
+    /// still reads it.
     pub store_bytes: u64,
     /// Bytes of the WAL.
     pub wal_bytes: u64,

@@ -9,8 +9,8 @@
 //!    so one peer cannot stall another.
 //! 3. *Connections.* The total number of connections is limited, and so is the number of
 //!    connections that have not completed the handshake.
-//! 4. *File descriptors.* The last descriptors below the process's limit are reserved for
-//!    connections to members, the WAL and the store ([`crate::sys::fd_limit`]).
+//! 4. *File descriptors.* The last descriptors below the process's limit are reserved for the WAL,
+//!    the store, and connections to members ([`crate::sys::fd_limit`]).
 //!
 //! With keys, a connection's task first completes the TLS handshake ([`crate::security`]), and only
 //! then reports the connection to core. Without keys, the socket carries plain bytes.
@@ -389,8 +389,8 @@ impl Shared {
         let with_secret = self.options.secret.as_ref().and_then(|_| fault.with_secret());
         let (what, why) = with_secret.unwrap_or_else(|| (fault.what(), fault.to_string()));
         if peer.dialled {
-            // Record the rejection first: `refused` wakes a client that waits in `open`, which then
-            // reads the rejection.
+            // Record the rejection first: `refused` wakes a client that waits in `open`, and that
+            // client then reads the rejection.
             let rejection = Rejection::of_fault(fault, why.clone());
             self.rejections.record(Instant::now(), &peer.address, rejection);
             self.events.refused(&format!("{}: {why}", peer.address));

@@ -43,7 +43,8 @@ impl Node {
 }
 
 impl Diagnostics {
-    /// How long a stream waits before it repeats a call that has failed with a transient error.
+    /// How long a long-running read, such as a watch, waits before it repeats a call that has
+    /// failed with a transient error.
     pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
     /// Returns the text of an error, with the cause of a timeout if the node knows it. An example
@@ -69,7 +70,8 @@ impl fmt::Debug for Diagnostics {
 }
 
 impl Inner {
-    /// Pauses before a stream repeats its call, or returns the error if it is not transient.
+    /// Pauses before a long-running read repeats its call, or returns the error if it is not
+    /// transient.
     pub(crate) async fn before_retry(&self, error: Error) -> Result<(), Error> {
         if !self.shared.is_transient(&error) {
             return Err(error);
@@ -131,7 +133,7 @@ impl Shared {
             waited: Waited::Owner | Waited::Connection,
         }) = error
         {
-            // Requests need no majority.
+            // Requests to handlers bypass Raft, so they need no majority.
             (self.isolation(), "the request was not handled")
         } else if *error == Error::Request(RequestFailure::OutcomeUnknown) {
             (self.isolation(), "the request may have been handled")

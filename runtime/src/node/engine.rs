@@ -501,7 +501,8 @@ impl Host {
         let (mut reads, mut writes) = (0, 0);
         for result in results {
             reads += u64::from(matches!(result, StoreDone::Read { .. }));
-            // Only a leader asks the store for outcomes.
+            // Only a leader asks the store for the outcomes of commands, so followers count no
+            // writes.
             if let StoreDone::Applied { outcomes, .. } = result {
                 writes += len_u64(outcomes.iter().map(Vec::len).sum());
             }

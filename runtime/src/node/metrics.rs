@@ -97,7 +97,7 @@ impl Measured {
     }
 }
 
-/// Runs `read` on core's state in the next turn, and returns its result.
+/// Runs `read` on core's state when core next processes its inputs, and returns the result.
 pub(super) async fn look<T: Send + 'static>(
     shared: &Shared,
     read: impl FnOnce(View<'_>, Instant) -> T + Send + 'static,

@@ -3,7 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `starting`, `threads` | starting and stopping a node's threads |
-//! | `engine` | the turn: feeds inputs to core and carries out its outputs |
+//! | `engine` | feeds inputs to core and carries out its outputs |
 //! | `connection`, `access` | accepting, dialling and serving connections; permission checks |
 //! | `datagrams`, `resolve` | the tasks that carry UDP datagrams; repeated host name lookups |
 //! | `view`, `metrics`, `diagnostics` | the membership view, metrics, causes of failed calls |

@@ -16,7 +16,8 @@ impl Node {
         shared.events.replication().unwrap_or(shared.options.replication)
     }
 
-    /// Reads the replication factor linearizably from the registry.
+    /// Reads the replication factor linearizably from the registry, the Raft group for cluster
+    /// metadata.
     ///
     /// # Errors
     /// Fails if the registry does not respond within the default deadline, or if this node has

@@ -20,8 +20,8 @@ use crate::shared::inbox::Item;
 use crate::shared::resolved::Resolved;
 
 impl Net {
-    /// Starts the lookups. Call this before core's first turn. `gossip` holds the UDP socket's
-    /// local address and its advertised address.
+    /// Starts the lookups. Call this before core processes its first input. `gossip` holds the UDP
+    /// socket's local address and its advertised address.
     pub(crate) fn resolve_names(
         self: &Arc<Self>,
         node: &mut Node,

@@ -43,8 +43,8 @@ impl Node {
         shared.calls.begin(partition, action, deadline, Box::new(done))
     }
 
-    /// Like [`Node::submit`], for a transaction. A successful commit ends the leases that it
-    /// releases.
+    /// Like [`Node::submit`], for a transaction. If the transaction releases leases, this node
+    /// stops tracking them once the commit succeeds.
     ///
     /// # Errors
     /// The same as [`Node::submit`].

@@ -54,7 +54,8 @@ pub(crate) struct Threads {
     /// Joined at shutdown, so that no thread outlives the node.
     handles: Mutex<Vec<JoinHandle<()>>>,
     sockets: Option<Runtime>,
-    /// The runtime for handlers added from a current-thread runtime. Created on first use.
+    /// Runs the request handlers that were registered from a current-thread runtime. Created on
+    /// first use.
     handlers: OnceLock<Runtime>,
     listening: Option<AbortHandle>,
     /// Closes when all connections have ended.
@@ -125,7 +126,8 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
     if let Some(listener) = listener {
         threads.listen(Events::of(&shared.events), listener);
     }
-    // Probes must get a response during a long recovery.
+    // Start the HTTP endpoint first, because health probes must get a response during a long
+    // recovery.
     for scraped in scraped {
         if let Ok(address) = scraped.local_addr() {
             shared.metrics_address.get_or_init(|| address);
@@ -270,7 +272,7 @@ impl Threads {
         self.sockets.as_ref().map(|sockets| sockets.handle().clone())
     }
 
-    /// The runtime for handlers added from a current-thread runtime, or `None` if it cannot start.
+    /// Returns the runtime in `handlers`, or `None` if that runtime cannot start.
     pub(crate) fn handlers(&self) -> Option<tokio::runtime::Handle> {
         if self.handlers.get().is_none() {
             let made = runtime("ring-handler", 1, &self.shared.logger);

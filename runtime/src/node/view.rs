@@ -35,8 +35,8 @@ pub struct Member {
 pub struct View {
     /// The id of this node.
     pub me: MemberId,
-    /// The version of this node's copy of the registry. If it is 0, there is no copy yet, and
-    /// `members` are the initial members.
+    /// The version of this node's copy of the registry, which lists the members and the placement
+    /// of shards. If the version is 0, there is no copy yet, and `members` are the initial members.
     pub version: u64,
     /// The registered members, as returned by [`Node::members`].
     pub members: Vec<Member>,

@@ -1,5 +1,6 @@
-//! Expiring keys, counters, and operations on many keys. These calls need cluster format 6, and
-//! fail with [`Failure::Older`](crate::Failure::Older) while the cluster has older members.
+//! Expiring keys, counters, and operations on many keys. These calls need version 6 of the
+//! cluster's data format (*format 6*), and fail with [`Failure::Older`](crate::Failure::Older)
+//! while the cluster has older members.
 
 use bytes::Bytes;
 use ring_core::call::{Action, KeyAction, KeyLife, Reply};
@@ -20,7 +21,8 @@ impl Partition {
     ///
     /// # Errors
     /// See [`Partition`]. [`SemaphoreError::Full`] means that the shard has too many expiring keys,
-    /// and [`SemaphoreError::Lost`] means that this node has just lost its ephemeral keys.
+    /// and [`SemaphoreError::Lost`] means that this node has just lost its ephemeral keys, which
+    /// last only while the node is connected.
     pub async fn put_with(
         &self,
         key: impl Into<Bytes>,

@@ -251,7 +251,7 @@ impl Incoming {
 
     /// Registers a callback that runs once this node has the response, regardless of how the
     /// handler ends. From then on, the response is sent even if the node is closed, and the streams
-    /// added by the response are writable. The argument is false if the node stopped first.
+    /// that the response adds are writable. The argument is false if the node stopped first.
     ///
     /// The callback replaces any earlier one. It runs on the handler's executor and must not block.
     pub fn on_answered(&self, callback: impl FnOnce(bool) + Send + 'static) {
@@ -326,7 +326,8 @@ type Answering = Pin<Box<dyn Future<Output = Result<Response, HandlerError>> + S
 pub(crate) struct Handler {
     act: Arc<dyn Fn(Incoming) -> Answering + Send + Sync>,
     executor: Option<runtime::Handle>,
-    /// Whether `act` is called during core's turn. Spawned tasks start in no particular order.
+    /// Whether `act` is called as each request arrives, on the thread that runs core. Otherwise it
+    /// is called from a spawned task, and such tasks start in no particular order.
     in_order: bool,
 }
 

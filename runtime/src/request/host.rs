@@ -33,8 +33,8 @@ struct Handled {
     given: Arc<HandlerState>,
     running: Option<AbortHandle>,
     streams: u16,
-    /// Commands that end a stream of a response, but arrived before that response. These commands
-    /// are deferred until core knows the response's streams.
+    /// Commands that close one of a response's streams, and that arrived before the response
+    /// itself. These commands are deferred until core knows the response's streams.
     early: Vec<RequestCommand>,
 }
 
@@ -70,7 +70,8 @@ impl RequestHost {
         }
     }
 
-    /// Defers a command that ends a stream of a pending response. Returns any other command.
+    /// Defers the command if it closes a stream of a pending response. Otherwise returns the
+    /// command.
     fn defer(&mut self, command: RequestCommand) -> Option<RequestCommand> {
         let (RequestCommand::Write { stream, .. } | RequestCommand::GiveUp { stream, .. }) =
             &command

@@ -241,8 +241,8 @@ impl fmt::Debug for Canceller {
 /// reports whether the request may have been handled. A request that this node handles itself takes
 /// the same path, with the same results.
 ///
-/// The ring is not a lock: while a change propagates, two members may handle requests for the same
-/// key. State that needs a single authority belongs in a partition ([`Partition::request`]).
+/// The hash ring is not a lock: while a change propagates, two members may handle requests for the
+/// same key. State that needs a single authority belongs in a partition ([`Partition::request`]).
 impl Node {
     /// Sends a request to the owner of a key and waits for the response.
     ///
@@ -394,7 +394,8 @@ impl Partition {
     }
 }
 
-/// The request state outside core: callers of outgoing requests and handlers of incoming ones.
+/// The request state that is kept outside core: the callers of outgoing requests and the handlers
+/// of incoming ones.
 pub(crate) struct Requests {
     shared: Arc<Shared>,
     asking: PendingRequests,

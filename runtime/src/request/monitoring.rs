@@ -26,9 +26,9 @@ const MEMORY: &str = "monitoring/memory";
 pub(crate) const INFO: &str = "monitoring/info";
 /// Starts a full compaction or reports its progress.
 pub(crate) const COMPACT: &str = "monitoring/compact";
-/// Traces requested keys on the stream `keys`, one `{"key":…,"slot":…}` line each. Every 500 ms it
-/// sends the keys that were requested since the last report. A report holds at most the 100 newest
-/// keys.
+/// Reports the keys of incoming requests on the stream `keys`, one `{"key":…,"slot":…}` line each.
+/// Every 500 ms it sends the keys that were requested since the last report. A report holds at most
+/// the 100 newest keys.
 const TRACE: &str = "monitoring/trace";
 
 /// The most recently requested keys.

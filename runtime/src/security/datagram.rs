@@ -10,7 +10,7 @@
 //! | 1 | format version, 1 |
 //! | 1 | the low 8 bits of the key id |
 //! | 8 | sender id |
-//! | 5 | counter, strictly increasing within one start of the sender |
+//! | 5 | counter, strictly increasing within one process run of the sender |
 //! | n | ciphertext |
 //! | 16 | authentication tag |
 //!

@@ -186,7 +186,8 @@ impl Keys {
         }
     }
 
-    /// A warning if the certificate is revoked, expires soon, or is unfit for a member.
+    /// A warning if the certificate is revoked, expires soon, or belongs to a member but is not
+    /// valid for a TLS server.
     pub(crate) fn notice(&self) -> Option<String> {
         let own = &self.inner.own;
         let problem = if self.is_revoked() {

@@ -9,8 +9,8 @@ use webpki::BorrowedCertRevocationList;
 
 use super::issuer::{Issuer, Signed};
 
-/// The merged revocation lists of any number of CAs. A list affects only the certificates that its
-/// issuer has signed, and their descendants.
+/// The merged revocation lists of any number of CAs. A list affects only the certificates that the
+/// list's issuer has signed, and their descendants.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Revoked {
     /// The CAs that have revoked each serial number.

@@ -120,7 +120,7 @@ impl Authority {
         member.inner.shared.set_keys(&keys.with_revoked(list).unwrap());
     }
 
-    /// A cluster of one, with a handler and a key.
+    /// A cluster of one, with a request handler and one stored key-value pair.
     async fn member(&self) -> Node {
         let (keys, listen) = (Some(self.keys("member/a")), Some("127.0.0.1:0".into()));
         let (name, data) = ("a".into(), Data::Memory);

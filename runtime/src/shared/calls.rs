@@ -38,7 +38,8 @@ pub(crate) struct Calls {
     table: Mutex<Table>,
     /// Whether any call may have acquired a lease or a claim.
     holds: AtomicBool,
-    /// The number of turns that have completed calls. Written under the lock of `table`.
+    /// The number of turns in which a call completed. In a *turn*, core processes one batch of
+    /// inputs. This counter is written under the lock of `table`.
     rounds: AtomicU64,
 }
 
@@ -145,8 +146,8 @@ impl Calls {
         let (done, mut answer) = completion();
         let rounds = self.rounds.load(Ordering::Relaxed);
         let deferred = match self.enter(partition, action, deadline, done)? {
-            // Callers whose calls completed in the same turn tend to call again together, so defer
-            // the turn to batch their calls.
+            // Callers whose calls completed in the same turn tend to call again together. Defer the
+            // next turn, so that it processes their new calls as a batch.
             (_, item, Concurrency::Quick) => self.inbox.put_deferred(item, 0).ok(),
             (_, item, concurrency) => {
                 self.hand_over(item, concurrency);
@@ -412,8 +413,8 @@ impl Table {
     }
 }
 
-/// Whether a call counts towards the latency metrics. Calls that wait for other callers by design,
-/// such as watches, acquires and claims, would hide the cluster's own latency.
+/// Whether a call counts towards the latency metrics. Watches, acquires, claims and similar calls
+/// do not count: they wait for other callers by design, which would hide the cluster's own latency.
 fn is_timed(action: &Action) -> bool {
     let is_on_keys = matches!(
         action,
@@ -461,7 +462,7 @@ pub(crate) fn wrong<T>(reply: &Reply) -> Result<T, Error> {
 const DETACHED_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a closing node tries to release its leases and claims.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long after a call's deadline the core thread is considered stuck.
+/// The core thread is considered stuck if a call is still open this long after its deadline.
 const GUARD: Duration = Duration::from_secs(2);
 
 #[cfg(test)]

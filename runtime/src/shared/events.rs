@@ -30,7 +30,7 @@ pub(crate) struct Publisher {
     phase: watch::Sender<Phase>,
     /// The cluster's bootstrap record, set when the node is up.
     genesis: OnceLock<Genesis>,
-    /// The latest registry table.
+    /// The latest registry table: the members and the placement of shards.
     table: Mutex<Option<Arc<Table>>>,
     /// The replication factor, if it has changed since the bootstrap.
     replication: Mutex<Option<u32>>,
@@ -237,8 +237,8 @@ impl Publisher {
         let _: Result<_, watch::error::RecvError> = phase.wait_for(over).await;
     }
 
-    /// Records why a dialled peer rejected this node. The error of `Node::open` includes the reason
-    /// if the node never comes up.
+    /// Records why this node was rejected by a peer that it dialled. The error of `Node::open`
+    /// includes the reason if the node never comes up.
     pub(crate) fn refused(&self, why: &str) {
         self.advance(Phase::Opening { refused: Some(why.to_owned()) });
     }

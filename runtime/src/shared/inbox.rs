@@ -1,11 +1,12 @@
 //! Core's input queue, and the lock that selects the thread to process it.
 //!
-//! One thread at a time runs core: the holder of the *core lock*. This is either the core thread,
-//! which the inbox wakes, or a thread that has just queued an item and found the lock free. Running
-//! core on the queuing thread saves two thread switches, and a single thread switch costs as much
-//! time as many turns. This shortcut is used by connection readers, the WAL and store threads, and
-//! a caller whose call is the only one in flight. Under load, a task first yields to other tasks,
-//! so that one turn processes the items of all those tasks ([`Deferred`]).
+//! In a *turn*, core processes the queued items. One thread at a time runs core: the holder of the
+//! *core lock*. The holder is either the core thread, which the inbox wakes, or a thread that has
+//! just queued an item and found the lock free. Running core on the queuing thread saves two thread
+//! switches, and a single thread switch costs as much time as many turns. This shortcut is used by
+//! connection readers, the WAL and store threads, and a caller whose call is the only one in
+//! flight. Under load, a task first yields to other tasks, so that one turn processes the items of
+//! all those tasks ([`Deferred`]).
 //!
 //! 1. *Order.* Only the holder of the core lock takes items from the inbox, and it processes them
 //!    before it releases the lock.
@@ -94,9 +95,9 @@ pub(crate) enum Item {
     Look(Look),
     /// Log output from a thread whose own output does not reach this node's logger.
     Log(Box<dyn FnOnce() + Send>),
-    /// The node is about to close: transfer its leaderships, then drop the sender.
+    /// The node is about to close: transfer its leaderships, then drop the channel's sender.
     Resign(mpsc::Sender<()>),
-    /// The node is about to close: respond to the waiting watches, then drop the sender.
+    /// The node is about to close: respond to the waiting watches, then drop the channel's sender.
     EndWaits(mpsc::Sender<()>),
     Track(Tracking),
     Untrack(TrackId),
@@ -326,7 +327,7 @@ impl Inbox {
 
     /// Sends the current revision to each watch that waits at this member, and blocks until the
     /// responses have been produced. A restarted replica has no change history, so a watch can
-    /// resume there only from that revision.
+    /// resume on that replica only from the current revision.
     pub(crate) fn end_waits(&self) {
         self.put_and_wait(Item::EndWaits, END_WAITS_TIMEOUT);
     }
@@ -336,7 +337,7 @@ impl Inbox {
         self.put_and_wait(Item::Resign, RESIGN_TIMEOUT);
     }
 
-    /// Queues an item, and blocks until core drops the item's sender.
+    /// Queues an item, and blocks until core drops the channel sender in the item.
     fn put_and_wait(&self, item: fn(mpsc::Sender<()>) -> Item, timeout: std::time::Duration) {
         let (done, ended) = mpsc::channel();
         if self.put(item(done), 0).is_ok() {

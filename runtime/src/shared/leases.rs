@@ -33,7 +33,7 @@ pub(crate) struct Held {
     loss: Notify,
 }
 
-/// A guard for a lease that is being released by a transaction in flight. The lease counts as
+/// A guard that exists while a transaction in flight is releasing a lease. The lease counts as
 /// invalid until the guard is dropped, because the next holder may get the permit before the
 /// commit's response arrives.
 #[derive(Debug)]
@@ -80,8 +80,8 @@ impl Held {
 }
 
 impl Table {
-    /// Adds a lease. Called in the turn that grants it, so that no later event for the lease is
-    /// missed.
+    /// Adds a lease. Called as soon as core reports the grant, so that no later event for the lease
+    /// is missed.
     pub(crate) fn add(&self, holder: Bytes, token: Token, until: Instant) -> Arc<Held> {
         let (until, is_lost) = (AtomicU64::new(until.0), AtomicBool::new(false));
         let held = Arc::new(Held {

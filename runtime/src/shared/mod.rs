@@ -73,7 +73,7 @@ pub(crate) struct Shared {
     pub(crate) meters: Meters,
     /// This node's id, set before its handle is returned.
     pub(crate) me: OnceLock<MemberId>,
-    /// The address advertised since this start. Empty if there is none.
+    /// The address that the node has advertised since it was opened. Empty if there is none.
     pub(crate) advertised: OnceLock<String>,
     /// The address of the metrics endpoint, if any.
     pub(crate) metrics_address: OnceLock<SocketAddr>,

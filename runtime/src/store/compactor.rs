@@ -15,7 +15,8 @@ use super::sweep::Placed;
 use super::tables::{Recent, Swept};
 use crate::shared::store_control::Progress;
 
-/// The requests between the store thread, the merge thread and callers.
+/// The pending requests that the store thread, the merge thread and the application make of each
+/// other.
 #[derive(Default)]
 pub(super) struct Orders {
     /// The next survey. A newer request replaces this one.
@@ -87,8 +88,8 @@ pub(super) fn run(flusher: &Flusher) -> Result<(), StoreError> {
 
 impl Compactor<'_> {
     /// Sweeps the tables that a survey selects. If the goal includes streaks (long sequences of
-    /// tombstones), the survey repeats until no table is swept, because a sweep can remove the
-    /// entries that tombstones in newer runs hide. Those tombstones are then dead too.
+    /// tombstones), the survey repeats until no table is swept. A sweep can remove the entries that
+    /// are hidden by tombstones in newer sorted runs, and those tombstones are then dead too.
     fn reclaim(&mut self, goal: Goal, mut recent: Recent) -> Result<(), StoreError> {
         let tables = &self.flusher.tables;
         loop {

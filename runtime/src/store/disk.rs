@@ -36,11 +36,11 @@ pub(crate) struct DiskStore {
     /// Whether the writes so far end at a batch boundary, where the memtable may be frozen.
     whole: bool,
     early: Cell<EarlyFlush>,
-    /// Keys and bytes written since the start.
+    /// The numbers of keys and bytes written since the store was opened.
     written: (u64, u64),
     /// How many of those keys were deleted.
     deleted: u64,
-    /// Range snapshots that share the active memtable.
+    /// Snapshots of key ranges that share the active memtable.
     ranged: RefCell<Ranged>,
     flusher: Arc<Flusher>,
     threads: Vec<JoinHandle<()>>,
@@ -100,12 +100,12 @@ impl DiskStore {
         &self.flusher
     }
 
-    /// Keys and bytes written since the start.
+    /// The numbers of keys and bytes written since the store was opened.
     pub(super) fn written(&self) -> (u64, u64) {
         self.written
     }
 
-    /// Whether more than 1 % of the writes since the start were deletions.
+    /// Whether more than 1 % of the writes since the store was opened were deletions.
     pub(super) fn deletes(&self) -> bool {
         self.deleted > self.written.0 / 100
     }
@@ -240,8 +240,8 @@ impl Store for DiskStore {
     }
 
     fn start_sync(&mut self) -> Result<SyncNumber, StoreError> {
-        // A sync may freeze one memtable more than the limit for writers allows, so that the sync
-        // starts without waiting.
+        // A sync may exceed the writers' limit on frozen memtables by one, so that the sync starts
+        // without waiting.
         self.freeze(FROZEN_MAX + 1)
     }
 
@@ -276,8 +276,8 @@ impl Drop for DiskStore {
 
 /// The size at which the memtable is compacted in memory or frozen.
 const MEMTABLE_BYTES: usize = 16 << 20;
-/// Bulk writes count as finished after a pause of this length. Pauses between replica moves are
-/// shorter.
+/// Bulk writes count as finished after a pause of this length. The pauses between consecutive
+/// replica transfers are shorter than this.
 const BULK_PAUSE: Duration = Duration::from_secs(3);
 /// Writers block while this number of frozen memtables await their flush.
 const FROZEN_MAX: usize = 2;

@@ -144,8 +144,8 @@ impl Flusher {
         state.check()
     }
 
-    /// Pauses the merge thread, once it is idle, until the time `until` or until `runs` runs are
-    /// unmerged.
+    /// Pauses the merge thread, once it is idle, until the time `until` or until the number of
+    /// unmerged runs reaches `runs`.
     pub(super) fn postpone_merges(&self, until: Instant, runs: usize) {
         self.state.lock().pause = Some((until, runs));
     }
@@ -178,7 +178,8 @@ impl Flusher {
         });
     }
 
-    /// Merges and sweeps tables until the store is stopped.
+    /// Merges tables and *sweeps* them (rewrites them without obsolete entries) until the store is
+    /// stopped.
     pub(super) fn merge_all(&self) {
         self.guard(|| compactor::run(self));
     }

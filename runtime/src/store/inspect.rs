@@ -21,8 +21,8 @@ use crate::wal::torn_end;
 pub struct DirectoryReport {
     /// The tables that the store uses.
     pub tables: Vec<TableReport>,
-    /// All problems that prevent a start, or would let the member serve wrong data. Empty when the
-    /// directory is sound.
+    /// All problems that prevent the member from starting, or would let the member serve wrong
+    /// data. Empty when the directory is sound.
     pub problems: Vec<DirectoryProblem>,
     /// Why the consistency of the store and the WAL could not be checked, if that check was
     /// skipped.
@@ -115,7 +115,7 @@ impl DirectoryReport {
         None
     }
 
-    /// Records an error with which a start would fail.
+    /// Records an error that would make startup fail.
     fn refuse(&mut self, dir: &Path, outcome: Result<(), OpenError>) {
         let Err(error) = outcome else { return };
         let problem = if let OpenError::Format { path, found } = error {

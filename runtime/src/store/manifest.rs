@@ -2,8 +2,9 @@
 //!
 //! The file `current` holds the name and checksum of the current manifest, a file `v…`. A manifest
 //! has the layout of the crate `lsm-tree`, because releases up to 0.2.0 read it through that crate.
-//! Those releases would delete value tables (see `output`) as unlisted files. The store's format
-//! marker therefore changes before the first value table is listed.
+//! Those releases would treat *value tables* (tables of large values; see `output`) as unlisted
+//! files and delete them. The store's format marker therefore changes before the first value table
+//! is listed.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,5 +1,5 @@
-//! Surveys, which find the tables with enough dead entries to justify a sweep (a rewrite without
-//! those entries).
+//! Surveys, which find the tables with enough dead (overwritten or deleted) entries to justify a
+//! sweep (a rewrite without those entries).
 //!
 //! A survey estimates each table's dead share from a few keys, sampled in proportion to their size.
 //! A *streak*, a long sequence of consecutive tombstones, slows scans down even when its share is
@@ -45,7 +45,7 @@ pub(super) struct Findings {
 #[derive(Default)]
 pub(super) struct Survey {
     tables: BTreeMap<TableId, Sampled>,
-    /// The version against which the samples were checked.
+    /// The version of the table list against which the samples were checked.
     checked: Option<u64>,
     /// A version number, and the tables of that version that hold an entry for a key in a streak of
     /// tombstones.
@@ -63,7 +63,7 @@ struct Sampled {
 struct Sample {
     key: UserKey,
     is_tombstone: bool,
-    /// Whether the value is large but not stored in a value table.
+    /// Whether the value is large but has not been moved to a separate table of large values.
     is_large: bool,
     is_dead: bool,
 }

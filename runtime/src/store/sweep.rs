@@ -1,8 +1,10 @@
-//! A sweep rewrites one table without its dead entries, keeping the table's position in its run.
+//! A sweep rewrites one table without its dead entries, keeping the table's position in its sorted
+//! run.
 //!
 //! An entry is dead when a newer run has its key. A tombstone is also dead when no older run has
-//! its key. A value in a value table is dead when the newest entry of its key does not point to it.
-//! A dead entry never becomes live again, so flushes may continue during a sweep.
+//! its key. A *value table* holds large values, to which entries point. A value in such a table is
+//! dead when the newest entry of its key does not point to it. A dead entry never becomes live
+//! again, so flushes may continue during a sweep.
 //!
 //! A sweep needs free space only for the live part of one table, so it needs no space if the whole
 //! table is dead.
@@ -19,7 +21,7 @@ use super::output::{Output, Pointer, is_large};
 use super::tables::Tables;
 use super::version::{Version, entries, find, find_in};
 
-/// A table and its place in a version.
+/// A table and its position in a version of the table list.
 #[derive(Clone, Copy)]
 pub(super) struct Placed<'a> {
     pub(super) version: &'a Version,

@@ -37,8 +37,9 @@ pub(super) type Recent = Map<Option<Bytes>>;
 
 /// The tables of a store, and all changes to them. Reads go through [`Version`].
 ///
-/// One thread adds runs. A second thread merges and sweeps, and is the only thread that removes
-/// tables.
+/// One thread adds sorted runs. A second thread merges tables and *sweeps* them (rewrites them
+/// without their *dead* entries: those that were overwritten or deleted). Only the second thread
+/// removes tables.
 pub(super) struct Tables {
     dir: PathBuf,
     pub(super) files: Files,
@@ -57,7 +58,7 @@ pub(super) struct Tables {
 }
 
 struct Listing {
-    /// The format marker allows value tables.
+    /// Whether the format marker allows *value tables*, which hold only large values.
     is_marked: bool,
     /// Whether a change has failed. Either manifest may then be current, so no other change may
     /// follow.
@@ -205,7 +206,7 @@ impl Tables {
     }
 
     /// Writes ascending keys to new tables, without listing the tables. No key may be so long that
-    /// it needs a bundle (see `long`).
+    /// it needs a *bundle*: one entry shared by very long keys (see `long`).
     pub(super) fn write_sorted(
         &self,
         pairs: impl Iterator<Item = (Bytes, Bytes)>,
@@ -333,7 +334,7 @@ impl Tables {
         Ok(())
     }
 
-    /// The error of a merge, survey or sweep, with the damaged file if there is one.
+    /// The error of a background read or rewrite of tables, with the damaged file if there is one.
     pub(super) fn why_not_merged(&self, error: &lsm_tree::Error) -> StoreError {
         let why = if is_damage(error) {
             self.present().why_not_read(error, &[], Some(&[])).0

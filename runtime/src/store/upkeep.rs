@@ -1,6 +1,6 @@
 //! The store thread's role in compaction. After writes, the thread requests a *survey*, which looks
-//! for tables with much dead data. It also flushes early when the merge thread asks. Each step
-//! takes constant time. A store without writes sets no timer.
+//! for tables with much dead (overwritten or deleted) data. It also flushes early when the merge
+//! thread asks. Each step takes constant time. A store without writes sets no timer.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -46,12 +46,12 @@ pub(super) struct Upkeep {
 }
 
 impl Upkeep {
-    /// Schedules a first survey, which finds dead data left from before this start.
+    /// Schedules a first survey, which finds the dead data that earlier processes left.
     pub(super) fn new(now: Instant) -> Self {
         Self { next: Some(now + PERIOD), seen: (0, 0, SyncNumber(0)) }
     }
 
-    /// Returns the upkeep of the worker's store, or `None` for an in-memory store.
+    /// Returns the survey timer of the worker's store, or `None` for an in-memory store.
     pub(super) fn of(worker: &Worker<impl Upkept>) -> Option<Self> {
         let store = worker.store().on_disk()?;
         worker.states().iter().for_each(|state| learn_format(store, state.version));
@@ -153,8 +153,8 @@ impl Upkeep {
     }
 }
 
-/// Enables value tables once a shard has applied an entry of a new enough format. Such an entry
-/// proves that no member runs a release that lacks value tables.
+/// Enables *value tables*, which hold only large values, once a shard has applied an entry of a new
+/// enough format. Such an entry proves that no member runs a release that lacks value tables.
 fn learn_format(store: &DiskStore, format: u8) {
     let tables = &store.flusher().tables;
     if format >= VALUE_TABLES_SINCE && !tables.separates() {

@@ -26,9 +26,11 @@ use crate::sys::fd_retry::{FdRetry, IsFdExhausted};
 /// An immutable list of tables.
 ///
 /// Invariants:
-/// 1. Runs are ordered by level, and only level 0 may have more than one run. No run is empty.
+/// 1. Sorted runs are ordered by level, and only level 0 may have more than one run. No run is
+///    empty.
 /// 2. If two runs have the same key, the entry in the earlier run has the greater sequence number.
-/// 3. If the newest entry of a key is a pointer, the value table of its generation has the key.
+/// 3. Large values are kept in *value tables*, each identified by a *generation* number. If the
+///    newest entry of a key is a pointer, the value table of the pointer's generation has the key.
 #[derive(Clone)]
 pub(super) struct Version {
     dir: PathBuf,
@@ -174,7 +176,8 @@ impl Version {
         }
     }
 
-    /// The bundle under a key, if there is one; see [`long`].
+    /// The *bundle* (one entry shared by very long keys) under a key, if there is one; see
+    /// [`long`].
     pub(super) fn bundle(&self, head: &[u8]) -> Result<Map<Bytes>, StoreError> {
         self.read(head)?.map_or_else(|| Ok(Map::new()), |bundle| self.open_bundle(head, &bundle))
     }
@@ -234,8 +237,8 @@ impl Version {
     }
 
     /// The error for a failed read of the range `from..to`, or of the key `from` if `to` is `None`.
-    /// `lsm-tree` does not name the damaged file, so the candidates are read again, for a limited
-    /// time.
+    /// `lsm-tree` does not name the damaged file, so the tables that could be at fault are read
+    /// again, for a limited time.
     pub(super) fn why_not_read(
         &self,
         error: &lsm_tree::Error,

@@ -1,8 +1,8 @@
 //! The file descriptor limit, and the reserves below it.
 //!
 //! Each connection and each open file of the WAL and the store needs a descriptor. A member without
-//! a free descriptor can neither write its data nor reach other members, so the highest numbers are
-//! reserved:
+//! a free descriptor can neither write its data nor reach other members, so the highest descriptor
+//! numbers are reserved:
 //!
 //! | descriptor numbers, lowest first | available to |
 //! |---|---|
@@ -10,9 +10,10 @@
 //! | the reserve | members and files |
 //! | the top of the reserve | files of the WAL and the store |
 //!
-//! The operating system assigns the lowest free number. A connection that receives a number
-//! reserved for another use is closed immediately, so the reserves work regardless of the process's
-//! other open files. No counting is needed, and a change of the limit takes effect immediately.
+//! The operating system assigns the lowest free number. If a connection receives a number that is
+//! reserved for another use, the connection is closed immediately. The reserves therefore work
+//! regardless of the process's other open files. No counting is needed, and a change of the limit
+//! takes effect immediately.
 
 use std::io;
 

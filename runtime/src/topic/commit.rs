@@ -1,4 +1,5 @@
-//! Commits with headers, a due time or a deduplication key, and the schedule of a topic.
+//! Options for a *commit*, which appends records to a topic: headers, a due time and a
+//! deduplication key. This module also has the calls on a topic's scheduled records.
 
 use std::collections::HashMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -21,7 +22,7 @@ use crate::error::Error;
 use crate::node::Node;
 use crate::shared::calls::wrong;
 
-/// The options of a commit. Each option needs cluster format 6.
+/// The options of a commit. Each option needs version 6 of the cluster's data format.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct CommitOptions {

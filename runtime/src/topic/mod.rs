@@ -42,7 +42,8 @@ use crate::error::proc_warnings;
 use crate::node::Node;
 use crate::shared::calls::wrong;
 
-/// An ordered, replicated sequence of records. The first commit creates the topic. Cheap to clone.
+/// An ordered, replicated sequence of records. The first *commit* (append of records) creates the
+/// topic. Cheap to clone.
 ///
 /// Calls are linearizable, except that listing and pruning may miss a very recent ack. They fail
 /// with an [`Error`]; errors specific to topics are [`Error::Topic`].
@@ -53,8 +54,8 @@ pub struct Topic {
     deadline: Duration,
 }
 
-/// A pruning rule. A record is pruned if it exceeds any of these limits, unless a proc has not
-/// acked the record yet.
+/// A pruning rule. A record is pruned if it exceeds any of these limits, but only after every proc
+/// (durable consumer) has acked the record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Prune {
     /// Prunes records that are at least this old. Time counts only while the shard has a leader.

@@ -41,9 +41,9 @@ pub struct Proc {
     given: GivenOptions,
 }
 
-/// Records that the caller holds exclusively. The claim ends when the caller acks or reclaims it,
-/// or when it times out. Dropping a claim has no effect, because its token may have been passed to
-/// another process.
+/// Records that the caller holds exclusively. The claim ends when the caller acks it or *reclaims*
+/// it (marks it as failed), or when it times out. Dropping a claim has no effect, because its token
+/// may have been passed to another process.
 #[derive(Clone, Debug)]
 #[must_use = "the records stay unfinished until the claim has ended"]
 pub struct Claim {
@@ -420,8 +420,9 @@ impl Proc {
         TopicQuery::Proc { name: self.source.name.clone(), waits }
     }
 
-    /// Creates the proc of a processor, and returns its reclaim timeout. If the proc already exists
-    /// (`found`), only the options that were set explicitly are applied.
+    /// Creates the proc of a processor (a loop that runs a handler on each claim), and returns its
+    /// reclaim timeout. If the proc already exists (`found`), only the options that were set
+    /// explicitly are applied.
     pub(super) async fn prepare(
         &self,
         found: Option<&ProcInfo>,

@@ -29,10 +29,10 @@ use crate::request::HandlerError;
 /// The inputs, outputs and limits of a serial processor. [`ProcessorSettings`] has all options.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessorOptions {
-    /// The input topics. With one topic, the proc has the processor's name. With several topics,
-    /// each topic has a proc named `{name}__{topic}`. If the expected proc does not exist but the
-    /// topic has a proc named in the other of these two ways, the processor uses that existing
-    /// proc.
+    /// The input topics. With one topic, the proc (durable consumer) has the processor's name. With
+    /// several topics, each topic has a proc named `{name}__{topic}`. If no proc has the expected
+    /// name, but the topic has a proc whose name follows the other convention, the processor uses
+    /// that proc.
     pub from: Vec<String>,
     /// The output topics. Each receives all of the output.
     pub to: Vec<String>,
@@ -432,8 +432,8 @@ impl Work {
         let Err(problem) = acked else { return };
         tracing::warn!(claim = %claim.token, log = %claim.logs[0].id, problem, "a processor failed");
         if !claim.has_backoff {
-            // Keep the claim during the pause. Otherwise other nodes would retry immediately and
-            // exhaust `max_reclaims`.
+            // Pause before failing the claim, and keep it open meanwhile. Otherwise other nodes
+            // would retry immediately and exhaust `max_reclaims`.
             let pause = PAUSE_FIRST * (1 << claim.reclaims.min(DOUBLINGS_MAX));
             sleep(claim.left().map_or(pause, |left| left.min(pause))).await;
         }

@@ -14,8 +14,8 @@ use crate::error::Error;
 impl Topic {
     /// Moves the records of this dead-letter topic back to their source topics, and returns the
     /// number of records moved. If `to` is given, all records move to that topic instead. Every
-    /// proc of the destination receives them as new records, with their original headers. Records
-    /// that arrive after the call has started are not moved.
+    /// proc (durable consumer) of the destination receives them as new records, with their original
+    /// headers. Records that arrive after the call has started are not moved.
     ///
     /// The serial proc `replay:{topic}` stores the progress, so each record moves once, even if
     /// calls are repeated or concurrent. The original records stay in the dead-letter topic until
@@ -58,8 +58,8 @@ impl Topic {
             });
             let letters: Vec<_> = letters.collect();
             if letters.len() < claim.logs.len() {
-                // A claim is acked as a whole, so release this claim and then claim only the
-                // records that can be moved.
+                // A claim (a batch of records held for processing) is acked as a whole, so release
+                // this claim and then claim only the records that can be moved.
                 proc.change(ProcOp::Return { id: claim.token.id, holder: None }).await?;
                 if letters.is_empty() && claim.logs[0].id.seq < end {
                     return Err(Refused::Invalid { what: NO_SOURCE }.into());

@@ -8,7 +8,8 @@ use ring_core::shard::topic::id::Offset;
 use ring_core::shard::topic::options::{Backoff, GivenOptions};
 use ring_core::time::nanos;
 
-/// The basic options of a serial proc. [`ProcSettings`] has all options.
+/// The basic options of a *serial* proc, which delivers its records in order to one worker at a
+/// time. [`ProcSettings`] has all options.
 ///
 /// If the proc already exists, a claim or a processor applies only the fields that differ from
 /// their defaults, and the proc keeps its other options. To reset an option to its default, use

@@ -5,10 +5,10 @@
 //! called *prepared*. The next writes go into the prepared blocks, so their syncs need not update
 //! the file's length.
 //!
-//! Zeros are prepared in proportion to recent small writes, up to [`AHEAD_MAX`]. An idle member
-//! prepares nothing. Large writes prepare nothing either, because writing their blocks twice costs
-//! more than updating the file's length. Preparing on another thread would not help: file systems
-//! lock a file while it grows, so the WAL would wait anyway.
+//! The number of prepared bytes is proportional to the size of recent small writes, up to
+//! [`AHEAD_MAX`]. An idle member prepares nothing. Large writes prepare nothing either, because
+//! writing their blocks twice costs more than updating the file's length. Preparing on another
+//! thread would not help: file systems lock a file while it grows, so the WAL would wait anyway.
 //!
 //! # Power cuts
 //!
@@ -18,9 +18,9 @@
 //!
 //! A disk that corrupts the last block loses all batches in that block (about 30 small writes). The
 //! loss includes the later batches, which would have proven that the earlier batches were durable.
-//! Recovery treats that as a torn write, and [`super::torn_end`] logs a warning.
+//! Recovery treats such a loss as a torn write, and [`super::torn_end`] logs a warning.
 //!
-//! Zeros are not a valid batch, so recovery stops at them as at any torn write
+//! Zeros are not a valid batch, so recovery stops when it reaches them, as it does at a torn write
 //! ([`ring_core::storage`]).
 
 use std::io;

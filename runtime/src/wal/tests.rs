@@ -59,7 +59,8 @@ impl Disk for Paper {
     }
 }
 
-/// Batches that open a segment for each `true`, and append to it for each `false`.
+/// Returns one batch per element of `opens`. The batch opens a new segment if the element is true,
+/// and otherwise appends to the current segment.
 fn batches(opens: &[bool]) -> Vec<Batch> {
     let mut log = Log::new(&Tail::default(), 1 << 20);
     let batch = |opens: &bool| {
@@ -206,7 +207,7 @@ fn files_are_recovered_and_removed_oldest_first() {
 }
 
 /// After a failed sync, bytes can be readable without being on disk. Startup rewrites such bytes
-/// before relying on them, except for bytes that a later batch proves durable.
+/// before relying on them, unless a later batch proves that they are durable.
 #[test]
 fn startup_rewrites_bytes_that_no_batch_proves_durable() {
     let dir = tempfile::tempdir().unwrap();

@@ -44,8 +44,9 @@ pub(crate) fn members(count: usize, dir: Option<&Path>) -> Vec<Options> {
     (0..count).map(options).collect()
 }
 
-/// Puts a proxy in front of each member, in order. The other members and the registry know only the
-/// proxy's address; otherwise members would bypass the proxy once they learn the real address.
+/// Puts a proxy in front of each member, in order. The other members and the cluster's member list
+/// have only the proxy's address; otherwise members would bypass the proxy once they learn the real
+/// address.
 pub(crate) async fn behind_proxies(members: &mut [Options]) -> Vec<Proxy> {
     let reals = free_addresses(members.len());
     let mut proxies = Vec::new();

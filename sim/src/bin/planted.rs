@@ -6,8 +6,9 @@
 //! spent.
 //!
 //! The build is a release build, which keeps core's assertions. A failed assertion can therefore
-//! end a run before a check sees the bug, so the search continues with the next seeds. A bug that
-//! only assertions detect causes a warning. An undetected bug fails this program.
+//! end a run before a check sees the bug, so the search continues with the next seeds. If only
+//! assertions detect a bug, this program prints a warning. If nothing detects it, the program
+//! fails.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,5 +1,6 @@
-//! Claims and subscriptions. A claim or subscription is undone if it never reaches the host,
-//! because its operation was cancelled or its event was dropped with the queue.
+//! Claims (exclusive holds on a topic's records) and subscriptions. A claim or subscription is
+//! undone if it never reaches the host program, because its operation was cancelled or its event
+//! was dropped with the queue.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -75,8 +76,8 @@ impl Handle {
         id: u64,
         begun: Result<RequestId, Error>,
     ) -> Result<u64, Fault> {
-        // If the operation was cancelled meanwhile, its DONE has been emitted, so this function
-        // must not also return an error.
+        // If the operation was cancelled meanwhile, its completion event has been emitted, so this
+        // function must not also return an error.
         if let Err(error) = begun
             && self.pending.take_op(id).is_some()
         {

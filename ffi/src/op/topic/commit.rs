@@ -1,5 +1,5 @@
-//! Decodes commits and acks. A commit is a plain write if all its records have the same topic and
-//! due time. Other commits, and all acks, are transactions.
+//! Decodes commits, which append records to topics, and acks. A commit is a plain write if all its
+//! records have the same topic and due time. Other commits, and all acks, are transactions.
 
 #![expect(unsafe_code, reason = "reads the host's views")]
 

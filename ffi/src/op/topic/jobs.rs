@@ -1,5 +1,5 @@
-//! Operations on topics and procs that a sans-IO member does not support. Most of them run a future
-//! of the Rust API on the node's threads.
+//! Operations on topics and procs (durable consumers) that a sans-IO member does not support. Most
+//! of these operations run a future of the Rust API on the node's threads.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ pub(crate) enum Reading {
     Tail(Offset),
 }
 
-/// The destination of the records of a range or a tail.
+/// The destination of the records of a range read, or of a *tail*: a read that follows new records.
 struct Reader {
     handle: Arc<Handle>,
     queue: Arc<Queue>,

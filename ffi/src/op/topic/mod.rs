@@ -1,4 +1,4 @@
-//! Topics and procs.
+//! Topics and procs (durable consumers).
 //!
 //! | file | contents |
 //! |---|---|
@@ -49,7 +49,7 @@ pub(crate) enum Ending {
     Extension(u64),
     /// A claim with RING_WITH_HEADERS.
     WithHeaders,
-    /// A commit over several topics, or with an ack.
+    /// A commit to several topics, or a commit with an ack.
     Commit(Appends),
     /// A host's transaction. The vector maps each of core's operations, except appends, to the
     /// index of the host's step, so that a conflict can name that step.
@@ -83,7 +83,8 @@ impl Call {
 }
 
 impl Ending {
-    /// Builds the operation's DONE. `done` is the default conversion of a reply to an event.
+    /// Builds the operation's completion event. `done` is the default conversion of a reply to an
+    /// event.
     pub(crate) fn event(
         &self,
         answer: Result<Reply, Error>,

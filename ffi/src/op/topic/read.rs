@@ -1,4 +1,5 @@
-//! Operations on topics and procs: from the header's structs to calls and jobs.
+//! Converts the C structs of operations on topics and procs (durable consumers) into core calls and
+//! asynchronous jobs.
 
 #![expect(unsafe_code, reason = "reads the host's views")]
 

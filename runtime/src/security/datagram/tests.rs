@@ -30,7 +30,8 @@ fn sealer() -> Sealer {
     Sealer::new(&one_key(), CLUSTER, ANN, start(1))
 }
 
-/// An opener to which this sealer was introduced.
+/// Returns an opener (the decrypting side) that accepts the datagrams of this sealer (the
+/// encrypting side).
 fn opener(sealer: &Sealer) -> Opener {
     let mut opener = Opener::new(one_key(), CLUSTER);
     opener.introduce(NOW, sealer.sender, sealer.introduction()).unwrap();
@@ -169,7 +170,7 @@ fn only_the_clusters_own_key_opens() {
 }
 
 /// Two members with one key never use a nonce under the same derived key. A datagram opens only for
-/// the sender and start that sealed it.
+/// the sender and the *start* (process run) that sealed it.
 #[test]
 fn a_datagram_is_of_its_sender_and_its_start() {
     let sealed = seal(&mut sealer(), b"x");

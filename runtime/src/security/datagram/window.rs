@@ -1,4 +1,4 @@
-//! The replay window: the counters already received from one start of a sender.
+//! The replay window: the counters already received from one process run of a sender.
 
 use super::Dropped;
 

@@ -97,7 +97,7 @@ fn flip_all() {
     let (mut rng, mut refused, mut harmless) = (Rng::new(1), 0, 0);
     for file in files(whole.path()) {
         let bytes = fs::read(whole.path().join(&file)).unwrap();
-        // The manifests are short and matter most.
+        // The manifests are short and matter most, so flip every one of their bytes.
         let stride = if file.starts_with(TABLES) { stride } else { 1 };
         let mut place = 0;
         while place < bytes.len() {
@@ -110,8 +110,8 @@ fn flip_all() {
                 fs::write(dir.path().join(&file), &rotten).unwrap();
 
                 let found = problems(dir.path()).problems;
-                // If the manifest and its checksum differ, either of the two files can be the
-                // damaged one.
+                // If the manifest does not match the checksum in the file `current`, either of the
+                // two files can be the damaged one.
                 let name = file.to_string_lossy();
                 let is_named = |found: &DirectoryProblem| {
                     found.path.ends_with(&file) || found.problem.contains(&*name)
