@@ -16,7 +16,8 @@ use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
 /// The maximum number of members in a cluster, and of replicas in each list of a group's
 /// membership.
 pub const MEMBERS_MAX: usize = 1024;
-/// The maximum number of groups, and thus of heartbeats in a message and replicas in a status.
+/// The maximum number of groups. It also limits the heartbeats in one message and the replicas in a
+/// member's status.
 pub const GROUPS_MAX: usize = 65_536;
 /// The maximum number of entries in one append.
 pub const ENTRIES_MAX: usize = 65_536;
@@ -27,7 +28,7 @@ pub const CHANGES_MAX: usize = 65_536;
 /// The maximum number of keys on one page of a scan.
 pub const PAGE_KEYS_MAX: usize = 65_536;
 
-/// The maximum number of tokens that one command renews.
+/// The maximum number of leases, each named by its token, that one command renews.
 pub const TOKENS_MAX: usize = 65_536;
 
 /// The maximum memory reserved for a list before its first element is decoded.

@@ -152,9 +152,9 @@ pub enum Event {
         /// The difference, in milliseconds.
         ms: u64,
     },
-    /// A claim of this node has skipped a disabled proc (durable consumer). The claims of
-    /// processors, subscriptions and `available` calls skip disabled procs. The proc delivers no
-    /// records until it is resumed. Emitted once each time the proc is disabled.
+    /// This node skipped a disabled proc (durable consumer) when it tried to claim records.
+    /// Processors, subscriptions and `available` calls all skip disabled procs. The proc delivers
+    /// no records until it is resumed. Emitted once each time the proc is disabled.
     ProcDisabled {
         /// Its topic.
         topic: String,
@@ -215,12 +215,12 @@ pub struct Peer {
 }
 
 /// A change in a member's state. Between two `Joined` events of a member there is always a `Failed`
-/// or a `Left`. Intermediate states between two turns of the node are not reported.
+/// or a `Left`. The node reports changes once per batch of inputs, and omits intermediate states.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum MemberChange {
     /// The member has joined for the first time, or has returned after `Failed` or `Left`.
     Joined,
-    /// The member has failed to answer a probe. It still owns its slots.
+    /// The member has failed to answer a probe. It still owns its slots of the hash ring.
     Suspect,
     /// The member was suspected and has responded.
     Recovered,
@@ -249,7 +249,7 @@ pub enum Halt {
     },
     /// A peer has seen a later state of this data directory.
     RolledBack {
-        /// The start counter that the peer has seen.
+        /// The start counter (which numbers this member's process runs) that the peer has seen.
         seen: Boot,
     },
     /// A peer has seen this member run on another data directory. The current directory is empty,

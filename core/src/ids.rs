@@ -57,7 +57,8 @@ id! {
     LogSeq(u64), "s";
     /// A segment file of the member's WAL.
     SegmentId(u64), "seg";
-    /// A connection. The world assigns the id, and never reuses it in one run of a member.
+    /// A connection. The *world* (the I/O layer) assigns the id, and never reuses it in one run of
+    /// a member.
     ConnId(u64), "c";
     /// An application's call. The world assigns the id, and never reuses it in one run of a member.
     RequestId(u64), "q";
@@ -67,20 +68,21 @@ id! {
     Seq(u64), "#";
     /// The revision at which a value last changed. It increases by one with each change in a shard.
     Revision(u64), "v";
-    /// One start of a member on its data directory. The upper 32 bits count the starts. The lower
-    /// 32 bits are random, which distinguishes two histories that reached the same count.
+    /// One *start* (process run) of a member on its data directory. The upper 32 bits count the
+    /// starts. The lower 32 bits are random, which distinguishes two histories that reached the
+    /// same count.
     Boot(u64), "b";
     /// The generation of a group's state in the store. Installing a snapshot starts a new
     /// generation.
     Epoch(u32), "e";
     /// A query to the store, numbered by core.
     ReadId(u64), "read-";
-    /// A scan's snapshot that a replica keeps open between two pages.
+    /// The snapshot that a replica keeps open between two pages of a scan.
     CursorId(u64), "cursor-";
-    /// The fencing token of a holder or waiter of a permit, a lock or leadership. Tokens of one
-    /// name increase, so that a resource can reject a former holder.
+    /// The fencing token of a holder or waiter of a permit, a lock or leadership. The tokens of one
+    /// semaphore, lock or election increase, so that a resource can reject a former holder.
     Token(u64), "token-";
-    /// A snapshot of a group that its leader sends.
+    /// A snapshot that a group's leader sends to another replica.
     SnapshotId(u64), "snap-";
 }
 

@@ -209,7 +209,7 @@ impl Right {
     fn of_part(part: &Part) -> Self {
         match part {
             Part::Ask(ask) => Self::of_route(&ask.route),
-            // These parts belong to a request that is open on the same connection.
+            // These messages belong to a request that is open on the same connection.
             Part::Answer { .. }
             | Part::Cancel { .. }
             | Part::Data { .. }

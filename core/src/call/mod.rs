@@ -140,7 +140,8 @@ pub enum Action {
     Transaction(TransactionAction),
     /// An operation on a topic or a proc (a durable consumer).
     Topic(TopicAction),
-    /// A call that a [`Taker`](crate::backup::Taker) requests. The call's partition is ignored.
+    /// One operation of a backup, requested by a [`Taker`](crate::backup::Taker). The call's
+    /// partition is ignored.
     Backup {
         /// The shard.
         shard: GroupId,
@@ -234,7 +235,8 @@ pub enum SemaphoreAction {
         /// `None` that the caller has no information yet.
         known: Option<Option<Token>>,
     },
-    /// Lists the names with the most waiters in one shard. The call's partition is ignored.
+    /// Lists the semaphores, locks and elections with the most waiters in one shard. The call's
+    /// partition is ignored.
     Busiest {
         /// The shard.
         shard: GroupId,
@@ -243,8 +245,8 @@ pub enum SemaphoreAction {
     /// already returned. The lease is kept if another call of the same holder also relies on it.
     /// Returns `Released` immediately. The call's partition is ignored.
     Cancel(RequestId),
-    /// Lists the first names in one shard that have holders or waiters. The call's partition is
-    /// ignored.
+    /// Lists one page of the semaphores, locks and elections in a shard that have holders or
+    /// waiters. The call's partition is ignored.
     InUse {
         /// The shard.
         shard: GroupId,
@@ -286,10 +288,10 @@ pub enum BackupAction {
 pub struct Conflict {
     /// The index of the condition among the transaction's operations, from 0.
     pub op: u32,
-    /// The partition, or the semaphore of a release.
+    /// The partition. For the release of a lease, this is the semaphore's name.
     pub partition: String,
-    /// The key of the condition. For a range, this is the first key. For a release, it is the
-    /// holder.
+    /// The key of the condition. For a range, this is the first key. For the release of a lease, it
+    /// is the holder's name.
     pub key: Bytes,
 }
 
@@ -623,7 +625,8 @@ impl Action {
         }
     }
 
-    /// Whether the action can make the node hold a lease or a claim that other nodes wait for.
+    /// Whether the action can make the node hold a lease, or a claim on topic records, that other
+    /// nodes wait for.
     #[must_use]
     pub fn may_hold(&self) -> bool {
         if let Self::Key(KeyAction::Write(command)) = self {

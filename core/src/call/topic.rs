@@ -55,14 +55,15 @@ pub enum TopicAction {
         wish: ClaimWish,
         /// The options for each proc in `wish.procs`, in the same order.
         given: Vec<GivenOptions>,
-        /// The number of extra claims that the node may prefetch from a shared proc, so that the
-        /// next calls return at once. The node releases a prefetched claim if no call takes it
-        /// within 100 ms. Use a nonzero value only while handlers take less than
-        /// [`AHEAD_RUN_TIME`].
+        /// The number of extra claims that the node may prefetch from a *shared* proc (a work queue
+        /// with many concurrent consumers), so that the next calls return at once. The node
+        /// releases a prefetched claim if no call takes it within 100 ms. Use a nonzero value only
+        /// while handlers take less than [`AHEAD_RUN_TIME`].
         ahead: u32,
     },
-    /// Fails a claim, as `ProcOp::Reclaim` does. If the claim was the record's last allowed
-    /// attempt, the node moves the record to the dead-letter topic. Returns `Reply::Committed`.
+    /// Marks a claim as failed, as `ProcOp::Reclaim` does. If the claim was the record's last
+    /// allowed attempt, the node moves the record to the dead-letter topic. Returns
+    /// `Reply::Committed`.
     Fail {
         /// The proc.
         name: Bytes,

@@ -263,11 +263,12 @@ pub struct Limits {
     pub watch_bytes: usize,
     /// The size of one snapshot chunk.
     pub chunk_bytes: usize,
-    /// The rate limit, in bytes per second, for the snapshots that a member sends to moving
-    /// replicas, over all groups that it leads. The limit is eight times higher while the member
-    /// serves no calls. Throttling leaves CPU, disk and network capacity for calls, and determines
-    /// how long a move takes. The limit does not apply to a snapshot for a voter. It also does not
-    /// apply when the Raft log grows too fast for a throttled transfer to catch up. At least 4 KiB.
+    /// The rate limit, in bytes per second, for the snapshots that a member sends in order to move
+    /// replicas to other members. It applies to the total over all groups that the member leads.
+    /// The limit is eight times higher while the member serves no calls. Throttling leaves CPU,
+    /// disk and network capacity for calls, and determines how long a move takes. The limit does
+    /// not apply to a snapshot for a voter. It also does not apply when the Raft log grows too fast
+    /// for a throttled transfer to catch up. At least 4 KiB.
     pub transfer_bytes: u64,
     /// Maximum number of scan snapshots open on this member.
     pub cursors: usize,

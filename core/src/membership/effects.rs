@@ -8,7 +8,7 @@ use super::member::{Incarnation, Member};
 use super::wire::SyncMessage;
 use crate::ids::{ClusterId, MemberId};
 
-/// The effects accumulated since the last flush. The caller carries out all of them; order matters
+/// The effects accumulated since the last flush. The node carries out all of them; order matters
 /// only for events.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Effects {
@@ -17,9 +17,8 @@ pub struct Effects {
     /// Sync messages, each to be sent over a stream that has completed its handshake. They may be
     /// lost.
     pub syncs: Vec<(MemberId, SyncMessage)>,
-    /// Members that did not respond to a datagram in time. The caller also pings them over a
-    /// stream, if a stream is open, and calls [`vouch`](super::Membership::vouch) for those that
-    /// respond.
+    /// Members that did not respond to a datagram in time. The node also pings them over a stream,
+    /// if a stream is open, and calls [`vouch`](super::Membership::vouch) for those that respond.
     pub asks: Vec<MemberId>,
     /// Incarnations to persist; it is enough to write the highest incarnation. Call
     /// [`on_persisted`](super::Membership::on_persisted) afterwards. An incarnation is not used
@@ -33,7 +32,7 @@ pub struct Effects {
 /// a `Failed` or a `Left`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
-    /// A member has joined the view.
+    /// A member has joined this member's view of the cluster.
     Joined(Member),
     /// A member has failed a probe. It is still a member.
     Suspected(Member),

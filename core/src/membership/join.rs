@@ -104,7 +104,7 @@ impl Membership {
         }
     }
 
-    /// Contacts the seeds again if the last other member is gone.
+    /// Contacts the seeds again if no other member remains in this member's view.
     pub(super) fn on_gone(&mut self, t: Instant) {
         if self.table.present() > 1 {
             return;

@@ -1,5 +1,5 @@
-//! Merges updates into the table by the rules of SWIM section 4.2. Death and departure apply to an
-//! incarnation rather than to a member, so a member can return.
+//! Merges updates into the member table by the rules of SWIM section 4.2. Death and departure apply
+//! to an incarnation rather than to a member, so a member can return.
 //!
 //! An update is an (incarnation, state) pair for one member, and the greater pair wins. Updates may
 //! therefore arrive late, twice and in any order, and an old update changes nothing. Two exceptions

@@ -257,7 +257,8 @@ impl Membership {
         let t = self.clock(now);
         let life = self.incarnation().life();
         if self.phase == Phase::Gone && self.pending.is_some_and(|at| at.life() == life) {
-            // This member left before its first incarnation was durable, so it must wait again.
+            // This member left before its first incarnation was durable, so it must still wait for
+            // that write.
             self.phase = Phase::Waiting;
         } else if self.phase == Phase::Gone {
             self.phase = Phase::Running;
@@ -364,7 +365,8 @@ impl Membership {
         self.incarnation
     }
 
-    /// The members present, sorted by id. Includes this member, clients and suspects.
+    /// The members that are *present* (alive or suspect), sorted by id. Includes this member and
+    /// clients.
     pub fn present(&self) -> impl Iterator<Item = Member> {
         let present = self.table.iter().filter(|(_, entry)| entry.is_present());
         present.filter_map(|(id, entry)| entry.member(id))

@@ -44,7 +44,7 @@ impl Piece {
 
 /// Maximum number of outstanding queries. The oldest are dropped first.
 pub(super) const ASKED_MAX: usize = 4096;
-/// A datagram counts as full after this number of updates have not fitted into it.
+/// A datagram counts as full once this many updates have been too large for it.
 const MISFITS_MAX: usize = 3;
 
 impl Membership {
@@ -59,7 +59,8 @@ impl Membership {
     ) -> u64 {
         let (seq, mut writer) = self.open(body);
         self.write(&mut writer, first);
-        // Buddy system (Lifeguard): every datagram to an accused member carries the accusation.
+        // Buddy system (Lifeguard): every datagram to a member that is considered suspect, dead or
+        // departed carries the update that says so.
         let accused = receiver.filter(|receiver| {
             let entry = self.table.get(*receiver);
             entry.is_some_and(|entry| entry.state() != State::Alive)

@@ -50,8 +50,9 @@ impl Membership {
     }
 
     /// Notifies a suspect of the suspicion over a stream, if a stream is open, and requests the
-    /// suspect's own entry in return. This is Lifeguard's buddy system for the case that datagrams
-    /// fail. An ordinary sync would not work: a suspect counts as present, so the hashes are equal.
+    /// suspect's own entry in return. This is Lifeguard's buddy system, for use when datagrams
+    /// fail. An ordinary sync would not work: the hashes do not distinguish a suspect from an alive
+    /// member, so they would be equal.
     pub(super) fn notify_suspect(&mut self, member: MemberId) {
         let entry = self.table.get(member);
         let Some(entry) = entry.filter(|entry| entry.state() == State::Suspect) else { return };
@@ -135,8 +136,8 @@ impl Membership {
     }
 }
 
-/// The updates that describe a member in a sync: its profile if it is present, and its state unless
-/// it is alive.
+/// The updates that describe a member in a sync: its profile if the member is alive or suspect, and
+/// its state unless the member is alive.
 fn records(id: MemberId, entry: &Entry) -> impl Iterator<Item = Claim<'_>> {
     let said = entry.said(id).filter(|_| entry.is_present());
     let thought = entry.thought(id).filter(|_| entry.state() != State::Alive);

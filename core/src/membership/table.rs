@@ -22,7 +22,8 @@ use crate::time::Instant;
 /// first. Both values only increase, so the order in which updates arrive does not matter.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Entry {
-    /// The latest profile. `None` if an accusation arrived before any profile.
+    /// The latest profile. `None` if the member was reported as suspect, dead or departed before
+    /// any profile arrived.
     pub(crate) profile: Option<Statement>,
     pub(crate) incarnation: Incarnation,
     pub(crate) standing: Standing,

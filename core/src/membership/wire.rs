@@ -100,7 +100,8 @@ pub(crate) enum Body {
     Ping { to: Recipient },
     /// Acknowledges a ping.
     Ack { echo: u64 },
-    /// Acknowledges a ping and requests an `Ack` in return, as proof of freshness.
+    /// Acknowledges a ping and requests an `Ack` in return, as proof that the ping was not a
+    /// replay.
     AckProve { echo: u64 },
     /// Asks the receiver to ping `target`.
     PingFor { target: MemberId },
@@ -230,7 +231,7 @@ pub enum SyncMessage {
     /// The hash of the sender's view. The receiver responds with `Buckets` only if its own hash
     /// differs.
     Digest {
-        /// The hash of all members present.
+        /// The hash of all members that are *present* (alive or suspect).
         hash: u64,
     },
     /// The bucket hashes of the sender's view. The receiver responds with `Records` for the buckets

@@ -1,5 +1,5 @@
-//! A model of a calling node: a `Program` on top of the real router. Its turn mirrors
-//! `Node::settle`.
+//! A model of a calling node: a `Program` on top of the real router. It processes its inputs in the
+//! same way as `Node::settle`.
 
 use alloc::vec::Vec;
 use core::hash::Hash;

@@ -1,9 +1,9 @@
 //! Two clients commit one transaction each over two groups. Each test is one configuration.
 //!
 //! Both groups have a key `k`. Each transaction also writes a marker key, named after the
-//! transaction, to both groups. When the marker appears in the deciding group, the oracle applies
-//! the transaction to a serial reference model. In every state, each key that is not locked must
-//! match the model.
+//! transaction, to both groups. When the marker appears in the *deciding* group, which stores the
+//! commit decision, the oracle applies the transaction to a serial reference model. In every state,
+//! each key that is not locked must match the model.
 //!
 //! `RING_SEARCH=all` widens the bounds to those of `sim/EXPLORED.md`.
 

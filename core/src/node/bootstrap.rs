@@ -37,7 +37,8 @@ pub(super) struct DiscoveryState {
 }
 
 /// Starts peer discovery for a member that has no cluster yet. Returns `None` unless `expect` is
-/// configured or an earlier start persisted a proposed genesis.
+/// configured or an earlier run persisted a proposed *genesis* (the cluster's initial
+/// configuration).
 pub(super) fn begin(
     config: &Config,
     recovered: &Recovered,
@@ -157,8 +158,9 @@ impl Node {
             Step::Hold(genesis) => {
                 // From now on this member relies on the durable state of the listed members,
                 // especially the proposer's state. This member therefore records their start
-                // counters, so that it can detect a rollback. For a disconnected member, forget any
-                // earlier start counter, and record the counter from that member's next handshake.
+                // counters, which number their process runs, so that it can detect a rollback. For
+                // a disconnected member, forget any earlier start counter, and record the counter
+                // from that member's next handshake.
                 for founder in &genesis.members {
                     if let Some(conn) = self.links.conn_of(founder.id) {
                         self.boots.insert(founder.id, self.links.boot_of(conn));

@@ -64,7 +64,7 @@ impl Node {
         if member.is_client() {
             return;
         }
-        // The queued heartbeats assume entries that the member may lack after a restart.
+        // The queued heartbeats assume that the member has entries that it may lose in a restart.
         self.heartbeats.remove(&member);
         self.losses.reported.remove(&Cause::End(member));
         self.with_led_groups(now, |raft| raft.on_peer_lost(member));
@@ -105,8 +105,8 @@ impl Node {
         }
     }
 
-    /// Quarantines a replica again if an earlier start of this member found that the replica's
-    /// group has lost entries.
+    /// Quarantines a replica again if an earlier start (process run) of this member found that the
+    /// replica's group has lost entries.
     pub(super) fn quarantine(&mut self, now: Instant, id: GroupId, loss: Loss) {
         let Loss::Forgotten { replica, .. } = loss else { return };
         if self.groups.get(&id).is_some_and(|group| group.raft.id() == replica) {
@@ -121,9 +121,9 @@ impl Node {
         self.groups.values().all(|group| group.raft.is_cast_off() || group.raft.is_sure(now))
     }
 
-    /// Handles a peer's report that the peer is connected to another start (run) of this member.
-    /// Returns true once these reports have continued for `REJECTED_TIMEOUTS_MAX` election
-    /// timeouts. The delay allows for another start that is about to exit.
+    /// Handles a peer's report that the peer is connected to another start of this member. Returns
+    /// true once these reports have continued for `REJECTED_TIMEOUTS_MAX` election timeouts. The
+    /// delay allows for another start that is about to exit.
     ///
     /// `by` is only the member expected at the dialled address; the responder is not identified. A
     /// copy of this member that runs at a dead member's address would send the same report. A

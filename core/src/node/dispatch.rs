@@ -41,7 +41,7 @@ impl Node {
             }
             // Accept `Version` on a pending connection: the message directly follows the `Welcome`
             // and is not repeated, and a member without replicas has no other way to learn the
-            // version.
+            // cluster's version of the Raft entry format.
             None if let Message::Version(version) = message
                 && self.links.pending_peer(conn).is_some_and(|peer| !peer.is_client()) =>
             {

@@ -1,4 +1,4 @@
-//! A set of groups that is filled and emptied in each turn.
+//! A set of groups that is filled and emptied for each batch of the node's inputs.
 
 use alloc::vec::Vec;
 

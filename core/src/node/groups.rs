@@ -75,8 +75,8 @@ impl Node {
         let genesis = self.genesis.clone().expect("a bootstrapped node has a genesis");
         let layout = genesis.layout();
         for (id, log) in mem::take(&mut recovered.groups) {
-            // Until its first compaction, a group's base membership is the initial membership in
-            // the genesis.
+            // Until its first compaction, a group's base membership is the membership in the
+            // *genesis* (the cluster's initial configuration).
             let membership = match log.cut_index {
                 LogIndex(0) => layout.membership(id),
                 _ => log.membership,
@@ -302,14 +302,14 @@ impl Node {
         self.event(Event::LeaderChanged { group: id, term, leader });
     }
 
-    /// Runs a group's end-of-turn work.
+    /// Runs a group's work at the end of a turn (a batch of inputs).
     pub(super) fn drive_group(&mut self, now: Instant, id: GroupId) {
         let append_bytes = self.config.limits.append_bytes;
         let version = self.version_for(id);
         let clocks = Now { instant: now, wall_ms: self.wall_ms };
         let proposes = self.groups.get(&id).is_some_and(|group| {
-            // Check `may_propose` first: starting a round with a proposal that Raft refuses would
-            // delay the other groups needlessly.
+            // Check `may_propose` first: a proposal that Raft refuses must not start a group-commit
+            // round, which would delay the other groups needlessly.
             let entry = (id, group.raft.log().last_index().next());
             group.raft.may_propose().is_ok() && self.rounds.admit(now, entry, group.staged())
         });

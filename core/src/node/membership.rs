@@ -27,8 +27,8 @@
 //!
 //! # Incarnations
 //!
-//! Each start begins with an incarnation greater than all earlier incarnations. The incarnation's
-//! upper part is the start counter, which is durable before this node sends anything
+//! Each *start* (process run) begins with an incarnation greater than all earlier incarnations. The
+//! incarnation's upper part is the start counter, which is durable before this node sends anything
 //! ([`Incarnation::before_start`]), so incarnations need no WAL record.
 //!
 //! A peer may report this member as suspect or dead with an incarnation from a later start than the

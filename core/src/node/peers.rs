@@ -155,8 +155,9 @@ impl Node {
                     self.outputs.0.push(Output::Disconnect { conn });
                     return;
                 }
-                // A joining member without a cluster closes a connection that provides no genesis,
-                // unless the connection serves peer discovery.
+                // A joining member without a cluster closes a connection that provides no *genesis*
+                // (the cluster's initial configuration), unless the connection serves peer
+                // discovery.
                 let is_unborn = self.me.is_joiner() && self.genesis.is_none();
                 let is_discovering = self.discovery.is_some()
                     && (peer.agreement != 0 || peer.cluster.is_some())
@@ -255,7 +256,7 @@ impl Node {
         false
     }
 
-    /// Brings up the links whose peer's start counter is now durable.
+    /// Brings up each link for which the peer's start counter is now durable.
     pub(super) fn open_ready_links(&mut self, now: Instant) {
         for (conn, member, answer) in self.links.ready(self.log.stored()) {
             let surplus = self.links.set_up(self.me, conn, member);

@@ -183,8 +183,8 @@ impl Node {
             let result = Err(AskError::NoLeader);
             self.send(read.asker, Message::Answer { call: read.call, result });
         }
-        // End the queries that have waited `WATCH_WAIT` for a change. The caller repeats its query,
-        // and the repeated query makes the replica confirm again that the replica is up to date.
+        // End the queries that have waited `WATCH_WAIT` for a change. The caller then repeats its
+        // query, which forces the replica to confirm again that it is up to date.
         self.close_waits(|read| now.since(read.since) >= WATCH_WAIT);
     }
 
@@ -325,8 +325,8 @@ pub(super) struct PendingRead {
     pub(super) is_local: bool,
     /// Whether the read waits in the store for a transaction's lock.
     pub(super) is_locked: bool,
-    /// Whether the store has deferred the read, because the response budget is used up or the read
-    /// takes several steps.
+    /// Whether the store has deferred the read, because too many response bytes are unsent or the
+    /// read takes several steps.
     pub(super) is_deferred: bool,
     /// When the store last deferred the read, or when the caller last repeated its query.
     pub(super) repeated: Instant,

@@ -1,6 +1,7 @@
-//! The registry in the node. The node adopts the newest table that it receives, and applies the
-//! table to its replicas and to the groups that it leads. The node that leads the registry's group
-//! also runs the registry controller.
+//! The registry in the node. The registry's *table* lists the members and the replicas assigned to
+//! them. The node adopts the newest table that it receives, and applies the table to its replicas
+//! and to the groups that it leads. The node that leads the registry's group also runs the registry
+//! controller.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -59,10 +60,10 @@ impl Node {
         }
     }
 
-    /// Forgets the identities and starts of members that are neither registered nor connected.
-    /// Otherwise a peer that keeps returning with a new data directory would fill memory and the
-    /// WAL checkpoints. This is safe because no group relies on the acknowledgements of these
-    /// members.
+    /// Forgets the identities and recorded *starts* (process runs) of members that are neither
+    /// registered nor connected. Otherwise a peer that keeps returning with a new data directory
+    /// would fill memory and the WAL checkpoints. This is safe because no group relies on the
+    /// acknowledgements of these members.
     fn forget_connected_peers(&mut self) {
         let (links, table, former) = (&self.links, &self.table, &self.former);
         let is_listed = |id: MemberId| table.as_ref().is_some_and(|t| t.member(id).is_some());
@@ -256,8 +257,8 @@ impl Node {
             // This node is not the registry's leader. The sender repeats the message on its next
             // tick.
         } else {
-            // The sender may have a stale table. Comparing versions lets the sender find the
-            // current leader.
+            // The sender may have a stale table. Send this node's table version, so that the sender
+            // can fetch a newer table and find the current leader.
             self.send(from, Message::TableVersion(self.table_version()));
         }
     }
@@ -269,8 +270,8 @@ impl Node {
     /// name arbitrary members. A correct node sends a table only if it believes that it is an
     /// initial member or is registered; see [`Node::on_table_version`].
     fn on_table(&mut self, now: Instant, from: MemberId, table: Table) {
-        // A member that lost its genesis in a crash may receive a table before it has received the
-        // genesis again.
+        // A member that lost its *genesis* (the cluster's initial configuration) in a crash may
+        // receive a table before it has received the genesis again.
         let Some(genesis) = &self.genesis else { return };
         if !table.is_of(genesis) {
             return self.peer_fault(Some(from), "a registry table of another cluster");

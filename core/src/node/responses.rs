@@ -2,8 +2,8 @@
 //!
 //! The store's worker limits the bytes of unsent responses to each peer (`shard/admission.rs`). To
 //! learn that responses have left a connection's queue, the worker asks the node for a
-//! confirmation. The node relays that request to the world, and passes the confirmation back to the
-//! worker.
+//! confirmation. The node relays that request to the I/O layer, and passes the confirmation back to
+//! the worker.
 //!
 //! A caller that gets no response within `timers.retry` normally repeats its query at the next
 //! replica. A replica that has deferred the query, or is sending a large response, prevents this by

@@ -2,7 +2,7 @@
 //!
 //! Computing a placement takes a few milliseconds, so it is done lazily. If the application watches
 //! the ring ([`Config::watch_ring`]) or tracks a key, the placement is recomputed at the end of the
-//! turn. Otherwise the placement is recomputed at the next lookup.
+//! turn (the current batch of inputs). Otherwise the placement is recomputed at the next lookup.
 //!
 //! [`Config::watch_ring`]: crate::Config::watch_ring
 

@@ -49,7 +49,7 @@ pub struct Restored {
     /// been written since. After any other shutdown the member lets its peers start elections
     /// first, in case its disk has lost writes.
     pub closed: bool,
-    /// Every [`Loss::Forgotten`] that earlier starts of this member reported, with its shard. This
+    /// Every [`Loss::Forgotten`] that earlier runs of this member reported, with its shard. This
     /// member may hold the only copy of the lost entries, so that copy must survive a restart.
     pub forgotten: Vec<(GroupId, Loss)>,
 }
@@ -92,7 +92,8 @@ impl Node {
         let birth = if recovered.birth == 0 { rng.next().max(1) } else { recovered.birth };
         let (me, mut members) = initial_identity(&config, &recovered, birth, &mut rng);
         let discovery = bootstrap::begin(&config, &recovered, me, birth, &rng);
-        // During peer discovery the stored genesis is only a proposal.
+        // During peer discovery the stored genesis (the cluster's initial configuration) is only a
+        // proposal.
         let genesis = recovered.genesis.clone().filter(|_| discovery.is_none());
         members.extend(listed(&recovered, me));
         check_identity(&config, &recovered, me).map_err(StartError::Config)?;
@@ -212,10 +213,10 @@ impl Node {
                 self.introduce(now, founder.address);
             }
         }
-        // The first WAL batch opens a segment and holds this start's counter. The node sends
-        // nothing until that batch is durable. The segment's checkpoint describes the groups as
-        // recovered from the WAL. If the store has newer state, separate WAL records describe that
-        // state.
+        // The first WAL batch opens a segment and holds the start counter, which numbers this
+        // member's process runs. The node sends nothing until that batch is durable. The segment's
+        // checkpoint describes the groups as recovered from the WAL. If the store has newer state,
+        // separate WAL records describe that state.
         let mut checkpoint = self.checkpoint();
         checkpoint.groups = self.recovered_groups(&recovered);
         self.log.open_segment(checkpoint);
@@ -283,7 +284,7 @@ fn listed(
 
 /// Returns this node's id and the members that it knows at startup. A member of a fixed `members`
 /// list is numbered by the position of its name in the sorted list. A member that joins, or that
-/// bootstraps by peer discovery, derives its id from `birth`.
+/// bootstraps by peer discovery, derives its id from `birth`, the random id of its data directory.
 fn initial_identity(
     config: &Config,
     recovered: &Recovered,

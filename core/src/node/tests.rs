@@ -41,7 +41,7 @@ use crate::store::MemoryStore;
 use crate::wal::Recovered;
 use crate::wal::record::Batch;
 
-/// One member and the state of its world.
+/// One member, with the state of its simulated disk and clock.
 struct Member {
     node: Node,
     outbox: Outbox,

@@ -1,4 +1,5 @@
-//! Translates calls on topics and procs into commands, queries and transactions.
+//! Translates calls on topics and procs (durable consumers) into commands, queries and
+//! transactions.
 
 use alloc::vec::Vec;
 
@@ -120,8 +121,8 @@ impl Node {
         self.commit(now, request, deadline, ops);
     }
 
-    /// Rewrites an `Ack` or a `Return` as `ProcOp::End` if the claim belongs to a shared proc.
-    /// Shared procs accept only that form.
+    /// Rewrites an `Ack` or a `Return` as `ProcOp::End` if the claim belongs to a *shared* proc (a
+    /// work queue). Shared procs accept only that form.
     pub(super) fn convert_ending(&self, op: &mut Op<Bytes>) {
         let Op::Topic { op: TopicOp::Proc { op, .. }, .. } = op else { return };
         let (ProcOp::Ack(id) | ProcOp::Return { id, holder: None }) = *op else { return };

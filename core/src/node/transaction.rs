@@ -1,4 +1,5 @@
-//! Translates transaction calls and resolver tasks into shard commands.
+//! Translates transaction calls and resolver tasks into shard commands. A *resolver task* is
+//! follow-up work of two-phase commit, such as delivering a commit to the other participants.
 
 use alloc::vec::Vec;
 

@@ -174,8 +174,9 @@ impl Transfers {
 }
 
 impl Node {
-    /// The members that are still receiving a replica of one of this member's groups. Leadership is
-    /// not transferred to them, because their store is busy with snapshots and would delay callers.
+    /// The members that are still receiving the data for a new replica of one of this member's
+    /// groups. Leadership is not transferred to them, because their store is busy with snapshots
+    /// and would delay callers.
     pub(super) fn members_being_filled(&self) -> BTreeSet<MemberId> {
         let mut members = BTreeSet::new();
         for assignment in self.table.iter().flat_map(|table| &table.groups) {

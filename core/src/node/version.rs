@@ -70,7 +70,7 @@ impl Node {
     }
 
     /// Adopts the version that all initial members support (rule 4). This member is about to store
-    /// the genesis, so no other member has joined yet.
+    /// the genesis (the cluster's initial configuration), so no other member has joined yet.
     pub(super) fn learn_initial_version(&mut self, now: Instant, genesis: &Genesis) {
         let others = genesis.members.iter().filter(|founder| founder.id != self.me);
         let spoken = others.map(|other| {
@@ -150,7 +150,8 @@ impl Node {
         }
     }
 
-    /// Fails the waiting calls that `member`, which has just connected, is too old for.
+    /// Fails the waiting calls that need a newer version than `member` supports. Runs when `member`
+    /// connects.
     pub(super) fn fail_calls_newer_than(&mut self, member: MemberId) {
         if member.is_client() {
             return;

@@ -39,7 +39,7 @@ impl<'a> View<'a> {
         self.0.me
     }
 
-    /// The cluster's genesis, once the cluster exists and this node knows it.
+    /// The cluster's initial configuration, once the cluster exists and this node knows it.
     #[must_use]
     pub fn genesis(&self) -> Option<&'a Genesis> {
         self.0
@@ -80,9 +80,10 @@ impl<'a> View<'a> {
         local.map(|leader| leader.member).or_else(|| self.0.router.leader(group))
     }
 
-    /// The registered members that were alive in the last turn, sorted by id. This member is
-    /// included if it is registered. A member that gossips is alive while the failure detector
-    /// considers it alive or suspect. Any other member is alive while it is connected.
+    /// The registered members that were alive in the last *turn* (batch of inputs), sorted by id.
+    /// This member is included if it is registered. A member that gossips is alive while the
+    /// failure detector considers it alive or suspect. Any other member is alive while it is
+    /// connected.
     pub fn alive(&self) -> impl Iterator<Item = MemberId> + use<'a> {
         self.0.alive.members().iter().copied()
     }
@@ -111,7 +112,7 @@ impl<'a> View<'a> {
         self.0.alive.gossip()
     }
 
-    /// The current start of this member.
+    /// Identifies the current *start* (process run) of this member.
     #[must_use]
     pub fn boot(&self) -> Boot {
         self.0.boot

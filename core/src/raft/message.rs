@@ -50,8 +50,9 @@ pub struct Membership {
     /// Replicas that receive the log but do not vote. Sorted by id and disjoint from `voters`.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub learners: Vec<Replica>,
-    /// The number of the registry's reconfiguration order that this membership carries out; 0 for
-    /// the group's initial membership. See [`crate::registry`].
+    /// The registry numbers each reconfiguration that it orders. This field identifies the
+    /// reconfiguration that produced this membership, and is 0 for the group's initial membership.
+    /// See [`crate::registry`].
     pub order: u64,
 }
 
@@ -162,8 +163,8 @@ pub enum Body {
         /// The term at `hint_index`.
         hint_term: Term,
     },
-    /// A heartbeat. Sent immediately, outside the tick, when reads wait for leadership to be
-    /// confirmed (section 6.4) or a follower should learn of a commit.
+    /// A heartbeat. Sent immediately, between the periodic heartbeats, when reads wait for
+    /// leadership to be confirmed (section 6.4) or a follower should learn of a commit.
     #[doc(alias = "Heartbeat")]
     Beat(Beat),
     /// Response to `Beat`.

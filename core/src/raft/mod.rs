@@ -746,7 +746,7 @@ impl Raft {
         let entry = Entry { index: self.log.last_index().next(), term: self.term, body };
         let index = entry.index;
         self.log.push(entry.clone());
-        // Entries proposed in one turn share one WAL record.
+        // Entries proposed in one batch of inputs share one WAL record.
         if let Some(Record::Entries { group, replica, entries }) = fx.records.last_mut()
             && (*group, *replica) == (self.group, self.id)
             && entries.last().is_some_and(|last| last.index == index.prev())

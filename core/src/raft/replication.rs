@@ -86,7 +86,8 @@ impl Raft {
         self.send_appends(fx);
     }
 
-    /// Handles the node's tick: a leader sends heartbeats.
+    /// Handles the node's *tick*, which occurs once per heartbeat interval: a leader sends
+    /// heartbeats.
     pub fn on_beat_due(&mut self, now: Instant, fx: &mut Effects) {
         let patience = self.settings.election_max;
         let State::Leader(leader) = &mut self.state else { return };

@@ -1,4 +1,5 @@
-//! The registry controller: turns requested changes into the next table.
+//! The registry controller: turns requested changes into the next version of the registry's
+//! *table*, which lists the members and the replicas assigned to them.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -11,7 +12,8 @@ use crate::ids::{GroupId, MemberId, Revision, Term};
 use crate::time::Instant;
 
 /// The registry controller. It issues orders (target memberships of groups) while its node leads
-/// the registry group, and is idle otherwise.
+/// the registry group, and is idle otherwise. An order is *settled* once its group has committed
+/// that membership.
 ///
 /// It reads the table when it becomes leader and after each write with an unknown outcome. It
 /// writes one table at a time, conditional on the revision that it has read, so the write of a

@@ -1,5 +1,5 @@
-//! Derives actions from a table: the next step that a group's leader takes for an order, and the
-//! replicas that a member creates or drops.
+//! Derives actions from the registry's table: the next step that a group's leader takes for an
+//! *order* (the group's target membership), and the replicas that a member creates or drops.
 
 use alloc::vec::Vec;
 
@@ -72,7 +72,7 @@ impl Assignment {
         })
     }
 
-    /// Whether the current, committed membership settles this order.
+    /// Whether the current, committed membership completes this order.
     #[must_use]
     pub fn is_settled_by(&self, committed: &Membership) -> bool {
         !self.settled && committed.order == self.order && !committed.is_joint()

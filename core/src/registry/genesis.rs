@@ -16,7 +16,7 @@ use crate::ring::ShardPlacement;
 #[doc(alias = "bootstrap")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Genesis {
-    /// The cluster id, derived from the random numbers of all initial members.
+    /// The cluster id, derived from the random ids of all initial members' data directories.
     pub cluster: ClusterId,
     /// The cluster's name.
     pub name: String,

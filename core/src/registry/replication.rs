@@ -9,9 +9,11 @@ use super::table::{Assignment, Table};
 use crate::config::REPLICAS;
 use crate::ids::{GroupId, MemberId, len_usize};
 
-/// A current or requested replication factor that overrides the factor in the genesis.
+/// A current or requested replication factor that overrides the factor in the *genesis* (the
+/// cluster's initial configuration).
 ///
-/// It is stored in the same value as the table, so each table is planned with the factor in effect.
+/// It is stored under the same key as the registry's table, so each table is planned with the
+/// factor in effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Replication {
     /// The sequence number of this setting, from 1. The registry controller accepts only the next

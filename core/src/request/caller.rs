@@ -1,5 +1,6 @@
 //! Outgoing requests: chooses a member, and retries with others until a response arrives or the
-//! deadline passes.
+//! deadline passes. The *candidates* are the members that may handle a request, in order of
+//! preference.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -112,7 +113,7 @@ impl Callers {
         self.deadlines.first().map(|&(at, _)| at)
     }
 
-    /// Whether a request for a key's owner is due by `until`.
+    /// Whether a request that is addressed to a key's owner is due by `until`.
     pub(super) fn wants_ring(&self, until: Instant) -> bool {
         let mut due = self.due.iter().take_while(|(at, _)| *at <= until);
         due.any(|(_, request)| matches!(self.requests[request].request.target, Target::Key(_)))
@@ -411,8 +412,8 @@ impl Requests {
         }
     }
 
-    /// Builds the message for a request whose turn on its connection has come. Returns `None` if
-    /// the request no longer waits for that connection.
+    /// Builds the message for a request that has reached the front of its connection's queue.
+    /// Returns `None` if the request no longer waits for that connection.
     pub(super) fn leave(&mut self, now: Instant, conn: ConnId, request: RequestId) -> Option<Part> {
         let asked = self.callers.requests.get(&request)?;
         // The request may have been cancelled or retried elsewhere while it waited.

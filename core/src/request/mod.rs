@@ -158,8 +158,8 @@ pub struct Handle {
     pub handle: HandleId,
     /// Identifies the request across all its attempts.
     pub id: RequestName,
-    /// The number of this attempt, from 1. Attempts also count if they were rejected because the
-    /// receiver was not the owner or was busy. A value of 1 guarantees that the request was not
+    /// The number of this attempt, from 1. The count includes attempts that were rejected because
+    /// the receiver was not the owner or was busy. A value of 1 guarantees that the request was not
     /// handled before. With a higher number, an earlier attempt may have been handled.
     pub attempt: u32,
     /// The target that the caller specified.

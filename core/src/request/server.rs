@@ -340,7 +340,7 @@ impl Requests {
         }
     }
 
-    /// Abandons a request whose caller's deadline has passed.
+    /// Abandons a request once its caller's deadline has passed.
     pub(super) fn on_late(&mut self, handle: HandleId) {
         self.effects.push(Effect::Gone { handle, why: Gone::Late });
         self.end_handling(handle, Broken::Request);

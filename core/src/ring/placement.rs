@@ -1,4 +1,5 @@
-//! The assignment of slots to members.
+//! The assignment of *slots*, the 65,536 parts of the hash ring, to members. `ranking.rs` defines
+//! the *distance* between a slot and a member.
 
 use alloc::vec;
 use alloc::vec::Vec;

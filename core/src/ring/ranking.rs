@@ -1,5 +1,5 @@
-//! The distance between a member and a slot. Members rank slots, and slots rank members, by this
-//! same number, which makes a placement stable.
+//! The distance between a member and a *slot*, one of the 65,536 parts of the hash ring. Members
+//! rank slots, and slots rank members, by this same number, which makes a placement stable.
 //!
 //! Each member ranks all slots by a permutation that depends only on its id. The *distance* of the
 //! slot with rank k is the expected value of the k-th smallest of 65,536 exponential samples,
@@ -24,8 +24,8 @@ pub(super) struct Ranking {
     rounds: [Round; ROUNDS],
     /// Separates the distances of members that give a slot the same rank.
     phase: u16,
-    /// An offset for rounding the member's bound, so that the bounds of all members do not change
-    /// at the same cluster size.
+    /// An offset for rounding the member's *bound* (its maximum number of slots), so that the
+    /// bounds of all members do not change at the same cluster size.
     pub(super) rounding: u16,
     /// 2^32 divided by the weight.
     slowness: u64,

@@ -13,7 +13,8 @@ use crate::ids::{GroupId, MemberId, len_u64};
 /// The members that hold each shard's replicas. The first of them is the shard's preferred leader.
 ///
 /// A pure function of the set of members and weights, the number of shards and the replication
-/// factor. A shard's distance from a member is the distance of the shard's first slot.
+/// factor. A shard's distance from a member is the distance (see `ranking.rs`) of the shard's first
+/// slot on the hash ring.
 ///
 /// 1. Each shard has the requested number of replicas on distinct members, or one replica on each
 ///    member if there are too few members.

@@ -1,4 +1,5 @@
-//! One member's view of the ring: the slots that it owns, and the names whose ownership it tracks.
+//! One member's view of the ring: the *slots* (parts of the hash ring) that it owns, and the names
+//! whose ownership it tracks.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -63,7 +64,8 @@ struct Track {
 enum Awaits {
     /// The track ends when the slot leaves this member.
     Leaving,
-    /// Like `Leaving`, and also reports each change of the successor. Holds the current successor.
+    /// Like `Leaving`, and also reports each change of the *successor*, the member that would own
+    /// the slot next. Holds the current successor.
     LeavingOrNext(Option<MemberId>),
     /// The track ends when this member becomes the slot's owner.
     Coming,

@@ -261,9 +261,9 @@ impl Router {
                     (ask.hint, ask.due) = (Some(leader), now);
                 }
                 self.ask_due.insert((ask.due, id));
-                // Remember the leader. A node that never writes has no other way to learn the
-                // leader. It would get each page twice: once from this replica and once from the
-                // leader.
+                // Remember the leader, which a node that never writes cannot learn in any other
+                // way. Otherwise such a node would get each page twice: once from this replica and
+                // once from the leader.
                 if let What::Query { group, query: Query::Topic { .. }, .. } = ask.what
                     && let Some(leader) = ask.hint
                 {

@@ -1,8 +1,8 @@
 //! Paces large writes.
 //!
-//! Each route has at most about [`ROUTE_BYTES`] in flight. Further writes would either wait in the
-//! shard's Raft log and delay lease renewals, or be refused by the leader and have to be sent
-//! again.
+//! Each *route* (one session with a shard's leader) has at most about [`ROUTE_BYTES`] in flight.
+//! Further writes would either wait in the shard's Raft log and delay lease renewals, or be refused
+//! by the leader and have to be sent again.
 //!
 //! A connection drops large writes once 80 MiB are queued, and the dropped writes must then be
 //! resent. With `limits.calls_bytes` at or below its default of 64 MiB, that cannot happen. With a

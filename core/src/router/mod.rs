@@ -338,7 +338,8 @@ impl Router {
     }
 }
 
-/// The leader of a group, according to the lane with the latest response.
+/// The leader of a group, according to whichever of the group's sessions received the latest
+/// response.
 fn leader_of(routes: &BTreeMap<Lane, Route>, group: GroupId) -> Option<MemberId> {
     let led = routes.range(Lane::both(group)).filter_map(|(_, r)| Some((r.used, r.leader?)));
     led.max().map(|(_, leader)| leader)

@@ -1,4 +1,5 @@
-//! The writes that wait for this node's lease for ephemeral keys.
+//! Ephemeral keys are bound to a lease that their node holds in each shard. These are the writes
+//! that wait until this node has that lease.
 
 use alloc::vec::Vec;
 
@@ -10,7 +11,7 @@ use crate::shard::transaction::command::Op;
 /// A write with ephemeral keys, which expire when the node that wrote them stops.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Ephemeral {
-    /// A put, in the form that every format from 2 on supports.
+    /// A put, in the form that Raft entry formats 2 and later support.
     Put {
         partition: Bytes,
         key: Bytes,

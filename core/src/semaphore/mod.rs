@@ -123,7 +123,8 @@ struct Lease {
     /// The deadline for the shard's response.
     deadline: Instant,
     /// The time at which the pending command, or else the last confirmed command, was sent. `at` is
-    /// the shard time at which the last confirmed command was applied.
+    /// the *shard time* (the shard's replicated clock) at which the last confirmed command was
+    /// applied.
     sent: Instant,
     at: u64,
     stage: Stage,
@@ -367,8 +368,8 @@ impl Leases {
                 self.keep_from(group, self.all[&id].sent + PLACE / 3);
                 self.await_turn(now, id);
             }
-            // `Taken` before the wait is over means that a transaction is releasing the holder's
-            // previous lease. Retry shortly.
+            // If the shard responds `Taken` before the wait is over, a transaction is releasing the
+            // holder's previous lease. Retry shortly.
             Ok(Reply::Semaphore(SemaphoreOutcome::Taken)) if now + KEEP_MIN < lease.until => {
                 self.look_at(id, Some(now + KEEP_MIN));
             }
@@ -587,8 +588,8 @@ impl Leases {
         let keeping = self.keeping.get_mut(&group).expect("a group that is due has a renewal");
         keeping.under_way = Some((now, tokens.clone()));
         let command = Command::Semaphore(SemaphoreCommand::Keep { tokens });
-        // Time out after one renewal interval, because a newer renewal then extends the leases
-        // further than this renewal would.
+        // Time out after one renewal interval. By then a new renewal would extend the leases
+        // further than a retry of this renewal would.
         let deadline = now + every.max(KEEP_MIN);
         self.steps.push(Step::Write { group, command, deadline, what: CallPurpose::Keep(group) });
     }

@@ -1,7 +1,8 @@
 //! Undoes failed or cancelled acquires, and releases all leases when the node closes.
 //!
-//! A holder may repeat its acquire, even from another process, so its row in the shard may belong
-//! to several calls. A release by name or by token is therefore not a safe undo:
+//! A holder may repeat its acquire, even from another process, so its *row* (the shard's record of
+//! one holder or waiter) may belong to several calls. A release by name or by token is therefore
+//! not a safe undo:
 //!
 //! 1. The holder acquires and receives its lease.
 //! 2. The holder repeats the call, which times out. The node releases the row.

@@ -1,6 +1,7 @@
 //! Applies a Raft entry. The result is a pure function of three inputs: the group's state, a view
-//! of the group's data, and the entry. This module handles entry order, sessions and the digest.
-//! Each feature implements its commands in its own file, such as `partition.rs`.
+//! of the group's data, and the entry. This module handles entry order, sessions and the *digest*,
+//! a hash of the applied history. Each feature implements its commands in its own file, such as
+//! `partition.rs`.
 //!
 //! The result must be the same on every replica, however the entries are batched, and in every
 //! release that supports the payload's version. Any change of behaviour here therefore needs a new

@@ -19,7 +19,7 @@ enum Act {
         body: Body,
         updates: Vec<Update>,
     },
-    /// Acks a recent datagram, which produces a freshness proof.
+    /// Acks a recent datagram, which proves that the sender's datagrams are not replays.
     Answer {
         sender: u64,
         incarnation: Incarnation,

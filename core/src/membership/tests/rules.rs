@@ -1,4 +1,5 @@
-//! One test per rule: a state, one input, the exact output.
+//! One test per rule of the failure detector. Each test sets up a state, supplies one input, and
+//! checks the exact output.
 
 mod bounds;
 
@@ -7,7 +8,7 @@ use crate::membership::wire::{
     Body, Claim, Header, Recipient, SyncMessage, Update, VERSION, Writer, decode,
 };
 
-/// A running member 1. The test plays the other members.
+/// The test fixture: member 1 runs the real failure detector, and the test simulates the others.
 pub(super) struct Bench {
     pub(super) machine: Membership,
     pub(super) now: Instant,

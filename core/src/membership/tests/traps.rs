@@ -35,9 +35,9 @@ fn g1_later_evidence_always_raises() {
     }
 }
 
-/// A restarted member's first incarnation overrides all updates about its earlier life, no matter
-/// how many refutations raised its incarnation in that life. This holds even if those incarnations
-/// were never persisted.
+/// A restarted member's first incarnation overrides all updates about its earlier *life* (process
+/// run), no matter how many refutations raised its incarnation in that life. This holds even if
+/// those incarnations were never persisted.
 #[test]
 fn g2_a_restart_outranks_everything_said_before() {
     let mut restored = Incarnation::default();
@@ -54,8 +54,8 @@ fn g2_a_restart_outranks_everything_said_before() {
     }
 }
 
-/// An accusation against an unknown member is forwarded by gossip, and its sender is asked for the
-/// member's profile.
+/// An *accusation* (a report that a member is suspect, dead or departed) against an unknown member
+/// is forwarded by gossip, and its sender is asked for the member's profile.
 #[test]
 fn g3_an_accusation_against_a_stranger_is_passed_on_and_asked_about() {
     let mut bench = Bench::among(&[2, 3]);
@@ -295,7 +295,8 @@ fn x10_datagrams_replayed_after_a_restart_change_nothing() {
     }
 }
 
-/// An ack proves freshness only if it matches a query sent to that member.
+/// An ack proves that a member's datagrams are not replays only if it matches a query sent to that
+/// member.
 #[test]
 fn x10_a_proof_fits_its_question() {
     let mut bench = Bench::new();

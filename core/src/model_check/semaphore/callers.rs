@@ -1,5 +1,5 @@
-//! The callers of one client, over the real `Leases`. Steps are carried out as in
-//! `Node::drive_leases`.
+//! The simulated application callers of one client, which use the real `Leases`. Steps are carried
+//! out as in `Node::drive_leases`.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -41,7 +41,7 @@ pub(super) struct Caller {
 pub(super) enum Stage {
     Asking,
     /// The caller relies on its lease until `until`, even after the lease was reported lost,
-    /// because the caller needs that time to stop.
+    /// because the caller needs the remaining time to stop its work.
     Holding {
         token: Token,
         until: Instant,

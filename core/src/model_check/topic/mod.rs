@@ -1,4 +1,5 @@
-//! Two clients use topics and a proc in two groups. Each test is one configuration.
+//! Two clients use topics and a proc (durable consumer) in two groups. Each test is one
+//! configuration.
 //!
 //! Topic `in` is stored in the first group. Topic `out` and the name of proc `p` are stored in the
 //! second. `RING_SEARCH=all` widens the bounds to those of `sim/EXPLORED.md`.
@@ -125,7 +126,8 @@ const IN: &str = "in";
 const OUT: &str = "out";
 const PROC: &str = "p";
 const ZERO: Duration = Duration::ZERO;
-/// When the scripts begin. All sessions are open by then, and no probe is due yet.
+/// When the scripts begin. All sessions are open by then, and no transaction coordinator is due to
+/// probe a shard yet.
 const START: Duration = Duration::from_millis(200);
 const MOMENT: Duration = Duration::from_millis(100);
 /// The claim timeout. It is shorter than the router's retry interval, so one lost message lets a

@@ -1,5 +1,5 @@
-//! Two workers on a shared proc: the configurations and their invariants. `sim/EXPLORED.md` lists
-//! the rules.
+//! Two workers on a shared proc (a durable consumer that acts as a work queue): the configurations
+//! and their invariants. `sim/EXPLORED.md` lists the rules.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -38,8 +38,8 @@ fn late_worker() {
     explore_with(&Rules::new(1), &queue(&["x"], 9), [late, second], &expected);
 }
 
-/// The first worker fails the record's only attempt. Either worker may move the dead letter to the
-/// other group.
+/// The first worker reports a failure on the record's only allowed attempt. Either worker may move
+/// the dead letter to the other group.
 #[test]
 fn dead_letter() {
     let second = &[Act::Sleep(MOMENT), Act::Claim(PATIENT), Act::Finish];

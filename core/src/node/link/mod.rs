@@ -3,8 +3,9 @@
 //!
 //! In each pair of members, the member with the lower id dials first. A client dials every member.
 //! The dialler sends `Hello`, and the other side responds with `Welcome` or `Refuse`. A link is up
-//! only once the peer's start counter is durable on this member. Otherwise, after a crash, this
-//! member could admit a peer whose disk was rolled back.
+//! only once the peer's start counter, which numbers the peer's *starts* (process runs), is durable
+//! on this member. Otherwise, after a crash, this member could admit a peer whose disk was rolled
+//! back.
 //!
 //! Each registered member is a *target*, which is dialled at its registered address. A configured
 //! address is a *seed*. A seed is dialled only while it may lead to a disconnected member for which
@@ -69,8 +70,8 @@ struct Conn {
     boot: Boot,
     /// The negotiated protocol version, or 0 before the handshake.
     version: u16,
-    /// Request parts that arrived before the link was up on this side, with their positions.
-    /// `early_weight` is their total size.
+    /// The messages (*parts*) of the request protocol that arrived before the link was up on this
+    /// side, with their offsets. `early_weight` is their total size.
     early: Vec<(u64, Part)>,
     early_weight: u64,
 }

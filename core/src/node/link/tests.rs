@@ -263,8 +263,8 @@ fn a_member_at_another_members_address_is_not_redialled() {
     }
 }
 
-/// A member moves during a dial. A late answer from the old address is not attributed to that
-/// member.
+/// A member changes its address during a dial. A late answer from the old address is not attributed
+/// to that member.
 #[test]
 fn a_dial_under_way_does_not_outlive_its_address() {
     let mut links = Links::new(Timers::default(), 8, 8);
@@ -331,7 +331,7 @@ fn a_dead_seed_does_not_block_another() {
 }
 
 /// A member moves during a handshake, and another member takes its address. The handshake does not
-/// affect the target of the member that moved.
+/// affect how the member that moved is dialled.
 #[test]
 fn a_handshake_under_way_does_not_outlive_its_address() {
     let mut links = Links::new(Timers::default(), 8, 8);

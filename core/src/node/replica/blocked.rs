@@ -1,9 +1,9 @@
 //! Sessions whose next write is blocked by a transaction's lock.
 //!
 //! The shard reports a blocked write as `ItemOutcome::Gap` at the write's own sequence number. A
-//! router that receives a gap immediately resends all commands, starting at that sequence number.
-//! To avoid a busy loop, the leader withholds the response until a lock is released or `HOLD` has
-//! passed.
+//! caller's router that receives a gap immediately resends all commands, starting at that sequence
+//! number. To avoid a busy loop, the leader withholds the response until a lock is released or
+//! `HOLD` has passed.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

@@ -40,7 +40,8 @@ pub(crate) struct Group {
     /// The store's report from the last apply task, such as the next expiry time and the
     /// transaction counts.
     pub(crate) news: News,
-    /// The greatest shard time among the applied entries.
+    /// The greatest *stamp* among the applied entries. An entry's stamp is its *shard time*: the
+    /// reading of the shard's replicated clock.
     pub(crate) stamp: u64,
     /// The hash of the applied history, as last reported by the store.
     pub(crate) digest: u64,
@@ -96,7 +97,7 @@ struct Proposed {
     bytes: usize,
 }
 
-/// The node that waits for the outcome of an item.
+/// The node that waits for the outcome of an *item*: a command, or the opening of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Waiter {
     member: MemberId,

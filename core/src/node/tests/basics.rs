@@ -110,8 +110,8 @@ fn a_wiped_member_halts() {
     }
 }
 
-/// A member halts if its peers have seen a later state of its data directory, even with the same
-/// number of starts.
+/// A member halts if its peers have seen a later state of its data directory, even if both states
+/// record the same number of restarts.
 #[test]
 fn a_rolled_back_member_halts() {
     for i in 0..3 {

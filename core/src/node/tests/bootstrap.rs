@@ -4,7 +4,8 @@ use super::*;
 use crate::bootstrap::discovery::Step;
 use crate::wire::message::Gather;
 
-/// Starts `count` members that expect three and join the members at the indexes in `join`.
+/// Starts `count` members that each expect three initial members. Their seeds are the members at
+/// the indexes in `join`.
 fn expecting(count: usize, join: &[usize]) -> Cluster {
     let mut cluster = Cluster::start(0);
     for place in 0..count {
@@ -45,7 +46,7 @@ impl Cluster {
         genesis.map(|genesis| (genesis.cluster, genesis.members.len()))
     }
 
-    /// The genesis that a member holds or is writing.
+    /// The *genesis* (initial cluster configuration) that a member holds or is writing.
     fn held(&self, place: usize) -> Option<Genesis> {
         let discovery = self.members[place].node.discovery.as_ref();
         discovery.and_then(Discovery::written).cloned()
@@ -164,8 +165,8 @@ fn a_proposer_on_a_copy_voids_nothing() {
 }
 
 /// If an initial member is disconnected when the genesis is persisted, that member's start counter
-/// is taken from its next handshake. A counter that was seen earlier, from a copy of that member's
-/// data directory, is discarded.
+/// (which numbers its process runs) is taken from its next handshake. A counter that was seen
+/// earlier, from a copy of that member's data directory, is discarded.
 #[test]
 fn an_earlier_start_of_a_disconnected_member_does_not_count() {
     let mut cluster = expecting(3, &[0, 1, 2]);

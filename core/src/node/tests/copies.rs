@@ -66,7 +66,7 @@ fn a_restart_after_a_power_failure_is_admitted() {
     assert_eq!(cluster.members[next].halt, None);
 }
 
-/// Delayed messages from a dead start do not prove liveness.
+/// Delayed messages from a process that has died do not prove that it is alive.
 #[test]
 fn late_messages_of_a_dead_start_do_not_block_the_next() {
     let mut cluster = Cluster::start(3);
@@ -93,8 +93,8 @@ fn late_messages_of_a_dead_start_do_not_block_the_next() {
     assert!(is_in(&cluster, 0) && is_in(&cluster, 2));
 }
 
-/// Refusals as a duplicate halt a member only if they continue for ten election timeouts and come
-/// from another member.
+/// A member that is refused as a duplicate halts only if the refusals continue for ten election
+/// timeouts and come from another member.
 #[test]
 fn only_persistent_rejection_halts_a_member() {
     let mut cluster = Cluster::start(3);
@@ -135,8 +135,8 @@ fn a_copy_at_a_dead_members_address_does_not_halt_the_original() {
     assert!(refused_for_long(&mut cluster, dead));
 }
 
-/// A refusal as a duplicate is ignored if the sender is not known to be another member, because a
-/// copy that runs at a seed address also refuses the original member.
+/// A member ignores being refused as a duplicate unless the sender is known to be another member,
+/// because a copy that runs at a seed address also refuses the original member.
 #[test]
 fn the_refusal_of_its_own_copy_halts_no_original() {
     let mut cluster = Cluster::start(3);
@@ -149,7 +149,8 @@ fn the_refusal_of_its_own_copy_halts_no_original() {
     assert!(!node.halted);
 }
 
-/// A member's lost log tail causes one event for all shards, once for each start of that member.
+/// If a member loses the tail of its log, a single event covers all shards. The event is emitted
+/// once per restart of that member.
 #[test]
 fn a_lost_log_tail_is_reported_once() {
     let mut cluster = Cluster::start(3);
@@ -180,9 +181,8 @@ fn a_lost_log_tail_is_reported_once() {
     assert_eq!(reported(&mut cluster).len(), 1, "its next start has lost something, too");
 }
 
-/// A replica that lacks the last committed entries reports which member has those entries, once no
-/// leader can be elected. The replica reports nothing while there is a leader, or while it is
-/// isolated.
+/// When no leader can be elected, a replica that lacks the last committed entries reports which
+/// member has them. The replica reports nothing while there is a leader, or while it is isolated.
 #[test]
 fn the_awaited_member_is_reported_when_no_leader_can_be_elected() {
     let mut cluster = Cluster::start(3);

@@ -19,7 +19,7 @@ impl Cluster {
         self.members[member].node.view().me()
     }
 
-    /// Takes the changes of member `of` that `member` has reported since the last call.
+    /// Returns the state changes that `member` has reported about member `of` since the last call.
     fn reported(&mut self, member: usize, of: MemberId) -> Vec<MemberChange> {
         let mut reported = Vec::new();
         self.members[member].events.retain(|event| match event {
@@ -141,8 +141,8 @@ fn a_restart_begins_with_a_greater_incarnation() {
     }
 }
 
-/// The start counter is durable before the first datagram is sent, so an incarnation is never
-/// reused.
+/// The start counter, which numbers a member's process runs, is durable before the first datagram
+/// is sent, so an incarnation is never reused.
 #[test]
 fn nothing_is_gossiped_before_the_start_is_durable() {
     let mut cluster = Cluster::start(3);

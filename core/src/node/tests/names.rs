@@ -16,8 +16,8 @@ fn all(places: impl IntoIterator<Item = usize>) -> Vec<SocketAddr> {
     places.into_iter().map(at).collect()
 }
 
-/// Starts members that expect three initial members and have these host names, not yet resolved, in
-/// `join`.
+/// Starts members that expect three initial members. Their `join` lists hold these host names,
+/// which are not resolved yet.
 fn joining(count: usize, names: &[&str]) -> Cluster {
     let mut cluster = Cluster::start(0);
     for place in 0..count {

@@ -88,7 +88,7 @@ impl Cluster {
         assert!(matches!(&value, Reply::Value(Some((value, _))) if value == expected), "{value:?}");
     }
 
-    /// Whether every replica is placed as the table requires, and no change is pending.
+    /// Whether every replica is placed as the registry's table requires, and no change is pending.
     fn is_idle(&self) -> bool {
         let newest =
             (0..self.members.len()).filter_map(|m| self.members[m].node.view().directory());
@@ -128,7 +128,8 @@ fn a_new_member_leads_only_when_it_has_all_its_replicas() {
     assert!(cluster.is_idle() && leads(&cluster));
 }
 
-/// A cluster grows from one member to three and to five. Every group follows, and no data is lost.
+/// A cluster grows from one member to three and to five. Every group's membership adapts, and no
+/// data is lost.
 #[test]
 fn a_cluster_grows() {
     let mut cluster = Cluster::alone();

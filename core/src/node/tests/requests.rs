@@ -124,8 +124,8 @@ fn a_partitions_leader_answers() {
     }
 }
 
-/// A request to a leaderless partition reaches the new leader in the turn in which the caller
-/// learns of that leader, without waiting for the next retry.
+/// A request to a leaderless partition reaches the new leader as soon as the caller learns of that
+/// leader, without waiting for the next retry.
 #[test]
 fn a_request_to_a_partition_goes_to_a_new_leader_at_once() {
     let (partition, group) = (Bytes::from("p"), shard_of(b"p", 4));

@@ -1,5 +1,5 @@
-//! Group commit: the effect of a full round (see `node/rounds.rs`) on the follower replicas of the
-//! same member.
+//! Group commit: a member's leaders batch their proposals in *rounds* (see `node/rounds.rs`). These
+//! tests check how a full round affects that member's follower replicas.
 
 use super::*;
 use crate::ring::shard_of;

@@ -84,7 +84,7 @@ fn a_lock_can_be_had_as_soon_as_the_cluster_is_there() {
     }
 }
 
-/// The messages that a release triggers hand the lock to the waiter, without polling or timers.
+/// After a release, the waiter gets the lock through messages alone, without polling or timers.
 #[test]
 fn a_release_hands_over_at_once() {
     let mut cluster = Cluster::start(3);
@@ -137,7 +137,7 @@ fn an_isolated_holder_stops_before_the_next_one_begins() {
     }
 
     assert!(lost_at.expect("the holder was notified") < cluster.now.instant);
-    // The bound is the lease duration plus 1 s. It includes a further two election timeouts plus
+    // The handover may take the lease duration plus 1 s. Allow a further two election timeouts plus
     // 1 s, in case the isolated member was the leader.
     assert!(cluster.now.instant.since(begin) <= SECOND * 9);
 }

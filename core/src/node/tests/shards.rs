@@ -99,7 +99,8 @@ fn a_bootstrap_that_the_first_release_began_is_finished() {
         let mut first = Cluster::founders(by, [64; 3]);
         first.assert_shards(64);
         let proposer = first.members[0].node.genesis.as_ref().unwrap().proposer();
-        // A crash has left the genesis either on the proposer's disk alone or on all disks.
+        // A crash has left the genesis (the cluster's initial configuration) either on the
+        // proposer's disk alone or on all disks.
         for on_all in [false, true] {
             let mut cluster = Cluster::start(0);
             for place in 0..3 {

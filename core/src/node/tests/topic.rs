@@ -22,7 +22,8 @@ fn topic(shard: u32) -> String {
     format!("{{{}}}t", of(shard))
 }
 
-/// The name of the proc on this shard's topic. The name is registered in shard 4.
+/// The name of the proc (durable consumer) on this shard's topic. The name is registered in shard
+/// 4.
 fn proc(shard: u32) -> Bytes {
     format!("{{{}}}proc{shard}", of(4)).into()
 }
@@ -138,8 +139,8 @@ impl Cluster {
 }
 
 /// A waiting claim writes no entries, and completes as soon as a record is committed. The test runs
-/// with each member and a client as the caller. The longer of the idle times lasts until the
-/// waiting query has been repeated.
+/// with each member and a client as the caller. It also runs with two idle times; the longer one
+/// forces the caller to repeat its waiting query.
 #[test]
 fn a_waiting_claim_writes_nothing_and_a_commit_wakes_it_at_once() {
     for (member, idle) in (0..=CALLER).flat_map(|member| [(member, MOMENT), (member, SECOND * 9)]) {

@@ -99,8 +99,9 @@ fn a_waiting_call_fails_as_soon_as_an_older_member_connects() {
     assert_eq!(cluster.members[0].replies.get(&request), Some(&Err(Failure::Older)));
 }
 
-/// A node accepts a member's `Version` message before the link is up, while the member's start
-/// counter is still being persisted. The node ignores the same message from a client.
+/// A node accepts a member's `Version` message before the link is up, while the node is still
+/// persisting the member's start counter (the number of its process run). The node ignores the same
+/// message from a client.
 #[test]
 fn a_members_version_counts_before_its_link_is_up() {
     let mut cluster = Cluster::start(3);

@@ -1,4 +1,4 @@
-//! Tests of the data-loss rules, one at a time. `lost.rs` runs them together.
+//! Tests of the numbered rules in `raft/data_loss.rs`, one at a time. `lost.rs` runs them together.
 
 use super::*;
 use crate::ids::SnapshotId;
@@ -208,7 +208,7 @@ fn a_replica_whose_commits_the_group_lost_is_quarantined() {
     };
     assert_eq!(step(&mut raft, at(10), from(2, 3, snapshot)), Effects::default());
 
-    // Matching entries are no conflict.
+    // Matching entries do not count as a conflict.
     let mut raft = forgotten();
     step(&mut raft, at(10), from(3, 2, append((1, 1), 2, vec![entry(2, 1), other(3)])));
     assert!(!raft.is_cast_off());

@@ -291,7 +291,7 @@ impl Cluster {
         }
     }
 
-    /// Acknowledges the proposals that are committed while their leader still leads.
+    /// Acknowledges each committed proposal, if the member that proposed it is still the leader.
     fn collect(&mut self) {
         let members = &self.members;
         let acknowledged = &mut self.acknowledged;
@@ -371,7 +371,8 @@ struct Torn {
     back: u64,
 }
 
-/// Runs up to the moment before the victim stops. With `of_leader`, the victim may be the leader.
+/// Runs up to the moment before the *victim*, the member that loses writes, stops. With
+/// `of_leader`, the victim may be the leader.
 fn torn(seed: u64, of_leader: bool, third_stops: bool, released: bool) -> Torn {
     let mut cluster = Cluster::new(seed);
     let mut rng = Rng::new(seed ^ 0x9e37);

@@ -61,7 +61,7 @@ fn everywhere(table: &Table) -> Vec<MemberId> {
     table.active().filter(|&(_, weight)| weight > 0).map(|(member, _)| member).collect()
 }
 
-/// Issues and settles orders until the table no longer changes.
+/// Issues and completes *orders* (target memberships of groups) until the table no longer changes.
 fn settled(mut table: Table, moving_max: u64) -> Table {
     for _ in 0..100 {
         let everywhere = everywhere(&table);
@@ -360,8 +360,8 @@ fn a_lost_name_can_be_read() {
 /// if forced.
 #[test]
 fn a_member_that_cannot_be_drained_stays() {
-    // Two of seven members are unreachable. They are a majority in some shards, but not in the
-    // registry, which has five voters.
+    // Two of seven members are unreachable. Those two form a majority in some shards, but not in
+    // the registry, which has five voters.
     let table = Table::of_genesis(&genesis(7, 32));
     let away = ids(&[6, 7]);
     let is_stuck = |group: &&Assignment| {

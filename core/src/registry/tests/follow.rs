@@ -1,4 +1,5 @@
-//! Tests of the steps that a group's leader takes for an order.
+//! Tests of the steps that a group's leader takes for an *order*: a target membership that the
+//! registry assigns to the group.
 
 use alloc::vec;
 use alloc::vec::Vec;

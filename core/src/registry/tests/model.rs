@@ -1,5 +1,5 @@
-//! Random schedules of controllers, leaders and members on an abstract cluster. A group is a chain
-//! of memberships, and each actor may use any table that was ever written.
+//! Random schedules of registry controllers, group leaders and members on an abstract cluster. A
+//! group is a chain of memberships, and each actor may use any table that was ever written.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -299,8 +299,8 @@ impl Cluster {
             Event::Decide { group, commits } => {
                 let group = &mut self.groups[usize::try_from(group % GROUPS).unwrap()];
                 let leaves_joint = group.committed().is_joint();
-                // A committed joint membership is always left, because the next leader would also
-                // complete the change.
+                // A group always moves on from a committed joint membership, because the next
+                // leader would also complete the change.
                 if commits || leaves_joint { group.commit() } else { group.appended = None }
             }
             Event::Settle { controller, group, back } => self.settle(controller, group, back),

@@ -88,7 +88,7 @@ fn handlers_are_notified_when_their_caller_is_lost() {
     assert_eq!(one.sent(), [(ConnId(3), answer(1, "done"))]);
 }
 
-/// A one-way request is handled to its end although its caller is gone.
+/// A one-way request is handled to completion even if its caller is gone.
 #[test]
 fn a_one_way_request_outlives_its_caller() {
     let mut one = One::new(&[ME, A]);
@@ -179,8 +179,8 @@ fn acknowledgements_are_batched() {
     assert_eq!(reported.last(), Some(&one.places[&ConnId(2)]));
 }
 
-/// A sender with a full window requests an acknowledgement, so that a lost part or acknowledgement
-/// does not stall the connection.
+/// A sender with a full window requests an acknowledgement, so that a lost message or
+/// acknowledgement does not stall the connection.
 #[test]
 fn a_full_window_requests_an_acknowledgement() {
     let mut one = One::new(&[A]);

@@ -33,7 +33,7 @@ const B: MemberId = MemberId(3);
 struct Around {
     me: MemberId,
     conns: BTreeMap<MemberId, ConnId>,
-    /// The candidates for every key and every partition, in order.
+    /// The members to try for every key and every partition, in order of preference.
     line: Vec<MemberId>,
     leader: Option<MemberId>,
     /// The members that have never been connected.
@@ -82,7 +82,8 @@ struct One {
     around: Around,
     sent: Vec<(ConnId, Message)>,
     effects: Vec<Effect>,
-    /// The total `Part::weight` that each peer has sent, which is the offset of its next part.
+    /// The total `Part::weight` that each peer has sent, which is the offset of its next *part*
+    /// (message of the request protocol).
     places: BTreeMap<ConnId, u64>,
 }
 

@@ -43,7 +43,8 @@ fn a_request_is_handled_and_answered() {
     assert_eq!(one.sent(), [(ConnId(2), answer(7, "done"))], "one response per request");
 }
 
-/// Only the first candidate that the caller has not skipped handles a request.
+/// A member handles a request only if it is first in the key's preference order, apart from the
+/// members that the caller has skipped as unreachable.
 #[test]
 fn a_member_that_is_not_the_owner_rejects_the_request() {
     let mut one = One::new(&[A, ME, B]);

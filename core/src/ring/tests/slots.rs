@@ -10,11 +10,12 @@ fn moved(a: &Placement, b: &Placement) -> usize {
     owners(a).iter().zip(owners(b)).filter(|(a, b)| **a != *b).count()
 }
 
-/// A slow reference for the matching: matches all pairs, nearest first, then derives each slot's
-/// order from its definition.
+/// A slow reference implementation of `Placement`. It matches all pairs of slot and member, nearest
+/// first, and then derives each slot's preference order from the definition.
 struct Twin {
     owners: Vec<Option<usize>>,
-    /// For each member, the distance of its furthest slot if it has reached its bound.
+    /// For each member, the distance of its furthest slot if the member owns its maximum number of
+    /// slots.
     closed_at: Vec<Distance>,
     members: Vec<Member>,
 }

@@ -66,7 +66,8 @@ fn changes_from_and_to_an_empty_ring_are_reported() {
     assert_eq!(view.set_members([(ME, 0), (MemberId(2), 1)]), [moved]);
 }
 
-/// When one of two members leaves, the other steals exactly the departed member's slots.
+/// When one of two members leaves, the other takes over (*steals*) exactly the departed member's
+/// slots.
 #[test]
 fn the_last_member_steals_what_the_last_but_one_had() {
     let mut view = view(ME, &equal(2));
@@ -211,7 +212,8 @@ proptest! {
         prop_assert_eq!(moves, steals.iter().filter_map(slots).collect::<BTreeSet<_>>());
     }
 
-    /// Every track fires exactly when it should, for any sequence of changes.
+    /// Every *track* (a subscription to the ownership of one name) fires exactly when it should,
+    /// for any sequence of changes.
     #[test]
     fn tracks_follow_the_owner(history in prop::collection::vec(sets(5), 1..6), seed: u64) {
         let mut view = RingView::new(ME, 1000);

@@ -24,7 +24,8 @@ pub enum BackupStep {
     End,
 }
 
-/// The maximum shard time for which a backup blocks multi-shard transactions.
+/// How long a backup may block multi-shard transactions, in *shard time* (the shard's replicated
+/// clock).
 pub const HOLD_TIME: Duration = Duration::from_secs(2);
 /// The shard time after which the snapshot of an inactive backup is dropped.
 pub const PIN_TIME: Duration = Duration::from_secs(300);

@@ -45,14 +45,14 @@ use crate::time::nanos;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Backups {
     pub(super) all: Records<BACKUP, 0, u64, Backup>,
-    /// The backups that the last entry pinned. The worker takes their snapshots.
+    /// The backups whose `Pin` is in the last entry. The worker takes their snapshots.
     pub(super) pinning: Vec<u64>,
 }
 
 /// The record of one backup in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Backup {
-    /// Whether the backup is still in its hold, and not yet pinned.
+    /// Whether the backup still blocks transactions, because its `Pin` has not been applied yet.
     holds: bool,
     until: u64,
 }
@@ -105,7 +105,7 @@ impl Backups {
         self.all.remove_if(|backup| backup.until <= now);
     }
 
-    /// The shard time at which the next backup expires.
+    /// When the next backup expires, on the shard's replicated clock.
     pub(super) fn due(&self) -> Option<u64> {
         self.all.values().map(|backup| backup.until).min()
     }

@@ -21,14 +21,14 @@ use crate::shard::transfer::{self, Checker};
 use crate::shard::ttl::End;
 use crate::store::{StoreError, StoreState, View};
 
-/// The epoch of all shards of a new cluster.
+/// The *epoch* (the generation of a shard's state in the store) of all shards of a new cluster.
 pub(super) const EPOCH: Epoch = Epoch(1);
 
 /// A validated run of consecutive keys of one shard.
 #[derive(Clone, Debug)]
 pub struct Piece {
     pub(super) shard: GroupId,
-    /// The shard time of the state that the piece belongs to, in nanoseconds.
+    /// The reading of the shard's replicated clock when the snapshot was taken, in nanoseconds.
     pub(super) stamp: u64,
     pub(super) pairs: Bytes,
 }

@@ -14,8 +14,9 @@ use crate::time::nanos;
 /// The pinned snapshots, by group and backup id.
 pub(in crate::shard) struct Pinned<V> {
     all: BTreeMap<(GroupId, u64), (V, Epoch)>,
-    /// The groups that have applied an entry since the last sweep. The value is the shard time of
-    /// the group's first entry after that sweep. A sweep drops the snapshots of all other groups.
+    /// The groups that have applied an entry since the last *sweep*, which drops the snapshots of
+    /// all groups that are not listed here. The value is the *shard time* (the group's replicated
+    /// clock) of the group's first entry after that sweep.
     active: BTreeMap<GroupId, u64>,
     chunk_bytes: usize,
 }

@@ -1,4 +1,5 @@
-//! Moves the contents of a backup to another number of shards, one piece at a time.
+//! Moves the contents of a backup to another number of shards, one *piece* (a run of consecutive
+//! keys of one shard) at a time.
 //!
 //! | stored data | destination |
 //! |---|---|

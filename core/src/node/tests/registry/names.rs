@@ -12,8 +12,8 @@ fn refusal(cluster: &Cluster, config: Config, log: Recovered) -> Option<(&'stati
     }
 }
 
-/// A joined member's data directory cannot be used under another name until the member has left,
-/// and never with a `members` list.
+/// The data directory of a member that joined a cluster cannot be used under another name until the
+/// member has left. It can never be used with a `members` list.
 #[test]
 fn a_joined_members_directory_has_one_name() {
     let mut cluster = Cluster::alone();
@@ -43,8 +43,8 @@ fn a_joined_members_directory_has_one_name() {
     assert_eq!(refusal(&cluster, joining(second, "other"), left), None, "the directory is free");
 }
 
-/// Initial members that used peer discovery are identified by the genesis, even before they have a
-/// registry table.
+/// Initial members that used peer discovery are identified by the genesis (the cluster's initial
+/// configuration), even before they have a registry table.
 #[test]
 fn an_initial_members_directory_has_one_name() {
     let mut cluster = Cluster::start(3);

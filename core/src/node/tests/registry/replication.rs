@@ -83,7 +83,7 @@ fn the_next_controller_and_later_members_use_the_factor() {
     cluster.set_replicas(0, 6);
     cluster.assert_replicas(5);
 
-    // The next controller can get the factor only from the store.
+    // The next registry controller can get the factor only from the store.
     cluster.members.iter_mut().for_each(|member| member.node.replicating = Replicating::default());
     cluster.cut_off(cluster.controller());
     cluster.run(SECOND * 5);

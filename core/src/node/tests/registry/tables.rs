@@ -46,8 +46,8 @@ fn a_stale_reply_is_not_taken_for_the_current_write() {
     assert!(seen, "the controller adopted the stored table, not the unwritten one");
 }
 
-/// A registered member that lost its genesis in a crash ignores a table that arrives before the
-/// genesis.
+/// A registered member that lost its *genesis* (the cluster's initial configuration) in a crash
+/// ignores a table that arrives before the genesis.
 #[test]
 fn a_table_before_the_genesis_is_ignored() {
     let mut cluster = Cluster::alone();
@@ -166,7 +166,7 @@ fn a_new_member_tracks_the_start_of_the_peer_that_admitted_it() {
     assert_eq!(cluster.members[0].halt, Some(Halt::RolledBack { seen: boot }));
 }
 
-/// A start seen from another data directory is not attributed to an initial member, even if that
+/// A start that ran on another data directory is not attributed to an initial member, even if that
 /// directory used the same member id.
 #[test]
 fn starts_on_another_directory_do_not_count() {
