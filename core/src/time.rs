@@ -1,12 +1,12 @@
-//! Time as an argument: core has no clock of its own.
+//! Time types. This crate has no clock of its own: the runtime or the simulator passes the time in.
 
 use core::ops::{Add, Sub};
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// A member's monotonic time in nanoseconds, supplied by the world. Instants of different members
-/// are not comparable.
+/// A member's monotonic time in nanoseconds, supplied by the runtime or the simulator. Instants of
+/// different members are not comparable.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -43,7 +43,7 @@ pub fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// A reading of the world's clocks.
+/// A reading of a node's two clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub struct Now {
     /// Monotonic time: deadlines, elections, heartbeats.

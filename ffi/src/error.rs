@@ -36,7 +36,7 @@ impl Fault {
         Self::new(status::RING_PANICKED, format!("a defect of libring: {what}"))
     }
 
-    /// Prefixes the message with the call and its subject.
+    /// Prefixes the message with the name of the call and of the object that it acted on.
     pub(crate) fn of(self, operation: &Operation) -> Self {
         Self::new(self.code, format!("{operation}: {}", self.text))
     }

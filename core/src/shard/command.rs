@@ -183,7 +183,8 @@ pub enum Command<B> {
         /// The write.
         command: KeyCommand<B>,
     },
-    /// Grants, releases or extends claims of a proc. Since version 6.
+    /// Grants, releases or extends claims of a proc (a durable consumer of a topic). Since version
+    /// 6.
     Proc {
         /// The topic.
         topic: B,
@@ -195,9 +196,9 @@ pub enum Command<B> {
 }
 
 impl<B: AsRef<[u8]>> Command<B> {
-    /// Returns the entry version that introduced this command. In an entry of an earlier version,
-    /// the command has the outcome `Malformed`. Replicas of an older release, which cannot decode
-    /// the command, reach the same outcome.
+    /// Returns the entry version (`Payload::version`) that introduced this command. In an entry of
+    /// an earlier version, the command has the outcome `Malformed`. Replicas of an older release,
+    /// which cannot decode the command, reach the same outcome.
     #[must_use]
     pub fn since(&self) -> u8 {
         match self {
@@ -379,8 +380,8 @@ pub enum Query {
     Backup {
         /// The backup.
         id: u64,
-        /// The suffix (key without its group and epoch prefix) of the last pair that the caller has
-        /// received; empty in the first query.
+        /// The key of the last pair that the caller has received, without the prefix that all store
+        /// keys of the group share. Empty in the first query.
         after: Bytes,
     },
     /// A query about keys or partitions. Answered with [`Answer::Key`]. Since version 6.
@@ -494,7 +495,8 @@ pub enum Answer {
     Topic(Box<TopicAnswer>),
     /// Part of a backup's snapshot.
     Pairs {
-        /// Encoded key-value pairs. Each key omits its group and epoch prefix.
+        /// Encoded key-value pairs. Each key omits the prefix that all store keys of the group
+        /// share.
         pairs: Bytes,
         /// Whether more pairs follow.
         more: bool,

@@ -3,7 +3,7 @@
 //! Every replica keeps the history in memory. It is not replicated state: replicas that have
 //! applied the same entries may retain different amounts. A watch needs the history in two cases:
 //! when it starts at a past revision, and when it moves to another replica. Once started, a watch
-//! reads from the backlog of its range (`watches.rs`).
+//! reads from a *backlog*, a separate list of the changes in its key range (`watches.rs`).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -44,7 +44,7 @@ const SHORT_MAX: usize = CHUNK / 8;
 #[derive(Clone, Debug)]
 pub(super) struct Past {
     pub(super) revision: Revision,
-    /// The shard time of the change.
+    /// The time of the change, by the shard's replicated clock.
     stamp: u64,
     /// The partition name, the key and the value, concatenated.
     text: Bytes,

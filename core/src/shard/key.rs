@@ -9,11 +9,11 @@
 //! | `02 group:4 epoch:4 01 session:8` | a [`Session`](super::session::Session) |
 //! | `02 group:4 epoch:4 02 len:1 name:len key` | revision:8, then the value |
 //! | `02 group:4 epoch:4 03 kind:1 key` | a [`Record`](super::transaction::Record) |
-//! | `02 group:4 epoch:4 04` | the last token issued |
+//! | `02 group:4 epoch:4 04` | the last fencing token issued |
 //! | `02 group:4 epoch:4 04 name` | permits:4 of a semaphore |
 //! | `02 group:4 epoch:4 05 token:8` | a [`Row`](super::semaphore::Row): a holder or a waiter |
 //! | `02 group:4 epoch:4 06 kind:1 key` | a [`TopicRecord`](super::topic::TopicRecord) |
-//! | `02 group:4 epoch:4 07 len:1 topic:len seq:8` | a block of records; `seq` is its last |
+//! | `02 group:4 epoch:4 07 len:1 topic:len seq:8` | a block of records; `seq` of its last record |
 //! | `02 group:4 epoch:4 08 00 id` | a [`Backup`](super::backup::Backup) in progress |
 //! | `02 group:4 epoch:4 09 end:8 len:1 name:len key` | empty: the key expires at this shard time |
 //! | `02 group:4 epoch:4 0a token:8 len:1 name:len key` | empty: the key expires with this lease |
@@ -24,7 +24,8 @@
 //! An *epoch* numbers one copy of a group's state; each installed snapshot gets a new epoch. The
 //! keys of an epoch form one contiguous range, and so do the keys of each partition in that epoch.
 //! The bytes after the first nine are the key's *suffix*. Suffixes are the same on all replicas,
-//! and snapshots carry them in place of full keys.
+//! and snapshots carry them in place of full keys. The *generation* of a topic is the number of
+//! times that the topic was deleted.
 
 use alloc::vec::Vec;
 

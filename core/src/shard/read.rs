@@ -138,8 +138,8 @@ impl<S: Store> Reader<S> {
                 Break(Answer::Semaphore(Box::new(about_semaphore(state, store, pending, query)?)))
             }
         };
-        // A later page of a scan cannot be retried, so its job is never refused. The limit on
-        // cursors bounds the number of such jobs.
+        // A request for any page of a scan but the first cannot be retried, so its job is never
+        // refused. The limit on cursors bounds the number of such jobs.
         let may_refuse = !matches!(read.query, Query::ScanNext { .. });
         Ok(match step {
             Break(answer) => Progress::Done(answer),
@@ -151,8 +151,8 @@ impl<S: Store> Reader<S> {
         })
     }
 
-    /// Returns the index of the next job whose response fits its peer's budget. The flag passed to
-    /// `has_room` says whether the response may be large.
+    /// Returns the index of the next job whose response fits the requesting peer's budget for
+    /// unsent responses. The flag passed to `has_room` says whether the response may be large.
     pub(super) fn next_job(&self, has_room: impl Fn(Peer, bool) -> bool) -> Option<usize> {
         self.jobs
             .iter()

@@ -1,6 +1,6 @@
-//! In-memory tables that are written to the store only as part of a whole batch (see
-//! `WriteBatch::whole`). A record that is added and removed between two such batches is never
-//! written.
+//! In-memory tables that are written to the store only as part of a *whole* batch, one that leaves
+//! the store consistent (`WriteBatch::whole`). A record that is added and removed between two such
+//! batches is never written.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

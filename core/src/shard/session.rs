@@ -17,7 +17,8 @@ use crate::ids::{Seq, SessionId, len_u64};
 pub(super) struct Rules {
     /// The maximum number of sessions. The longest-idle session is evicted first.
     pub(super) sessions: u32,
-    /// A session expires when it is idle for longer than this, in nanoseconds of shard time.
+    /// A session expires when it is idle for longer than this, in nanoseconds of *shard time*, the
+    /// shard's replicated clock.
     pub(super) session_ttl: u64,
     /// The maximum number of replies kept for one session.
     pub(super) session_replies: u32,

@@ -1,4 +1,4 @@
-//! The size of a response, for budgets and queues.
+//! The size of a response, which counts towards the memory limits on queued responses.
 
 use bytes::Bytes;
 

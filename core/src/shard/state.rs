@@ -1,6 +1,7 @@
-//! The in-memory state of one group on the store thread. A crash rolls the store back to a whole
-//! write batch (`WriteBatch::whole`). Every whole batch includes the changes to this state, so a
-//! crash never separates those changes from the corresponding data.
+//! The in-memory state of one group on the store thread. A crash rolls the store back to a *whole*
+//! write batch, one that leaves the store consistent (`WriteBatch::whole`). Every whole batch
+//! includes the changes to this state, so a crash never separates those changes from the
+//! corresponding data.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -42,7 +43,7 @@ pub(super) struct Meta {
     pub(super) term: Term,
     /// The Raft membership as of that entry.
     pub(super) membership: Membership,
-    /// The shard time in nanoseconds, as of the last applied entry.
+    /// The shard time (the shard's replicated clock) in nanoseconds, as of the last applied entry.
     pub(super) stamp: u64,
     /// The revision of the last change.
     pub(super) revision: Revision,
@@ -116,7 +117,7 @@ impl State {
         Self::of(meta, epoch)
     }
 
-    /// Loads an epoch of a group from the store.
+    /// Loads an *epoch*, one numbered copy of a group's state, from the store.
     pub(super) fn load(view: &impl View, group: GroupId, epoch: Epoch) -> Result<Self, StoreError> {
         Self::load_with(view, (group, epoch), None)
     }
@@ -161,8 +162,9 @@ impl State {
         Ok(state)
     }
 
-    /// Calls `take` with the suffix and value of each key of one kind. `take` returns `None` for a
-    /// damaged pair. `what` describes the pair in the resulting error.
+    /// Calls `take` with the suffix (the part after the group's prefix) and the value of each key
+    /// of one kind. `take` returns `None` for a damaged pair. `what` describes the pair in the
+    /// resulting error.
     fn load_all(
         &mut self,
         view: &impl View,

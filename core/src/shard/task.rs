@@ -46,8 +46,8 @@ pub enum StoreTask {
         read: ReadId,
         /// The group.
         group: GroupId,
-        /// The node whose response budget the read uses. `None` is the local node, which has no
-        /// budget.
+        /// The node that sent the read. Each peer has a *response budget*, which limits the
+        /// responses that are not yet sent to it. `None` is the local node, which has no budget.
         peer: Option<MemberId>,
         /// The query.
         query: Query,
@@ -112,9 +112,9 @@ pub enum StoreTask {
         /// The snapshot.
         id: SnapshotId,
     },
-    /// Writes a chunk of a received snapshot under a new epoch. Chunk 0 restarts the installation
-    /// and discards any unfinished installation. Every chunk but the last is answered with
-    /// [`StoreDone::Staged`].
+    /// Writes a chunk of a received snapshot under a new *epoch*, a key prefix that reads do not
+    /// use yet. Chunk 0 restarts the installation and discards any unfinished installation. Every
+    /// chunk but the last is answered with [`StoreDone::Staged`].
     ///
     /// The last chunk makes the snapshot and its applied index current. It is answered with
     /// [`StoreDone::Installed`] once both are durable, possibly long after later tasks. Until then,
@@ -153,7 +153,7 @@ pub enum StoreDone {
         /// A hash of all applied entries and their effects. It is equal on all replicas that have
         /// applied the same index.
         digest: u64,
-        /// The shard time of the last entry.
+        /// The shard time (the shard's replicated clock) of the last entry.
         stamp: u64,
         /// Information that the group's leader acts on.
         news: News,
@@ -261,6 +261,6 @@ pub struct News {
     /// A topic whose record timestamps are ahead of the leader's wall clock, and the difference in
     /// milliseconds.
     pub topic_ahead: Option<Box<(Bytes, u64)>>,
-    /// Statistics of the group's procs, for metrics.
+    /// Statistics of the group's procs (durable consumers), for metrics.
     pub procs: ProcCounts,
 }

@@ -226,7 +226,8 @@ impl Filling {
     }
 }
 
-/// A snapshot installation in progress, which is written under its own epoch.
+/// A snapshot installation in progress, which is written under its own *epoch*, a key prefix that
+/// reads do not use yet.
 #[derive(Clone, Debug)]
 pub(super) struct Receiving {
     pub(super) id: SnapshotId,
@@ -248,8 +249,8 @@ pub(super) struct Checker {
     pub(super) last: Vec<u8>,
     /// The number of sessions so far.
     sessions: u32,
-    /// The last token that the group issued. The store key of this token sorts before the holders'
-    /// rows, so the token is known when the rows are checked.
+    /// The last fencing token that the group issued. The store key of this token sorts before the
+    /// holders' rows, so the token is known when the rows are checked.
     last_token: Token,
 }
 

@@ -1,4 +1,5 @@
-//! Key expiry: keys with a TTL expire at a shard time, and ephemeral keys when their lease ends.
+//! Key expiry: keys with a TTL expire by *shard time*, the shard's replicated clock, and ephemeral
+//! keys expire when their lease ends.
 //!
 //! Such a key has an expiry row in addition to its value. A later write of the key removes the row,
 //! unless the write keeps the expiry. An expired key is deleted like any other key, and the
@@ -291,9 +292,9 @@ impl<V: View> Applier<'_, V> {
         if is_full { Err(ExpiryRefusal::Full) } else { Ok(()) }
     }
 
-    /// Removes each expired key whose expiry a write would keep. A get may have reported such a key
-    /// as absent, so the write must create a new key. Call this before the write takes its
-    /// revision.
+    /// Removes the expired keys among those that are written with `Expiry::Keep`. A get may have
+    /// reported such a key as absent, so the write must create a new key. Call this before the
+    /// write takes its revision.
     pub(super) fn expire_kept<'k>(
         &mut self,
         expiries: impl IntoIterator<Item = (&'k [u8], &'k [u8], Expiry)>,

@@ -12,10 +12,10 @@
 //!
 //! # Limits
 //! Watches have no identity. Unless a query is marked as the first query of its watch, the replica
-//! assumes that the query continues an existing watch. The replica picks any watch from the same
-//! node that has reached the query's `after` revision. The replica is not notified when a watch is
-//! closed, so the position stays until [`Watches::shed`] or a periodic sweep removes it. A watch
-//! without a position falls back to the history.
+//! assumes that the query continues an existing watch. The replica picks any watch that has reached
+//! the query's `after` revision and belongs to the querying node. The replica is not notified when
+//! a watch is closed, so the position stays until [`Watches::shed`] or a periodic sweep removes it.
+//! A watch without a position falls back to the history.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -61,7 +61,7 @@ struct Range {
     /// The positions whose query has been answered, ordered by the `after` revision expected in the
     /// next query.
     answered: BTreeSet<(Revision, Peer, Revision, ReadId)>,
-    /// Queries to wake at the next change.
+    /// The queries that the next change wakes.
     waiting: BTreeSet<ReadId>,
 }
 

@@ -9,8 +9,9 @@
 //!    batch is *whole* if no group remains touched after it. A crash rolls the store back to a
 //!    whole batch, so an apply survives entirely or not at all.
 //! 4. `Persisted` reports the state at the start of its sync, not entries applied since.
-//! 5. Epochs are never reused: the pointer's `next` is advanced in the first batch that uses an
-//!    epoch.
+//! 5. An *epoch* is one numbered copy of a group's state, and a *pointer* key names the current
+//!    one. Epochs are never reused: the pointer's `next` is advanced in the first batch that uses
+//!    an epoch.
 //! 6. The pointer to a completely received snapshot is written after the snapshot's keys, so the
 //!    pointer is never durable without those keys. The snapshot is read and reported only after a
 //!    sync has covered both the keys and the pointer. The sync runs concurrently with other groups'
@@ -49,7 +50,7 @@ use crate::ids::{Epoch, GroupId, SnapshotId};
 use crate::raft::message::{Entry, Membership};
 use crate::store::{Store, StoreError, StoreState, SyncNumber, WriteBatch};
 
-/// Executes store tasks on a store. It runs on the world's store thread.
+/// Executes store tasks on a store. It runs on a dedicated store thread.
 pub struct Worker<S: Store> {
     store: S,
     groups: BTreeMap<GroupId, Group>,
@@ -68,7 +69,7 @@ pub struct Worker<S: Store> {
     waits: BTreeMap<GroupId, Waits>,
     watches: BTreeMap<GroupId, Watches>,
     memory: Memory,
-    /// Groups whose history may exceed its limit, oldest first.
+    /// Groups whose history of changes may exceed its limit, oldest first.
     oversized: VecDeque<GroupId>,
     locked: LockedReads,
     admission: Admission,
@@ -130,8 +131,8 @@ impl<S: Store> Worker<S> {
                 return Err(StoreError(String::from(problem)));
             };
             let Pointer { current, next } = pointer;
-            // If a crash or a later installation interrupted an installation, the keys under the
-            // interrupted installation's epoch are garbage.
+            // The keys of an unfinished installation are garbage. A crash or a newer snapshot may
+            // have interrupted the installation.
             let start = |epoch: Epoch| key::epoch(group, epoch).to_vec();
             garbage.push_back((start(Epoch(0)), start(current)));
             garbage.push_back((start(current.next()), start(next)));

@@ -362,7 +362,7 @@ impl<T: Clone> Keyed<T> {
         self.prefix.get(..self.shared).unwrap_or_else(|| &self.pairs[0].0[..self.shared])
     }
 
-    /// Returns the index of a key, or its insertion point as the error.
+    /// Returns `Ok` with the index of a key, or `Err` with its insertion point if it is absent.
     fn find(&self, key: &[u8]) -> Result<usize, usize> {
         let shared = self.shared();
         let head = match key.get(..self.shared) {
@@ -398,7 +398,7 @@ impl<T: Clone> Keyed<T> {
         8 * line + lines[line].iter().filter(|head| is_low(**head)).count()
     }
 
-    /// The child below which a key belongs.
+    /// The index of the child whose subtree covers a key.
     fn child(&self, key: &[u8]) -> usize {
         match self.find(key) {
             Ok(place) => place,

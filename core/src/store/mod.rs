@@ -183,11 +183,11 @@ pub struct StoreState {
     pub term: Term,
     /// The membership in force at `index`.
     pub membership: Membership,
-    /// The shard time in nanoseconds, from the last applied entry that records one.
+    /// The shard's replicated clock in nanoseconds, from the last applied entry that records one.
     pub stamp: u64,
     /// A hash of all applied entries and their effects.
     pub digest: u64,
-    /// The epoch of the group's keys.
+    /// The number in the prefix of the group's keys. Each installed snapshot gets a new one.
     pub epoch: Epoch,
     /// The greatest entry version among the applied entries.
     pub version: u8,

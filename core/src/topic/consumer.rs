@@ -1,8 +1,8 @@
 //! The caller's side of procs (durable consumers): polls for topic records, waits for them, and
 //! claims them. A poll returns an *offer*, which is the proc's next unclaimed records.
-//! `docs/internals/topics.md` describes the protocol. If a poll finds that the proc is shared, the
-//! call instead joins that proc's *demand*, a group of calls that request their claims together
-//! (`shared.rs`).
+//! `docs/internals/topics.md` describes the protocol. If a poll finds that the proc is *shared* (it
+//! allows many open claims), the call instead joins that proc's *demand*, a group of calls that
+//! request their claims together (`shared.rs`).
 //!
 //! None of this state is durable. If this node dies, its claims time out. Invariants:
 //!
@@ -118,8 +118,8 @@ pub(crate) enum CallPurpose {
     Failing(dead_letter::Purpose),
 }
 
-/// The records that a serial proc offers. `details` holds their headers and whether the proc has a
-/// backoff, and is `None` if the cluster's version is below 6.
+/// The records that a serial (not shared) proc offers. `details` holds their headers and whether
+/// the proc has a backoff, and is `None` if the cluster's version is below 6.
 #[derive(Clone)]
 struct Offered {
     offer: Offer,
@@ -138,7 +138,7 @@ struct Claiming {
     /// The procs to poll, in order. `look_at` is when the next poll may start.
     queue: VecDeque<usize>,
     look_at: Instant,
-    /// The procs with a poll or a repair in flight.
+    /// The procs with a poll or a `CallPurpose::Repair` in flight.
     busy: BTreeSet<usize>,
     /// The procs that this call has not yet found to be empty.
     unseen: BTreeSet<usize>,
@@ -352,9 +352,9 @@ impl Consumer {
         CallPurpose::Return(proc, op)
     }
 
-    /// Notes that the application is creating a proc, as a processor does when it starts. If the
-    /// proc exists and is disabled, it is reported as disabled again. The creation may replace
-    /// options that earlier claim calls have stored in the proc.
+    /// Notes that the application is creating a proc, as a record-processing loop does when it
+    /// starts. If the proc exists and is disabled, it is reported as disabled again. The creation
+    /// may replace options that earlier claim calls have stored in the proc.
     pub(crate) fn on_creating(&mut self, proc: &ProcKey) {
         self.applied.remove(proc);
         self.disabled.remove(proc);
@@ -699,8 +699,8 @@ pub(super) fn refusal_in(result: &Result<Reply, Failure>) -> Option<TopicError> 
 
 /// How long an unresponsive proc delays a call's poll of the next proc.
 const LOOK_PATIENCE: Duration = Duration::from_millis(50);
-/// The initial timeout of a claim in a call with several procs. The call then tries its other
-/// procs.
+/// The initial timeout of the transaction that makes a claim, in a call with several procs. After
+/// this timeout, the call tries its other procs.
 const CLAIM_PATIENCE: Duration = Duration::from_secs(2);
 /// Maximum number of procs in each of `served`, `disabled`, `applied` and `demands`. A collection
 /// is cleared when it reaches this size.

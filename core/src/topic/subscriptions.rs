@@ -1,5 +1,5 @@
-//! The subscriptions that this node has created. The node renews their leases, so they expire when
-//! it stops.
+//! The subscriptions (temporary consumers of topics) that this node has created. Only this node
+//! renews their leases, so they expire when it stops.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -62,6 +62,6 @@ impl Subscriptions {
     }
 }
 
-/// The renewal interval. It equals the time for which the router retries a renewal, so that a
-/// renewal is always in flight during an outage.
+/// The renewal interval. It equals the time for which the node retries a renewal, so that a renewal
+/// is always in flight during an outage.
 const RENEW_EVERY: Duration = Duration::from_nanos(SUBSCRIPTION_LEASE / 6);

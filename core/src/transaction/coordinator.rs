@@ -520,8 +520,9 @@ impl Running {
 }
 
 impl Part {
-    /// The participant's priority for becoming the deciding shard, which is never prepared. A
-    /// participant ranks higher if holding its operations in the prepared state would do more harm.
+    /// The participant's priority for becoming the deciding shard, which is never prepared. The
+    /// priority is higher if the participant's operations would do more harm while they are
+    /// prepared.
     fn need_to_decide(&self) -> (bool, bool, bool) {
         let has = |is_it: fn(&Op<Bytes>) -> bool| self.ops.iter().any(is_it);
         (
@@ -578,10 +579,10 @@ pub(crate) fn outcome_of(result: Result<Reply, Failure>) -> Result<TransactionOu
 const PATIENCE: Duration = Duration::from_secs(2);
 /// A shard needs no probe if it responded at most this long before the attempt began.
 const LATELY: Duration = Duration::from_millis(200);
-/// If a session has been idle for longer than this, the router may have replaced it. The shard is
+/// If a session has been idle for longer than this, this node may have replaced it. The shard is
 /// then probed before the attempt begins.
 const SESSION_KNOWN: Duration = Duration::from_secs(20);
-/// How long the router retries a step that no caller waits for.
+/// How long this node retries a step that no caller waits for.
 pub(crate) const STEP_TIME: Duration = Duration::from_secs(10);
 /// The minimum backoff after a lock conflict. The backoff is random, and its upper bound doubles
 /// with each attempt, up to 128 ms.

@@ -1,7 +1,7 @@
 //! The resolver, which completes transactions on behalf of this member's replicas. It runs the
 //! tasks ([`Chore`]s) that the replicas request: delivering a commit to the other participants,
-//! asking the deciding shard for an outcome, and reserving a partition for a scan that locks have
-//! starved.
+//! asking the *deciding shard* (which records the commit) for an outcome, and keeping new writers
+//! out of a partition while a scan waits for its locks.
 //!
 //! No resolver state is durable. A failed step is dropped, and its shard requests the task again.
 //! Invariants:

@@ -27,7 +27,7 @@ pub struct Log {
     stored: LogSeq,
     /// The last valid segment and its valid length in bytes.
     last: Option<(SegmentId, u64)>,
-    /// Whether `last` was opened in this run, and so may be written to.
+    /// Whether `last` was opened since the last restart, and so may be written to.
     open: bool,
     /// Whether `end_segment` has marked `last` as full, regardless of its length.
     is_ended: bool,
@@ -55,9 +55,9 @@ impl Log {
     /// once it has reached `segment_bytes`.
     ///
     /// Recovered data counts as stored. However, the writes of a killed process may be readable
-    /// without being durable. Those writes are known to be durable only once the first batch of
-    /// this run is stored, because the previous segment is synced before that batch is written. So
-    /// a member sends no message before then.
+    /// without being durable. Those writes are known to be durable only once the first new batch is
+    /// stored, because the previous segment is synced before that batch is written. So a member
+    /// sends no message before then.
     #[must_use]
     pub fn new(tail: &Tail, segment_bytes: u64) -> Self {
         let next_seq = tail.next_seq.max(LogSeq(1));

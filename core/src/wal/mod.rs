@@ -86,7 +86,8 @@ pub struct Recovered {
     pub genesis: Option<Genesis>,
     /// Whether the cluster is known to exist.
     pub founded: bool,
-    /// The boot (start counter and random number) of the last start; 0 in an empty directory.
+    /// The boot (start counter and random number) of the member's most recent startup; 0 in an
+    /// empty directory.
     pub boot: Boot,
     /// The random numbers of the boots before `boot`, oldest first.
     pub earlier: Vec<u32>,
@@ -101,8 +102,8 @@ pub struct Recovered {
 }
 
 impl Recovered {
-    /// The random numbers of all remembered boots, including the last. The next start uses them as
-    /// `earlier`.
+    /// The random numbers of all remembered boots, including the last. The next startup uses them
+    /// as `earlier`.
     #[must_use]
     pub fn starts(&self) -> Vec<u32> {
         let last = (self.boot != Boot::default()).then(|| self.boot.drawn());

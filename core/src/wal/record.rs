@@ -80,7 +80,7 @@ pub enum Record {
         /// This member's replica of the group.
         replica: ReplicaId,
     },
-    /// The newest registry table that this member has adopted.
+    /// The newest registry table (members and shard placement) that this member has adopted.
     Table(Box<Table>),
     /// This member's replica of a group was removed. Its earlier WAL records are obsolete.
     Dropped {
@@ -124,7 +124,7 @@ pub struct Checkpoint {
     pub genesis: Option<Genesis>,
     /// Whether the cluster is known to exist.
     pub founded: bool,
-    /// The boot (start counter and random number) of the current run.
+    /// The boot (start counter and random number) of the running process.
     pub boot: Boot,
     /// The random numbers of earlier boots, oldest first; at most [`Boot::EARLIER_MAX`].
     pub earlier: Vec<u32>,

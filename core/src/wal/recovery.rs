@@ -204,7 +204,7 @@ impl RecoveryError {
 /// A segment and an offset in it.
 type Place = (SegmentId, u64);
 
-/// The result of walking the chain, apart from the replayed state.
+/// The result of walking the chain of segments, apart from the replayed state.
 pub(super) struct Walked {
     tail: Tail,
     /// The end of the valid data.
@@ -262,8 +262,8 @@ pub(super) fn read_chain(
     })
 }
 
-/// Walks back from the last segment with a valid opening. Returns the segments of the chain, oldest
-/// first, with their openings.
+/// Walks back from the last segment with a valid opening (first) batch. Returns the segments of the
+/// chain, oldest first, each with its link to the previous segment.
 fn find_chain(
     source: &mut dyn SegmentSource,
     ids: &[SegmentId],

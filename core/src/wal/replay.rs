@@ -32,9 +32,9 @@ impl Replay {
                 self.facts.boot = boot;
             }
             Record::PeerBoot { member, boot } => {
-                // The last admitted boot wins. Before the cluster exists, that boot may be lower
-                // than the previous boot, if the peer restarted on an older copy of its data
-                // directory.
+                // The latest record of a peer's boot (its start counter) wins. Before the cluster
+                // exists, that counter may be lower than the previous one, if the peer restarted on
+                // an older copy of its data directory.
                 self.facts.peers.insert(member, boot);
             }
             Record::Vote { group, replica, term, vote } => {

@@ -5,8 +5,8 @@ use core::mem;
 
 use super::frame::{Chunk, Lane, WireError};
 
-/// The incomplete messages of one connection, at most one per lane. Memory grows with the bytes
-/// received, never with the length that a first chunk claims.
+/// The incomplete messages of one connection, at most one per priority lane. Memory grows with the
+/// bytes received, never with the length that a first chunk claims.
 #[derive(Clone, Debug, Default)]
 pub struct Assembler {
     urgent: Partial,

@@ -12,8 +12,8 @@ use super::message::Message;
 use crate::ids::len_usize;
 use crate::raft::message::Body;
 
-/// Turns messages into frames for one connection. A message is encoded once, into its lane's
-/// buffer, when it is pushed. Frames are built from that buffer.
+/// Turns messages into frames for one connection. A message is encoded once, into the buffer of its
+/// priority lane (urgent or bulk), when it is pushed. Frames are built from that buffer.
 ///
 /// The queue is unbounded. The caller must monitor [`Encoder::queued_bytes`] and close the
 /// connection of a peer that does not read.

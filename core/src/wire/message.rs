@@ -133,7 +133,8 @@ pub enum Message {
     Ping,
     /// The response to a `Ping`.
     Pong,
-    /// The sender's copy of the registry. A receiver with an older copy adopts it.
+    /// The sender's copy of the *registry*, the table of members and shard placement. A receiver
+    /// with an older copy adopts it.
     Table(Table),
     /// The version of the sender's registry. A receiver with a newer registry replies with that
     /// registry. A receiver with an older registry replies with its own version number.
@@ -201,7 +202,7 @@ pub enum Message {
         /// acknowledged more than this time ago. `None` if no bound is known.
         age: Option<u64>,
     },
-    /// The entry version that all members of the cluster support. Since protocol version 2.
+    /// The Raft entry format that all members of the cluster support. Since protocol version 2.
     Version(u8),
     /// A member or client asks the registry's leader to change the replication factor. Since
     /// version 5.

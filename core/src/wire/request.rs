@@ -82,8 +82,8 @@ pub struct Ask {
     pub kind: Kind,
     /// The target that should handle the request.
     pub target: Target,
-    /// The members that precede the receiver in the preference order, but that the caller could not
-    /// reach.
+    /// The members that precede the receiver in the order of candidates for the target, but that
+    /// the caller could not reach.
     #[serde(deserialize_with = "bounded::list::<SKIPPED_MAX, _, _>")]
     pub skipped: Vec<MemberId>,
     /// Nanoseconds until the caller's deadline.

@@ -22,7 +22,7 @@ pub struct ring_cq_t {
     queue: Arc<Queue>,
 }
 
-/// The host's `wake` callback and its argument.
+/// The host program's `wake` callback and its argument.
 struct HostWake {
     wake: unsafe extern "C" fn(arg: *mut c_void),
     arg: *mut c_void,

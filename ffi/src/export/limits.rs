@@ -1,4 +1,4 @@
-//! Exports: the limits that a host sets by name.
+//! Exports: the limits that the host program sets by name.
 
 #![expect(unsafe_code, reason = "dereferences C pointers")]
 

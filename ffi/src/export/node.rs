@@ -541,7 +541,7 @@ unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), 
         gossip: o.flags & RING_NO_GOSSIP == 0,
         hold_requests: o.flags & RING_HOLD != 0,
         transport: None,
-        // The caller sets the logger.
+        // `ring_node_open` sets the logger afterwards.
         logger: None,
         insecure: o.flags & RING_INSECURE != 0,
         shards: o.shards,

@@ -1,4 +1,6 @@
 //! Exports: the sans-IO member.
+//!
+//! An *effect* is an action that the member asks the host program to carry out.
 
 #![expect(unsafe_code, reason = "dereferences C pointers")]
 
@@ -158,7 +160,7 @@ pub unsafe extern "C" fn ring_core_deadline(c: *const ring_core_t) -> i64 {
 }
 
 /// Stores the next effect in *out. Call it until the kind is RING_FX_NONE, and carry out the
-/// effects in this order.
+/// effects in the order returned.
 /// Ownership: the views in *out are valid until the next call on `c`.
 /// Threads: one at a time; does not block.
 /// Returns: RING_OK, RING_INVALID, RING_MISUSE, RING_PANICKED.

@@ -1,4 +1,5 @@
-//! The header's types and constants for topics and procs.
+//! The header's types and constants for topics and procs (durable consumers). A *claim* is a batch
+//! of records that a proc has handed out for processing.
 
 use super::types::ring_bytes_t;
 
@@ -201,9 +202,9 @@ pub const RING_STEP_ACK: u16 = 7;
 
 /// A record of a range or a tail: its id is `a`-`b`, its body `data`. See ring_event_log().
 pub const RING_EV_LOG: u32 = 32;
-/// A claim with RING_SKIP_DISABLED has met a disabled proc, which delivers no records until it is
-/// resumed. `data`: the proc's name, `b` bytes long (ring_event_name()), then its topic. Emitted
-/// once each time the proc is disabled.
+/// A RING_OP_CLAIM with RING_SKIP_DISABLED has found a disabled proc, which delivers no records
+/// until it is resumed. `data`: the proc's name, `b` bytes long (ring_event_name()), then its
+/// topic. Emitted once each time the proc is disabled.
 pub const RING_EV_PROC_DISABLED: u32 = 34;
 /// Like RING_EV_LOG, for a record with headers: see RING_WITH_HEADERS and ring_event_record().
 /// `data` is the size of the headers (uint64_t), the headers as fields, and the body.

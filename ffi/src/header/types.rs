@@ -181,8 +181,8 @@ pub const RING_EV_REFUSED_BY: u32 = 24;
 /// Member `a` (0: unknown) sent an invalid message, which was dropped. `data` is the sender's
 /// address, `b` bytes long (0: unknown), followed by a description.
 pub const RING_EV_FAULT: u32 = 25;
-/// The registry refused to let this member leave or change its registration; `data` gives the
-/// reason. The member continues unchanged.
+/// The cluster's registry of members refused to let this member leave or change its registration;
+/// `data` gives the reason. The member continues unchanged.
 pub const RING_EV_STAYS: u32 = 26;
 /// Peer discovery while ring_node_open() waits to bootstrap the cluster (`expect`): `a` of `b`
 /// members are present, including this one. `data` is a JSON array of their names.
@@ -380,9 +380,9 @@ pub const RING_INSECURE: u32 = 4;
 /// Disables UDP gossip: a member counts as alive while it is connected. Must be the same on all
 /// members.
 pub const RING_NO_GOSSIP: u32 = 8;
-/// Until RING_OP_SERVE, rejects requests that have no handler as if this member were overloaded, so
-/// that callers retry at this member or at the next member in line for the key. A restarted member
-/// can receive requests before its host has submitted RING_OP_HANDLE.
+/// Until RING_OP_SERVE, this member rejects any request that has no handler, and reports itself as
+/// overloaded. Callers then retry at this member or at the next member in line for the key. A
+/// restarted member can receive requests before its host has submitted RING_OP_HANDLE.
 pub const RING_HOLD: u32 = 16;
 
 /// One change of a batch.
@@ -446,9 +446,10 @@ pub struct ring_op_t {
     pub flags: u16,
     /// Returned in each event of this operation.
     pub tag: u64,
-    /// The timeout; 0 or less: `timeout_ns` of the node's options. Handlers, watches and tracks
-    /// last until they are cancelled. For RING_OP_WATCH, RING_OP_OBSERVE and RING_OP_TAIL: the
-    /// longest outage to tolerate, at least 10 s for a watch or an observer; 0 or less: no limit.
+    /// The timeout; 0 or less: `timeout_ns` of the node's options. RING_OP_HANDLE, RING_OP_WATCH
+    /// and RING_OP_TRACK last until they are cancelled. For RING_OP_WATCH, RING_OP_OBSERVE and
+    /// RING_OP_TAIL: the longest outage to tolerate, at least 10 s for a watch or an observer; 0 or
+    /// less: no limit.
     pub timeout_ns: i64,
     /// RING_OP_STATUS, RING_OP_LEAVE, RING_TO_MEMBER: the member; 0 is this one. RING_OP_RESPOND:
     /// the request.
@@ -509,7 +510,8 @@ pub struct ring_op_t {
     pub logs: *const ring_pair_t,
     /// The number of records, at most 65,536 for each of 256 topics.
     pub n_logs: usize,
-    /// RING_OP_CLAIM, RING_OP_PROC_CREATE, RING_OP_SUBSCRIBE, RING_OP_WAIT_FOR_PROCS: the procs.
+    /// RING_OP_CLAIM, RING_OP_PROC_CREATE, RING_OP_SUBSCRIBE, RING_OP_WAIT_FOR_PROCS: the procs
+    /// (durable consumers of topics).
     pub procs: *const ring_proc_t,
     /// The number of procs, at most 1,024 for a claim.
     pub n_procs: usize,

@@ -27,7 +27,7 @@ use crate::op::topic::answers;
 use crate::op::{keys, semaphore, transaction};
 use crate::queue::Event;
 
-/// The DONE of a failed operation.
+/// The completion event (DONE) of a failed operation.
 pub(crate) fn failed(tag: u64, id: u64, fault: &Fault) -> Event {
     let data = match &fault.text {
         Cow::Borrowed(text) => Bytes::from_static(text.as_bytes()),
@@ -37,8 +37,8 @@ pub(crate) fn failed(tag: u64, id: u64, fault: &Fault) -> Event {
 }
 
 impl Event {
-    /// Prefixes the message of a failure with the call and its subject. A handler's error message
-    /// and the key at which a scan resumes are left unchanged.
+    /// Prefixes the message of a failure with the name of the call and of the object that it acted
+    /// on. A handler's error message and the key at which a scan resumes are left unchanged.
     pub(crate) fn name_failure(&mut self, operation: &Operation) {
         let has_text = !matches!(
             self.status,

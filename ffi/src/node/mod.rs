@@ -1,9 +1,10 @@
 //! A node's lifecycle and operations.
 //!
 //! Invariants:
-//! 1. Every operation that was accepted ends with exactly one DONE, which is pushed while the
-//!    operation still counts as in flight.
-//! 2. When CLOSED is pushed, no operation is in flight and no more are accepted.
+//! 1. Every operation that was accepted ends with exactly one completion event (DONE), which is
+//!    pushed while the operation still counts as in flight.
+//! 2. When the node's last event (CLOSED) is pushed, no operation is in flight and no more are
+//!    accepted.
 //!
 //! No lock is held while an event is pushed.
 //!

@@ -2,8 +2,8 @@
 //! requests delivered to the host, and stream ends.
 //!
 //! Invariants:
-//! 1. Only the thread that removes an operation from `ops` emits its DONE, so each operation has
-//!    exactly one DONE.
+//! 1. Only the thread that removes an operation from `ops` emits its completion event (DONE), so
+//!    each operation has exactly one DONE.
 //! 2. A delivered request stays in `sessions` until it is answered, dropped or expired. The thread
 //!    that removes the request decides its outcome.
 //! 3. Once the node has stopped, `end_pending` has emptied every table, and no event follows.
@@ -81,7 +81,8 @@ struct Ops {
     all: BTreeMap<u64, Entry>,
     /// The number of outgoing requests and short tasks.
     requests: usize,
-    /// The number of long-running operations: handlers, tracks, ranges, tails, loops and waits.
+    /// The number of long-running operations: handlers, tracked keys, reads of topics (ranges and
+    /// tails), loops and waits.
     lasting: usize,
 }
 
@@ -118,7 +119,8 @@ pub(crate) enum OpKind {
     /// Waits for a subscription or a claim. A claim stores the id of its core call here, so that a
     /// cancellation can abandon that call.
     Claim(Arc<OnceLock<RequestId>>),
-    /// A long-running task, such as a track or a tail. Dropping the sender ends it.
+    /// A long-running task, such as tracking a key's owner or following a topic. Dropping the
+    /// sender ends it.
     Track(#[expect(dead_code, reason = "it is only dropped")] oneshot::Sender<()>),
     /// Like `Track`, but the task writes to the cluster.
     Loop(#[expect(dead_code, reason = "it is only dropped")] oneshot::Sender<()>),

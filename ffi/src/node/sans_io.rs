@@ -48,7 +48,7 @@ pub(crate) struct Machine {
     wall: Now,
     outbox: Outbox,
     desk: Desk,
-    /// Whether there has been an input since the last turn.
+    /// Whether there has been an input since the last call of `turn`.
     dirty: bool,
     ops: BTreeMap<RequestId, Pending>,
     last_request: u64,
@@ -81,7 +81,7 @@ struct ScanOf {
     timeout: Option<Duration>,
 }
 
-/// The node's `World`, which records its outputs as effects.
+/// The node's I/O interface (`World`). It records the node's outputs as effects for the host.
 #[derive(Default)]
 struct Desk {
     conns: BTreeMap<ConnId, Conn>,
@@ -511,7 +511,7 @@ impl World for Desk {
     }
 
     fn await_sent(&mut self, conn: ConnId) {
-        // The host does the buffering. This turn passes all frames to the host, so they count as
+        // The host does the buffering. All frames are passed to the host at once, so they count as
         // sent.
         self.next.push(Input::Sent { conn });
     }

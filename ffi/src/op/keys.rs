@@ -66,7 +66,7 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<Action, Fault> {
     })
 }
 
-/// The DONE of RING_OP_TTL.
+/// The completion event (DONE) of RING_OP_TTL.
 pub(crate) fn lifetime(event: Event, ttl: Option<Ttl>) -> Event {
     match ttl {
         None => Event { status: status::RING_NOT_FOUND, ..event },

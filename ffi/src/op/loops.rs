@@ -22,7 +22,7 @@ pub(crate) enum Loop {
         after: Option<String>,
         limit: usize,
     },
-    /// Deletes a topic together with its procs.
+    /// Deletes a topic together with its procs (durable consumers).
     DeleteTopic,
     /// Moves dead letters to the given topic, or to their source topics if no topic is given.
     Replay(Option<String>),

@@ -8,7 +8,7 @@
 //! | `scan`, `pager` | the pages of scans and watches; scans and watches in progress |
 //! | `semaphore` | semaphores, locks and elections |
 //! | `transaction` | the steps of a transaction, and its conflict |
-//! | `topic` | topics and procs |
+//! | `topic` | topics and procs (durable consumers) |
 //! | `request` | requests, handlers, streams and tracked keys |
 //! | `backup` | backup, restore and recovery jobs |
 
@@ -90,9 +90,9 @@ pub(crate) enum What {
     Hold(Box<Hold>),
     /// Lists the semaphores with the most waiters.
     Contended,
-    /// The status of a member; `None` is this one.
+    /// The status of a member; `None` means the local member.
     Status(Option<MemberId>),
-    /// Makes a member leave; `None` is this one.
+    /// Makes a member leave; `None` means the local member.
     Leave {
         member: Option<MemberId>,
         /// Leave even if too many other members are down.
@@ -429,7 +429,7 @@ unsafe fn read_query(op: &ring_op_t) -> Result<LocalQuery, Fault> {
     })
 }
 
-/// Reads the remaining operations: watches, requests, handlers, tracks, metrics, joins and
+/// Reads the remaining operations: watches, requests, handlers, key tracking, metrics, joins and
 /// semaphores.
 ///
 /// # Safety

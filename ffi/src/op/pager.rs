@@ -25,7 +25,8 @@ pub(crate) struct Pager {
     id: u64,
     partition: Box<str>,
     operation: Operation,
-    /// The host's timeout. If there is none, a watch or an observer waits through any outage.
+    /// The host's timeout. If there is none, a watch or an election's observer waits through any
+    /// outage.
     timeout: Option<Duration>,
     /// The position of the operation; `None` once it has ended.
     pages: Mutex<Option<Paging>>,
@@ -51,8 +52,8 @@ impl Pager {
         });
         lock(&handle.pending.pagers).insert(id, Arc::clone(&pager));
         let begun = pager.ask(handle).map_err(|error| handle.fault(error));
-        // If the operation was cancelled meanwhile, its DONE has been emitted, so this function
-        // must not also return an error.
+        // If the operation was cancelled meanwhile, its completion event (DONE) has been emitted,
+        // so this function must not also return an error.
         if let Err(fault) = begun
             && lock(&pager.pages).take().is_some()
         {

@@ -82,8 +82,8 @@ impl Paging {
         }
     }
 
-    /// Completes the DONE of a failure or a cancellation. For a watch, it adds the revision to
-    /// resume after.
+    /// Fills in the completion event of an operation that failed or was cancelled. For a watch, it
+    /// adds the revision to resume after.
     pub(crate) fn ended(&self, event: Event) -> Event {
         match self {
             Self::Scan(_) | Self::Election(_) => event,

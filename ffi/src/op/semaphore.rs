@@ -103,7 +103,7 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
     Ok(What::Call(Action::Semaphore(action)))
 }
 
-/// The DONE of a write to a semaphore, a lock or an election.
+/// The completion event (DONE) of a write to a semaphore, a lock or an election.
 pub(crate) fn done(event: Event, outcome: &SemaphoreOutcome) -> Event {
     let error = match *outcome {
         SemaphoreOutcome::Created | SemaphoreOutcome::Released | SemaphoreOutcome::Destroyed => {

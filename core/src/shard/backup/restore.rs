@@ -90,8 +90,8 @@ impl<'a, S: Store> Shard<'a, S> {
         self.write()
     }
 
-    /// Resolves all prepared participants, and returns the transactions for which no decision was
-    /// found.
+    /// Resolves the transactions that are prepared in this shard, and returns those for which no
+    /// decision was found.
     fn resolve(&mut self, decided: &BTreeSet<TxnId>) -> Result<Vec<TxnId>, StoreError> {
         let mut parts: Vec<TxnId> = self.state.transactions.prepared().collect();
         let mut applier = Applier::new(&mut self.state, self.store, &mut self.pending);
@@ -102,7 +102,7 @@ impl<'a, S: Store> Shard<'a, S> {
         self.write().map(|()| parts)
     }
 
-    /// Removes the sessions, transactions, holders and backups of the old cluster.
+    /// Removes the sessions, transactions, lease holders and unfinished backups of the old cluster.
     fn forget_callers(mut self) -> Result<(), StoreError> {
         for kind in [key::SESSION, key::TRANSACTION, key::HOLDER, key::BACKUP] {
             let from = key::join(&self.state.prefix, &[kind]);
@@ -136,7 +136,7 @@ impl<'a, S: Store> Shard<'a, S> {
     }
 }
 
-/// Raises a counter above every value that callers may have seen. The old cluster kept counting
+/// Raises a counter above every value that clients may have seen. The old cluster kept counting
 /// after the backup. Clusters that were restored earlier from the same backup may also have issued
 /// higher values. No counter grows by more than one per microsecond, so the wall clock in
 /// microseconds is an upper bound.
@@ -147,7 +147,7 @@ fn raise(counter: &mut u64, wall_ms: u64) {
 
 /// Returns the initial value of a new counter in a shard at this revision. In a restored shard the
 /// counter starts at the revision, because the old cluster may have created the same counter after
-/// the backup was taken. Callers may then have seen low values of that counter.
+/// the backup was taken. Clients may then have seen low values of that counter.
 pub(in crate::shard) fn first_number(revision: Revision) -> u64 {
     if revision.0 >= GAP { revision.0 } else { 0 }
 }

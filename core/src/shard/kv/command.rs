@@ -1,4 +1,4 @@
-//! The writes, as encoded in the Raft log and on the wire. Since entry version 6.
+//! The key-value writes, as encoded in the Raft log and on the wire. Since entry version 6.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -26,8 +26,8 @@ pub enum Expiry {
     WhileUp,
     /// The key keeps its TTL, or stays ephemeral. A new key does not expire.
     Keep,
-    /// The form in which a node sends `WhileUp` to a shard, with the node's lease in that shard. A
-    /// call with this variant is refused.
+    /// The form in which a node sends `WhileUp` to a shard, with the node's lease in that shard. An
+    /// application that passes this variant gets an error.
     #[doc(hidden)]
     Lease(Token),
 }

@@ -1,5 +1,5 @@
-//! The queries and their responses, as encoded on the wire. A node sends them only in a cluster of
-//! version 6 or later.
+//! The key-value queries and their responses, as encoded on the wire. A node sends them only in a
+//! cluster of version 6 or later.
 
 use alloc::vec::Vec;
 use core::slice;
@@ -16,8 +16,8 @@ use crate::shard::{key, transaction};
 /// end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum KeyQuery {
-    /// When a key expires. Only the leader responds, because only it knows the current shard time.
-    /// Answered with [`KeyAnswer::Ttl`].
+    /// When a key expires. Only the leader responds, because only it knows the current *shard
+    /// time*, the clock by which keys expire. Answered with [`KeyAnswer::Ttl`].
     Ttl {
         /// The key.
         key: Bytes,

@@ -178,9 +178,9 @@ impl<V: View> Applier<'_, V> {
             return self.gone(name, token);
         };
         row.lease = row.lease.max(lease);
-        // The renewing caller now relies on the lease, so no `Withdraw` may remove the row. The row
-        // may have no call id of that caller, because the caller could have read the token from the
-        // list of holders.
+        // The renewing caller now relies on the lease, so no `Withdraw` may remove the row. That
+        // caller's id may be missing from `calls`, because the caller may have found the token in
+        // the list of holders without acquiring the lease.
         row.calls.clear();
         semaphores.touched.insert(token);
         let row = semaphores.renew(token, at).expect("just found");

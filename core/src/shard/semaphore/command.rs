@@ -1,10 +1,10 @@
 //! The commands and queries of semaphores, locks and elections, as encoded in the Raft log and on
 //! the wire. Frozen since entry version 2, and covered by golden-byte tests.
 //!
-//! Times are nanoseconds of shard time. A grant carries two times: `at`, when the command was
-//! applied, and `ends`. The sender may rely on the lease for the duration `ends - at`, minus an
-//! allowance for clock drift ([`countable`]). That duration starts when the sender sends the
-//! command.
+//! Times are nanoseconds of *shard time*, the shard's replicated clock. A grant carries two times:
+//! `at`, when the command was applied, and `ends`. The sender may rely on the lease for the
+//! duration `ends - at`, minus an allowance for clock drift ([`countable`]). That duration starts
+//! when the sender sends the command.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -40,8 +40,8 @@ pub enum SemaphoreCommand<B> {
         /// The new duration of the lease. If the current duration is longer, it is kept.
         lease: u64,
     },
-    /// Renews leases, each for its requested duration, and keeps waiters in their queues. Answered
-    /// with `Kept`.
+    /// Renews leases, each for the duration that its holder requested, and keeps waiters in their
+    /// queues. Answered with `Kept`.
     Keep {
         /// The tokens of all leases and waiters that the sending node renews in this shard.
         #[serde(deserialize_with = "bounded::list::<TOKENS_MAX, _, _>")]

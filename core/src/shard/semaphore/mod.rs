@@ -6,12 +6,13 @@
 //!
 //! 1. Only the first waiter is granted a lease, and only if its request is compatible with the
 //!    holders. A stream of readers therefore cannot starve a writer.
-//! 2. A row expires in the first entry whose shard time has reached the row's `ends`, and never
-//!    earlier.
+//! 2. A row expires in the first entry whose shard time (the shard's replicated clock) has reached
+//!    the row's `ends`, and never earlier.
 //! 3. Expiries and grants are decided while an entry is applied, so all replicas agree on them.
-//! 4. Like the sessions, this state is kept in memory and is written to the store only with whole
-//!    batches (see `WriteBatch::whole`). The exception is a semaphore's permit count, which is
-//!    written at once and read on demand, because there may be many unused semaphores.
+//! 4. Like the client sessions, this state is kept in memory. It is written only with batches that
+//!    leave the store consistent (`WriteBatch::whole`). The exception is a semaphore's permit
+//!    count, which is written at once and read on demand, because there may be many unused
+//!    semaphores.
 
 pub mod command;
 
@@ -82,7 +83,7 @@ pub(super) struct Row {
     /// The call ids of the `AcquireOnce` commands that rely on this row and were not withdrawn. An
     /// empty list means that the row cannot be withdrawn: either a command without a call id relies
     /// on the row, or more than `CALLS_MAX` calls have relied on it. The ids are stored after the
-    /// other fields, so rows of formats 2 to 5 keep their encoding.
+    /// other fields, so rows written by entry versions 2 to 5 keep their encoding.
     #[serde(skip)]
     calls: Vec<u64>,
 }
@@ -214,7 +215,7 @@ impl Semaphores {
         self.rows.get(&token).is_some_and(|row| row.is_held)
     }
 
-    /// Whether this holder holds this name under this token.
+    /// Whether `holder` has the lease with this token on the semaphore, lock or election `name`.
     pub(super) fn is_held_by(&self, name: &[u8], holder: &[u8], token: Token) -> bool {
         let row = self.rows.get(&token);
         row.is_some_and(|row| row.is_held && row.name == name && row.holder == holder)

@@ -1,4 +1,5 @@
-//! Responses stay within the budget of their peer, and small reads overtake large ones.
+//! Tests that the unsent responses to a peer stay within that peer's budget, and that small reads
+//! overtake large ones.
 
 use super::*;
 

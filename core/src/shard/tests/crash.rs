@@ -18,7 +18,8 @@ struct Disk {
     journal: Rc<RefCell<Vec<Step>>>,
     /// The number of further writes and syncs that succeed; `None` if none fails.
     good_for: Option<usize>,
-    /// Whether the store accepts batches that are not whole (see `WriteBatch::whole`).
+    /// Whether the store accepts batches that leave it inconsistent. The other batches are called
+    /// *whole* (`WriteBatch::whole`).
     lazy: bool,
 }
 

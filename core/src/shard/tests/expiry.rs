@@ -6,8 +6,8 @@ use super::*;
 use crate::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
 use crate::shard::ttl::Life;
 
-/// More keys than two entries can remove. An entry removes 1,000 keys before its commands and 1,000
-/// after them.
+/// More keys than two Raft entries can remove. An entry removes 1,000 keys before its commands and
+/// 1,000 after them.
 const KEYS: u64 = 5000;
 
 /// Returns a shard that has applied one entry since all its keys expired.

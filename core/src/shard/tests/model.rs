@@ -134,7 +134,7 @@ enum Op {
     /// A command. The fields are its session, the offset of its `seq` from the expected one, the
     /// number of earlier replies that the client has not acknowledged, and the command itself.
     Command(u64, i64, u64, Command<Bytes>),
-    /// Ends the entry, and advances shard time by this amount.
+    /// Ends the entry, and advances the shard's clock by this amount.
     Cut(u64),
 }
 

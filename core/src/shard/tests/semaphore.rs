@@ -73,7 +73,7 @@ impl Shard {
         }
     }
 
-    /// Advances shard time with an entry.
+    /// Advances the shard's clock by applying an entry.
     fn wait(&mut self, seconds: u64) {
         self.now += seconds * SECOND;
         self.entry(vec![]);
@@ -469,8 +469,9 @@ fn text(number: u8) -> String {
     String::from(char::from(b'a' + number))
 }
 
-/// Withdrawing a row's last call releases the row, unless the row had more than 16 calls. The shard
-/// restarts before each withdrawal, so the row is read from the store.
+/// A holder's row lists the acquire calls that rely on it. Withdrawing the last of them releases
+/// the row, unless the row had more than 16 calls. The shard restarts before each withdrawal, so
+/// the row is read from the store.
 #[test]
 fn a_row_is_withdrawn_with_its_last_call_unless_it_has_too_many() {
     for (calls, is_withdrawn) in [(1, true), (16, true), (17, false)] {

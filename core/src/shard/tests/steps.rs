@@ -98,7 +98,7 @@ impl Bench {
         run(&mut self.worker, [apply(&[entry(self.last, body)])])
     }
 
-    /// Runs a task and all its steps. Returns its result and the number of runs.
+    /// Runs a task and all its steps. Returns its result and the number of calls of `Worker::run`.
     fn finish(&mut self, mut task: StoreTask) -> (StoreDone, usize) {
         for runs in 1.. {
             let before = self.worker.store().examined.get();

@@ -15,7 +15,7 @@ struct Bench {
     shard: Shard,
     now: u64,
     next: [u64; 2],
-    /// The resolver tasks of the last entry.
+    /// The tasks, such as delivering a commit to other shards, that the last entry requested.
     chores: Vec<Chore>,
     reads: Vec<StoreDone>,
 }

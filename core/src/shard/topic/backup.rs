@@ -1,4 +1,4 @@
-//! Backup and restore of topics and procs.
+//! Backup and restore of topics and procs (durable consumers).
 
 use alloc::vec::Vec;
 
@@ -34,8 +34,8 @@ impl Topics {
 }
 
 impl TopicRecord {
-    /// Returns the name that determines the record's shard. If shards limit the number of records
-    /// of this kind, also returns a label for the kind.
+    /// Returns the name that determines the shard of this metadata record. If shards limit the
+    /// number of records of this kind, also returns a label for the kind.
     pub(in crate::shard) fn home(&self) -> (&[u8], Option<&'static str>) {
         match self {
             Self::Head(topic, _) => (topic, Some("topics")),
@@ -45,8 +45,9 @@ impl TopicRecord {
         }
     }
 
-    /// Returns the encoded value with its shard times mapped through `moved`. The times of procs
-    /// and claims are unchanged, because [`Topics::end_claims`] removes them.
+    /// Returns the encoded value with its shard times (readings of the shard's clock) mapped
+    /// through `moved`. The times of procs and claims are unchanged, because [`Topics::end_claims`]
+    /// removes them.
     pub(in crate::shard) fn moved(&self, moved: impl Fn(u64) -> u64) -> Vec<u8> {
         match self {
             Self::Head(_, head) => encode(&Head {

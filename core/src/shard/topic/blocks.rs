@@ -1,9 +1,10 @@
 //! The storage layout of topic records. The records of one append are packed into blocks of up to
 //! 32 KiB, with one key per block.
 //!
-//! A block is keyed by the `seq` of its last record, so a scan from any `seq` starts at the block
-//! that holds it. `seq`, `ms`, shard time and the byte offset are all monotonic within a topic, so
-//! one binary search finds a record by any of these four values.
+//! A block is keyed by the sequence number (`seq`) of its last record, so a scan from any `seq`
+//! starts at the block that holds it. The sequence number, the timestamp (`ms`), the shard time
+//! (the shard's replicated clock) and the byte offset are all monotonic within a topic, so one
+//! binary search finds a record by any of these four values.
 //!
 //! A record is stored as its headers followed by its body. If any record of a block has headers,
 //! the block ends with the length of each record's headers. Version 6 introduced such blocks.

@@ -1,4 +1,5 @@
-//! Reads the records of open claims.
+//! Reads the records of open claims. A *claim* is a batch of records that a consumer has taken for
+//! processing.
 
 use alloc::vec::Vec;
 

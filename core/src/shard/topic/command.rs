@@ -1,5 +1,6 @@
 //! The commands of topics and procs, as encoded in the Raft log and on the wire. Frozen since entry
-//! version 4; add variants only at the end. Times are nanoseconds of shard time.
+//! version 4; add variants only at the end. Times are nanoseconds of *shard time*, the shard's
+//! replicated clock.
 //!
 //! A *proc* is a durable consumer of a topic. A caller *claims* the proc's next records, processes
 //! them, and *acks* the claim. The records of a failed claim are delivered again. A *subscription*
@@ -97,7 +98,7 @@ pub struct Receipt {
 }
 
 /// A command that grants, releases or extends claims of a proc. It runs outside a transaction, and
-/// does not wait for prepared acks. Since version 6.
+/// does not wait for prepared transactions that ack claims. Since version 6.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ProcStep {
     /// Grants claims of a shared proc: due retries first, then new records. Answered with
@@ -150,13 +151,13 @@ pub enum Ending {
     },
     /// The records are delivered again at once. This does not count as a failed attempt.
     Return,
-    /// The records are finished, but the claim does not count as acked. The same transaction
-    /// appends the records to the dead-letter topic.
+    /// The records are not delivered again, but the claim does not count as acked. The same
+    /// transaction appends the records to the dead-letter topic.
     Bury,
 }
 
-/// Limits that select records to remove. A record that exceeds any of them is removed, unless a
-/// proc still needs it.
+/// The limits that determine which records are removed. A record that exceeds any of them is
+/// removed, unless a proc still needs it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Excess {
     /// Removes records of at least this age.

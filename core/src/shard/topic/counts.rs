@@ -1,4 +1,5 @@
-//! Counts the procs of a shard and their lag, for metrics. Nothing here is stored.
+//! Counts the procs (durable consumers) of a shard and their lag, for metrics. Nothing here is
+//! stored.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 

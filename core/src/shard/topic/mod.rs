@@ -1,12 +1,15 @@
 //! The replicated state of topics and their procs (durable consumers) in one shard.
 //! `docs/internals/topics.md` describes the protocol.
 //!
+//! A *serial* proc hands out one *claim* (a batch of records) at a time, and a *shared* proc hands
+//! out many. *Shard time* is the shard's replicated clock.
+//!
 //! 1. The store has every record of a topic from `Head::first` up to, but excluding, `Head::next`.
 //!    Earlier records are garbage that awaits deletion.
 //! 2. Every unfinished record of a proc has a `seq` of at least its topic's `first`.
 //! 3. A serial proc's `next` advances only on an ack, on a seek, or past records that its offset
 //!    excludes.
-//! 4. A claim does not time out while a prepared participant has it locked.
+//! 4. A claim does not time out while a prepared transaction has it locked.
 //! 5. Only record ids, due times and informational timestamps use the wall clock. All ages use
 //!    shard time.
 //!
@@ -100,7 +103,8 @@ pub(super) struct Topics {
     pub(super) ahead: Option<(Bytes, u64)>,
     /// The shard time before which `ahead` is not reported again.
     quiet_until: u64,
-    /// The proc statistics; `None` until the first apply after a start or a snapshot installation.
+    /// The proc statistics; `None` until the first apply after a restart or a snapshot
+    /// installation.
     tally: Option<Tally>,
 }
 

@@ -1,4 +1,5 @@
-//! Operations of transactions on topics and procs: their locks, conditions and effects.
+//! The locks, conditions and effects of transactional operations on topics and procs (durable
+//! consumers).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

@@ -1,4 +1,4 @@
-//! The options of a proc, as specified by a caller.
+//! The options of a proc (a durable consumer of a topic), as specified by a caller.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -163,7 +163,7 @@ impl GivenOptions {
 }
 
 impl Backoff {
-    /// The default of a shared proc: 1 s to 10 min.
+    /// The default backoff of a shared proc: 1 s to 10 min.
     pub const SHARED: Self = Self { min: 1_000_000_000, max: 600_000_000_000 };
 
     /// Returns the delay after this number of failures. 0 counts as 1.

@@ -1,5 +1,8 @@
 //! Queries about topics and procs and their responses, as encoded on the wire. Frozen since version
 //! 4; add variants only at the end.
+//!
+//! A *proc* is a durable consumer of a topic. A caller *claims* a proc's records to process them. A
+//! *serial* proc has one open claim at a time, and a *shared* proc can have many.
 
 use alloc::vec::Vec;
 use core::ops::{Bound, Range};

@@ -1,5 +1,8 @@
 //! The open claims and the retries of shared procs, with their indexes.
 //!
+//! A *shared proc* is a durable consumer that hands out many *claims* (batches of records) at once.
+//! A *retry* is a batch of records that waits to be delivered again.
+//!
 //! Invariants:
 //!
 //! 1. The `seq` ranges of a proc's claims and retries are disjoint, and all lie below the proc's
@@ -31,8 +34,8 @@ pub(super) struct Queues {
     claims: Records<TOPIC, CLAIM, RowKey, Open>,
     /// The records that wait to be delivered again, by their first `seq`.
     retries: Records<TOPIC, RETRY, RowKey, Retry>,
-    /// The latest claims that ended without an ack, by number. The value is the claim's position in
-    /// `unacked_order`.
+    /// The most recent of the claims that ended without an ack, indexed by number. The value is the
+    /// claim's position in `unacked_order`.
     unacked: Records<TOPIC, UNACKED, RowKey, u64>,
     unacked_order: BTreeSet<(u64, RowKey)>,
     claims_due: BTreeSet<(u64, RowKey)>,

@@ -1,5 +1,7 @@
 //! Applies the claims of shared procs: grants, extensions, acks, failures and timeouts. `queue.rs`
 //! holds their rows.
+//!
+//! A *shared proc* is a durable consumer that hands out many *claims* (batches of records) at once.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -87,7 +89,8 @@ impl Topics {
     }
 
     /// Forgets the oldest unacked claims beyond the shard's limit, and raises the floors of their
-    /// procs. All procs must be in `procs`.
+    /// procs. A proc's *floor* is the highest claim number whose outcome it may have forgotten. All
+    /// procs must be in `procs`.
     pub(super) fn raise_floors(&mut self) {
         while let Some((both, number)) = self.queues.forget_unacked() {
             if let Some(proc) = self.take_proc(&both) {

@@ -1,5 +1,9 @@
 //! Applies the steps of transactions, and checks plain writes (writes outside a transaction)
 //! against the locks.
+//!
+//! A *participant* is the part of a transaction that falls in one shard. A *reservation*
+//! temporarily rejects new locks on a key or a partition, so that a blocked write or scan can
+//! proceed.
 
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -152,8 +156,8 @@ impl<V: View> Applier<'_, V> {
                 return Ok(TransactionOutcome::Locked);
             }
         }
-        // Check refusals first: a repeated ack would conflict with the changes of its first
-        // attempt.
+        // Check the topic operations first. A repeated ack would otherwise be reported as a
+        // conflict with the changes of its first attempt.
         if let Some(error) = self.state.topics.first_refusal(ops) {
             return Ok(TransactionOutcome::Refused(error));
         }
@@ -271,9 +275,9 @@ impl<V: View> Applier<'_, V> {
         Ok(())
     }
 
-    /// Whether a lock request reads an expired key that cannot be removed until its locks are
-    /// released. Such a request is rejected, because overlapping readers could otherwise keep the
-    /// key alive forever.
+    /// Whether a read lock is requested on an expired key that cannot be removed until its locks
+    /// are released. Such a request is rejected, because overlapping readers could otherwise keep
+    /// the key alive forever.
     fn reads_ended_key(&self, claim: &Claim) -> bool {
         let names = match claim {
             Claim::Write(_) => return false,
@@ -399,8 +403,9 @@ impl Transactions {
         lock_check
     }
 
-    /// Returns the lock and the id of a participant that creates or destroys a proc of a topic.
-    /// Deleting the topic must wait for that participant, which may have committed already.
+    /// Returns the lock and the id of a participant that creates or destroys a proc (durable
+    /// consumer) of a topic. Deleting the topic must wait for that participant, which may have
+    /// committed already.
     fn changes_procs_of(&self, topic: &[u8]) -> Option<(Name, TxnId)> {
         let changes = |op: &Op<&[u8]>| {
             matches!(op, Op::Topic { topic: its, op: TopicOp::Proc { op, .. } }
@@ -459,7 +464,7 @@ impl Transactions {
     }
 }
 
-/// Returns the lock names of the keys, or the topic end, that a plain write may change.
+/// Returns the lock names of everything that a plain write may change: keys, or the end of a topic.
 fn written_by(command: &Command<&[u8]>) -> Vec<Name> {
     match command {
         Command::Put { partition, key, .. }

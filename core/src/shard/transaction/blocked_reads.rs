@@ -1,14 +1,15 @@
-//! Reads blocked by a key that a prepared participant writes. The transaction may already have
-//! committed, so the value in the store may be stale.
+//! Holds the reads that wait because a prepared participant (one shard's part of a transaction)
+//! writes their keys. The transaction may already have committed, so the value in the store may be
+//! stale.
 //!
-//! 1. A get waits only for the participant that first blocked it. Any later participant was
-//!    prepared after the get began, so the stored value that the later participant has locked was
-//!    current at some point during the get.
+//! 1. A get waits only for the participant that first blocked it. If another participant has locked
+//!    the key since, it was prepared after the get began. The stored value was therefore current at
+//!    some point during the get.
 //! 2. A scan waits until its whole range is free of write locks. Keys read at different times could
 //!    show the writes of one transaction and miss the writes of an earlier transaction. A get of
 //!    many keys waits in the same way.
-//! 3. Queries about topics and procs, and listings of partitions, wait for the participants that
-//!    were prepared before the query arrived.
+//! 3. Queries about topics and procs (durable consumers), and listings of partitions, wait for the
+//!    participants that were prepared before the query arrived.
 //!
 //! Reads also wait here if they would return expired keys that are not yet removed.
 

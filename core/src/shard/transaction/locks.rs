@@ -1,4 +1,4 @@
-//! The lock table. It is derived from the prepared participants, and never stored.
+//! The lock table. It is derived from the prepared transactions, and is never stored.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -115,7 +115,8 @@ impl Claim {
         ops.iter().map(Self::of).chain(ops.iter().filter_map(Self::on_claims))
     }
 
-    /// Returns the lock on all claims of a proc, if the operation needs that lock.
+    /// Returns the lock on all claims of a proc (a durable consumer of a topic), if the operation
+    /// needs that lock.
     fn on_claims(op: &Op<&[u8]>) -> Option<Self> {
         let Op::Topic { topic, op: TopicOp::Proc { name, op } } = op else { return None };
         if matches!(op, ProcOp::End { id, .. } if id.is_shared()) {

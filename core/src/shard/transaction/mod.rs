@@ -10,8 +10,8 @@
 //!    not committed.
 //! 4. After such an inquiry the transaction can never commit. Either the inquiry records the
 //!    transaction's number as aborted, or the transaction's session has already expired.
-//! 5. Outcomes depend only on stored records. The schedule of resolver tasks (`reminders`) and the
-//!    counters are local to each replica.
+//! 5. Outcomes depend only on stored records. The counters and `reminders`, the schedule of
+//!    background tasks such as inquiries, are local to each replica.
 
 pub(super) mod blocked_reads;
 pub mod command;
@@ -47,8 +47,8 @@ pub(super) struct Transactions {
     /// For each session, the greatest `TxnId::number` that an inquiry has aborted. No attempt up to
     /// that number can commit.
     aborted: Records<ABORTED, SessionId, u64>,
-    /// The keys that a plain write waits for. The value is the time until which prepares of the key
-    /// are rejected.
+    /// The keys that a plain (non-transactional) write waits for. The value is the time until which
+    /// prepares of the key are rejected.
     reserved_keys: Records<RESERVED_KEY, Name, u64>,
     /// The partitions that a scan waits for. The value is the time until which prepares that write
     /// to the partition are rejected.

@@ -17,7 +17,7 @@ use crate::shard::records::{self, decode};
 /// All records of one kind.
 pub(super) type Records<const KIND: u8, K, V> = records::Records<{ key::TRANSACTION }, KIND, K, V>;
 
-/// A prepared participant.
+/// A prepared participant: the part of a transaction that falls in this shard.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(in crate::shard) struct Part {
     /// The shard time at which the participant was prepared.
@@ -26,7 +26,7 @@ pub(in crate::shard) struct Part {
     pub(super) command: Bytes,
 }
 
-/// The record, in the deciding shard, of a transaction that has committed.
+/// The record of a transaction's commit. It is kept in the shard that decided the outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(in crate::shard) struct Decision {
     /// The shards to which the decision must be delivered.

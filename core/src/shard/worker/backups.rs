@@ -11,7 +11,8 @@ use crate::shard::task::StoreDone;
 use crate::store::Store;
 
 impl<S: Store> Worker<S> {
-    /// Applies entries, and takes a snapshot after each entry that pins a backup.
+    /// Applies entries, and takes a snapshot after each entry that fixes the state that a backup
+    /// will read.
     pub(super) fn apply_and_pin(
         &mut self,
         group: GroupId,

@@ -16,8 +16,8 @@ use crate::shard::topic;
 use crate::shard::topic::query::{TopicAnswer, TopicQuery};
 use crate::store::{MemoryStore, View};
 
-/// Copies a worker between two runs, with the default limits. The copy has no open scans or
-/// snapshots.
+/// Copies a worker between two calls of `run`, with the default limits. The copy has no open scans
+/// or snapshots.
 impl Clone for Worker<MemoryStore> {
     fn clone(&self) -> Self {
         assert!(self.touched.is_empty() && !self.is_syncing(), "all changes are in the store");
@@ -48,8 +48,8 @@ impl Clone for Worker<MemoryStore> {
 }
 
 /// Hashes the store's contents, which also represent the in-memory state (invariant 1 in
-/// `worker.rs`). The index and digest are excluded: no command reads them, and including them would
-/// prevent different event orders from hashing to the same state.
+/// `worker.rs`). The applied index and the digest of applied entries are excluded: no command reads
+/// them, and including them would prevent different event orders from hashing to the same state.
 impl Hash for Worker<MemoryStore> {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.locked.hash(hasher);

@@ -2,7 +2,7 @@
 //!
 //! | condition | the read waits for | kept in |
 //! |---|---|---|
-//! | a topic has nothing to report | records, or a change of its proc | `waits.rs` |
+//! | a topic has nothing to report | records, or a change of a consumer | `waits.rs` |
 //! | a prepared transaction writes the data | the lock | `shard/transaction/blocked_reads.rs` |
 //! | expired keys are in its range | their removal | `shard/transaction/blocked_reads.rs` |
 //! | the response budget of its peer is used up | the connection | `admission.rs` |
@@ -21,7 +21,7 @@ use crate::shard::task::StoreDone;
 use crate::shard::watches::Watches;
 use crate::store::Store;
 
-/// Whether a read has had its turn in the queue of deferred reads.
+/// Whether a read is new, or has already waited in the queue of deferred reads.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Turn {
     New,
@@ -107,8 +107,8 @@ impl<S: Store> Worker<S> {
     }
 
     fn answer(&mut self, read: Read, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
-        // Gets and watches see pending writes, so they need no flush, and the puts before and after
-        // such a read can share a batch.
+        // A get or a watch sees pending writes, so it needs no flush. The puts before and after it
+        // can therefore share a batch.
         let is_get = matches!(&read.query, Query::Key { query, .. } if !query.keys().is_empty());
         if !is_get && !matches!(read.query, Query::Get { .. } | Query::Watch(_)) {
             self.flush(done)?;

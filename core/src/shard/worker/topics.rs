@@ -9,8 +9,8 @@ use crate::shard::task::StoreDone;
 use crate::store::Store;
 
 impl<S: Store> Worker<S> {
-    /// Answers the long polls that wait for records or procs. `as_whole` is set if a snapshot
-    /// replaced the state.
+    /// Answers the long polls that wait for records or for a change of a proc (durable consumer).
+    /// `as_whole` is set if a snapshot replaced the state.
     pub(super) fn follow_topics(
         &mut self,
         group: GroupId,
@@ -32,7 +32,8 @@ impl<S: Store> Worker<S> {
 
     /// Marks a block of records as garbage once its last record has been removed. The block is
     /// deleted in a later batch than the batch that applies the removal, and a crash rolls back to
-    /// a whole batch. A topic's metadata therefore never refers to a deleted block.
+    /// a batch that left the store consistent. A topic's metadata therefore never refers to a
+    /// deleted block.
     pub(super) fn take_removed_logs(&mut self, group: GroupId) {
         let state = state_of(&mut self.groups, group);
         for (topic, seqs) in state.topics.garbage.drain(..) {

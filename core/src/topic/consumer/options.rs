@@ -1,4 +1,4 @@
-//! Applies a claim's options to an existing proc.
+//! Applies the options of a claim call to an existing proc (a durable consumer of a topic).
 //!
 //! The first time that a node claims with a particular set of options, it reads the proc and stores
 //! the options that differ. It caches the result, so later claims with the same options need no
@@ -83,7 +83,8 @@ impl Consumer {
     }
 }
 
-/// Returns the operation that creates a call's proc. It does not change an existing serial proc.
+/// Returns the operation that creates a call's proc. It does not change an existing proc that is
+/// not shared.
 pub(super) fn creation(
     offset: Offset,
     rules: ProcRules<Bytes>,

@@ -1,7 +1,7 @@
-//! Claims from shared procs. The calls that wait for one proc form a *demand*. The demand requests
-//! claims for all its calls in one `Take` command, reads the claimed records, and delivers the
-//! claims to the calls in arrival order. Claims that no call has received yet are the demand's
-//! *stock*.
+//! Claims records from *shared procs*, durable consumers that allow many open claims. The calls
+//! that wait for one proc form a *demand*. The demand requests claims for all its calls in one
+//! `Take` command, reads the claimed records, and delivers the claims to the calls in arrival
+//! order. Claims that no call has received yet are the demand's *stock*.
 //!
 //! Invariants, for each demand:
 //!
@@ -161,8 +161,8 @@ impl Consumer {
         }
     }
 
-    /// Advances the demands that have changed. Calls that joined a demand in the same turn share
-    /// one `Take`.
+    /// Advances the demands that have changed. Calls that joined a demand since this method last
+    /// ran share one `Take`.
     pub(super) fn drive_demands(&mut self, now: Instant) {
         while self.stock_due.first().is_some_and(|&(at, _)| at <= now) {
             self.changed.extend(self.stock_due.pop_first().map(|(_, key)| key));

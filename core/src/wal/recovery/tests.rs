@@ -11,7 +11,7 @@ use crate::wal::{Extent, Log, RecoveredGroup, encode_batch, inspect};
 
 const G: GroupId = GroupId(1);
 
-/// A WAL and the files that a fault-free world writes for it.
+/// A WAL and the files that it produces if no write fails.
 struct Writer {
     log: Log,
     files: BTreeMap<SegmentId, Vec<u8>>,
@@ -315,7 +315,8 @@ fn a_hole_in_what_was_not_synced_is_a_torn_tail() {
     assert_eq!(recovered.tail.next_seq, tail[0].seq);
     assert_eq!(recovered.tail.last_len, tail[0].offset);
 
-    // The next run continues in a new segment, and the batches after the hole never reappear.
+    // After a restart the WAL continues in a new segment, and the batches after the hole never
+    // reappear.
     let mut next = Writer::new(&recovered.tail);
     next.log.open_segment(Checkpoint {
         groups: vec![GroupCheckpoint {
@@ -331,8 +332,8 @@ fn a_hole_in_what_was_not_synced_is_a_torn_tail() {
     assert_eq!(indexes(&recovered), [(3, 1), (4, 2), (5, 2), (6, 2)]);
     assert_eq!(recovered.tail.next_seq, tail[0].seq.next());
 
-    // If the lost batch reappears, the batches of both runs look valid, and recovery reports the
-    // conflict.
+    // If the lost batch reappears, the batches from before and after the restart all look valid,
+    // and recovery reports the conflict.
     bytes[hole..hole + 8].copy_from_slice(&writer.files[&SegmentId(3)][hole..hole + 8]);
     source.insert(SegmentId(3), bytes.into());
     let error = recover(&mut source).unwrap_err().to_string();

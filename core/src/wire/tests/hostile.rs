@@ -385,7 +385,8 @@ fn a_stranger_may_send_small_whole_messages_only() {
     assert!(decoder.next().unwrap().is_some());
 }
 
-/// A `Hello` is accepted even with the longest names and the longest list of earlier boots.
+/// A `Hello` is accepted even with the longest names and the longest list of the sender's earlier
+/// startups.
 #[test]
 fn the_largest_hello_fits_before_the_handshake_is_done() {
     let name = "n".repeat(255);
@@ -410,7 +411,8 @@ fn the_largest_hello_fits_before_the_handshake_is_done() {
     assert_eq!(decoder.next().unwrap(), Some(hello));
 }
 
-/// The dialling side accepts the largest possible genesis before it trusts the peer.
+/// The dialling side accepts the largest possible genesis (initial cluster configuration) before it
+/// trusts the peer.
 #[test]
 fn the_largest_welcome_fits_before_the_handshake_is_done() {
     let name = "n".repeat(255);

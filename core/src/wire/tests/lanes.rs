@@ -1,4 +1,5 @@
-//! The priority of lanes, and the coalescing of messages into frames.
+//! Tests that urgent messages overtake bulk messages, and tests of the coalescing of messages into
+//! frames.
 
 use alloc::vec;
 use alloc::vec::Vec;

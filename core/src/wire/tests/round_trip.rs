@@ -10,7 +10,8 @@ use super::{bulk, drain, frames, frames_of, trusting};
 use crate::wire::frame::{BODY_BYTES_MAX, FRAME_BYTES_MAX, HEADER_BYTES};
 use crate::wire::{Assembler, Encoder, MESSAGE_BYTES_MAX, Message, WireError, decode_frame};
 
-/// Splits messages by lane. A connection preserves only the order within a lane.
+/// Splits messages by priority lane (urgent or bulk). A connection preserves only the order within
+/// a lane.
 fn by_lane(messages: &[Message]) -> (Vec<&Message>, Vec<&Message>) {
     messages.iter().partition(|message| message.urgent())
 }

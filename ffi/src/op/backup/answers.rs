@@ -1,4 +1,4 @@
-//! The results of jobs as JSON.
+//! The results of backup, restore and recovery jobs, as JSON.
 
 use std::collections::BTreeMap;
 

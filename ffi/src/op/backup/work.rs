@@ -1,4 +1,5 @@
-//! The work of a job: one call of the Rust API, and the mapping of its errors to status codes.
+//! The work of a backup, restore or recovery job: one call of the Rust API, and the mapping of its
+//! errors to status codes.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -41,7 +42,7 @@ impl Work {
         }
     }
 
-    /// Runs the job, and returns `a` and `data` of its DONE.
+    /// Runs the job, and returns the fields `a` and `data` of its completion event.
     pub(super) async fn run(&self, control: Control) -> Result<(u64, Bytes), Fault> {
         if self.file.metadata().is_ok_and(|found| !found.is_file()) {
             let text = format!("{} is not a plain file: name one", self.file.display());

@@ -263,8 +263,8 @@ impl Handle {
         self.begin_task(about, sink, false, measured)
     }
 
-    /// Starts a short task that core completes in its next turn. `changes` is true if it changes
-    /// state.
+    /// Starts a short task that core completes as soon as it processes its inputs. `changes` is
+    /// true if it changes state.
     pub(crate) fn begin_task(
         self: &Arc<Self>,
         (tag, timeout): (u64, Option<Duration>),

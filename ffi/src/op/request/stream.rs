@@ -36,7 +36,7 @@ pub(crate) struct Stream {
     tag: u64,
     pub(crate) queue: Arc<Queue>,
     handle: Weak<Handle>,
-    /// Whether this end writes in the up direction.
+    /// Whether this end writes in the up direction: from the request's caller to its handler.
     writes_up: bool,
     reads: bool,
     writes: bool,

@@ -1,4 +1,4 @@
-//! Encodes record ids, claims and states as events.
+//! Encodes the results of topic operations as events.
 
 use std::slice;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use crate::node::event::failed;
 use crate::op::request::fields::Fields;
 use crate::queue::Event;
 
-/// The DONE of a commit.
+/// The completion event (DONE) of a commit.
 pub(crate) fn appended(event: Event, ids: &[LogId]) -> Event {
     let mut data = Vec::with_capacity(size_of_val(ids));
     for id in ids {

@@ -1,5 +1,5 @@
-//! Tests of resharding with pieces that the tests construct. The simulator also compares whole
-//! resharded clusters with its reference model.
+//! Tests of resharding with *pieces* (one shard's data in a backup) that the tests construct. The
+//! simulator also compares whole resharded clusters with its reference model.
 
 use alloc::string::{String, ToString};
 use alloc::vec;
@@ -46,8 +46,8 @@ fn backup() -> Vec<Piece> {
         }
         piece(shard, stamp, pairs)
     };
-    // The last shard has a very large shard time, like a shard that resulted from an earlier
-    // resharding.
+    // The last shard has a very large shard time (the shard's own clock), like a shard that
+    // resulted from an earlier resharding.
     [(1, 0, 5, 2), (2, 9_000, 90, 1), (3, 50, 3, 40), (4, 2_000_000_000, 1, 0)].map(shard).into()
 }
 

@@ -1,4 +1,5 @@
-//! Tests of prepared transactions that ack a claim or append records.
+//! Tests of prepared transactions that append records to a topic, or ack a *claim* (records that a
+//! consumer has taken for processing).
 
 use super::*;
 use crate::shard::topic::command::ProcOp::*;

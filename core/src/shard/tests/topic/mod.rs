@@ -1,4 +1,5 @@
-//! Topics and procs in one shard. Most tests have the topic `t` and its proc `p`.
+//! Tests of topics and procs (durable consumers) in one shard. Most tests have the topic `t` and
+//! its proc `p`.
 
 mod bench_6;
 mod golden;

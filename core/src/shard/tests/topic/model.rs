@@ -14,17 +14,18 @@ use super::*;
 enum Act {
     /// Appends records whose bodies have these lengths.
     Commit(Vec<usize>),
-    /// Advances shard time by a number of seconds, and sets the wall clock to a number of
-    /// milliseconds.
+    /// Advances shard time (the shard's own clock) by a number of seconds, and sets the wall clock
+    /// to a number of milliseconds.
     Clocks(u64, u64),
     Collect(Excess),
     Range(Bounds, bool, u32),
     Create(&'static str, Offset),
-    /// Claims up to this number of records from the named proc. The claim is acked if the flag is
-    /// set, and times out otherwise.
+    /// Claims up to this number of records from the named proc (durable consumer). The claim is
+    /// acked if the flag is set, and times out otherwise.
     Consume(&'static str, u32, bool),
     Destroy(&'static str),
-    /// Gives the neighbouring topic a record, and a retention policy with this age.
+    /// Appends a record to a second topic, and gives that topic a retention policy with this
+    /// maximum age.
     Neighbour(u64),
 }
 

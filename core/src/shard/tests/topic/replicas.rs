@@ -1,4 +1,5 @@
-//! The state of version 6 is the same on every replica, and survives a restore.
+//! Tests that the topic state of entry version 6 is the same on every replica, and survives a
+//! restore.
 
 use alloc::collections::BTreeMap;
 use core::time::Duration;
@@ -43,8 +44,9 @@ fn any_command() -> impl Strategy<Value = Command<Bytes>> {
         1 => id().prop_map(|id| step("p", ProcStep::Extend { id, time: 2 * SECOND })),
         1 => Just(step("p", ProcStep::Release { holder: HOLDER, from: 0 })),
         3 => ops.clone().prop_map(transact),
-        // `patience` is so long that the test ends before it elapses. The time of the next inquiry
-        // is local to each replica, so the replicas could otherwise differ.
+        // After `patience`, a shard asks for a prepared transaction's outcome. The test must end
+        // before then, because each replica keeps its own timer for this request, and the replicas
+        // could differ.
         1 => ops.prop_map(|ops| {
             let patience = PATIENCE_MAX;
             Command::Transaction(TransactionCommand::Prepare { txn: FOREIGN, patience, ops })
@@ -150,8 +152,8 @@ fn a_restore_applies_a_prepared_part_if_and_only_if_it_was_decided() {
         let schedule = on("t", TopicOp::Publish { ms: None, number: 0, records });
         old.one(prepare(vec![put, end(id, Ending::Ack), schedule]));
         if is_decided {
-            // Another shard would normally hold the decision. A restore collects the decisions of
-            // all shards, so the test can store it in this shard.
+            // Another shard would normally hold the transaction's commit decision. A restore
+            // collects the decisions of all shards, so the test can store it in this shard.
             let prefix = old.worker.state(GROUP).unwrap().prefix;
             let key = [&prefix[..], &[key::TRANSACTION, 1], &encode(&FOREIGN)].concat();
             let writes = vec![(key.into(), Some(encode(&vec![GROUP]).into()))];

@@ -1,4 +1,5 @@
-//! Shared procs, and the options that version 6 adds to both kinds of proc.
+//! Tests of *shared* procs (durable consumers with many open claims), and of the options that
+//! version 6 adds to all procs.
 
 use super::*;
 use crate::shard::topic::command::ProcOp::*;
@@ -8,8 +9,8 @@ const FAIL: Ending = Ending::Fail { delay: None };
 const LOCKED: Outcome = Outcome::Transaction(TransactionOutcome::Locked);
 const READY: TopicAnswer = TopicAnswer::Shared(None);
 
-/// A shard with `records` empty records and the given shared procs. Its entries are not also
-/// applied to a snapshot copy.
+/// A shard with `records` empty records and the given shared procs. It skips the usual check that
+/// applies each entry to a copy built from a snapshot.
 fn with_many(records: usize, procs: &[&str], max_pending: u32) -> Bench {
     let mut bench = Bench { has_twin: false, ..Bench::v6() };
     bench.all(&vec![plain(commit(&[""; 1000])); records / 1000]);

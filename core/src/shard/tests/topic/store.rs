@@ -1,4 +1,4 @@
-//! The store accesses of topics, and their behaviour when the store is full or damaged.
+//! Tests of how topics access the store, and of their behaviour when the store is full or damaged.
 
 use core::cell::Cell;
 
@@ -9,7 +9,8 @@ use crate::store::{StoreError, WriteBatch};
 #[derive(Default)]
 struct Disk {
     now: MemoryStore,
-    /// The state after the last whole batch, which a restart recovers.
+    /// The state that a restart recovers: the state after the last *whole* batch, one that leaves
+    /// the store consistent.
     whole: MemoryStore,
     batches: usize,
     batches_max: Option<usize>,

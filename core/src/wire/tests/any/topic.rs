@@ -1,4 +1,5 @@
-//! Strategies for topic and proc messages. Each builds all variants and picks one.
+//! Strategies for the messages of topics and procs (durable consumers). Each builds all variants
+//! and picks one.
 
 use alloc::vec::Vec;
 use core::ops::Bound;
