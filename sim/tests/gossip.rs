@@ -15,8 +15,8 @@ fn without_time(mut report: Report) -> String {
 }
 
 /// With 5% loss and a stalling process, a cluster of 20 declares no healthy member dead. It also
-/// meets the goals for traffic, time to first suspicion, spread of a death, and recovery from a
-/// split.
+/// meets the goals for traffic, time to first suspicion, time until all members learn of a death,
+/// and recovery from a split.
 #[test]
 fn a_small_cluster_meets_the_aims() {
     let report = measure(&small(1));

@@ -1,4 +1,4 @@
-//! Topics and procs under faults. `swarm --topics` runs more seeds.
+//! Topics and procs (durable consumers) under faults. `swarm --topics` runs more seeds.
 
 mod common {
     pub(crate) mod plans;
@@ -8,7 +8,7 @@ use sim::coverage::{CoveragePoint, Table};
 use sim::swarm::{Options, Suite, run_many};
 
 /// No record is lost or repeated and each effect happens once. The plans must also reach their
-/// coverage points.
+/// coverage points (rare states).
 #[test]
 fn every_seed_passes() {
     let mut table = Table::default();
@@ -58,9 +58,9 @@ fn every_seed_passes() {
 
 /// Replays saved plans that once failed:
 ///
-/// - 824: a commit that waited for a lock used up a busy leader's capacity, which blocked the steps
-///   behind it.
-/// - 10: a claim found nothing in a recreated proc that had records.
+/// - 824: a commit that waited for a lock used up a busy leader's capacity, which blocked the
+///   transaction steps that were queued behind the commit.
+/// - 10: a worker got no records from a recreated proc, although the proc had some.
 #[test]
 fn plans_that_failed_once_pass() {
     common::plans::every_plan_passes("topics");

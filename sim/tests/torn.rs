@@ -13,8 +13,8 @@ fn torn() -> Options {
     Options { suite: Suite::Torn, ..Options::default() }
 }
 
-/// A member that lost the end of its log is brought up to date. Entries that the other members have
-/// lost are reported as lost, and are never served.
+/// A member that lost the end of its log is brought up to date. If the other members do not have
+/// the entries either, the entries are reported as lost, and are never served.
 #[test]
 fn every_seed_passes() {
     common::seeds::every_seed_passes(("SIM_TORN_SEEDS", 20), &torn());

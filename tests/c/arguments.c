@@ -1,4 +1,5 @@
-/* An invalid argument (NULL, size, UTF-8, length) gives RING_INVALID and has no effect. */
+/* An invalid argument (NULL, size, UTF-8, length) gives RING_INVALID and has no effect. The "host"
+ * is the program that calls the library. */
 #include "check.h"
 
 static void nothing(void) {

@@ -104,7 +104,8 @@ static ring_status_t cancelled(ring_node_t *node, uint32_t kind, const char *fil
   return status;
 }
 
-/* Opens a client and frees its only member, so that the client's backups never complete. */
+/* Opens a client and frees the cluster's only member, so that the client's backups never
+ * complete. */
 static ring_node_t *new_orphan(void) {
   ring_node_t *member = NULL, *client = NULL;
   char place[256] = "unix:";

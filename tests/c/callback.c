@@ -31,7 +31,7 @@ int main(void) {
   CHECK_STATUS(ring_cq_open(&options, &cq, NULL), RING_OK);
   node = new_node();
   for (int threads = 0; threads < 2; threads++) {
-    /* TEST_ECHO completes on this thread, and the get on a thread of the library. */
+    /* TEST_ECHO completes on this thread. RING_OP_GET completes on a thread of the library. */
     ring_op_t op = new_op(threads ? RING_OP_GET : TEST_ECHO, 5, "k", "");
     memset(seen, 0, sizeof seen);
     CHECK_STATUS(ring_submit(node, cq, &op, NULL), RING_OK);

@@ -1,7 +1,7 @@
 /*
  * Three members that bootstrap with `expect`: their events during and after opening, their status,
- * local reads and their staleness, a client, and a leave that is refused and then forced. argv[1]
- * to argv[3]: the listen addresses. */
+ * local reads and their staleness, a client, and a request to leave that is refused and then
+ * forced. argv[1] to argv[3]: the listen addresses. */
 #include "check.h"
 
 enum { MEMBERS = 3 };
@@ -159,8 +159,8 @@ static void client(struct member *members) {
 }
 
 /*
- * With one of three members down, a leave of another is refused. A forced leave succeeds, and the
- * last member has all data.
+ * With one of three members down, a second member is not allowed to leave. A forced leave succeeds,
+ * and the last member has all data.
  */
 static void leave(struct member *members) {
   char text[256];

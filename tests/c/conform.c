@@ -534,7 +534,7 @@ static int ring(member_t *on) {
     op.tag = tag_of(key);
     if (is("track")) op.flags = RING_NEXT;
     if (!begin(on, &op)) return 1;
-    /* A refusal arrives in DONE. A confirmation arrives only for a tracked key. */
+    /* A refusal arrives as RING_EV_DONE. Only the call `track` gets a confirmation. */
     if (is("track")) {
       ev = take(op.tag, 0);
       if (ev.kind == RING_EV_NEXT) put_number("next", ring_event_member(&ev));

@@ -1,4 +1,5 @@
-/* Transactions: a part of conform.c. In C the program turns its reads into conditions. */
+/* Transactions: a part of conform.c. With the C API, the program itself must turn each read into a
+ * condition of the transaction. */
 
 static ring_step_t steps[WORDS];
 static ring_write_options_t step_options[WORDS];

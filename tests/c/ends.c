@@ -57,8 +57,8 @@ static void *end_stream(void *arg) {
 
 /*
  * Two threads reset one end and a third resets the other, while an error ends the request. Each
- * direction of each end is reported at most once. Once a host call that ends a direction has
- * returned, no event reports that direction. */
+ * direction of each end is reported at most once. Once the program has ended a direction and that
+ * call has returned, no event reports the direction. */
 static void at_once(void) {
   ring_cq_t *cq = new_queue(), *served = new_queue();
   ring_node_t *node = serving(served);

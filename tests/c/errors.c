@@ -1,4 +1,5 @@
-/* Error messages, and streams during an outage. argv[1]: a directory; argv[2]: an address. */
+/* Error messages, and event streams such as watches during an outage. argv[1]: a directory;
+ * argv[2]: an address. */
 #include "check.h"
 
 static void fails(ring_node_t *node, ring_op_t op, ring_status_t status, const char *start) {

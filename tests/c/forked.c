@@ -1,5 +1,5 @@
 /*
- * A forked child of the host holds neither the directory nor the ports of a node, so the parent can
+ * A forked child holds neither the directory nor the ports of a node, so the parent can
  * free the node and open another one there. argv: a directory, an address. */
 #include <signal.h>
 #include <sys/wait.h>

@@ -126,7 +126,8 @@ static void scan(ring_node_t *node, ring_cq_t *cq) {
   }
 }
 
-/* Packed events, and the file descriptor that is readable while the queue has events. */
+/* Events packed into one buffer, and the file descriptor that is readable while the queue has
+ * events. */
 static void packed(ring_node_t *node, ring_cq_t *cq) {
   struct pollfd fd = {ring_cq_fd(cq), POLLIN, 0};
   CHECK(fd.fd >= 0 && poll(&fd, 1, 0) == 0);

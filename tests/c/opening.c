@@ -1,4 +1,5 @@
-/* A cancelled open frees its port and its directory. Arguments: a directory, an address. */
+/* If opening a node is cancelled, its port and its directory are freed. Arguments: a directory, an
+ * address. */
 #include "check.h"
 
 static void *cancel_when_it_waits(void *cq) {
@@ -63,7 +64,7 @@ int main(int argc, char **argv) {
   CHECK_STATUS(ring_node_open(&options, NULL, &node, NULL), RING_TIMEOUT);
   CHECK(node == NULL);
 
-  /* A node that is open is not affected. */
+  /* Cancelling does not affect a node that is already open. */
   ring_cq_t *cq = new_queue();
   options.open_timeout_ns = 0;
   options.expect = 1;

@@ -99,7 +99,7 @@ static void wrong_records_are_refused(void) {
   op.op = RING_OP_ACK, refused(op, "dedupe: only");
   call(new_op(RING_OP_TOPICS, 0, "", ""), RING_NO_TOPIC);
   op = commit, op.headers = twice, op.n_headers = 1, op.size = offsetof(ring_op_t, write_options);
-  call(op, RING_OK); /* ignored, as in 0.2.0 */
+  call(op, RING_OK); /* the headers are ignored, as in 0.2.0 */
 }
 
 static void wrong_expiries_are_refused(void) {
@@ -145,7 +145,7 @@ static void wrong_procs_are_refused(void) {
   CHECK(call(ring_op(RING_OP_PROCS), RING_OK).a == 0);
 }
 
-/* A host that does not ask for headers gets events in the format of release 0.2.0. */
+/* A program that does not ask for headers gets events in the format of release 0.2.0. */
 static void headers_come_only_on_request(void) {
   ring_pair_t header = {ring_text("to"), ring_text("ada")};
   ring_pair_t logs[] = {{ring_text("mail"), ring_text("a")}, {ring_text("mail"), ring_text("b")}};
@@ -222,8 +222,8 @@ static void partitions_come_in_pages(void) {
   }
 }
 
-/* An open claim that never times out blocks the replay, so the replay ends only when it is
- * cancelled or the node closes. */
+/* A worker has claimed a dead letter, and the claim never times out. This blocks the replay of dead
+ * letters, which therefore ends only when it is cancelled or the node closes. */
 static void a_loop_ends_by_cancel_and_by_close(void) {
   ring_proc_t proc = ring_proc(ring_text("dead"), ring_text("replay:dead"));
   proc.reclaim_timeout_ns = -1;

@@ -211,7 +211,7 @@ static void ends_in_time(ring_cq_t *cq, uint64_t tag, uint64_t handler, ring_id_
   }
 }
 
-/* A handler never responds: the caller's deadline ends the request, and the host is notified. */
+/* A handler never responds: the caller's deadline ends the request, and the handler is notified. */
 static void never(ring_node_t *node, ring_cq_t *cq) {
   ring_id_t handler = handle(node, cq, 10, "never", 0);
   ring_op_t op = ask(1, "never", "");
@@ -309,7 +309,7 @@ static void undrained(ring_node_t *node, ring_cq_t *cq) {
   CHECK_STATUS(ring_cq_wait(slow, 0), RING_TIMEOUT);
 
   /* When the queue is freed, the library fails the queue's requests, including a request that the
-   * host has already drained. */
+   * program has already drained. */
   handle(node, slow, 10, "slow", PLACES);
   for (int i = 0; i < N; i++) submit(node, cq, ask(1, "slow", "body"));
   ev = take(slow, RING_EV_REQUEST, 10);

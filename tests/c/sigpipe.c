@@ -30,7 +30,7 @@ int main(int argc, char **argv) {
   address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
 
   /*
-   * This socket is the only address of a client, which dials and is reset repeatedly.
+   * A client knows only this socket's address. It dials repeatedly, and each connection is reset.
    */
   int listener = socket(AF_INET, SOCK_STREAM, 0), yes = 1;
   CHECK(listener >= 0);
@@ -60,7 +60,7 @@ int main(int argc, char **argv) {
   CHECK_STATUS(ring_node_open(&options, NULL, &node, &err), RING_TIMEOUT); /* and no SIGPIPE */
   kill(peer, SIGKILL);
 
-  /* Signals sent to the process are delivered only to the host's threads. */
+  /* Signals sent to the process are delivered only to the program's own threads. */
   node = new_node();
   for (int i = 0; i < 50; i++) {
     handled = 0;

@@ -1,7 +1,7 @@
 /*
- * As sigpipe.c, with keys. A connection that breaks just before a thread of this program writes to
- * it gives an error, and no SIGPIPE that would end the program. argv: a member's address, the
- * directory of a client's keys. */
+ * As sigpipe.c, with TLS. A connection breaks just before a thread of this program writes to it.
+ * The write must give an error, and must not raise SIGPIPE. argv: a member's address, the directory
+ * of a client's keys. */
 #include <netinet/in.h>
 #include <sys/socket.h>
 #include <unistd.h>

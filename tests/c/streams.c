@@ -344,8 +344,8 @@ static void added(struct pair *p) {
 }
 
 /*
- * The caller is notified of response streams that end early: before they are used, when their queue
- * is freed, or as soon as the response is sent. */
+ * The caller is notified if the stream of a response ends early. The stream may end before it is
+ * used, when its queue is freed, or as soon as the response is sent. */
 static void early(struct pair *p) {
   for (int i = 0; i < 20; i++) {
     ring_id_t session, theirs;
@@ -364,7 +364,7 @@ static void early(struct pair *p) {
       ring_cq_free(cq);
     }
     int dones = 0, reads = 0, writes = 0;
-    for (int n = 0; n < 4; n++) { /* the request's unread stream, and both ways of the other */
+    for (int n = 0; n < 4; n++) { /* the request's unread stream, and the response's stream */
       ring_event_t ev = next_event(p->cq, NULL, 0);
       dones += ev.kind == RING_EV_DONE && ev.status == RING_OK;
       reads += ev.kind == RING_EV_BODY && ev.status == RING_RESET;

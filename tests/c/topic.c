@@ -24,12 +24,12 @@ static void wrong_fields_are_refused(void) {
   ring_pair_t one = {ring_text("test"), none()};
   ring_op_t op = new_op(RING_OP_COMMIT, 0, "", "a");
   op.n_logs = 1;
-  call(op, RING_INVALID); /* NULL */
+  call(op, RING_INVALID); /* `logs` is NULL */
   op.logs = &one;
-  call(op, RING_INVALID); /* together with `value` */
+  call(op, RING_INVALID); /* `logs` together with `value` */
   op = new_op(RING_OP_GC, 0, "", "");
   op.limit = 5;
-  call(op, RING_INVALID); /* without its flag */
+  call(op, RING_INVALID); /* `limit` without its flag */
   ring_proc_t odd = proc;
   odd.flags = 1u << 31;
   call(with_proc(RING_OP_CLAIM, &odd), RING_INVALID);
@@ -66,7 +66,8 @@ static void what_the_host_never_gets_is_undone(void) {
   CHECK(ring_event_reclaims(&ev) == 0 && ring_event_left_ns(&ev) == UINT64_MAX);
 }
 
-/* The proc has an open claim and no new record arrives, so all these operations wait. */
+/* A worker has claimed the records of the proc (a durable consumer) and no new record arrives, so
+ * all these operations wait. */
 static void waits_end_by_cancel_and_by_close(void) {
   ring_cq_t *cq = new_queue();
   ring_op_t waits[] = {with_proc(RING_OP_CLAIM, &proc), with_proc(RING_OP_WAIT_FOR_PROCS, &proc),

@@ -1,4 +1,5 @@
-/* A host-provided transport: a cluster over socket pairs, and the ownership of each descriptor. */
+/* A transport that the host (the calling program) provides: a cluster over socket pairs, and the
+ * ownership of each descriptor. */
 #include <dirent.h>
 #include <fcntl.h>
 #include <sys/socket.h>
@@ -9,7 +10,8 @@
 
 enum { MEMBERS = 3, NODES = MEMBERS + 1, BACKLOG = 128 };
 
-/* Node addresses, with the client's last. Only the host's transport can connect to them. */
+/* The addresses of the nodes. The client's address is last. Only the host's transport can connect
+ * to them. */
 static const char *const ADDRESSES[NODES] = {"localhost:3000", "0.0.0.0:0", "the third", "client"};
 
 typedef struct {
@@ -176,14 +178,14 @@ static void an_attempt_ends_once(void) {
   CHECK_STATUS(ring_transport_failed(t, id, ring_text("not\ntoday \xff")), RING_OK);
   CHECK_STATUS(ring_transport_failed(t, id, none()), RING_CLOSED);
 
-  /* ring_transport_connected() after the attempt's timeout leaves the socket unchanged. */
+  /* After the attempt has timed out, ring_transport_connected() leaves the socket unchanged. */
   id = next_attempt(cq);
   expect_cancelled(cq, id);
   CHECK(socketpair(AF_UNIX, SOCK_STREAM, 0, ends) == 0);
   CHECK_STATUS(ring_transport_connected(t, id, ends[0], NULL), RING_CLOSED);
   CHECK(write(ends[0], "x", 1) == 1 && !(fcntl(ends[0], F_GETFL) & O_NONBLOCK));
 
-  /* A peer that is gone when the node writes raises no SIGPIPE. */
+  /* Writing to a peer that is gone raises no SIGPIPE. */
   CHECK(shutdown(ends[1], SHUT_RDWR) == 0);
   CHECK_STATUS(ring_transport_connected(t, next_attempt(cq), ends[0], NULL), RING_OK);
   CHECK(close(ends[0]) == 0 && close(ends[1]) == 0);
@@ -192,7 +194,7 @@ static void an_attempt_ends_once(void) {
   ring_node_cancel_open(client.events);
   finish(&client, RING_CANCELLED);
   expect_cancelled(cq, id);
-  begin(&client, t, MEMBERS, 1); /* a transport serves only one open */
+  begin(&client, t, MEMBERS, 1); /* a transport can be used for only one node */
   finish(&client, RING_INVALID);
   ring_transport_free(t);
   ring_cq_free(cq);

@@ -1,6 +1,6 @@
 /*
- * Watches of a range, and keys that are tracked while a second member joins. argv[1], argv[2]:
- * the listen addresses of the two members.
+ * Watches of a range, and tracking the owners of keys while a second member joins. argv[1],
+ * argv[2]: the listen addresses of the two members.
  */
 #include "check.h"
 
@@ -175,7 +175,7 @@ static void tracks(char **addresses) {
     CHECK(tries < 600);
     submit(node, theirs, op);
     next_event(theirs, text, sizeof text);
-    CHECK(ring_cq_wait(theirs, SECONDS / 10) == RING_TIMEOUT); /* tags come by gossip */
+    CHECK(ring_cq_wait(theirs, SECONDS / 10) == RING_TIMEOUT); /* member tags come by gossip */
   }
   close_all(node, cq); /* its remaining keys move to the joiner */
   ring_event_t ev = expect(theirs, RING_EV_DONE, comes, NULL, 0);

@@ -10,9 +10,9 @@
  *
  * Kinds:
  * - kill: the process is killed before the call.
- * - torn: a write writes half, any other call is carried out; then the process is killed.
+ * - torn: half of a write, or all of any other call, is carried out. Then the process is killed.
  * - eio: the call fails with EIO and does nothing.
- * - enospc: the same with ENOSPC, for this call and every later one that needs space.
+ * - enospc: this call, and every later one that needs space, fails with ENOSPC.
  * - short: a write writes half, and returns that count.
  * - lost: a sync fails with EIO and the data written since the last sync is lost, as a kernel
  *   may drop dirty pages that it could not write. Any other call fails as with `eio`.

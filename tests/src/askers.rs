@@ -1,4 +1,4 @@
-//! A load of requests that must all get a response.
+//! A workload of requests, all of which must get a response.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +23,8 @@ pub struct Askers {
 /// The outcome of all requests of a load.
 #[derive(Clone, Debug, Default)]
 pub struct Answers {
-    /// The longest latency, by the last fault injected before the request began.
+    /// For each fault, the longest latency of the requests that began between it and the next
+    /// fault.
     pub worst: BTreeMap<String, Duration>,
     /// The number of responses, by member name.
     pub by: BTreeMap<String, usize>,

@@ -1,5 +1,5 @@
-//! A load that writes and deletes large values while the members compact. It runs alongside another
-//! load.
+//! A workload that writes and deletes large values while the members compact their storage. It runs
+//! alongside another workload.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use tokio::task::JoinHandle;
 
 use crate::PATIENCE;
 
-/// A client that keeps the last few of its large values, and compacts one member after another.
+/// A client that deletes all but its latest few values, and asks one member after another to
+/// compact.
 #[derive(Debug)]
 pub struct Churn {
     stop: oneshot::Sender<()>,
@@ -108,7 +109,7 @@ async fn compact(client: &Node, compactions: &mut usize) {
 
 const PARTITION: &str = "large";
 const KEPT: u64 = 8;
-/// These pauses leave most of the machine to the other load.
+/// These pauses leave most of the machine to the other workload.
 const WRITE_PAUSE: Duration = Duration::from_millis(50);
 const COMPACT_PAUSE: Duration = Duration::from_millis(200);
 const COMPACT_WAIT: Duration = Duration::from_secs(3);

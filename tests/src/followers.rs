@@ -26,8 +26,8 @@ pub struct Followers {
 struct Followed {
     partition: String,
     told: Vec<(Revision, String, Option<String>)>,
-    /// Revision ranges `(from, to]` that were no longer in the history. The client scanned at `to`
-    /// and resumed its watch there.
+    /// The *gaps*: revision ranges `(from, to]` whose changes the shard no longer kept. The client
+    /// scanned at `to` and resumed its watch there.
     gaps: Vec<(Revision, Revision)>,
     /// The results of the scans.
     scanned: BTreeMap<String, (Revision, String)>,

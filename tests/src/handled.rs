@@ -35,8 +35,8 @@ pub fn timers() -> Timers {
     }
 }
 
-/// The record file, opened for one run of one member. Its contents survive a crash of the process,
-/// but not of the machine.
+/// The record file, opened by one process of one member. Its contents survive a crash of the
+/// process, but not of the machine.
 #[derive(Debug)]
 pub struct Record {
     file: File,

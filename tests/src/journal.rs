@@ -28,8 +28,8 @@ struct Inner {
     index: u64,
     processes: u64,
     tally: Tally,
-    /// By partition: the start of the wait for a write, and the time at which a write that began
-    /// after that start was acknowledged.
+    /// By partition: when `await_puts` was called, and when a put that began after that call was
+    /// acknowledged.
     awaited: BTreeMap<String, (Instant, Option<Instant>)>,
 }
 

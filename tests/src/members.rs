@@ -162,8 +162,8 @@ impl Members {
         Program::spawn(self.calling(&all, words)).wait_exit()
     }
 
-    /// The command `ring` with these arguments, as a client that is configured with these members
-    /// only.
+    /// The command `ring` with these arguments, as a client that knows only these members'
+    /// addresses.
     #[must_use]
     pub fn calling(&self, known: &[usize], words: &[&str]) -> Command {
         let known: Vec<String> = known.iter().map(|&k| self.address(k)).collect();

@@ -213,7 +213,7 @@ impl Program {
     /// which it will stop.
     fn running_thread(&self) -> Option<String> {
         let threads = format!("/proc/{}/task", self.pid.as_raw_nonzero());
-        // The process may have exited. The caller that kills it will notice that.
+        // The process may have exited. The test will notice that when it kills the process.
         let threads = fs::read_dir(threads).ok()?;
         // A thread that ends meanwhile has no state.
         let states =

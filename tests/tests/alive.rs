@@ -7,8 +7,8 @@ use std::time::Instant;
 use tests::members::Members;
 use tests::program::run_ring;
 
-/// Runs with and without keys. Only the failure detector can notice a suspended process, because
-/// its kernel accepts data and keeps its connections open.
+/// Runs with and without TLS keys. Only the failure detector can notice a suspended process,
+/// because its kernel accepts data and keeps its connections open.
 #[test]
 fn a_stopped_process_fails_and_returns() {
     for with_keys in [false, true] {

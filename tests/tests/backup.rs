@@ -1,5 +1,5 @@
-//! Backups and recoveries on real processes, under the load of two clients: `teller` (transactions
-//! between bank accounts) and `stage` (a pipeline of topics).
+//! Backups, and recoveries from surviving disks, on real processes, under the load of two clients:
+//! `teller` (transactions between bank accounts) and `stage` (a pipeline of topics).
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

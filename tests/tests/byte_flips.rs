@@ -1,6 +1,6 @@
 //! Corruption: every byte of a WAL is flipped, and every file is truncated at every length.
-//! Recovery either names the file and offset, or drops only batches that no later batch records as
-//! durable. It never returns data that was not written.
+//! Recovery either names the file and offset, or drops some batches. It may drop a batch only if no
+//! later batch marks that batch as durable. It never returns data that was not written.
 //!
 //! `RING_FLIP_STRIDE` sets the maximum distance in bytes between two flipped bytes. The default is
 //! 8, and 1 flips every byte.
@@ -98,8 +98,8 @@ fn a_member_with_a_corrupt_wal_refuses_to_start_and_the_others_continue() {
         members.start(2);
         members.wait_up(2);
     }
-    // The last batch must not hold the WAL record of the member's latest start. If that record were
-    // lost, the directory would look rolled back.
+    // The last batch must not hold the WAL record that counts the member's latest restart. If that
+    // record were lost, the directory would look rolled back.
     whole();
     kv(&["put", "last", "v"]);
     whole();
@@ -158,7 +158,7 @@ struct Log {
 struct Tally {
     /// An error named the file and offset.
     refused: usize,
-    /// Recovery dropped batches that no later batch records as durable.
+    /// Recovery dropped only batches that were not yet marked as durable.
     torn: usize,
     /// No valid byte was damaged.
     harmless: usize,
@@ -195,7 +195,7 @@ impl Log {
         log
     }
 
-    /// Whether a later WAL batch records that this batch was durable.
+    /// Whether a later WAL batch marks this batch as durable.
     fn is_vouched(&self, batch: &Batch) -> bool {
         self.batches.iter().any(|other| other.durable >= batch.seq)
     }
@@ -402,7 +402,7 @@ fn log_of_three() -> Log {
         let [first, second, third] = nodes.map(|node| node.unwrap_or_else(|e| panic!("{e}")));
         put_all(&first, 0).await;
         // Without the third member, each write waits for the second member's disk. A lagging member
-        // would end with many batches that no later batch records as durable.
+        // would end with many batches that are not yet marked as durable.
         third.close().await.unwrap_or_else(|e| panic!("{e}"));
         for k in WRITES..WRITES + 8 {
             let put = one::partition(&first, k).put(one::key(k), one::value(k)).await;

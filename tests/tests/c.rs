@@ -320,8 +320,8 @@ impl Place {
         assert_eq!(exit.code, Some(0), "{}: {exit:#?}", case.name);
     }
 
-    /// Saves the program below a heading of a page, and runs the commands that follow it, with this
-    /// test's libraries instead of the checkout's.
+    /// Finds the program that follows a heading in a documentation page, and saves it. Then runs
+    /// the page's commands for that program, with this test's libraries instead of the checkout's.
     fn type_program(&self, page: &str, heading: &str) {
         let (_, section) = page.split_once(heading).expect("the page has the heading");
         let (program, _) = block(section, "c");

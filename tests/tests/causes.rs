@@ -1,4 +1,4 @@
-//! A failed command reports the operation, the name that it applied to, and the cause as far as the
+//! A failed command reports the operation, the name of its target, and the cause as far as the
 //! client knows it.
 
 use tests::members::Members;

@@ -430,7 +430,8 @@ fn a_rolled_back_directory_is_refused() {
     copy(&members.data(2), &backup);
     for _start in 0..2 {
         members.start(2);
-        // A rollback is detected only if a peer has seen a later start of the member.
+        // A rollback is detected only if a peer has seen the member restart since the copy was
+        // made.
         drop(members.program(2).wait_line(" reaches a majority"));
         run_ring(&["--connect", &members.addresses(), "kv", "put", "k", "v"]).ok();
         members.stop(2);

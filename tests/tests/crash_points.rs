@@ -57,7 +57,7 @@ fn a_want_of_descriptors_halts_no_member() {
     );
 }
 
-/// After a failed sync, the kernel may mark pages clean that were never written. Another sync would
+/// After a failed sync, the kernel may mark unwritten pages as clean. Another sync would
 /// succeed without writing those pages, so a starting member rewrites them before it syncs.
 #[test]
 fn what_no_batch_knew_durable_is_written_anew() {
@@ -95,8 +95,8 @@ fn a_sync_that_lies_is_seen() {
         .map(|(at, _)| at)
         .collect();
     let runtime = Runtime::new().expect("worker threads can be started");
-    // Try several syncs, because not every ignored sync loses a write. The lost data may hold no
-    // write or be in the store already, and a run may end before it reaches that sync.
+    // Try several syncs, because not every ignored sync loses a write. The lost data may contain no
+    // write, or may already be in the store, and a run may end before it reaches that sync.
     let (early, late) = syncs.split_at(syncs.len() / 2);
     let seen = late.iter().chain(early.iter().rev()).any(|at| {
         let ended = run_one(&runtime, &faults, &life, Kind::Lie, *at);
@@ -106,8 +106,8 @@ fn a_sync_that_lies_is_seen() {
 }
 
 /// The fault injection library sees every call that a tracer sees. Otherwise the tests above would
-/// miss some calls. Calls that bypass libc are the exception, so the tracer injects the crashes and
-/// errors into those calls.
+/// miss some calls. The library cannot see calls that bypass libc, so the tracer injects the faults
+/// into those calls.
 #[test]
 fn no_call_on_a_data_file_is_left_out() {
     const NAME: &str = "no_call_on_a_data_file_is_left_out";
@@ -277,8 +277,8 @@ impl Scenario {
         let calls = clean.calls();
         let is_write = |call: &Call| call.name == "pwrite" && call.in_log();
         let mut last = calls.iter().rposition(is_write).expect("a run writes to its WAL");
-        // Writes are batched differently in each run, so a run may never make a system call that
-        // another run made.
+        // Writes are batched differently in each run, so a system call of one run may not occur in
+        // the next run.
         let (run, exit) = loop {
             last = last * 4 / 5;
             let torn = calls[..last].iter().rposition(is_write);

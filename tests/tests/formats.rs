@@ -47,7 +47,7 @@ async fn format_2_opens_whole() {
     }
 }
 
-/// The directory is from a member that was closed with transactions at every step of their commit.
+/// The directory holds unfinished transactions, one or more at each step of the commit protocol.
 #[tokio::test]
 async fn format_3_opens_whole() {
     let dir = unpacked(3);
@@ -72,8 +72,8 @@ async fn count(node: &Node, writer: u8, count: u8) -> Result<(), Error> {
     transaction.commit().await
 }
 
-/// The directory holds a topic whose first record was removed, an open claim, and multi-shard
-/// commits at every step.
+/// The directory holds a topic whose first record was removed, a record that a worker has claimed,
+/// and multi-shard commits at every step.
 #[tokio::test]
 async fn format_4_opens_whole() {
     let dir = unpacked(4);

@@ -204,9 +204,9 @@ fn rolling_restart(mut members: Members) {
 }
 
 /// Release 0.1.0 defaulted to 64 shards. The members of a 64-shard cluster restart one by one
-/// without a configured shard count, and the cluster keeps 64. Each write needs both running
-/// members, so the first write shows that a member configured with 64 shards connects to a member
-/// with no configured count.
+/// without a configured shard count, and the cluster keeps 64. Only two members run during each
+/// write, so the write needs both. The first write therefore shows that a member with a configured
+/// count of 64 can connect to a member with no configured count.
 #[test]
 fn a_cluster_keeps_its_shards_while_its_members_are_upgraded() {
     for mut members in [Members::new(3, 64), Members::expecting(3, 3, 64).replaced_after("60m")] {
@@ -227,7 +227,7 @@ fn a_cluster_keeps_its_shards_while_its_members_are_upgraded() {
     }
 }
 
-/// Members in separate network namespaces, with keys. One member is cut off under load until the
+/// Members in separate network namespaces, with TLS. One member is cut off under load until the
 /// others declare it dead. The others continue, another member joins, and the first member catches
 /// up once it is reconnected. Then a second member is cut off until it is replaced. A caller on the
 /// minority side gets a definite failure or an unknown outcome.
@@ -278,8 +278,8 @@ fn a_member_that_was_cut_off_is_whole_again() {
     drop(run.end(&all));
 }
 
-/// Runs a put to each partition through a member that is cut off, from inside its namespace.
-/// Asserts that none is acknowledged.
+/// Enters the network namespace of a member that is cut off, and sends it a put for each partition.
+/// Asserts that no put is acknowledged.
 fn nothing_is_written_through(members: &Members, k: usize) {
     let put = |partition: String| {
         let words = ["--timeout", "2s", "kv", "--partition", &partition, "put", "cut off", "v"];

@@ -8,8 +8,8 @@ use tests::members::Members;
 use tests::program::Program;
 
 /// Kills one of four holders with SIGKILL, and in some cycles a member too, `RING_CYCLES` times (5
-/// by default). The holders detect excess holders with file locks, which are released when a
-/// process dies.
+/// by default). Each holder also takes a file lock, so that too many holders are detected. File
+/// locks are released when a process dies.
 #[test]
 fn a_contended_semaphore_is_never_held_too_often() {
     let cycles = env::var("RING_CYCLES").map_or(5, |text| text.parse().expect("a number"));
@@ -53,5 +53,5 @@ fn a_contended_semaphore_is_never_held_too_often() {
 }
 
 const HOLDERS: usize = 4;
-/// The number of turns that a holder has before the first kill.
+/// How many times each holder gets a permit before the first kill.
 const TURNS: usize = 5;

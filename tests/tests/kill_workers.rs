@@ -11,8 +11,8 @@ use tests::members::Members;
 use tests::program::Program;
 
 /// Kills one of three workers and one of four members with SIGKILL, `RING_CYCLES` times (3 by
-/// default). Then a worker is suspended until its claim has timed out, and the shard of the
-/// dead-letter topic loses its majority.
+/// default). Then a worker is suspended until its claim on a job has timed out, and the shard of
+/// the dead-letter topic loses its majority.
 #[tokio::test(flavor = "multi_thread")]
 async fn each_job_takes_effect_once_while_workers_and_members_are_killed() {
     let cycles = env::var("RING_CYCLES").map_or(3, |text| text.parse().expect("a number"));

@@ -23,7 +23,8 @@ fn member_with(lines: &str) -> Members {
 
 #[test]
 fn the_history_is_as_long_as_the_file_says() {
-    // Six values of 100 KB fit into the default history, and twenty do not.
+    // Six values of 100 KB fit into the default history that a shard keeps for watches, and twenty
+    // do not.
     for (size, puts, is_kept) in [("1KiB", 6, false), ("4MiB", 20, true)] {
         let members = member_with(&format!("history_bytes = '{size}'"));
         let runtime = Runtime::new().expect("the runtime starts");
@@ -75,6 +76,6 @@ fn the_command_sends_values_as_long_as_its_flag_says() {
     put("value_bytes=1KiB", 1025).refused(5, &["the limit of 1024 (limits.value_bytes)"]);
     put("value_bytes=13MiB", 1).refused(2, &["1KiB to 12MiB are allowed"]);
     put("value_bytes=12MiB", 12 << 20).ok();
-    // A client with the default limit reads it.
+    // A client with the default limit can read the 12 MiB value.
     assert_eq!(members.run(&["kv", "get", "k"]).ok().trim_end().len(), 12 << 20);
 }

@@ -84,7 +84,7 @@ fn no_acknowledged_write_is_lost_to_power_cuts() {
     );
 }
 
-/// Members on disks that ignore syncs lose acknowledged writes, and the check detects this.
+/// If the disks ignore syncs, the members lose acknowledged writes, and the check detects this.
 /// Otherwise the test above would prove nothing.
 #[test]
 fn a_power_cut_of_disks_that_lie_is_seen() {

@@ -32,7 +32,7 @@ impl Cluster {
         serde_json::from_str(&self.line(&format!("{words} --json"))).expect("a line of JSON")
     }
 
-    /// Returns the given fields of the first proc of the topic `t`.
+    /// Returns the given fields of the first proc (durable consumer) of the topic `t`.
     fn proc<const N: usize>(&self, fields: [&str; N]) -> Value {
         let procs = self.json("topic procs t");
         fields.iter().map(|field| procs["procs"][0][field].clone()).collect()
@@ -173,8 +173,8 @@ fn a_worker_runs_commands_and_failures_become_dead_letters() {
 fn commands_run_at_once_outlast_their_claims_and_may_ack() {
     let cluster = Cluster::start();
     cluster.run("topic commit t a b").ok();
-    // Each of the two commands waits until the other command has started, and then sleeps past its
-    // claim's timeout.
+    // Each of the two commands waits until the other command has started, and then sleeps past the
+    // timeout of the worker's claim on the job.
     let script = r#"
         job=$(cat); touch $job; until [ -e a -a -e b ]; do sleep 0.01; done
         [ $job = a ] || "$RING" txn -e "ack $RING_CLAIM" >&2

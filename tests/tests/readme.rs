@@ -2,8 +2,8 @@
 //!
 //! The `sh` blocks of a page run in order, in one directory. A server runs until its section ends.
 //! The text after ` # ` is the last line that a command prints. A `toml` block is a file, named in
-//! the text before it. Rust blocks are doctests of this crate, C programs run in `c.rs`, and
-//! commands for several machines in `tls.rs`. `# Destroyed: NAME` kills a member.
+//! the text before it. Rust blocks are doctests of this crate, `c.rs` runs the C programs, and
+//! `tls.rs` runs the commands for several machines. `# Destroyed: NAME` kills a member.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -63,7 +63,7 @@ fn the_configuration_file_of_the_pages_is_taken() {
     type_page("docs/reference/configuration.md");
 }
 
-/// A block in a language that no test runs would become wrong unnoticed.
+/// Some test must run every code block, or the block could become outdated unnoticed.
 #[test]
 fn every_block_is_under_test() {
     let (c, tls) = (include_str!("c.rs"), include_str!("tls.rs"));
@@ -168,7 +168,8 @@ fn type_page(page: &str) {
 struct User {
     home: TempDir,
     ports: Ports,
-    /// The ports that the page names, in the order of their replacements.
+    /// The addresses that the page names. Each is replaced by the port at the same index in
+    /// `ports`.
     addresses: Vec<String>,
 }
 
@@ -269,7 +270,7 @@ impl User {
         }
     }
 
-    /// Saves a file under the last name that precedes its block.
+    /// Saves a file under the last file name that the page mentions before the block.
     fn save(&self, block: &Block) {
         let mut names = block.before.split('`').filter(|name| name.ends_with(".toml"));
         let name = names.next_back().expect("the text before the block names the file");

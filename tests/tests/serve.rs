@@ -165,9 +165,8 @@ fn each_event_is_printed_once_as_text_or_as_json() {
     assert_eq!((failed.code, error["level"].as_str()), (Some(2), Some("ERROR")));
 }
 
-/// Debian writes a machine's own name into `/etc/hosts` with an address that only this machine
-/// reaches. Three machines with this setup form a cluster by their names, and receive each other's
-/// datagrams.
+/// Debian writes a machine's own name into `/etc/hosts` with a loopback address. Three machines
+/// with this setup form a cluster by their names, and receive each other's datagrams.
 #[test]
 fn machines_whose_own_name_leads_to_themselves_form_a_cluster() {
     let test = "machines_whose_own_name_leads_to_themselves_form_a_cluster";
@@ -266,8 +265,8 @@ impl Hosts {
         Program::spawn(self.command(host, &line))
     }
 
-    /// Starts a member with `--expect 3` that joins through a name. On its host, the name resolves
-    /// to `hosts`.
+    /// Starts a member with `--expect 3` that joins through a host name, the *join name*. On the
+    /// member's host, that name resolves to `hosts`.
     fn expect_three(&self, host: u8, hosts: &[u8]) -> Program {
         self.publish(host, "service", hosts);
         self.serve(host, &format!("--listen 127.0.0.{host}:PORT --expect 3 --join service:PORT"))
@@ -351,7 +350,7 @@ fn a_member_waits_for_its_own_name() {
     drop(member.wait_line(" is up: "));
 }
 
-/// A member's own name resolves to an old address at first, where this test listens.
+/// At first, a member's own name resolves to an old address, on which this test listens.
 #[test]
 fn datagrams_follow_a_corrected_name() {
     let Some(hosts) = Hosts::new("datagrams_follow_a_corrected_name") else { return };

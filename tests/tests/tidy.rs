@@ -21,7 +21,7 @@ const BELOW_ALL_LAYERS: [&str; 3] = [
     "export::transport::ring_transport_t",
     // Raft's messages are plain data, which the registry and the WAL also store.
     "raft::message",
-    // A shard charges each response with the size of its message.
+    // A shard counts the size of this type against its memory budget for each response.
     "wire::Message>()",
 ];
 

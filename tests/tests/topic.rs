@@ -1,4 +1,5 @@
-//! Topics on real processes: `ring topic`, and a pipeline whose stages and members are killed.
+//! Topics on real processes: `ring topic`, and a pipeline whose stages (consumer processes) and
+//! members are killed.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -92,8 +93,8 @@ fn the_status_names_disabled_procs() {
     let mut members = Members::new(1, 2);
     members.start_all();
     let run = |words: &str| topic(&members, words);
-    // The long timeout allows for the query of procs on a loaded machine. It is not normally
-    // reached.
+    // On a busy machine, `ring status` may be slow to list the procs (durable consumers). The long
+    // timeout is not normally reached.
     let status = |json: &[&str]| members.run(&[&["status", "--timeout", "60s"], json].concat());
     for proc in 0..9 {
         run(&format!("configure idle p{proc}")).ok();

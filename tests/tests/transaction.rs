@@ -1,4 +1,5 @@
-//! Transactions on real processes: `ring txn`, and a bank whose tellers and members are killed.
+//! Transactions on real processes: `ring txn`, and a bank whose members and tellers (clients that
+//! transfer money) are killed.
 
 use std::env;
 use std::process::Command;

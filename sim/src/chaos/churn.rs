@@ -1,4 +1,5 @@
-//! Carries out the scheduled membership changes.
+//! Carries out the scheduled membership changes. The *registry* is the Raft group whose table lists
+//! the members and assigns their replicas.
 
 use std::time::Duration;
 
@@ -193,7 +194,8 @@ impl Chaos {
         true
     }
 
-    /// Returns `machine` if it is a member whose disk can be lost within the fault budget.
+    /// Returns `machine` if it is a member whose disk can be lost without exceeding the faults that
+    /// the design tolerates.
     fn may_lose(&self, cluster: &Cluster, machine: Option<usize>) -> Option<usize> {
         // The plan may reduce any shard to three replicas, and three replicas tolerate only one
         // undetected loss of a member.
@@ -264,8 +266,8 @@ fn may_leave(cluster: &Cluster, m: usize) -> bool {
     cluster.sim.oracle(|oracle| oracle.may_lose(None, leaves))
 }
 
-/// Requests a number of replicas and ignores the reply: the run is checked against the stored
-/// registry.
+/// Sets the number of replicas, and ignores the reply. The checks read the number from the registry
+/// instead.
 fn replicate(cluster: &Cluster, m: usize, replicas: u32) -> bool {
     let (inbox, action) = (&cluster.sim.machines[m].inbox, Action::SetReplication { replicas });
     drop(inbox.call(Ask { timeout: Duration::from_secs(3), partition: String::new(), action }));

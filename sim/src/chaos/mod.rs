@@ -54,7 +54,7 @@ enum What {
     Force(usize, MemberId),
     /// Connects an isolated leader to a former voter.
     Join(Box<targeted::Stranded>),
-    /// Cuts off a leader once a lagging replica has received its snapshot.
+    /// Cuts off a leader once a lagging replica has received that leader's snapshot.
     Overtake(Box<targeted::Overtaken>),
     /// Rolls the disk back to an earlier copy.
     RollBack(usize, Box<Backup>),
@@ -414,7 +414,7 @@ impl Chaos {
 
     /// Rolls a member's disk back. Peers can detect this only from the member's later messages, so
     /// the fault waits until every other member has heard from the current process. Each of those
-    /// members is then able, and required, to detect the rollback.
+    /// members must then detect the rollback.
     fn roll_back(&mut self, cluster: &mut Cluster, m: usize, backup: Box<Backup>) {
         let now = cluster.sim.now();
         let others = cluster.sim.members - 1;
@@ -449,8 +449,8 @@ fn repair(cluster: &Cluster, m: usize) {
     cluster.sim.machines[m].store.repair();
 }
 
-/// Whether a fault must wait for its target, such as a machine that sends or receives a snapshot or
-/// stands for election.
+/// Whether a fault must wait for its target, such as a Raft candidate, or the sender or receiver of
+/// a snapshot.
 fn waits(cluster: &Cluster, fault: &Fault) -> bool {
     if let Fault::Churn(Change::Abandon(..)) = fault {
         // A lost member may be considered present while any peer has a link to it.

@@ -1,4 +1,5 @@
-//! Triggers targeted scenarios when their preconditions hold.
+//! Triggers targeted scenarios (fault sequences that rarely arise by chance) when their
+//! preconditions hold.
 
 use ring_core::ids::{GroupId, MemberId, ReplicaId};
 
@@ -166,7 +167,8 @@ fn leader_to_strand(cluster: &Cluster) -> Option<(GroupId, usize, Leaving)> {
         table.groups.iter().filter(|ordered| !ordered.settled).find_map(|ordered| {
             let shape = oracle.membership(ordered.group)?;
             let leader = runs(oracle.leader(ordered.group)?)?;
-            // Skip a leader that also leads the registry, which is needed to change the voters.
+            // Skip a leader that also leads the registry (the Raft group that assigns replicas).
+            // The voters cannot change while the registry's leader is cut off.
             if oracle.machine_of(oracle.leader(GroupId::DIRECTORY)?) == Some(leader) {
                 return None;
             }

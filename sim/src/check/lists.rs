@@ -1,7 +1,7 @@
 //! Two checks of strict serializability for transactions that read lists and append to them.
 //!
 //! Elements are unique, so the longest read of a list gives the order of its appends (Kingsbury and
-//! Alvaro, "Elle", 2020). The simulator's own checker replays the transactions one by one in an
+//! Alvaro, "Elle", 2020). The simulator's own checker replays the transactions one by one, in an
 //! order that is consistent with their reads and with real time. The crate `adya` looks for cycles
 //! among the transactions' dependencies.
 

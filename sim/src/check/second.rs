@@ -4,7 +4,7 @@
 //! A register is a key with its puts, gets, deletes and compare-and-sets. Batches and scans are
 //! reduced to their effect on that key, which weakens the check. Revisions are ignored: a
 //! comparison by revision becomes a comparison with the value seen at that revision. If no value
-//! was seen there, the key is skipped.
+//! was seen at that revision, the key is skipped.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,11 +19,11 @@ use crate::check::history::{Done, History, Key, Op, Operation, Outcome, Value};
 /// The checker that compares our verdict with that of `todc-utils` on each register.
 #[derive(Clone, Copy, Debug)]
 pub struct SecondOpinion {
-    /// Registers with more operations are left out: the other checker takes quadratic time.
+    /// Registers with more operations are left out: `todc-utils` takes quadratic time.
     pub operations_max: usize,
-    /// Registers with more unknown outcomes are left out: the other checker takes exponential time.
+    /// Registers with more unknown outcomes are left out: `todc-utils` takes exponential time.
     pub unknown_max: usize,
-    /// Maximum operations that the other checker tries on one register before the register is
+    /// Maximum operations that `todc-utils` tries on one register before the register is
     /// skipped.
     pub tries_max: u64,
 }
@@ -231,7 +231,7 @@ fn without_revision(done: &Done) -> Done {
     }
 }
 
-/// The other checker's verdict; `None` if it ran out of tries.
+/// The verdict of `todc-utils`; `None` if it ran out of tries.
 fn theirs(calls: &[Call<'_>], tries: u64) -> Option<bool> {
     // Calls and responses in history order. An operation without a response completes after all
     // others.
@@ -256,7 +256,7 @@ fn theirs(calls: &[Call<'_>], tries: u64) -> Option<bool> {
 }
 
 thread_local! {
-    /// How many operations the other checker may still try out.
+    /// How many operations `todc-utils` may still try out.
     static TRIES: Cell<u64> = const { Cell::new(0) };
 }
 

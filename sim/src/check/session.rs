@@ -1,7 +1,7 @@
-//! Checks session guarantees. A process never sees the revision of a key decrease. A process's
-//! write is ordered after everything that the process has seen in the same partition, and a
-//! process's scan includes everything that the process has seen. Linearizability implies these
-//! guarantees, but the separate check needs no search and names the process.
+//! Checks session guarantees. A process (a logical client) never sees the revision of a key
+//! decrease. A process's write is ordered after everything that the process has seen in the same
+//! partition, and a process's scan includes everything that the process has seen. Linearizability
+//! implies these guarantees, but the separate check needs no search and names the process.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::linearizable::partitions;
 use super::{Checker, Verdict, Violation};
 use crate::check::history::{Done, History, Key, Op, Operation, Outcome, ProcessId};
 
-/// The checker of each process's own order.
+/// The checker of the session guarantees.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sessions;
 

@@ -77,8 +77,7 @@ impl Cluster {
         }
     }
 
-    /// Describes one registry rule that the idle, healed cluster does not yet satisfy, if there is
-    /// such a rule.
+    /// Describes one way in which the idle, healed cluster has not yet converged, if there is one.
     pub(super) fn unrest(&self, statuses: &[MemberStatus]) -> Option<String> {
         let there: BTreeSet<MemberId> = (0..self.sim.members)
             .filter(|m| {

@@ -50,7 +50,7 @@ pub struct Cluster {
     founded_once: bool,
 }
 
-/// A fault of some links, in effect until it is cleared.
+/// A fault that affects some links until it is cleared.
 #[derive(Clone, Debug)]
 enum Weather {
     Blocked(Vec<(usize, usize)>),
@@ -182,7 +182,7 @@ impl Cluster {
         self.kill(member - 1, true);
     }
 
-    /// Pauses a process between two turns of its node.
+    /// Pauses a process between two iterations of its node's event loop.
     pub fn pause(&mut self, member: usize) {
         self.sim.machines[member - 1].inbox.pause();
     }

@@ -1,4 +1,5 @@
-//! Coverage points of membership changes.
+//! Coverage points (rare states that runs should reach) for membership changes. The *registry* is
+//! the Raft group whose table lists the members and assigns their replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -359,7 +359,7 @@ impl CoverageTracker {
         }
     }
 
-    /// Observes a store task. Entries at index `news` and later have not been applied anywhere yet.
+    /// Observes a store task. `news` is the first index that no replica has applied yet.
     pub(crate) fn on_task(&mut self, me: usize, task: &StoreTask, news: LogIndex) {
         let life = &mut self.members[me].alive;
         match task {

@@ -1,4 +1,4 @@
-//! The list of coverage points.
+//! The list of coverage points: rare states that runs should reach.
 
 macro_rules! coverage_points {
     ($($name:ident: $words:literal,)*) => {

@@ -17,7 +17,7 @@ pub(super) struct Past {
     reads: Vec<(u64, LogIndex)>,
 }
 
-/// The checked state of one replica.
+/// The part of a replica's state that the invariants read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seen<'a> {
     pub(super) id: ReplicaId,

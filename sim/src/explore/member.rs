@@ -1,8 +1,8 @@
 //! One replica with its disk and its store: exactly the state on which its steps depend.
 //!
-//! A step mirrors one turn of `ring_core::node`. It handles the input, flushes, puts the WAL
-//! records into one batch, and passes committed entries to the store. Acknowledgements are held
-//! until the batch with the replica's latest WAL record is durable.
+//! A step mirrors one iteration of the event loop of `ring_core::node`. It handles the input,
+//! flushes, puts the WAL records into one batch, and passes committed entries to the store.
+//! Acknowledgements are held until the batch with the replica's latest WAL record is durable.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -40,7 +40,7 @@ pub(super) struct Disk {
     pub(super) log: Held,
 }
 
-/// A Raft log after its compaction point.
+/// The part of a Raft log that follows its compaction point.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Held {
     pub(super) cut_index: LogIndex,
@@ -263,8 +263,8 @@ impl Member {
     }
 
     /// `PROMISE`: an outgoing message must remain true if this member loses power now. Messages
-    /// that do not wait for the disk are checked too, because sending an acknowledgement without
-    /// that wait is a bug.
+    /// that are sent without waiting for the disk are checked too, because one of them might be a
+    /// premature acknowledgement.
     fn check_acknowledgement(&self, message: &Message) -> Result<(), String> {
         let Disk { term, vote, log } = &self.disk;
         if *term > message.term {

@@ -57,7 +57,7 @@ struct Outcome {
     reads: Vec<(u64, LogIndex)>,
 }
 
-/// The checked part of a replica's state.
+/// The part of a replica's state that the invariants read.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Face {
     id: ReplicaId,
@@ -84,7 +84,7 @@ struct Known {
 struct Flying {
     input: u32,
     to: usize,
-    /// The message has no effect once the receiver's durable term exceeds this.
+    /// The message has no effect once the receiver's durable term exceeds this term.
     dead_after: Option<u64>,
     /// The message concerns a term beyond the bounds, or is a heartbeat that the bounds exclude.
     beyond: bool,

@@ -89,7 +89,7 @@ pub struct Traffic {
     pub datagrams: f64,
     /// Bytes of datagrams without authentication, with UDP and IPv4 headers.
     pub plain: f64,
-    /// The bytes in `plain` plus the overhead of sealing. This is the traffic when keys are
+    /// The bytes in `plain` plus the overhead of encryption. This is the traffic when keys are
     /// configured.
     pub sealed: f64,
     /// Bytes of the messages with which members compare their views.
@@ -162,8 +162,8 @@ impl Runner<'_> {
         time.as_secs_f64() / self.period.as_secs_f64()
     }
 
-    /// Starts all members within one period, with the first three as seeds. Returns the number of
-    /// periods until all members see each other.
+    /// Starts all members within one period, with the first three as seed members. Returns the
+    /// number of periods until all members see each other.
     fn birth(&mut self) -> Option<f64> {
         let share = self.period / u32::try_from(self.options.members).unwrap_or(u32::MAX);
         for place in 0..self.options.members {
@@ -288,7 +288,7 @@ impl Runner<'_> {
     }
 
     /// Splits the cluster and waits until each half has declared the other half dead. Then keeps
-    /// the split for an equally long period, and heals it.
+    /// the split for the same time again, and heals it.
     fn split(&mut self) -> (f64, Option<f64>) {
         let begun = self.world.now;
         let half = self.options.members / 2;

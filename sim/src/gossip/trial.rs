@@ -8,7 +8,7 @@
 //! | check | property |
 //! |---|---|
 //! | MEMBER | no incarnation decreases; no member that has long been reachable is declared dead |
-//! | GHOST | a member that all know to be dead is not added again |
+//! | GHOST | a member is not added again once all members know that it is dead |
 //! | MERGE | no node of another cluster becomes a member |
 //! | LIVE | after healing, the running members see exactly each other within a bounded time |
 //! | TOMB | all members eventually agree on the last incarnation of a dead member |

@@ -78,7 +78,8 @@ enum Happening {
         from: usize,
         bytes: Vec<u8>,
     },
-    /// A view comparison message, on a connection whose ends know each other's id and cluster.
+    /// A message with which two members compare their views. It travels on a connection, so each
+    /// member knows the other member's id and cluster.
     Sync {
         to: MemberId,
         from: MemberId,

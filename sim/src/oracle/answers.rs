@@ -12,8 +12,8 @@
 //!    whose acknowledgement is older than that age.
 //! 5. No call ends with an unknown outcome before its timeout, unless its session legitimately
 //!    expired just before.
-//! 6. Rules 2 and 4 apply to a transaction as soon as it is acknowledged, even in shards where the
-//!    transaction is still in doubt.
+//! 6. Under rules 2 and 4, a read must show a transaction as soon as it is acknowledged, even in
+//!    shards where the transaction is still in doubt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -61,8 +61,8 @@ pub struct Question {
     group: GroupId,
     at: Nanos,
     least: u64,
-    /// The number of plain writes that had failed by the time of the request, because a prepared
-    /// transaction held their key for too long.
+    /// The number of non-transactional writes so far that failed because a prepared transaction
+    /// held their key for too long.
     stuck: u64,
 }
 
@@ -124,7 +124,8 @@ impl Oracle {
         }
     }
 
-    /// Whether a registry table is the initial table from the genesis, or was committed.
+    /// Whether a registry table (the members and their replicas) was committed, or is the cluster's
+    /// initial table.
     pub(super) fn is_agreed(&self, table: &Table) -> bool {
         let is_first = || self.genesis.as_ref().is_some_and(|g| Table::of_genesis(g) == *table);
         let directory = self.answers.shards.get(&GroupId::DIRECTORY);

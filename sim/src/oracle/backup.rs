@@ -1,5 +1,7 @@
 //! Checks backups and recoveries against the committed entries. `oracle/model/backup.rs` models
-//! each step, and the LEASE check verifies that each hold and each snapshot expires in time.
+//! each step, and the LEASE check verifies that each hold and each snapshot expires in time. A
+//! backup first places a *hold* on a shard, which blocks new cross-shard transactions. It then
+//! *pins* a snapshot of the shard. A *recovery* rebuilds the data from members' disks.
 //!
 //! | check | what must hold |
 //! |---|---|
@@ -36,8 +38,7 @@ impl Oracle {
         self.shards().map(|group| self.applied(group)).collect()
     }
 
-    /// The shard and backup id of each hold and each snapshot. A hold blocks new cross-shard
-    /// transactions until the backup pins its snapshot.
+    /// The shard and backup id of each hold and each snapshot.
     pub(crate) fn open_backups(&self) -> Vec<(GroupId, u64)> {
         let shards = self.answers.shards.iter();
         shards.flat_map(|(group, its)| its.backups().ends().map(|(id, _)| (*group, id))).collect()
@@ -105,8 +106,8 @@ impl Oracle {
         Ok(legacy)
     }
 
-    /// Returns the model's state after `count` entries, and checks that the shard's pieces list
-    /// exactly that state.
+    /// Returns the model's state after `count` entries, and checks that the shard's pieces (runs of
+    /// backed-up keys) contain exactly that state.
     fn check_pieces(&self, group: GroupId, count: usize, pieces: &[Piece]) -> Found<Shard> {
         let entries = self.entries(group).get(..count);
         let entries = entries.ok_or_else(|| format!("{group} i{count} is not committed"))?;

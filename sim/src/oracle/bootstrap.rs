@@ -6,8 +6,8 @@
 //!    expected number.
 //! 2. There is one cluster. No member records that a second cluster exists, and no initial member
 //!    discards the genesis of the existing cluster.
-//! 3. A genesis that a member reports as held, proposed or joined is durable. A proposer neither
-//!    holds nor bootstraps a genesis that it has declared void (abandoned).
+//! 3. A genesis that a member reports as held, proposed or joined is durable. A member that has
+//!    abandoned its own proposal neither holds nor bootstraps that genesis.
 //!
 //! A check at the end of each run verifies that bootstrap completes once the faults have ended.
 
@@ -179,7 +179,7 @@ impl Oracle {
         self.births.expected = Some(founders);
     }
 
-    /// A restore has created the data directory of the only initial member.
+    /// Records that a restore has created the data directory of the only initial member.
     pub(super) fn on_born_alone(&mut self, genesis: &Genesis) {
         self.births.held.insert(genesis.proposer(), genesis.cluster);
         self.births.founded = Some(genesis.cluster);

@@ -1,5 +1,5 @@
-//! Checks memberships. Majorities are counted independently, because core's counting is itself
-//! under test.
+//! Checks Raft memberships. This module counts majorities with its own code, because the counting
+//! in `ring_core` is under test.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! Checks the key operations of version 6 from their callers' point of view. `oracle/model/kv.rs`
-//! models each entry and each read from a store.
+//! Checks the key operations of protocol version 6 from their callers' point of view.
+//! `oracle/model/kv.rs` models each entry and each read from a store.
 //!
 //! | check | what must hold |
 //! |---|---|

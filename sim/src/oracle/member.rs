@@ -1,7 +1,7 @@
 //! MEMBER: checks the members' views of each other.
 //!
-//! 1. In a process's view, a member's incarnation never decreases. Each start of a member begins
-//!    with an incarnation above every incarnation that the member has announced before.
+//! 1. In a process's view, a member's incarnation never decreases. Each new process of a member
+//!    begins with an incarnation above every incarnation that the member has announced before.
 //! 2. No process knows an incarnation of a member that is higher than the incarnations that the
 //!    member has announced.
 //! 3. In a healthy cluster, no live member is declared dead.
@@ -19,7 +19,7 @@ use crate::world::clock::Nanos;
 /// The members' views of each other, as their processes reported them.
 #[derive(Debug, Default)]
 pub(super) struct Views {
-    /// By id: the highest incarnation that the member has announced, over all its starts.
+    /// By id: the highest incarnation that the member has announced, across all its restarts.
     said: BTreeMap<MemberId, Incarnation>,
     /// By machine: the view of its current process.
     known: BTreeMap<usize, Known>,
@@ -37,7 +37,7 @@ struct Known {
 }
 
 impl Oracle {
-    /// Checks the view of the node on a machine after a turn.
+    /// Checks the view of the node on a machine after an iteration of its event loop.
     pub fn on_view(
         &mut self,
         machine: usize,

@@ -1,7 +1,8 @@
 //! The oracle observes all members at once. It fails the run when two members contradict each
 //! other, or a member contradicts its own acknowledgements.
 //!
-//! The checks, by the name under which they are reported:
+//! The checks follow, by the name under which they are reported. Those marked "checked by the
+//! process" run in the simulated process of each node.
 //!
 //! - ELECT: each group has at most one leader per term, and no replica votes for a candidate whose
 //!   log is older than the replica's own log (Raft dissertation, section 3.6.1).
@@ -22,8 +23,8 @@
 //! - HASH: states with equal applied index have equal digests.
 //! - ONCE: entries are passed to the store and applied in order, each once, starting from the
 //!   store's position. No entry is applied to a state that a complete snapshot is about to replace.
-//! - ORDER, TABLE, READY, R22: the groups carry out the membership changes that the registry
-//!   orders. See `oracle/registry.rs`.
+//! - ORDER, TABLE, READY, R22: the groups carry out the membership changes that the registry (the
+//!   Raft group that assigns replicas) requests. See `oracle/registry.rs`.
 //! - `BEAT`: a leader sends heartbeats on every tick, regardless of its disk (checked by the
 //!   process).
 //! - RECOVER: after a crash, the WAL holds a prefix of the written batches that includes all
@@ -52,7 +53,7 @@
 //! - ANSWER: a response matches its request, is correct, and is as fresh as required. See
 //!   `oracle/answers.rs`.
 //! - BIRTH: a cluster is bootstrapped once, by the expected number of members, all of which hold
-//!   its genesis. See `oracle/bootstrap.rs`.
+//!   its genesis (the record that defines the cluster). See `oracle/bootstrap.rs`.
 //! - MEMBER: incarnations never decrease and are never invented. In a healthy cluster, no live
 //!   member is declared dead. See `oracle/member.rs`.
 //!
@@ -68,11 +69,11 @@
 //! | `bootstrap`, `leave` | the creation of the cluster, and members that leave |
 //! | `member` | each member's view of the others |
 //! | `answers`, `watches` | replies to clients, and the changes that watches deliver |
-//! | `keys` | replies to the key operations of version 6 |
+//! | `keys` | replies to the key operations of protocol version 6 |
 //! | `requests`, `streams` | requests between nodes |
 //! | `semaphore` | semaphores, locks and ephemeral keys, as their holders see them |
 //! | `transaction` | the steps of transactions in all shards, and their outcomes |
-//! | `topic` | replies about records and procs |
+//! | `topic` | replies about records and procs (durable consumers) |
 //! | `backup`, `restored` | backups, recoveries, and the cluster restored from one |
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -1,6 +1,6 @@
 //! Checks membership changes. This module tracks the machine of each member, and checks that the
-//! groups follow the registry. The registry's *table* assigns replicas to each group, and each new
-//! assignment is a numbered *order*.
+//! groups follow the registry. The *registry* is the Raft group that stores the cluster's layout.
+//! Its *table* assigns replicas to each group, and each new assignment is a numbered *order*.
 //!
 //! - TABLE: each version of the table has the same content on all nodes. A node's version never
 //!   decreases within a process. A replica id has one owner.
@@ -49,7 +49,7 @@ pub(super) struct Registry {
     orders: BTreeMap<GroupId, u64>,
 }
 
-/// The membership that a replica uses at the end of a turn.
+/// The membership that a replica uses after an iteration of its node's event loop.
 #[derive(Clone, Copy, Debug)]
 pub struct GoesBy<'a> {
     /// The group.
@@ -400,9 +400,10 @@ impl Oracle {
     }
 
     /// Whether a machine's disk may be lost: the remaining replicas must be a quorum of every
-    /// current or ordered membership of every group. Ordered memberships count because a leader may
-    /// carry out an order before the leader learns of the loss. An order does not count if one of
-    /// its new voters is both lost and lagging, because that order can never take effect.
+    /// current or ordered membership of every group. An *ordered* membership (one that the registry
+    /// has assigned) counts because a leader may carry out an order before the leader learns of the
+    /// loss. An order does not count if one of its new voters is both lost and lagging, because
+    /// that order can never take effect.
     #[must_use]
     pub fn may_lose(&self, machine: Option<usize>, leaves: impl Fn(usize) -> bool) -> bool {
         let there = |replica: &Replica| self.machine_of(replica.member);

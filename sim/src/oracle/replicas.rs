@@ -1,4 +1,5 @@
-//! Checks the number of replicas that the registry's group has committed.
+//! Checks the replication setting (the number of replicas per shard). The *registry* is the Raft
+//! group that stores this setting, together with the table of members and replicas.
 //!
 //! REPLICAS: each stored table either keeps the previous table's replication setting, or has a
 //! setting with the next serial number.
@@ -15,7 +16,7 @@ impl Oracle {
     }
 
     /// The lowest number of replicas that was set in any table after `before`, up to and including
-    /// `next`. `first` is the number in the genesis.
+    /// `next`. `first` is the number with which the cluster was bootstrapped.
     pub(super) fn replicas_between(&self, before: &Table, next: &Table, first: u32) -> u32 {
         let stored = self.stored().skip_while(|(table, _)| table.version > next.version);
         let stored = stored.take_while(|(table, _)| table.version > before.version);

@@ -6,7 +6,7 @@
 //! 2. An at-most-once request and a request with streams are handled at most once. Each attempt of
 //!    any request is also handled at most once. All attempts of a request share one `RequestName`,
 //!    which no other request has. A later attempt has a higher number.
-//! 3. A request reported as definitely not handled is never handled.
+//! 3. If the caller is notified that a request was not handled, the request is never handled.
 //! 4. A caller receives only a response that a handler gave to the same request.
 //! 5. Every request ends once and by its deadline, at both caller and handler (checked by the
 //!    process).
@@ -44,7 +44,8 @@ struct Facts {
     /// Digests of the handlers' responses.
     answers: Vec<u64>,
     outcome: Option<Asked>,
-    /// The time by which the request must be answered, if the cluster is healthy.
+    /// The time by which the request must be answered, if the cluster is healthy. A request with
+    /// such a time is *due*.
     due: Option<Nanos>,
 }
 
@@ -59,7 +60,7 @@ pub struct Asking {
     pub digest: u64,
     /// How many streams it opens.
     pub streams: u64,
-    /// When the request was made, in true time.
+    /// When the request was made, in simulated time without clock drift.
     pub at: Nanos,
     /// The caller's timeout.
     pub patience: Nanos,

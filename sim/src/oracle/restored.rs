@@ -1,12 +1,14 @@
 //! Checks a cluster that is restored from a backup or a recovery. Its oracle starts from the old
-//! cluster's reference model, so all other checks apply too.
+//! cluster's reference model, so all other checks apply too. A *token* is a lease's fencing token,
+//! a *claim* gives a worker some topic records, and a *participant* is one shard's part of a
+//! transaction.
 //!
 //! | check | what must hold |
 //! |---|---|
 //! | RESTORE | exactly the participants without a decision are reported as dropped |
 //! | | no token or claim of the old cluster is accepted (checked by `swarm/restored.rs`) |
 //! | | new revisions and tokens exceed the old cluster's, and no claim id is reused |
-//! | | after resharding, they exceed those of every old shard |
+//! | | after resharding, new revisions and tokens exceed those of every old shard |
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -74,8 +76,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// Whether this is the restored genesis. A restore has no address, so the initial member adds
-    /// its own address when it reports the genesis.
+    /// Whether this is the genesis (the record that defines a cluster) that the restore created.
+    /// That genesis has no address, so the initial member adds its own address when reporting it.
     pub(super) fn is_restored_genesis(&self, genesis: &Genesis) -> bool {
         let Some(mut told) = self.genesis.clone().filter(|_| !self.former.is_empty()) else {
             return false;
@@ -151,7 +153,7 @@ impl Oracle {
         all
     }
 
-    /// Describes a claim of this cluster whose id the old cluster also issued, if there is one.
+    /// Describes a claim that reuses a claim id of the old cluster, if there is one.
     pub(crate) fn repeated_claim(&self) -> Option<String> {
         self.former.values().find_map(|old| {
             let mut claims = self.answers.shards.values().flat_map(|new| &new.topics().claims);

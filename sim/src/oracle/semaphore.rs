@@ -47,7 +47,8 @@ pub(super) struct Leases {
     acquires: failures::Acquires,
     /// By machine: the number of times that the node's ephemeral keys may have expired.
     lives: BTreeMap<usize, u64>,
-    /// Calls that a later waiter overtook, with the time and that waiter's claim.
+    /// Waiting calls that were overtaken by a later waiter, each with the time and that waiter's
+    /// claim.
     overtaken: Vec<((usize, RequestId), Nanos, Claim)>,
     /// A counter that orders calls and replies.
     order: u64,
@@ -133,8 +134,8 @@ struct Timing {
     leads: BTreeMap<usize, Term>,
     term: Term,
     ends: BTreeMap<Thing, Limit>,
-    /// Places that were granted but whose holder has not been notified, and places that their
-    /// holder has abandoned. Each place is stored with the time that it has spent in that state.
+    /// The places whose holder has not yet been notified of the grant, or has abandoned them. Each
+    /// place is stored with the time that it has spent in that state.
     odd: BTreeMap<Token, Nanos>,
 }
 
@@ -142,7 +143,7 @@ struct Timing {
 enum Thing {
     Place(Token),
     Key(Bytes, Bytes),
-    /// The hold or the snapshot of the backup with this id.
+    /// The backup with this id: its hold (which blocks cross-shard transactions) or its snapshot.
     Backup(u64),
 }
 
@@ -252,7 +253,8 @@ impl Oracle {
         self.home_of(inner.map_or(name, |(partition, _)| partition))
     }
 
-    /// Records a call that a node accepted at `at`, with deadline `due`. Both are in true time.
+    /// Records a call that a node accepted at `at`, with deadline `due`. Both are in *true time*:
+    /// simulated time without clock drift.
     pub(crate) fn on_lease_call(
         &mut self,
         machine: usize,
@@ -320,7 +322,7 @@ impl Oracle {
             && asked.must_succeed
             && asked.due >= asked.at + MOMENTS
             && *failure != (Failure::Closed { maybe: false })
-            // `Failure::Older` (a member's release is too old) is allowed while a machine is down,
+            // `Failure::Older` (a member's software is too old) is allowed while a machine is down,
             // because a lost member's version is unknown.
             && (*failure != Failure::Older || runs().iter().all(|runs| *runs))
         {
@@ -409,9 +411,9 @@ impl Oracle {
         }
     }
 
-    /// Records the waiters that queued earlier than the waiter that has just been granted its
-    /// lease. Two waiters may be granted their leases together and notified out of order, so the
-    /// order is checked a little later.
+    /// Called when a waiter is granted its lease. Records the waiters that queued earlier. Two
+    /// waiters may be granted their leases together and notified out of order, so the order is
+    /// checked a little later.
     fn note_overtaken(&mut self, claim: &Claim, asked: Nanos, now: Nanos) {
         let leases = &mut self.leases;
         let Some(since) = leases.quiet_since else { return };
@@ -494,8 +496,8 @@ impl Oracle {
         *leases.lives.entry(machine).or_default() += 1;
     }
 
-    /// Checks the claims of a process that was paused. Runs after the first turn that follows the
-    /// pause.
+    /// Checks the claims of a process that was paused. Runs after the first iteration of its event
+    /// loop that follows the pause.
     pub(crate) fn on_went_on(&mut self, machine: usize, now: Nanos, runs: &[bool]) {
         let claims = self.leases.claims.iter().filter(|claim| claim.machine == machine);
         let names: BTreeSet<String> = claims.map(|claim| claim.seeker.0.clone()).collect();
@@ -584,7 +586,8 @@ impl Oracle {
         leads.any(|(machine, led)| Some(led) == term && health.runs[*machine])
     }
 
-    /// A group's shard time, and its expiring items with their expiry times.
+    /// A group's shard time (the timestamp in its last entry), and its expiring items with their
+    /// expiry times.
     fn what_ends(&self, group: GroupId) -> Option<(u64, Vec<(Thing, u64)>)> {
         let shard = self.answers.shard(group)?;
         let places = shard.queues().open();

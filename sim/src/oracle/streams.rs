@@ -6,8 +6,8 @@
 //!    beyond that window, so neither end buffers more than one window.
 //! 3. Each end closes once, and has no events afterwards (checked by the simulated process that
 //!    holds the end).
-//! 4. When one end closes, the other closes within bounded time. On *wild* links, which lose frames
-//!    that the core considers sent, a direction may stay open until its ends cancel it.
+//! 4. When one end closes, the other closes within bounded time. On *wild* links, which silently
+//!    lose frames within a connection, a direction may stay open until its ends cancel it.
 //! 5. In a healthy cluster, a direction is read to its end within bounded time if both ends
 //!    *cooperate* (neither stalls nor cancels), regardless of other streams on the same
 //!    connections.
@@ -69,7 +69,7 @@ struct End {
     /// The end cooperates: it neither stalls nor cancels.
     willing: bool,
     over: Option<Nanos>,
-    /// The number of times that this end was seen open after the other end had closed.
+    /// How many checks found this end still open after the other end had closed.
     shown: u32,
 }
 

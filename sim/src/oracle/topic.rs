@@ -1,10 +1,11 @@
 //! Checks topics and procs (durable consumers) from their callers' point of view.
-//! `oracle/model/topic.rs` models each entry.
+//! `oracle/model/topic.rs` models each entry. A *claim* gives one worker some records of a proc. A
+//! *serial* proc has one open claim at a time, and a *shared* proc may have many.
 //!
 //! | check | what must hold |
 //! |---|---|
 //! | TOPIC | a response was true during its call, and shows everything committed before the call |
-//! | CLAIM | a claim has its proc's next records, goes to one caller, and is acked once |
+//! | CLAIM | a claim contains its proc's next records, goes to one caller, and is acked once |
 //! | | a claim stays open for as long as its holder relies on it |
 //! | NAME | while no transaction is open, procs and registered names match one to one |
 //! | WAKE | in a healthy cluster, timeouts and responses to waiters are at most 1.5 s late |
@@ -62,14 +63,15 @@ struct Call {
     begun: BTreeMap<GroupId, u64>,
     /// Operations that were committed when the call began, but still in doubt in their shards.
     unwritten: Vec<(TxnId, GroupId, Op<Bytes>)>,
-    /// Whether the call may need version 6 although the calling node may support only version 5.
+    /// Whether the call may need protocol version 6 although the calling node may support only
+    /// version 5.
     may_be_too_new: bool,
 }
 
 #[derive(Debug)]
 struct Held {
-    /// The holder relies on the claim until this true time. The value is 0 once the holder has
-    /// begun to end the claim.
+    /// The holder relies on the claim until this true (drift-free) time. The value is 0 once the
+    /// holder has begun to end the claim.
     until: Nanos,
     is_acked: bool,
 }
@@ -347,8 +349,8 @@ impl Oracle {
         let fate = self.topics_of(&key.0).claims.get(&key).map(|claim| claim.fate);
         let TopicCalls { held, reached, .. } = &mut self.topics;
         match refusal_in(reply) {
-            // A transaction that another shard decided may have committed the ack before this shard
-            // applies the ack.
+            // Another shard may already have committed the ack's transaction, although this shard
+            // has not applied the ack yet.
             None => {
                 reached.add(CoveragePoint::ClaimAcked);
                 let is_first = held

@@ -1,15 +1,16 @@
 //! Checks transactions across all shards. `oracle/model/transaction.rs` models each step within one
-//! shard.
+//! shard. A *participant* is one shard's part of a transaction. A call may make several *attempts*
+//! to commit.
 //!
 //! | check | what must hold |
 //! |---|---|
 //! | ATOM | a participant has exactly its caller's operations for that shard |
 //! | | a call commits at most once, and only while all its other participants are prepared |
-//! | | a participant is written if its attempt has committed, and dropped if not |
-//! | | a decision is kept until all its participants are written |
+//! | | a participant is applied if its attempt has committed, and dropped if not |
+//! | | a decision is kept until all its participants are applied |
 //! | TXN | success is reported only after the commit, and a conflict only if one occurred |
 //! | | a call reported as definitely failed never commits; each call ends by its deadline |
-//! | DOUBT | while all shards are led and connected, no participant is in doubt for over 5 s |
+//! | DOUBT | with all shards' leaders up and connected, no participant is in doubt for over 5 s |
 //! | BANK | each committed read of all accounts finds the same total |
 //! | SKEW | no committed read finds two bookings of a room |
 //!
@@ -453,8 +454,9 @@ fn is_of_proc(op: &Op<Bytes>) -> bool {
     matches!(op, Op::Topic { op: TopicOp::Proc { .. }, .. })
 }
 
-/// An operation as its caller gave it. The node adds timestamps to records, binds ephemeral keys to
-/// its lease, and converts the acks of shared claims.
+/// Returns an operation as its caller gave it, by undoing the node's changes. The node adds
+/// timestamps to records, binds ephemeral keys to its lease, and converts the acks of shared procs'
+/// claims.
 fn as_given(mut op: Op<Bytes>) -> Op<Bytes> {
     if let Op::Topic { op: TopicOp::Append { ms, .. } | TopicOp::Publish { ms, .. }, .. } = &mut op
     {

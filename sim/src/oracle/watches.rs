@@ -13,8 +13,8 @@
 //! 4. Every known change in the range at a covered revision was reported.
 //! 5. Compaction is reported only to a watch that requested compacted changes. In a healthy cluster
 //!    compaction is never reported to a watch that is up to date.
-//! 6. In a healthy cluster, every watch covers all known changes within bounded time (checked by
-//!    the run).
+//! 6. In a healthy cluster, every watch covers all known changes within bounded time (checked in
+//!    `swarm/mod.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -240,8 +240,8 @@ impl Oracle {
         }
     }
 
-    /// A watch that had covered everything up to `after` is notified that changes before `first`
-    /// are compacted.
+    /// Checks a report that the changes before `first` are compacted. The watch had covered all
+    /// revisions up to `after`.
     pub fn on_watch_compacted(&mut self, watch: WatchId, after: u64, first: u64) {
         let quiet = self.is_quiet() && !self.watches.always_news;
         let facts = &mut self.watches.all[watch.0];

@@ -54,9 +54,9 @@ impl Plan {
         partition_of(number, self.former_shards.unwrap_or(self.shards))
     }
 
-    /// The plan of a cluster that one machine restores from this cluster's data. Other machines
-    /// join the cluster, processes die, and the initial member may leave. The transaction and topic
-    /// workloads continue only if the restored data has no incomplete transaction.
+    /// The plan of a restored cluster. One machine restores it from this cluster's data. Other
+    /// machines then join, processes die, and the initial member may leave. The transaction and
+    /// topic workloads continue only if the restored data has no incomplete transaction.
     pub(crate) fn restored(&self, origin: Origin) -> Self {
         let is_whole = origin != Origin::TooFewDisks;
         let rng = &mut Rng::new(self.seed).fork(93);

@@ -36,7 +36,7 @@ impl Birth {
             _ => plan.spares,
         };
         let machines = plan.members + more;
-        // Machines in join lists must all be among the initial members.
+        // The join lists together name at most the expected number of initial members.
         let mut core: Vec<usize> = (0..machines).collect();
         for place in (1..core.len()).rev() {
             core.swap(place, len_usize(rng.below(len_u64(place) + 1)));
@@ -104,7 +104,7 @@ pub(super) fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// Generates a fault of one of the first `machines` machines.
+/// Generates a fault that hits one of the first `machines` machines.
 fn one(machines: usize, rng: &mut Rng) -> Fault {
     let who = match rng.below(4) {
         0 => Who::Proposer,

@@ -2,8 +2,9 @@
 //! replaced, or lose their disks and return as new members.
 //!
 //! The placement of replicas at a given time is not known before the run. Whether a disk may be
-//! lost or a member may leave is therefore decided at run time, and a change that would exceed the
-//! fault budget is skipped.
+//! lost or a member may leave is therefore decided at run time, and a change is skipped if the
+//! design does not tolerate it. The *registry* is the Raft group whose table lists the members and
+//! assigns their replicas.
 
 use std::fmt;
 use std::time::Duration;
@@ -34,7 +35,7 @@ pub enum Change {
     Revive(usize),
     /// For this time, a machine receives all messages except registry updates.
     Uninform(usize, Nanos),
-    /// A member asks to leave while others are lost, provided that every group has a majority.
+    /// While some members are lost but every group still has a majority, a member asks to leave.
     /// After this time the member leaves by force, and the absent members are declared lost.
     Abandon(Who, Nanos),
     /// A member's data directory is copied, unless one of its groups has fewer than three voters.
@@ -90,7 +91,7 @@ pub(super) fn plan(seed: u64) -> Plan {
     plan.timers.replace_after = Duration::from_secs(3 + rng.below(8));
     let is_about_old_tables = Rng::new(seed).fork(22).chance(1, 6);
     if is_about_old_tables {
-        // With few groups, each group gets several reconfiguration orders in a row.
+        // With few groups, the registry reconfigures each group several times in a row.
         plan.shards = plan.shards.min(2);
         plan.limits.moves = 8;
     }
@@ -166,8 +167,8 @@ fn restores(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
             at(end / 6 + rng.below(end / 6), Fault::Churn(Change::Copy(machine)));
         }
         if rng.chance(1, 2) {
-            // A restart makes the peers see a start counter that is newer than the start counter in
-            // the copy.
+            // A restart increments the member's start counter, so the peers see a higher count than
+            // the copy holds.
             at(end / 3 + rng.below(end / 8), Fault::Crash(who, 50 * MS));
         }
         at(end / 2, Fault::Churn(Change::Leave(who, 2)));
@@ -206,7 +207,7 @@ fn abandon(plan: &mut Plan, rng: &mut Rng) {
 }
 
 /// Withholds registry updates from one member after another while leaders change constantly. A new
-/// leader may then know only an outdated reconfiguration order for its group.
+/// leader may then know only an outdated assignment of its group's replicas.
 fn old_tables(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let machines = len_u64(plan.members + plan.spares);
     let end = crate::world::net::nanos(plan.chaos);

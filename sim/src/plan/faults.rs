@@ -81,13 +81,14 @@ pub(super) const KINDS: [Kind; 22] = [
 pub(super) enum Theme {
     /// No particular theme.
     Any,
-    /// Followers that lag behind short logs, and faults that interrupt their snapshots.
+    /// Short logs, so that lagging followers need snapshots, and faults that interrupt those
+    /// snapshots.
     Snapshots,
     /// Leaders that are deposed and do not know it.
     Deposed,
     /// Changes of a group's voters, during which its leader crashes or is cut off.
     Changes,
-    /// Members that restart before their peers' slow stores have responded to their queries.
+    /// A member restarts while a peer's slow store is still answering the member's queries.
     Restarts,
     /// Connections break before a slow disk has synced the received entries, while leaders compact
     /// their logs. A snapshot then ends at an index that the receiver's log already contains.
@@ -153,8 +154,9 @@ pub(super) fn faults(
     let kinds = theme.kinds(rng);
     let mut outages = Outages::new(plan);
     let mut faults = Vec::new();
-    // Two kinds of plan lose no disks. After `Reshape`, a group's data may be on a minority of its
-    // replicas. In a lease plan, an undetected loss of a member would prevent all acquires.
+    // Plans with `Reshape` and lease plans lose no disks. After `Reshape`, a group's data may be on
+    // a minority of its replicas. In a lease plan, an undetected loss of a member would prevent all
+    // acquires.
     if !kinds.contains(&Kind::Reshape) && !matches!(theme, Theme::Leases) {
         lose_disks(plan, rng, &mut faults);
     }
@@ -253,7 +255,7 @@ pub(super) fn draw(plan: &Plan, kind: Kind, rng: &mut Rng) -> Fault {
     let any = len_usize(rng.below(machines));
     let other = len_usize((len_u64(any) + 1 + rng.below(machines - 1)) % machines);
     let long = match rng.below(3) {
-        // Make the fault last longer than the time after which groups expire an idle session.
+        // Make the fault last long enough for idle sessions to expire.
         2 if crate::world::net::nanos(plan.chaos) > 120 * SECOND && rng.chance(1, 4) => {
             65 * SECOND + rng.below(20 * SECOND)
         }

@@ -82,7 +82,7 @@ fn limits(rng: &mut Rng) -> Limits {
 fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let mut kinds: Vec<Kind> = KINDS.into_iter().filter(|_| rng.chance(1, 3)).collect();
     kinds.push(Kind::Jump);
-    // With churn, the registry chooses the voters.
+    // If members join and leave, the cluster chooses the voters itself.
     kinds.retain(|kind| *kind != Kind::Reshape || !plan.churns());
     let mut outages = Outages::new(plan);
     let mut faults = Vec::new();
@@ -103,7 +103,7 @@ fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
 }
 
 /// Generates pairs of simultaneous membership changes. A member is paused meanwhile, and then
-/// handles both changes in one turn.
+/// handles both changes in one iteration of its event loop.
 fn paired_changes(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     if !plan.churns() {
         return Vec::new();

@@ -123,7 +123,8 @@ pub struct Workload {
     /// The number of clients that hold semaphores, locks and leaderships.
     #[serde(default)]
     pub holders: usize,
-    /// The number of named holders, which repeat their calls, use old tokens and take long leases.
+    /// The number of lease holders that choose their own names, repeat their calls, use old tokens
+    /// and take long leases.
     #[serde(default)]
     pub repeaters: usize,
     /// The number of clients that put expiring keys.
@@ -148,8 +149,8 @@ pub struct Workload {
     /// All kinds of clients use the same keys and names.
     #[serde(default)]
     pub is_mixed: bool,
-    /// The base of the numbers written as values. In a restored cluster the base is above all
-    /// inherited values.
+    /// The number from which clients count the values that they write. In a restored cluster it is
+    /// above all inherited values.
     #[serde(default)]
     pub first_value: u64,
 }
@@ -197,8 +198,7 @@ pub enum Fault {
     /// second is the gap between the two outages. A short gap interrupts recovery.
     Relapse(Who, Nanos, Nanos),
     /// A machine loses power, and its disk loses its most recent writes, synced or not. The first
-    /// `Nanos` field is the period before the power cut whose writes are lost, and the second is
-    /// the downtime.
+    /// `Nanos` field says how far back the lost writes reach, and the second is the downtime.
     Forget(Who, Nanos, Nanos),
     /// All members lose their power.
     Blackout(Nanos),
@@ -378,7 +378,8 @@ impl Plan {
         (lost.is_empty() || !reshapes) && within_budget(self, &lost)
     }
 
-    /// True when members may join and leave. The registry then determines the final placement.
+    /// True when members may join and leave. The cluster then determines the final placement of
+    /// replicas itself.
     #[must_use]
     pub fn churns(&self) -> bool {
         self.spares > 0 || self.faults.iter().any(|f| matches!(f.fault, Fault::Churn(_)))

@@ -1,4 +1,4 @@
-//! Bounds the time for which a plan makes groups unavailable.
+//! Limits how long the faults of a plan make Raft groups unavailable.
 //!
 //! A group is available while one of its voters runs and is connected, both ways, to a majority.
 //! Any number of members may be down or cut off at once, but a run without progress tests little,

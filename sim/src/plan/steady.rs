@@ -14,7 +14,7 @@ use crate::world::Pace;
 /// expire.
 const CHAOS: [u64; 12] = [20, 20, 60, 60, 60, 60, 60, 60, 60, 60, 60, 180];
 
-/// A run of this length tests calls that last longer than the session timeout.
+/// In a run of this length, some calls last longer than the session timeout.
 const OUTLASTING: Duration = Duration::from_secs(180);
 
 /// The plan of a seed.
@@ -90,8 +90,8 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         plan.workload.holders = 8 + len_usize(root.fork(58).below(9));
         plan.workload.keepers = 4;
     }
-    // Under tighter limits, the calls of lease holders and TTL clients could fill a node, which
-    // would then correctly refuse the final checks.
+    // Under tighter limits, the calls of lease holders and TTL clients could use up a node's
+    // capacity. The node would then correctly refuse the calls that check the final state.
     let room = 4096 + plan.workload.keepers * len_usize(plan.workload.padding);
     if plan.limits.calls_bytes < room
         || calls.min(reads) < HELD_CALLS
@@ -126,7 +126,7 @@ fn keeps_up(plan: &Plan) -> u64 {
     (in_flight.saturating_mul(second) / round_trip / 4).max(5)
 }
 
-/// The changes per second that a watcher receives when it fetches page after page with occasional
+/// How many changes per second a watcher receives when it fetches page after page with occasional
 /// pauses.
 fn tells(plan: &Plan) -> u64 {
     let Limits { scan_keys, scan_bytes, .. } = plan.limits;
@@ -164,8 +164,8 @@ fn timers(rng: &mut Rng) -> Timers {
     timers
 }
 
-/// Generates limits that are reached within a minute, singly or all at once. Some runs use the
-/// defaults.
+/// Generates limits so low that a run reaches them within a minute. A run lowers some of the
+/// limits, all of them, or none.
 fn limits(theme: Theme, rng: &mut Rng) -> Limits {
     let mut limits = Limits::default();
     if matches!(theme, Theme::Leases) && rng.chance(2, 3) {
@@ -256,8 +256,8 @@ fn pace_transfers(limits: &mut Limits, rng: &mut Rng) {
 /// Generates limits that make the WAL rotate and compact, and leave followers behind.
 fn log_limits(rng: &mut Rng, all: bool, limits: &mut Limits) {
     if all || rng.chance(1, 2) {
-        // A segment must be larger than a checkpoint that includes the registry. Otherwise the
-        // segment has no room for any other WAL record.
+        // A segment must be larger than a checkpoint that includes the table of members and
+        // replicas. Otherwise the segment has no room for any other WAL record.
         limits.segment_bytes = *pick(rng, &[3 << 10, 4 << 10, 16 << 10, 64 << 10]);
     }
     if all || rng.chance(1, 2) {

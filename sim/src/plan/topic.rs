@@ -26,7 +26,7 @@ pub(super) fn plan(seed: u64) -> Plan {
         plan.faults.extend(faults);
     }
     let (members, end) = (len_u64(plan.members), nanos(plan.chaos));
-    // Bring the wall clocks close together. With large offsets, the `ms` part of record ids rarely
+    // Bring the wall clocks close together. With large offsets, the timestamp in record ids rarely
     // advances.
     if rng.chance(1, 2) {
         plan.clocks.iter_mut().for_each(|(_, wall)| *wall %= 50);

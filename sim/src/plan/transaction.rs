@@ -19,7 +19,7 @@ use crate::world::net::nanos;
 pub enum Party {
     /// The node that coordinates the transaction.
     Caller,
-    /// The leader of the deciding shard.
+    /// The leader of the *deciding shard*, which records whether the transaction commits.
     Decider,
     /// The leader of another shard.
     Participant,
@@ -84,7 +84,7 @@ fn set_theme(plan: &mut Plan, rng: &mut Rng) {
         }
         _ if plan.shards == 1 => Vec::new(),
         // Only the deciding shard loses its majority, for long enough that participants count as
-        // stuck.
+        // *stuck*: writes to their keys then fail instead of waiting.
         15..23 => {
             plan.workload.timeout = Duration::from_secs(1);
             let last = GroupId(plan.shards);
@@ -135,7 +135,7 @@ fn limits(rng: &mut Rng) -> Limits {
 fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let mut kinds: Vec<Kind> = KINDS.into_iter().filter(|_| rng.chance(1, 3)).collect();
     kinds.push(Kind::Storm);
-    // With churn, the registry chooses the voters.
+    // If members join and leave, the cluster chooses the voters itself.
     kinds.retain(|kind| *kind != Kind::Reshape || !plan.churns());
     let gap = *pick(rng, &[1, 2, 3]) * nanos(plan.chaos) / 14;
     let mut outages = Outages::new(plan);
@@ -152,9 +152,9 @@ fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// Generates a fault of one party to a transaction. The fault has one of three durations: brief,
-/// about as long as a participant waits before asking for the decision, or long enough for the
-/// participant to count as stuck.
+/// Generates a fault that hits one party to a transaction. The fault has one of three durations:
+/// brief, about as long as a participant waits before asking for the decision, or long enough for
+/// the participant to count as stuck.
 pub(super) fn between_steps(rng: &mut Rng) -> Fault {
     use Phase::{Decided, Inquired, Prepared, Resolved};
     let party = *pick(rng, &[Party::Caller, Party::Decider, Party::Participant]);

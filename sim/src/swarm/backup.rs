@@ -43,7 +43,7 @@ impl Operators {
         all
     }
 
-    /// Waits until the operators have stopped, and no backup holds a shard.
+    /// Waits until the operators have stopped, and no backup blocks a shard's transactions.
     pub(super) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
         if self.tasks.is_empty() {
             return Ok(());
@@ -97,13 +97,15 @@ impl Operators {
     }
 }
 
-/// The sources from which consecutive seeds restore their new clusters.
+/// Each seed restores a new cluster from one of these sources. Consecutive seeds take them in
+/// rotation.
 const ORIGINS: [Origin; 5] =
     [Origin::Backup, Origin::Disks, Origin::Backup, Origin::Disks, Origin::TooFewDisks];
 /// How long a backup may last in a cluster that has settled. Some steps may take 70 s.
 const ENDED_MAX: Duration = Duration::from_secs(120);
-/// In one of every `EXPIRY_EVERY` seeds, the run waits for dead callers' snapshots to expire.
+/// In one of every `EXPIRY_EVERY` seeds, the run waits until the snapshots of abandoned backups
+/// expire.
 const EXPIRY_EVERY: u64 = 24;
-/// The five minutes after which a dead caller's snapshot expires, plus the time that leader changes
-/// may add.
+/// The five minutes after which an abandoned backup's snapshot expires, plus the time that leader
+/// changes may add.
 const EXPIRY_MAX: Duration = Duration::from_secs(360);

@@ -138,7 +138,7 @@ pub enum Class {
     Divergence,
 }
 
-/// The state of a run that survives a panic.
+/// The part of a run's state that survives a panic.
 #[derive(Default)]
 struct Remains {
     sim: Option<Arc<Sim>>,
@@ -223,7 +223,8 @@ fn run_bounded(plan: &Plan) -> Report {
     receiver.recv_timeout(HUNG_AFTER).unwrap_or_else(|_| Report::hung(plan.clone()))
 }
 
-/// Runs a plan. Then runs a cluster that is restored from the data that the plan's operators saved.
+/// Runs a plan. If the plan's clients take backups, a second run follows, on a cluster that is
+/// restored from the saved data.
 #[must_use]
 pub fn run_plan(plan: &Plan, options: &Options) -> Report {
     let mut restore_source = None;
@@ -255,7 +256,8 @@ fn run_world(
     buried.expect("killed tasks do not run again");
     *restore_source = lock(&remains).restore_source.take();
     let remains = lock(&remains);
-    // A violation found earlier in the same turn is more informative than the failed assertion.
+    // If the oracle found a violation just before the panic, that violation is more informative
+    // than the failed assertion.
     let noticed = || remains.sim.as_ref().and_then(|sim| sim.violation(None));
     let mut failure = match result {
         Ok(Ok(())) => None,
@@ -472,7 +474,7 @@ fn watchers<'a>(cluster: &'a Cluster, plan: &'a Plan) -> impl Iterator<Item = Wa
 }
 
 /// Waits for pending departures. This wait is needed because a cluster appears settled while a
-/// request to leave has not yet reached the registry.
+/// request to leave has not yet reached the registry (the Raft group that records the members).
 async fn departed(cluster: &mut Cluster) -> Result<(), Failure> {
     let sim = Arc::clone(&cluster.sim);
     let one_leaves = || sim.serving().iter().any(|m| sim.machines[*m].state().leaving);
@@ -552,7 +554,7 @@ async fn write_everywhere(cluster: &mut Cluster, plan: &Plan) -> Result<(), Fail
     Ok(())
 }
 
-/// The key of a partition that is written in the healthy phase.
+/// The key that is written to a partition in the healthy phase.
 fn last_key(partition: &str) -> Key {
     Key::new(partition, "last")
 }

@@ -82,8 +82,8 @@ pub(super) async fn boot(
     Ok(())
 }
 
-/// Reads all data inherited from the old cluster, and checks that the old tokens and claims are
-/// rejected. Makes no call if the cluster was not restored.
+/// Reads all data inherited from the old cluster, and checks that the old fencing tokens and claims
+/// on topic records are rejected. Makes no call if the cluster was not restored.
 pub(super) async fn audit(cluster: &Cluster) -> Result<(), Failure> {
     let sim = &cluster.sim;
     if let Some(problem) = sim.oracle(|oracle| oracle.repeated_claim()) {
@@ -131,7 +131,7 @@ fn restore(cluster: &mut Cluster, restore_source: RestoreSource) -> Result<(), S
     cluster.sim.oracle(|oracle| oracle.inherit(restore_source.legacy, made, new.wall_ms))
 }
 
-/// The writes that fill the store of a cluster with another number of shards.
+/// Converts a backup of `old` shards into store writes for a cluster of `new` shards.
 fn reshard(pieces: &[Piece], old: u32, new: u32) -> Result<Vec<WriteBatch>, ConfigError> {
     let (mut resharder, mut batches) = (Resharder::new(old, new)?, Vec::new());
     for piece in pieces {

@@ -61,6 +61,6 @@ fn names(plan: &Plan, own: &[&str]) -> Vec<String> {
 /// and a semaphore's first digit is its number of permits. A prefix such as `{p0}` puts the name in
 /// that partition's shard.
 const HELD: [&str; 8] = ["s1.0", "s2.0", "s3.0", "l0", "e0", "{p0}l1", "s2.1", "{p1}s1.1"];
-/// The names that named holders use. These names differ from the names in `HELD`, because a dead
-/// node's long lease blocks a name until the run ends.
+/// The names that `NamedHolder` clients acquire. These names differ from the names in `HELD`,
+/// because a dead node's long lease blocks a name until the run ends.
 const REPEATED: [&str; 4] = ["s1.2", "s3.2", "l2", "e2"];

@@ -65,7 +65,8 @@ impl Transactors {
         }
     }
 
-    /// Waits until the transactors have stopped, and no participant or decision is left.
+    /// Waits until the transactors have stopped, and no shard has a prepared participant or a
+    /// stored commit decision.
     pub(super) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
         all_ended(cluster, &self.tasks, "transactions", ENDED_MAX).await
     }
@@ -123,7 +124,8 @@ pub(super) async fn none_left(
     }
 }
 
-/// How long calls, participants and decisions may last in a cluster that has settled.
+/// How long calls, prepared participants and stored decisions may last in a cluster that has
+/// settled.
 const ENDED_MAX: Duration = Duration::from_secs(30);
 /// The number of key-value clients that share the transactions' keys in a mixed plan.
 const CONTENDERS: usize = 4;

@@ -24,7 +24,7 @@ pub struct Client {
     recorder: Recorder,
     process: ProcessId,
     rng: Rng,
-    /// The machine whose node the client calls while that node is up.
+    /// The machine whose node the client calls, unless that node is down.
     home: usize,
     timeout: Duration,
     padding: u64,

@@ -1,13 +1,13 @@
-//! Holders that choose their own names and exercise everything that the API allows them.
-//! `oracle/semaphore.rs` checks the results.
+//! Lease holders that choose their own holder names and exercise everything that the API allows
+//! them. `oracle/semaphore.rs` checks the results.
 //!
 //! - A holder repeats its acquire while it holds the lease, through any node and with any deadline.
 //! - It cancels acquires, before or after their reply.
 //! - It reuses its holder name after a release or a failure, and presents the tokens of leases that
 //!   ended long ago.
-//! - It uses one name as a lock, as an election and as semaphores of two sizes.
-//! - It takes leases that outlast the run, and does not clean up after a call that reports having
-//!   had no effect. If that call did leave a lease behind, the oracle detects the lease.
+//! - It uses one resource name as a lock, as an election and as semaphores of two sizes.
+//! - It takes leases that outlast the run, and does not clean up after a call that reportedly had
+//!   no effect. If that call did leave a lease behind, the oracle detects the lease.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -145,7 +145,7 @@ impl NamedHolder {
         }
     }
 
-    /// Cancels a call after a while. Returns `None` if the call ended at once or its node has
+    /// Cancels a call after a while. Returns `None` if the call ended at once, or if its node has
     /// restarted.
     async fn cancel(&mut self, machine: usize, pending: &Pending) -> Option<Acquired> {
         let starts = self.sim.machines[machine].inbox.starts();

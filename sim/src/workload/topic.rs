@@ -1,5 +1,6 @@
 //! Logical clients that use topics and procs (durable consumers). `oracle/topic.rs` checks the
-//! replies.
+//! replies. A *claim* gives one worker some records of a proc. A *shared* proc may have many open
+//! claims.
 //!
 //! | topics | work |
 //! |---|---|
@@ -77,7 +78,7 @@ pub(crate) struct Scene {
     bursts: Rng,
     burst_every: Nanos,
     round_trip: Duration,
-    /// Whether some commits fill several blocks.
+    /// Whether some commits are large enough to span several storage blocks.
     has_large_records: bool,
     /// True in a mixed plan, where other kinds of clients write the same keys and old claims are
     /// reused.

@@ -1,4 +1,5 @@
-//! Logical clients that run transactions, and plain calls on the same keys.
+//! Logical clients that run transactions, and make non-transactional (*plain*) calls on the same
+//! keys.
 //!
 //! The clients work in bursts: all begin within a few round trips, on one kind of key. This
 //! produces many lock conflicts with few calls.
@@ -7,7 +8,7 @@
 //! |---|---|---|
 //! | `l…` | lists are read and appended to | `check/lists.rs` |
 //! | `a` | money moves between accounts, and all are read at once | BANK |
-//! | `r`, `s…` | a room is booked if gets, or scans, find no booking | SKEW |
+//! | `r`, `s…` | a client books a room if its reads find no booking | SKEW |
 //! | `k…` | blind changes, plain writes, expiring keys, releases of locks | `TRUTH`, ANSWER |
 
 use std::collections::BTreeMap;
@@ -73,8 +74,8 @@ struct Draft {
     accesses: Vec<Access>,
 }
 
-/// The time between the bursts of a kind of client. In a mixed plan, the bursts of all kinds
-/// coincide.
+/// The time between the bursts of a kind of client. In a mixed plan (one in which all workloads
+/// share their keys), the bursts of all kinds coincide.
 pub(crate) fn burst_every(plan: &Plan, bursts: u64) -> Nanos {
     match plan.workload.is_mixed {
         true => 500_000_000,
@@ -370,8 +371,8 @@ impl Transactor {
         self.perform(op).await.map(drop)
     }
 
-    /// Reads a key that is in doubt, or compares the key with an impossible revision. In a mixed
-    /// plan, also writes the key, with or without a TTL.
+    /// Reads a key that a prepared transaction writes, or compares the key with an impossible
+    /// revision. In a mixed plan, also writes the key, with or without a TTL.
     async fn meet_lock(&mut self) -> Option<()> {
         let key = self.sim.oracle(|oracle| oracle.key_in_doubt())?;
         self.roam();

@@ -1,4 +1,4 @@
-//! The clocks of one machine: a monotonic one that drifts, a wall clock that jumps.
+//! The clocks of one machine: a monotonic clock that drifts, and a wall clock that jumps.
 
 use ring_core::time::{Instant, Now};
 

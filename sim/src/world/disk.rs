@@ -96,7 +96,7 @@ struct Placed {
     id: FileId,
     offset: u64,
     len: u64,
-    /// The batch has records of at least one group, and is the last batch of each of those groups.
+    /// The batch has records of at least one group, and no later batch has records of those groups.
     is_last_word: bool,
 }
 
@@ -332,10 +332,10 @@ impl Disk {
         self.drop_unnamed();
     }
 
-    /// Flips one bit in data that a later WAL batch declares durable. Corruption of other data
-    /// looks like a torn tail, and no guarantee covers it. Half of the time the bit is in the
-    /// second newest file, which holds the end of the WAL. Returns the file and the offset, or
-    /// `None` if there is no such data.
+    /// Flips one bit in data that is *declared durable*: a later WAL batch records that the data
+    /// was synced. Corruption of other data looks like a torn tail, and no guarantee covers it.
+    /// Half of the time the bit is in the second newest file, which holds the end of the WAL.
+    /// Returns the file and the offset, or `None` if there is no such data.
     pub fn rot(&mut self, rng: &mut Rng) -> Option<(String, u64)> {
         let mut lens = self.old_lens();
         if lens.len() > 1 && rng.chance(1, 2) {
@@ -357,9 +357,9 @@ impl Disk {
 
     /// Simulates a misdirected last write before a power cut: a batch overwrites an earlier batch,
     /// the *victim*, which a later batch declares durable. A victim of equal length is preferred,
-    /// so that the surrounding data still parses. Half of the time, batches that are the last
-    /// batches of their groups are preferred for both roles, so that no later WAL record reveals
-    /// the loss. Returns the file and the offset, or `None` if there are no such batches.
+    /// so that the surrounding data still parses. Half of the time, both batches are preferably the
+    /// last ones of their groups, so that no later WAL record reveals the loss. Returns the file
+    /// and the offset, or `None` if there are no such batches.
     pub fn misdirect(&mut self, rng: &mut Rng) -> Option<(String, u64)> {
         let batches = self.old_batches();
         let last: Vec<Placed> = batches.iter().filter(|b| b.is_last_word).cloned().collect();
@@ -609,7 +609,7 @@ fn misplaced(batches: &[Placed], longer: bool, rng: &mut Rng) -> Option<(Placed,
     Some((source.clone(), victims[at(rng, victims.len())].clone()))
 }
 
-/// The number of leading bytes of a segment that the segment's last intact batch declares durable.
+/// How many leading bytes of a segment are declared durable by its last intact batch.
 fn vouched_len(segment: &[u8], id: SegmentId) -> u64 {
     let mut batches = Vec::new();
     let mut offset = 0;

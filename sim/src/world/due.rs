@@ -18,7 +18,7 @@ pub(crate) enum Due {
     Delivery(Delivery),
     /// A connection with a backlog may have room again.
     Pump(ConnId),
-    /// Checks whether a connection has sent its queued data. The core is waiting for this.
+    /// Checks whether a connection has sent its queued data. The node is waiting for that moment.
     Sent(ConnId),
     /// An operator, or an idle store, asks for a compaction of the WAL.
     CompactWal,

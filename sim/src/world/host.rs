@@ -1,4 +1,5 @@
-//! `SimWorld`, the simulator's implementation of core's `World` for one process.
+//! `SimWorld`, the simulator's implementation of core's `World` for one process. A *turn* is one
+//! iteration of the process's event loop. A *parcel* is a batch of frames that are sent together.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -58,7 +59,7 @@ pub(crate) struct SimWorld {
     pub(crate) linked: BTreeSet<MemberId>,
     /// When this process last sent a heartbeat as the leader of a group.
     pub(crate) heartbeat_at: Nanos,
-    /// The ring that the node last emitted, if it watches the ring.
+    /// The hash ring that the node last emitted, if the node is configured to report ring changes.
     pub(crate) placement: Option<Arc<Placement>>,
 }
 
@@ -108,8 +109,8 @@ impl SimWorld {
         drawn
     }
 
-    /// The latency at the start or end of a store round: zero half of the time, unless the store is
-    /// stalled.
+    /// The latency before or after the store runs a batch of tasks: zero half of the time, unless
+    /// the store is stalled.
     pub(crate) fn store_latency(&mut self) -> Nanos {
         let slow = lock(&self.sim.machines[self.me].state).slow_store;
         if slow > 1 {

@@ -1,5 +1,5 @@
 //! The input queue of a process: network deliveries and client calls. The queue outlives the
-//! process.
+//! process. A *turn* is one iteration of the process's event loop.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -163,8 +163,8 @@ impl Inbox {
         self.submit(ask, recorder)
     }
 
-    /// Like `call`, but adds nothing to the timeline. Used for the simulator's own calls, and for
-    /// calls that the timeline already gets from the client history.
+    /// Like `call`, but adds nothing to the timeline. This method is for the simulator's own calls,
+    /// and for calls that reach the timeline through the client history.
     pub(crate) fn call_unrecorded(&self, ask: Ask) -> Pending {
         self.submit(ask, None)
     }

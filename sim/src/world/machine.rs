@@ -106,10 +106,10 @@ pub struct MachineState {
     pub left: bool,
     /// The node was asked to leave the cluster.
     pub leaving: bool,
-    /// Every `Loss::Forgotten` that the node has emitted, with its group. The next start of the
-    /// node receives this list.
+    /// Every `Loss::Forgotten` that the node has emitted, with its group. The node receives this
+    /// list when it restarts.
     pub forgotten: Vec<(GroupId, Loss)>,
-    /// All registry updates sent to the machine are dropped.
+    /// The machine receives no updates of the registry (the table of members and replicas).
     pub uninformed: bool,
     /// The slowdown factor of the disk and the store.
     pub slow: u64,

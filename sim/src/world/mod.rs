@@ -11,7 +11,7 @@
 //! | `reads`, `requests` | checks of store reads; requests between nodes |
 //! | [`process`] | one node and its event loop |
 //! | [`trace`] | the hash of a run, and its latest events |
-//! | [`timeline`] | leaders, faults and calls over time, for the picture of a run |
+//! | [`timeline`] | leaders, faults and calls over time, for the run's HTML page |
 
 pub mod call;
 pub mod clock;
@@ -72,9 +72,9 @@ pub struct Sim {
 pub struct Pace {
     /// The typical duration of a WAL sync.
     pub sync: Nanos,
-    /// The typical duration of a round of store tasks.
+    /// The typical duration of a batch of store tasks.
     pub store: Nanos,
-    /// Maximum inputs that a process takes in one turn.
+    /// Maximum inputs that a process takes in one iteration of its event loop.
     pub turn_inputs: usize,
     /// A connection with more bytes than this in flight or queued is closed.
     pub queue_bytes: usize,

@@ -2,8 +2,8 @@
 //!
 //! madsim carries parcels (batches of frames) between endpoints, and models latency and dead
 //! machines. On each directed link, this module adds loss, delay, duplication, reordering and
-//! corruption of frames. It also adds one-way and two-way splits, and connections that break late
-//! after a machine loses power.
+//! corruption of frames. It also adds one-way and two-way splits, and half-open connections, which
+//! break only some time after a machine loses power.
 //!
 //! A link is *tame* or *wild*. A tame link behaves like TCP: bytes arrive in order or the
 //! connection breaks, and a lost packet is a delay. A wild link loses, duplicates and reorders
@@ -336,7 +336,8 @@ impl Net {
 
 /// A guard that counts a connection as stalled, even if its links have healed. A connection is
 /// stalled while a lost packet or dial awaits retransmission, or while one end has closed and the
-/// other end has not noticed. The guard is also dropped when the process dies.
+/// other end has not noticed. The count also ends when the process dies, because that drops the
+/// guard.
 struct Unwell<'a>(&'a Net);
 
 impl<'a> Unwell<'a> {

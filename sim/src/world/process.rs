@@ -1,8 +1,9 @@
 //! One process: a node and its loop, from its start to its death.
 //!
 //! The loop collects the pending inputs (deliveries, calls, completions of the disk and the store,
-//! the node's deadline), passes them to the node, and carries out its outputs. It runs on its own
-//! madsim node, so that a crash can end it between any two turns.
+//! the node's deadline), passes them to the node, and carries out the node's outputs. One iteration
+//! is a *turn*. The loop runs on its own madsim node, so that a crash can end it between any two
+//! turns.
 
 use std::cmp::Reverse;
 use std::future::poll_fn;
@@ -58,7 +59,7 @@ struct Process {
     leads_since: Option<Nanos>,
     /// The summary of the node's view (see `Viewed`) at the last check of that view.
     viewed: Option<Viewed>,
-    /// The version of the live members at which the ring was last checked.
+    /// The version of the set of live members when the hash ring was last checked.
     ring_checked: Option<u64>,
     /// Whether the process has yet to be upgraded from protocol version 5.
     is_older: bool,
@@ -333,7 +334,7 @@ impl Process {
             self.traffic.on_effect(&sim, self.world.me, &self.node, effect);
         }
         self.plan_request_tasks();
-        // A halted node emits nothing more, and its world ends the open requests.
+        // A halted node emits nothing more, and the code that hosts it ends the open requests.
         if self.world.halted.is_none() {
             self.traffic.check(&sim, self.world.me, &self.node, now.instant);
         }
@@ -375,7 +376,7 @@ impl Process {
     }
 
     /// Checks that each replica uses the last membership in its log, and that the groups follow the
-    /// registry.
+    /// registry (the table that assigns their replicas).
     fn watch_memberships(&self) {
         let (view, me) = (self.node.view(), self.world.me);
         if view.is_halted() {
@@ -446,7 +447,8 @@ impl Process {
         self.ring_checked = Some(version);
         let ring = Ring::of(&living);
         let asked = Arc::clone(self.node.ring().placement());
-        // A node that watches the ring emits each change. Check the last ring that it emitted.
+        // With `watch_ring`, the node emits the ring after each change. Check the last ring that it
+        // emitted.
         let told = match self.machine().config.watch_ring {
             true => self.world.placement.clone(),
             false => Some(Arc::clone(&asked)),

@@ -20,7 +20,7 @@ pub(crate) struct StoreReads {
 }
 
 impl StoreReads {
-    /// Creates the checker for a store recovered in these states.
+    /// Creates the checker for a store whose groups were recovered with these states.
     pub(crate) fn of(states: &[StoreState]) -> Self {
         let applied = states.iter().map(|state| (state.group, state.index));
         Self { applied: applied.collect(), ..Self::default() }

@@ -1,5 +1,5 @@
 //! The workload of requests between nodes. Each node sends requests periodically, and handles
-//! incoming ones at once, late, with an error or never. Callers cancel some requests, and some have
+//! incoming ones at once, late, with an error or never. Some requests are cancelled, and some have
 //! streams: see `requests/streams.rs`.
 //!
 //! A request's body begins with the request's number in the oracle, followed by instructions for
@@ -43,8 +43,8 @@ pub(crate) struct Traffic {
     ends: Ends,
     /// The scheduled tasks, each with its delay.
     later: Vec<(Duration, RequestTask)>,
-    /// The requests of this turn that were addressed to a member or a leader, and for which this
-    /// node was the target on arrival.
+    /// The requests to a member or a leader for which this node was the right target on arrival.
+    /// The list covers one *turn*: one iteration of the event loop.
     responsible: Vec<u64>,
     /// Requests on connections that are not up yet. Once the connection is up, the node checks
     /// whether it is the request's target.

@@ -3,9 +3,10 @@
 //!
 //! A batch is *whole* if it leaves the store in a consistent state, and only such a state may
 //! survive a crash. Batches since the last sync can be undone from the end: a power cut keeps a
-//! random prefix of these batches, and the prefix ends with a whole batch. A process crash does the
-//! same, since `write` need not have reached the operating system. An asynchronous sync completes
-//! some time after it begins; until then a power cut may undo the batches that the sync covers.
+//! random prefix of these batches, and the prefix ends with a whole batch. A process crash has the
+//! same effect, since `write` need not have reached the operating system. An asynchronous sync
+//! completes some time after it begins; until then a power cut may undo the batches that the sync
+//! covers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
@@ -97,8 +98,8 @@ impl SimStore {
         content.repair();
     }
 
-    /// A handle for a new process. The previous process's writes after its last whole batch were
-    /// only in memory, and are dropped.
+    /// A handle for a new process. Any writes after the last whole batch are dropped, because they
+    /// were only in the previous process's memory.
     #[must_use]
     pub fn open(&self) -> Self {
         lock(&self.content).drop_loose();

@@ -1,4 +1,4 @@
-//! Records leaders, faults and calls over time, for the picture of a run.
+//! Records leaders, faults and calls over time, for the HTML page that shows a run.
 //!
 //! Recording only reads the world: it draws no random number, sets no timer and adds nothing to the
 //! trace. A run is therefore the same with and without it.
@@ -46,7 +46,7 @@ pub(crate) struct Span {
     text: String,
 }
 
-/// A machine has at most one open span of each aspect.
+/// What a span describes. A machine has at most one open span of each aspect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 enum Aspect {
@@ -83,7 +83,7 @@ pub(crate) enum CallKind {
     Open,
 }
 
-/// Adds to a timeline at the current true time. Clones add to the same timeline.
+/// Adds to a timeline at the current simulated time. Clones add to the same timeline.
 #[derive(Clone)]
 pub(crate) struct TimelineRecorder {
     time: TimeHandle,
@@ -97,7 +97,7 @@ pub(crate) struct CallRecorder {
 }
 
 impl TimelineRecorder {
-    /// Starts the timeline of a world whose machines have not started.
+    /// Starts the timeline of a simulation whose machines have not started.
     pub(crate) fn attach(sim: &Sim, shards: u32) {
         let (machines, members) = (sim.machines.len(), sim.members);
         let timeline = Timeline { machines, members, shards, ..Timeline::default() };

@@ -61,7 +61,7 @@ pub struct Trace {
 /// One thing that happened on a machine.
 #[derive(Clone, Debug)]
 pub struct Line {
-    /// The true time.
+    /// The simulated time.
     pub at: Nanos,
     /// The event.
     pub what: What,

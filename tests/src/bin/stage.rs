@@ -1,5 +1,5 @@
-//! A client that commits records to the topic `one`, and runs processors that copy them to `two`
-//! and from there to `three`.
+//! A client that commits records to the topic `one`, and runs consumers that copy the records to
+//! `two` and from there to `three`.
 //!
 //! `stage ADDRESSES`
 

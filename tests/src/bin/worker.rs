@@ -1,5 +1,6 @@
-//! A worker of the shared proc `work` on the topic `jobs`. Each job has a key of the same name in
-//! PARTITION, and appends an `x` to that key's value. The write and the ack are one transaction.
+//! A worker of the shared proc `work` (a durable consumer with many workers) on the topic `jobs`.
+//! Each job has a key of the same name in PARTITION, and appends an `x` to that key's value. The
+//! write and the ack are one transaction.
 //!
 //! `worker ADDRESSES PARTITION`
 //!
@@ -7,7 +8,7 @@
 //! |---|---|
 //! | `flaky` | fails twice |
 //! | `poison` | always fails |
-//! | `slow` | outlasts the timeout of its claim |
+//! | `slow` | outlasts the timeout of the worker's claim on the job |
 //! | `stale` | the first attempt tries to commit only after a later attempt has committed |
 
 use std::io::Write;

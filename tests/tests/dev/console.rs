@@ -1,4 +1,5 @@
-//! Tests of the console's server: its access checks and its API. `tests/console` tests the page.
+//! Tests of the web console's server: its access checks and its API. `tests/console` tests the
+//! page.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -54,7 +54,8 @@ fn a_rolling_restart_that_waits_for_readyz_fails_no_call() {
     let tally = journal.tally();
     assert_eq!((tally.failed.len(), tally.unknown), (0, 0));
     tally.judge(&runtime.block_on(load::scan_all(&client, PARTITIONS)));
-    // The wait is bounded, so on a slow machine some members may exit before their transfers end.
+    // The wait is bounded, so on a slow machine some members may exit before their leadership
+    // transfers end.
     let has_moved_all =
         |line: &str| line.contains("transfers have ended") && line.contains("kept=0");
     assert!(logs.lines().any(has_moved_all), "{logs}");

@@ -1,5 +1,5 @@
-//! Starts members with the arguments and variables of the files in `deploy/`, and checks the
-//! queries of the alerts and the dashboard against a member's metrics.
+//! Starts members with the arguments and variables of the files in `deploy/`, and checks that a
+//! member reports the metrics that the alerts and the dashboard query.
 //!
 //! Only addresses and paths are replaced. No test needs systemd, a container engine or Kubernetes.
 

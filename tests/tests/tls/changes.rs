@@ -198,7 +198,7 @@ fn the_certificate_in_its_place_is_the_newest() {
     user.run("keys renew k --client x").ok();
     fs::remove_dir_all(user.path("k/clients/x")).expect("the path exists");
     user.copy("before", "k/clients/x");
-    // Simulate an `issued.pem` that was put back from before a renewal.
+    // Simulate a user who restores an old `issued.pem` after a renewal.
     let record = fs::read(user.path("k/issued.pem")).expect("the path exists");
     user.run("keys renew k --member a").ok();
     fs::write(user.path("k/issued.pem"), record).expect("the directory is writable");

@@ -7,8 +7,8 @@
 //! *process* is a logical client. It runs one operation at a time, and its number is retired after
 //! an `info`.
 //!
-//! Besides the common fields of the format, events of the workload `kv` carry the revisions that
-//! the store reported. These make the checkers stricter, and other tools may ignore them:
+//! Events of the workload `kv` also carry the revisions that the store reported. The extra fields
+//! below make the checkers stricter, and other tools may ignore them:
 //!
 //! | field of `ok` | with | meaning |
 //! |---|---|---|
@@ -255,7 +255,7 @@ impl Counts {
 pub struct Event {
     /// The event's position in the recorder's order.
     pub index: u64,
-    /// Nanoseconds of true time.
+    /// The simulated time in nanoseconds, free of any clock drift.
     pub time: u64,
     /// The content of the event.
     pub what: What,
@@ -341,7 +341,7 @@ pub enum Op {
         /// The new value; `None` removes the key.
         new: Option<Value>,
     },
-    /// Several changes of one partition at once; later ones win.
+    /// Several changes of one partition at once. If a key changes twice, the later change wins.
     Batch {
         /// The keys with their new values; `None` removes a key.
         changes: Vec<(Key, Option<Value>)>,

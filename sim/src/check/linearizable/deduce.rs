@@ -1,12 +1,12 @@
 //! Deductions from the operations of one partition, made before the search: which writes must have
 //! taken effect, by when, and at which revision. These facts hold in every legal order, so a
-//! contradiction among them is a violation. They also leave the search few choices.
+//! contradiction among them is a violation. They also reduce the number of orders to search.
 
 use std::collections::{BTreeMap, HashMap};
 
 use super::tasks::{ABSENT, Names, Task, UNSEEN, Want};
 
-/// A placeholder for any value that no read saw, written by an operation with an unknown outcome.
+/// A placeholder for any value that an operation with an unknown outcome wrote and no read saw.
 const SOME_VALUE: u32 = u32::MAX;
 
 /// Operations that cannot all be true.
@@ -18,7 +18,8 @@ pub(super) struct Conflict {
     pub(super) operations: Vec<usize>,
 }
 
-/// Tightens the tasks in place, and drops those that no response could depend on.
+/// Adds the deduced facts to the tasks (the operations, as the search sees them), and drops the
+/// tasks that no response could depend on.
 pub(super) fn deduce(tasks: &mut Vec<Task>, names: &Names) -> Result<(), Conflict> {
     let mut deduction = Deduction::new(tasks, names);
     deduction.know_values()?;
@@ -257,8 +258,8 @@ impl<'a> Deduction<'a> {
         }
     }
 
-    /// Propagates deadlines: the writes whose effects a mandatory task saw must happen before that
-    /// task's deadline.
+    /// Propagates deadlines. If a mandatory task (one that certainly took effect) saw a write, that
+    /// write must happen before the task's deadline.
     fn spread(&mut self) {
         let mut todo: Vec<usize> =
             (0..self.tasks.len()).filter(|&at| self.tasks[at].mandatory).collect();
@@ -301,8 +302,8 @@ impl<'a> Deduction<'a> {
     }
 }
 
-/// Drops writes with an unknown outcome whose possible effect no operation saw. Unseen values are
-/// interchangeable.
+/// Drops each write with an unknown outcome, unless some operation may have seen its effect. Unseen
+/// values are interchangeable.
 fn drop_useless(tasks: &mut Vec<Task>) {
     let mut seen: HashMap<usize, Seen> = HashMap::new();
     let mut wanted: HashMap<(usize, u32), ()> = HashMap::new();

@@ -2,9 +2,9 @@
 //! time.
 //!
 //! Linearizability is local (Herlihy and Wing, 1990, theorem 1), so each partition is checked
-//! separately, as are keys that no batch or scan connects. [`deduce`] finds facts that hold in
-//! every order, mainly the order of revisions and which *unknown writes* (those with an unknown
-//! outcome) took effect. [`search`] looks for an order.
+//! separately. Keys are also checked separately unless a batch or a scan connects them. [`deduce`]
+//! finds facts that hold in every order, mainly the order of revisions and which *unknown writes*
+//! (those with an unknown outcome) took effect. [`search`] looks for an order.
 //!
 //! A violation is then reduced to the shortest illegal prefix, to one or two keys, and to few
 //! operations. This is sound because a legal history stays legal when it is cut to a prefix, or
@@ -43,7 +43,7 @@ mod tasks;
 /// The checker of linearizability.
 #[derive(Clone, Copy, Debug)]
 pub struct Linearizable {
-    /// Maximum steps (writes placed) of one search.
+    /// The maximum number of steps in one search. Each step adds one write to the order.
     pub budget: u64,
 }
 
@@ -64,7 +64,7 @@ impl Checker for Linearizable {
 }
 
 impl Linearizable {
-    /// Checks a history. Where the search is exhausted, `committed` resolves the unknown writes.
+    /// Checks a history. If a search exceeds its budget, `committed` resolves the unknown writes.
     #[must_use]
     pub fn check_with(&self, history: &History, committed: Option<Committed<'_>>) -> Verdict {
         let mut unknown = Vec::new();

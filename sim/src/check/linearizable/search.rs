@@ -1,6 +1,7 @@
 //! The depth-first search for a legal order, as in Wing and Gong, "Testing and verifying concurrent
 //! objects" (1993), with Lowe's cache of dead configurations ("Testing for linearizability", 2017).
-//! It uses four reductions, none of which can eliminate all legal orders:
+//! To *place* an operation is to append it to the order. The search uses four reductions, each of
+//! which keeps a legal order if there is one:
 //!
 //! 1. A read that fits the current state is placed at once. It changes nothing, and placing it only
 //!    allows more operations to come next.
@@ -58,7 +59,7 @@ struct Cell {
 
 struct Search<'t> {
     tasks: &'t [Task],
-    /// Mandatory tasks by invocation.
+    /// The mandatory tasks (operations known to have taken effect), sorted by invocation.
     order: Vec<usize>,
     /// All tasks in `order` before this position are placed.
     low: usize,

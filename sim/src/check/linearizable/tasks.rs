@@ -1,5 +1,5 @@
-//! The operations of one partition as search tasks: the state that each requires of its keys, and
-//! the state that it leaves.
+//! The operations of one partition as search tasks: each task has preconditions on its keys, and
+//! effects on them.
 
 use std::collections::HashMap;
 

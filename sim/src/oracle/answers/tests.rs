@@ -45,7 +45,7 @@ fn open() -> Item<Bytes> {
     Item::Open { member: MemberId(1), nonce: 1 }
 }
 
-/// An entry with these items, stamped with `seconds` of shard time.
+/// An entry with these items, whose timestamp is `seconds`.
 fn entry(index: u64, seconds: u64, items: Vec<Item<Bytes>>) -> Entry {
     let payload = Payload { version: 1, stamp: seconds * SECOND, items };
     let data = Bytes::from(postcard::to_allocvec(&payload).expect("plain data always encodes"));
@@ -291,7 +291,8 @@ fn other_outcomes_are_noticed() {
     }
 }
 
-/// Only committed registry tables count, not those that were merely written.
+/// A registry table (the members and their replicas) counts only once it is committed, not when it
+/// is merely written.
 #[test]
 fn an_uncommitted_table_is_noticed() {
     let table = |version| Table {

@@ -58,8 +58,8 @@ impl Turn<'_> {
         })
     }
 
-    /// A counter may return to an earlier value, so this bypasses the check for repeated values. A
-    /// repeated increment shows in the outcomes.
+    /// A counter may return to an earlier value, so an increment bypasses the check for repeated
+    /// values. If an increment is applied twice, the reported outcomes reveal that.
     fn increment(
         &mut self,
         content: &mut Content,
@@ -117,7 +117,8 @@ impl Content {
 }
 
 impl Shard {
-    /// Whether a store may give this response at a revision and a shard time.
+    /// Whether a store may give this response at a revision and a shard time (the timestamp in the
+    /// shard's log entries).
     pub(super) fn fits_keys(
         &self,
         (revision, stamp): (u64, u64),

@@ -60,7 +60,8 @@ pub(super) struct Shard {
     outcomes: Vec<Vec<Due>>,
     /// Shard time after each entry.
     stamps: Vec<u64>,
-    /// The numbers of prepared participants and of kept transaction decisions after each entry.
+    /// After each entry: how many transaction participants are prepared, and how many transaction
+    /// decisions the shard stores.
     open: Vec<(u64, u64)>,
     version: u8,
     /// The client sessions, in the order in which they were opened.
@@ -274,7 +275,8 @@ impl Shard {
             Ok(command) if command.since() > turn.version => Outcome::Malformed,
             Ok(command) if turn.version < 6 && version::needs_6(&command) => Outcome::Malformed,
             Ok(Command::Transaction(_)) => {
-                // A participant outlives its entry, so decode the command into owned bytes.
+                // A transaction participant outlives its entry, so decode the command into owned
+                // bytes.
                 let Ok(Command::Transaction(step)) = owned(command) else {
                     unreachable!("the item was just decoded successfully");
                 };

@@ -9,8 +9,8 @@ use super::{Content, End, Shard};
 use crate::oracle::model::ring::shard_of;
 
 impl Shard {
-    /// Distributes the shards of a backup over `count` new shards. The caller must then restore
-    /// each new shard.
+    /// Distributes the shards of a backup over `count` new shards. Call `restore` on each new shard
+    /// afterwards.
     pub(in crate::oracle) fn reshard(
         old: BTreeMap<GroupId, Self>,
         count: u32,
@@ -55,5 +55,5 @@ fn beside(name: &[u8]) -> &[u8] {
     inner.filter(|inner| !inner.is_empty()).unwrap_or(name)
 }
 
-/// The shard time at which every shard of a resharded cluster begins.
+/// The initial shard time (the timestamp in log entries) of every shard of a resharded cluster.
 const START: u64 = 1 << 60;

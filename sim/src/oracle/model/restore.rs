@@ -44,8 +44,8 @@ impl Shard {
         keys.chain(ends).chain(semaphores).chain(self.topics().items()).collect()
     }
 
-    /// Turns this shard into the state that a cluster restored at `wall_ms` has after its first
-    /// entry.
+    /// Simulates a restore at wall-clock time `wall_ms`. The shard gets the state that follows the
+    /// first entry of the restored cluster.
     pub(in crate::oracle) fn restore(
         &mut self,
         group: GroupId,

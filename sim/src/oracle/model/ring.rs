@@ -11,11 +11,11 @@ use twox_hash::XxHash64;
 
 use crate::lock;
 
-/// How many slots there are.
+/// The number of slots: the equal parts of the hash ring.
 const SLOTS: u32 = 1 << 16;
 /// The number of cached rings, of a few MiB each. Most runs use the same few rings.
 const KNOWN_MAX: usize = 24;
-/// The number of cached core placements, of 256 KiB each.
+/// How many of core's placements (assignments of slots to members) are cached. Each takes 256 KiB.
 const PLACEMENTS_MAX: usize = 1024;
 
 /// Members and their weights, sorted by id.
@@ -203,8 +203,8 @@ impl Member {
         let mut low = 0;
         for rank in 0..=u16::MAX {
             let high = low + (1 << 28) / u64::from(SLOTS - u32::from(rank));
-            // Map the rank to a slot with three invertible rounds, so that each rank has a distinct
-            // slot.
+            // `rank` orders the slots by their distance from this member. Map it to a slot with
+            // three invertible rounds, so that each rank has a distinct slot.
             let mut slot = rank;
             for round in words[..6].chunks(2) {
                 slot = slot.wrapping_mul(round[0] | 1).wrapping_add(round[1]);
@@ -235,7 +235,7 @@ mod tests {
     use super::*;
 
     /// Both implementations agree for initial members, members with random ids, and weights at
-    /// which some members are full.
+    /// which some members reach their bound.
     #[test]
     fn both_rings_are_equal() {
         let mut rng = Rng::new(1);

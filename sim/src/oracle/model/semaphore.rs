@@ -13,7 +13,8 @@ use ring_core::shard::semaphore::command::{
     SemaphoreQuery, Want,
 };
 
-/// The time for which a waiter's place lasts without a renewal, in nanoseconds of shard time.
+/// The time for which a waiter's place lasts without a renewal, in nanoseconds of shard time (the
+/// timestamp in the shard's log entries).
 const PLACE: u64 = 10_000_000_000;
 /// The maximum numbers of holders and of busy names in a response.
 const REPORTED_MAX: (usize, usize) = (256, 16);
@@ -33,7 +34,7 @@ pub(in crate::oracle) struct Queues {
     /// The history of each semaphore, as pairs of entry index and permit count. A count of 0 means
     /// that the semaphore does not exist.
     permits: BTreeMap<Bytes, Vec<(u64, u32)>>,
-    /// The entry that is being applied, and shard time.
+    /// The index and the shard time of the entry that is being applied.
     index: u64,
     now: u64,
 }
@@ -193,7 +194,7 @@ impl Queues {
         }
     }
 
-    /// Grants the oldest waiters while there is room.
+    /// Makes the oldest waiters holders while there is room.
     fn grant(&mut self, name: &[u8]) {
         loop {
             let first = self.of(name).find(|&place| !self.places[place].stage().is_held());

@@ -1,5 +1,7 @@
 //! The reference model of a shard's topics and procs (durable consumers). It keeps every record and
-//! every claim, has no blocks or indexes, and finds each position by a linear scan.
+//! every claim, has no blocks or indexes, and finds each position by a linear scan. A *claim* gives
+//! one worker some records of a proc to process. *Shard time* is the timestamp in the shard's log
+//! entries.
 //!
 //! # Limits
 //!
@@ -200,9 +202,9 @@ impl Topics {
         }
     }
 
-    /// Assigns timestamps and schedule numbers to a participant's records. The timestamps and
-    /// numbers stay fixed until the commit. Returns the first record id of each operation that adds
-    /// records.
+    /// Assigns timestamps and schedule numbers to the records of a transaction participant. The
+    /// timestamps and numbers stay fixed until the commit. Returns the first record id of each
+    /// operation that adds records.
     pub(super) fn place(&self, ops: &mut [Op<Bytes>], revision: u64) -> Vec<LogId> {
         let mut added: BTreeMap<(Bytes, bool), u64> = BTreeMap::new();
         let mut ids = Vec::new();

@@ -1,5 +1,7 @@
 //! The reference model of a shard's transactions. It has no lock table: each lookup scans the
-//! operations of all prepared participants.
+//! operations of all prepared participants. A *participant* is one shard's part of a transaction,
+//! and a *plain write* is a write outside any transaction. *Shard time* is the timestamp in the
+//! shard's log entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +29,8 @@ pub(in crate::oracle) struct Parts {
     /// The index of the entry that applied each participant.
     written_at: BTreeMap<TxnId, u64>,
     decided: BTreeSet<TxnId>,
-    /// Attempts that an inquiry found undecided. They can no longer commit.
+    /// Transaction attempts that were undecided when a participant asked for the decision. They can
+    /// no longer commit.
     barred: Vec<TxnId>,
     /// For each reserved key, the shard time until which prepares on that key are refused.
     reserved_keys: BTreeMap<(Bytes, Bytes), u64>,
@@ -86,7 +89,7 @@ impl Parts {
         locking.map(|(since, _)| *since).min()
     }
 
-    /// Whether a prepared participant changes a proc.
+    /// Whether a prepared participant changes a proc (a durable consumer of a topic).
     pub(super) fn pins(&self, (topic, name): &ProcKey) -> bool {
         self.locked_since(&procs_of(topic), name).is_some()
     }
@@ -107,7 +110,7 @@ impl Parts {
         self.locked_since(ENDS, topic).is_some()
     }
 
-    /// Whether the entries up to an index have applied a participant.
+    /// Whether a participant was applied at or before a log index.
     pub(in crate::oracle) fn is_written(&self, txn: TxnId, index: u64) -> bool {
         self.written_at.get(&txn).is_some_and(|at| *at <= index)
     }

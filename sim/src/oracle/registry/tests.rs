@@ -27,7 +27,7 @@ fn genesis() -> Genesis {
     }
 }
 
-/// The replica that the genesis assigned to an initial member's machine.
+/// The replica that an initial member's machine got at bootstrap.
 fn first(machine: usize) -> Replica {
     genesis()
         .membership(G)
@@ -35,12 +35,13 @@ fn first(machine: usize) -> Replica {
         .expect("each initial member has a replica")
 }
 
-/// A replica that the registry assigned later.
+/// A replica that the registry (the Raft group that places replicas) assigned later.
 fn later(id: u64, machine: usize) -> Replica {
     Replica { id: ReplicaId(100 + id), member: member_id(machine) }
 }
 
-/// Three initial members with their replicas, and a fourth machine. All have the first table.
+/// Three initial members with their replicas, and a fourth machine. All have the first version of
+/// the registry's table.
 fn cluster() -> Oracle {
     let mut oracle = Oracle::new(4);
     oracle.on_up(0, &genesis());
@@ -67,8 +68,8 @@ fn append(oracle: &mut Oracle, machine: usize, seq: u64, records: Vec<Record>) {
     oracle.on_stored(machine, LogSeq(seq));
 }
 
-/// A table that orders replicas on the first two members and the fourth machine, and retires the
-/// third member's replica.
+/// A table with an *order* (a numbered assignment of replicas) that names the first two members and
+/// the fourth machine. It retires the third member's replica.
 fn ordered(version: u64, settled: bool) -> Table {
     let mut table = Table::of_genesis(&genesis());
     table.version = version;
@@ -224,8 +225,8 @@ fn order_sees_a_voter_dropped_and_one_that_leaves() {
     assert_eq!(check(&oracle), Some("ORDER"));
 }
 
-/// A member unaware of its registration may leave while it is named as a learner, provided that the
-/// member has not created that replica.
+/// A member that does not know that it was registered may leave while it is named as a learner,
+/// provided that the member has not created that replica.
 #[test]
 fn order_lets_a_named_member_without_replicas_leave() {
     for (made, found) in [(false, None), (true, Some("ORDER"))] {

@@ -2,9 +2,10 @@
 //!
 //! 1. A failed acquire ends no lease: a lease stays in its shard for as long as its holder relies
 //!    on it.
-//! 2. A failed acquire leaves no place behind: in a healthy cluster, a place whose token no caller
-//!    has received is removed within seconds, however long the place's lease is. This rule applies
-//!    only while the nodes that accepted the calls are alive.
+//! 2. A failed acquire leaves no *place* (a position as holder or waiter) behind. In a healthy
+//!    cluster, if no caller has received a place's token, the place is removed within seconds,
+//!    however long its lease is. This rule applies only while the nodes that accepted the calls are
+//!    alive.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -44,7 +44,7 @@ impl World {
         self.apply(seconds, vec![Item::Command { session, seq, first: seq, command }]);
     }
 
-    /// Gives a holder a place for 10 s.
+    /// Gives a holder a *place* (a position as holder or waiter) for 10 s.
     fn place(&mut self, seconds: u64, (name, holder): (&str, &str), want: Want) {
         self.command(
             seconds,
@@ -177,7 +177,8 @@ fn each_lie_is_noticed() {
         },
         // A lease never expires.
         |world, _| world.look(1, 17),
-        // In a healthy cluster: a released place stays, and a granted waiter is not notified.
+        // In a healthy cluster: a released place is not removed, and a waiter is not notified of
+        // its grant.
         |world, _| {
             world.oracle.be_quiet_about_leases(SECOND);
             let release = world.release(0, 2 * SECOND, "l", "a");

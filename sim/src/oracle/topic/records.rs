@@ -1,5 +1,7 @@
 //! At the end of a run, checks all topic records against the calls that appended them. All bodies
-//! are distinct.
+//! are distinct. A *commit* is one call that appends records, and `ms` is the timestamp in a
+//! record's id. A *stage* is a proc (a durable consumer) together with the topic to which it
+//! appends its outputs.
 //!
 //! | check | what must hold |
 //! |---|---|
@@ -89,9 +91,9 @@ impl Commit {
 }
 
 impl Oracle {
-    /// Checks all records once no call and no transaction is open. A *stage* is a proc together
-    /// with the topic to which it appends its outputs. `has_older` is set if some nodes spoke
-    /// version 5, because those nodes move records to the dead-letter topic without headers.
+    /// Checks all records once no call and no transaction is open. `has_older` is set if some nodes
+    /// spoke protocol version 5, because those nodes move records to the dead-letter topic without
+    /// headers.
     pub(crate) fn on_topics_over(
         &mut self,
         stages: &[(Source, Bytes)],

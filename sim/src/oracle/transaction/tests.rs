@@ -9,7 +9,8 @@ const PARTICIPANT: GroupId = GroupId(1);
 const DECIDER: GroupId = GroupId(2);
 const SECOND: Nanos = 1_000_000_000;
 
-/// A step of one call that puts a key in each of two shards. The number identifies the attempt.
+/// One step of the test's transaction, which puts a key in each of two shards. The number
+/// identifies the attempt.
 enum Act {
     Prepare(u64),
     Decide(u64),

@@ -1,4 +1,5 @@
-//! Writes the picture of a run: one HTML file with the run's data and the script that draws it.
+//! Writes the timeline page of a run: one HTML file with the run's data and the script that draws
+//! it.
 
 use std::io::{self, Write};
 
@@ -87,7 +88,8 @@ impl Report {
                 .violated
                 .is_some_and(|at| [call.to, call.received].contains(&Some(at)))
             {
-                // Each turn has a distinct time, so this call ended in the turn that failed.
+                // Each iteration of an event loop has a distinct time, so this call ended in the
+                // iteration that failed.
                 let write = operation.and_then(|one| last_write_before(one, operations));
                 involved.extend(write.map(|place| (place, "the last acknowledged write before")));
                 involved.push((place, "ended as the check failed"));

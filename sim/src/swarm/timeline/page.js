@@ -68,7 +68,7 @@ let drawn = new Map();
 let width = 0;
 let frame = 0;
 
-/** Splits a leadership where another member begins to lead in a later term.
+/** Splits a leader's bar at the time when another member begins to lead in a later term.
  * @type {(span: Item) => Item[]} */
 function splitIfDeposed(span) {
   if (span.kind !== 'leader') return [span];

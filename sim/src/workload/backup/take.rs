@@ -1,4 +1,5 @@
-//! Makes the calls that a `Taker` requests, and reads the backup file back.
+//! Takes backups: makes the calls that `Taker` (core's backup state machine) asks for, and reads
+//! the backup file back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -64,8 +65,8 @@ impl Operator {
         }
     }
 
-    /// Takes a backup in a healthy cluster. The backup must succeed, and must leave no shard held
-    /// and no snapshot open.
+    /// Takes a backup in a healthy cluster. The backup must succeed, and must leave no shard
+    /// blocked and no snapshot open.
     pub(crate) async fn back_up_quietly(mut self) {
         self.time_limit = QUIET_TIMEOUT;
         self.pause(Duration::from_secs(1)).await;

@@ -1,10 +1,12 @@
-//! The workers of shared procs.
+//! The workers of shared procs. A *shared proc* is a durable consumer with many concurrent workers,
+//! whereas a *serial* proc has one worker at a time. A *claim* gives one worker some records to
+//! process.
 //!
 //! | topic | work |
 //! |---|---|
 //! | `jobs` | many workers process each record, and commit its output to `done.v1` |
 //! | `held` | one node claims records and releases them; the claims never time out |
-//! | `idle` | in the healthy cluster, one worker checks that events wake a waiting claim call |
+//! | `idle` | in the healthy cluster, one worker checks that a blocked call wakes when it should |
 
 use std::time::Duration;
 
@@ -68,9 +70,9 @@ impl TopicUser {
         }
     }
 
-    /// Makes claim calls wait in an otherwise idle cluster. The check WAKE requires that each of
-    /// these events wakes the waiting call: a scheduled record becomes due, a retry becomes due,
-    /// and an ack brings the proc below `max_pending`.
+    /// Requests claims in an otherwise idle cluster, so that each call has to wait. The check WAKE
+    /// requires that each of these events wakes the waiting call: a scheduled record becomes due, a
+    /// retry becomes due, and an ack brings the proc below `max_pending`.
     pub(crate) async fn await_events(mut self) -> Option<()> {
         self.roam_members();
         let source = source(&self.scene.idle, format!("idle{}", self.scene.first_value));
@@ -129,8 +131,8 @@ impl TopicUser {
         };
         let Some(claimed) = self.try_claim(action).await else { return };
         match claimed.logs.iter().any(|log| log.id.seq % 8 == 3) {
-            // Let the claim time out. After the last attempt, a later claim call must move the
-            // record to the dead-letter topic.
+            // Let the claim time out. After the last attempt, a later request for a claim must move
+            // the record to the dead-letter topic.
             true if self.rng.chance(1, 3) => {}
             true => self.fail_claim(&claimed.token).await,
             false => self.run(*claimed).await,
@@ -191,7 +193,7 @@ pub(super) fn job_options(
     }
 }
 
-/// A proc that the first claim call creates. It starts at the topic's first record.
+/// A proc that is created by the first request for a claim. It starts at the topic's first record.
 pub(super) fn source(topic: &Bytes, name: String) -> Source {
     let create = Some((Offset::All, ProcRules::default()));
     Source { topic: topic.clone(), name: name.into(), create }

@@ -1,4 +1,5 @@
-//! The workload of procs, claims and subscriptions.
+//! The workload of procs (durable consumers), claims and subscriptions. A *claim* gives one worker
+//! some records to process. A *subscription* is a proc that lasts only as long as its node.
 
 use std::time::Duration;
 
@@ -63,8 +64,8 @@ impl TopicUser {
         }
     }
 
-    /// Waits for longer than a lease, and checks that a subscription lasts exactly as long as its
-    /// node.
+    /// Sleeps for longer than a subscription's lease, and checks that a subscription lasts exactly
+    /// as long as its node.
     pub(crate) async fn outlast_leases(mut self) {
         self.roam();
         let own = self.new_subscription(&self.scene.topics[4].clone()).await;
@@ -156,7 +157,8 @@ impl TopicUser {
         claim_in(self.end(call).await)
     }
 
-    /// Handles a claim. In a mixed plan, may then try to end one of the run's first claims again.
+    /// Handles a claim. In a mixed plan (one in which all workloads share their keys), may then try
+    /// to end one of the run's first claims a second time.
     pub(super) async fn handle(&mut self, claimed: &Claimed) {
         self.end_somehow(claimed).await;
         if !self.scene.is_mixed {
@@ -214,8 +216,8 @@ impl TopicUser {
     }
 
     /// Acks a claim. For a pipeline stage, the same transaction commits one output per record, and
-    /// sometimes sets a key. For any other proc, a queue user usually acks in a transaction that
-    /// also publishes records.
+    /// sometimes sets a key. For any other proc, a client of protocol version 6 usually acks in a
+    /// transaction that also publishes records.
     pub(super) async fn ack(&mut self, Claimed { token, logs, .. }: &Claimed) -> Ended {
         let ClaimToken { topic, name, id } = token.clone();
         let ack =

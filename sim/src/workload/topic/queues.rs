@@ -1,6 +1,7 @@
 //! Producers and operators that use the topic features of protocol version 6. They publish jobs. On
-//! the topics `q:1` and `q2` they also create, update, seek and destroy serial and shared procs,
-//! and delete these topics.
+//! the topics `q:1` and `q2` they also create, update, seek and destroy procs (durable consumers),
+//! and delete these topics. A *claim* gives one worker some records of a proc. A *serial* proc has
+//! one open claim at a time, and a *shared* proc may have many.
 
 use std::time::Duration;
 
@@ -26,7 +27,8 @@ use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 
 impl TopicUser {
-    /// Takes part in each burst that begins while this client is idle, until `until`.
+    /// Takes part in each burst (a moment at which all clients act on one topic) that begins while
+    /// this client is idle, until `until`.
     pub(crate) async fn use_queues(mut self, until: Nanos) {
         while let Some(mut burst) = self.next_burst(until).await {
             let (place, kind) = (len_usize(burst.below(2)), burst.below(3).min(1));
@@ -231,7 +233,7 @@ impl TopicUser {
             Some(OnMaxReclaims::DeadLetter(self.scene.dead_letters.clone())),
         ];
         // A node releases a claim if the claim times out before the node has read the claimed
-        // records. With a claim timeout shorter than `least`, no claim call would succeed.
+        // records. With a claim timeout shorter than `least`, no request for a claim would succeed.
         let least = 4 * nanos(self.scene.round_trip);
         // Most calls give the same options, and so need not update the proc.
         let mut usual = self.scene.bursts.fork(u64::MAX - u64::from(is_shared));

@@ -1,4 +1,5 @@
-//! Keys that expire while prepared participants lock them. Only mixed plans run this workload.
+//! Keys that expire while prepared transactions lock them. This workload runs only in mixed plans,
+//! in which all workloads share their keys.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,9 +11,9 @@ use crate::check::history::{Key, Value};
 use crate::world::call::Ask;
 
 impl Transactor {
-    /// Commits a write in one shard that depends on a key in another shard. All transactors of a
-    /// burst read the same key, so that their locks overlap. Some transactors first set the key to
-    /// expire soon.
+    /// Commits a transaction that reads a key in one shard and writes to another shard. All clients
+    /// that act in the same burst read the same key, so that their locks overlap. Some clients
+    /// first set the key to expire soon.
     pub(super) async fn read_expiring(&mut self, burst: u64) -> Option<()> {
         let partition = burst % PARTITIONS;
         let key = self.key(partition, "k1");

@@ -14,11 +14,12 @@ use crate::oracle::model::ring::{Ring, Set, slot_of};
 /// A process's knowledge of the owners of keys.
 #[derive(Debug, Default)]
 pub(super) struct Owners {
-    /// The members that callers skipped, by request number and attempt.
+    /// The members that callers could not reach and skipped, by request number and attempt.
     skipped: BTreeMap<(u64, u32), Vec<MemberId>>,
-    /// The live members at the end of the last turn.
+    /// The live members at the end of the last *turn* (iteration of the event loop).
     living: Set,
-    /// The versions of the live member set and of the registry from which `living` was derived.
+    /// The versions of the two sources of `living`: the set of live members, and the registry (the
+    /// table of registered members).
     of: Option<(u64, u64)>,
 }
 

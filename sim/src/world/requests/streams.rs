@@ -22,8 +22,8 @@ pub(super) struct Ends {
     /// Writers that closed before they received any credit. Core may still report their streams as
     /// broken.
     early: BTreeSet<StreamId>,
-    /// Ends that this process closed in this turn. The core may have closed the same ends just
-    /// before, and may still report those closures.
+    /// Ends that this process closed in this *turn* (iteration of its event loop). The core may
+    /// have closed the same ends just before, and may still report those closures.
     closed: BTreeSet<(StreamId, Half)>,
 }
 
@@ -260,7 +260,7 @@ impl Ends {
         }
     }
 
-    /// Ends a turn, after all of core's effects were handled.
+    /// Finishes a turn, after all of core's effects were handled.
     pub(super) fn end_turn(&mut self) {
         self.closed.clear();
     }

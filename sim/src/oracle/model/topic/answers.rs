@@ -1,4 +1,5 @@
-//! The expected results of topic queries.
+//! The expected results of topic queries. A *proc* is a durable consumer, and a *claim* gives one
+//! worker some of its records. A *shared* proc may have many open claims.
 
 use std::cmp::Ordering;
 use std::ops::{Bound, Range};
@@ -290,7 +291,7 @@ fn is_within(id: LogId, bound: Bound<Position>, inner: Ordering) -> bool {
 }
 
 /// Wraps a page in the `TopicAnswer` variant that the query expects. Responses to the queries of
-/// version 4 omit the record headers.
+/// protocol version 4 omit the record headers.
 fn records(
     state: &State,
     (topic, query): (&Bytes, &TopicQuery),

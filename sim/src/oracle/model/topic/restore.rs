@@ -1,4 +1,6 @@
-//! Topics and procs in a backup, and in the cluster restored from it.
+//! Topics and procs (durable consumers) in a backup, and in the cluster restored from it. A *claim*
+//! gives one worker some records to process. *Shard time* is the timestamp in the shard's log
+//! entries.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
-//! The claims and retries of shared procs, and the extension of claims.
+//! The claims and retries of shared procs, and the extension of claims. A *shared proc* is a
+//! durable consumer with many concurrent workers. A *claim* gives one worker some records to
+//! process.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,7 +13,7 @@ use ring_core::shard::topic::id::ClaimId;
 use super::{Claim, Fate, Parts, Proc, ProcKey, SECOND, Topics};
 use crate::coverage::CoveragePoint;
 
-/// The unfinished records that a shared proc has delivered.
+/// The records that a shared proc has delivered but that are not finished yet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Queue {
     pub(super) max_pending: u32,
