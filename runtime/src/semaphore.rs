@@ -385,8 +385,9 @@ impl Observer {
     /// leader). Intermediate leaders may be skipped. The call waits through an outage of any length
     /// and is cancel safe.
     ///
-    /// # Errors The node has stopped, the call is not permitted, or another cluster has replaced
-    /// this node's cluster.
+    /// # Errors
+    /// The node has stopped, the call is not permitted, or another cluster has replaced this node's
+    /// cluster.
     pub async fn next(&mut self) -> Result<Option<Leader>, Error> {
         loop {
             let action = SemaphoreAction::Leader { known: self.known };

@@ -334,8 +334,8 @@ class Watch extends Lasting {
 /** @typedef {{ value: Buffer, token: number }} Leader */
 
 /**
- * Yields an election's leaders. "No leader" is null, because undefined marks the end. @extends
- * {Lasting<Leader | null>}
+ * Yields an election's leaders. "No leader" is null, because undefined marks the end.
+ * @extends {Lasting<Leader | null>}
  */
 class Observer extends Lasting {
   /** @param {Record} record @returns {Leader | null | undefined} */

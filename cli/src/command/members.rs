@@ -179,7 +179,8 @@ struct Leaving<'a> {
 impl Leaving<'_> {
     /// Whether the leave has been accepted and is not blocked.
     ///
-    /// # Errors The member cannot leave. The error gives the reason.
+    /// # Errors
+    /// The member cannot leave. The error gives the reason.
     async fn goes_on(&self) -> Result<bool, Stop> {
         let status = self.node.status(self.member.id).await.unwrap_or_default();
         let here = here(self.node, &status);
