@@ -41,7 +41,8 @@ class Thread {
   /** The worker's directory in /proc. @type {string | undefined} */
   #task = undefined;
   /**
-   * Receives the worker's next reply. @type {(answer: { error?: unknown, bodies?: any }) => void}
+   * Receives the worker's next reply.
+   * @type {(answer: { error?: unknown, bodies?: any }) => void}
    */
   #settle = () => {};
 

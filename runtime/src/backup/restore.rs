@@ -42,8 +42,9 @@ pub struct NewMember {
 /// are not restored. New revisions and tokens are greater than all revisions and tokens that the
 /// old cluster issued.
 ///
-/// # Errors See [`BackupError`]. A member cannot start on the directory of an unfinished restore,
-/// but another restore can reuse that directory.
+/// # Errors
+/// See [`BackupError`]. A member cannot start on the directory of an unfinished restore, but
+/// another restore can reuse that directory.
 pub async fn restore(
     from: impl Into<Source>,
     member: NewMember,
