@@ -7,6 +7,7 @@ PLATFORMS=(linux-x64-gnu linux-arm64-gnu linux-x64-musl)
 GLIBC=2.17
 PYTHON_TOOLS=(
   ziglang==0.15.2 cargo-zigbuild==0.24.1 auditwheel==6.8.2 cffi==2.1.1 setuptools==80.9.0
+  wheel==0.48.0 patchelf==0.19.3.0
 )
 
 cache=${root:?}/target/dist
@@ -38,6 +39,7 @@ select_platform() {
   fi
   zig_target=$arch-linux-$libc$libc_suffix
   archive=libring-$version-$platform
+  wheel=$out/libring-$version-cp311-abi3-$wheel_tag.whl
 }
 
 # cached NAME COMMAND...: runs `COMMAND... DIR` to fill $tools/NAME, unless the same command has
