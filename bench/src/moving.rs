@@ -95,7 +95,7 @@ pub(crate) struct Rates {
     cores: Cores,
 }
 
-/// CPU time of the processes. A `Mark` holds totals; a result holds shares of the elapsed time.
+/// The CPU use of the processes: total CPU seconds in a `Mark`, and cores in `Rates`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cores {
     /// The three initial members together.

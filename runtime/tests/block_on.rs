@@ -1,4 +1,5 @@
-//! Calls work under `block_on` inside a tokio task, as in `Drop` or a synchronous trait.
+//! Tests that a node's calls complete under `block_on` inside a tokio task. Programs block this way
+//! in `Drop` and in the methods of synchronous traits.
 
 mod common;
 

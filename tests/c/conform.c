@@ -104,7 +104,7 @@ static member_t members[NODES];
 static handler_t handlers[HANDLERS];
 static ring_event_t kept[KEPT];
 static size_t n_kept;
-static ring_id_t to_cancel; /* the request that a handler is to wait for */
+static ring_id_t to_cancel; /* the request to cancel once it reaches the handler `wait` */
 static member_t *canceller;
 static uint64_t last_tag = 1 << 20;
 static char notes[TEXT];

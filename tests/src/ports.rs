@@ -1,4 +1,4 @@
-//! Ports that no other test uses, of this process or of another.
+//! Reserves ports, so that no other test in any process uses them.
 //!
 //! A killed member needs its port again when it restarts, so a port must stay reserved while no
 //! process listens on it. Ports are taken from below the system's ephemeral range.

@@ -8,8 +8,8 @@ use tests::members::Members;
 use tests::program::Program;
 
 /// Kills one of four holders with SIGKILL, and in some cycles a member too, `RING_CYCLES` times (5
-/// by default). Each holder also takes a file lock, so that too many holders are detected. File
-/// locks are released when a process dies.
+/// by default). Each holder also takes a file lock, so that the test notices if there are more
+/// holders than permits. File locks are released when a process dies.
 #[test]
 fn a_contended_semaphore_is_never_held_too_often() {
     let cycles = env::var("RING_CYCLES").map_or(5, |text| text.parse().expect("a number"));

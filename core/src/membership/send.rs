@@ -273,8 +273,8 @@ impl Membership {
     }
 
     /// Handles a datagram from an earlier life of its sender. The sender may have been rolled back.
-    /// In that case the sender must be notified that a later life of it is known, so that it can
-    /// start a life that is higher still.
+    /// In that case the sender must learn the highest incarnation that this member knows for it, so
+    /// that it can switch to a higher one.
     fn on_stale(&mut self, from: SocketAddr, header: &Header, body: Body) {
         self.counters.stale += 1;
         match body {

@@ -133,7 +133,7 @@ fn value(event: Event, found: Option<(Bytes, Revision)>) -> Event {
     }
 }
 
-/// Encodes a read's staleness bound for the header.
+/// Encodes a read's staleness bound as ring.h specifies: nanoseconds, or `u64::MAX` if unknown.
 pub(crate) fn staleness(age: Option<Duration>) -> u64 {
     age.map_or(u64::MAX, |age| u64::try_from(age.as_nanos()).unwrap_or(u64::MAX - 1))
 }

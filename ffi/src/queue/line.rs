@@ -1,8 +1,9 @@
 //! Requests that wait for room in a queue, in arrival order.
 //!
-//! Each handler may have a fixed number of events in its queue, called places. A request that finds
-//! no free place blocks the later requests of all handlers of that queue, so that the host program
-//! gets the requests in order. Places become free when the host drains the queue.
+//! Each handler has a fixed number of *places* in its queue, and each queued request takes one. A
+//! request that finds no free place blocks the later requests of all handlers of that queue, so
+//! that the host program gets the requests in order. Places become free when the host drains the
+//! queue.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};

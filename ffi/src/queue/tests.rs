@@ -97,7 +97,8 @@ impl Source for Lazy {
     }
 }
 
-/// An obsolete event is dropped, even if an earlier drain had completed it but had no room for it.
+/// An event is dropped once its source is over. This holds even if an earlier drain has already
+/// fetched the event's data from the source, and left the event queued for lack of room.
 #[test]
 fn an_event_whose_source_is_over_is_not_seen() {
     let queue = Queue::new(None).expect("a file descriptor is available");

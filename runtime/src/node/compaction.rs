@@ -175,7 +175,7 @@ impl DiskState {
 }
 
 /// Parses a number or boolean field of a flat JSON object. Text inside a string value cannot match
-/// the name, because its quotes are escaped.
+/// the name, because quotes inside a string are escaped.
 pub(super) fn field<T: FromStr>(json: &str, name: &str) -> Option<T> {
     let (_, rest) = json.split_once(&format!("\"{name}\":"))?;
     rest.split([',', '}']).next()?.parse().ok()

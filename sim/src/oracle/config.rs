@@ -22,7 +22,8 @@ impl Oracle {
         }
         let facts = &self.groups[&group];
         let mirror = self.members[member].written.get(&group);
-        // Skip lost disks, which are not mirrored, and entries that their own batch overwrites.
+        // `mirror` is the oracle's copy of the replica's log; a lost disk has none. Skip such
+        // disks, and skip an entry that was overwritten later in the same batch.
         let Some(mirror) = mirror.filter(|m| m.term_at(entry.index) == Some(entry.term)) else {
             return;
         };

@@ -1,5 +1,5 @@
-//! Plans that test topics. They are transaction plans with more crashes and with large errors and
-//! jumps of wall clocks.
+//! Plans that test topics. They are transaction plans with more crashes, and with wall clocks that
+//! are far off and that jump.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Plans in which disks lose their most recent synced writes, as with a disk that ignores fsync or
-//! a restored copy of a running member's data directory.
+//! Plans in which disks lose their most recent synced writes. Such a loss occurs if a disk ignores
+//! fsync, or if a member is restored from a copy of its data directory made while it was running.
 //!
 //! The design tolerates one such disk at a time, provided that each other member is up or has been
 //! down since before the lost writes. Each loss and its accompanying faults therefore form an

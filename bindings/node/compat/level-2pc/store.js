@@ -138,7 +138,7 @@ class Store {
       if (part === 'key') return codec.decodeKey(codec.keyAsBuffer({}) ? bytes : `${bytes}`, {});
       return codec.decodeValue(codec.valueAsBuffer({}) ? bytes : `${bytes}`, {});
     } catch {
-      // The writer used another encoding for this call.
+      // These bytes were written with an encoding other than the database's default.
       return bytes;
     }
   }

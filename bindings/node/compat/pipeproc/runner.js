@@ -16,7 +16,10 @@ const { loadProcessor } = require('./system.js');
 /** @typedef {import('../../index.js').Proc} Proc */
 /** @typedef {import('./system.js').Run} Run */
 /** @typedef {import('./store.js').Definition & import('./store.js').Reader & { run?: Run }} Job */
-/** @typedef {{ count: number, procs: Proc[] }} Group one claim call has one `count` */
+/**
+ * Procs that have the same `count`, and so can share one claim call.
+ * @typedef {{ count: number, procs: Proc[] }} Group
+ */
 
 /** Milliseconds for which one call waits for logs. */
 const LONG_WAIT = 30_000;

@@ -12,7 +12,7 @@ const { Procs } = require('./procs.js');
 /**
  * @typedef {object} Opened
  * @property {import('../../index.js').RingNode} node
- * @property {string} address as the option `socket` writes it
+ * @property {string} address the node's address, in the format of the option `socket`
  * @property {string} [refusal] why its workers run no systemProcs
  * @property {() => Promise<void>} close
  */

@@ -19,7 +19,9 @@ const { createReport, readReport } = require('./reports.js');
 const { flush, readDefinitions } = require('./store.js');
 
 /**
- * @typedef {object} Settings the first message to a worker; a command line would show the secret
+ * A worker's settings. They are sent in its first message, because command-line arguments would
+ * expose the secret.
+ * @typedef {object} Settings
  * @property {import('../../index.js').OpenOptions} client
  * @property {number} concurrency
  * @property {number} restartAfter

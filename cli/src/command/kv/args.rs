@@ -197,7 +197,7 @@ pub(crate) struct KvExpect {
     pub(crate) absent: bool,
 }
 
-/// When the keys that a write sets expire.
+/// The expiry flags of a write.
 #[derive(Debug, Args)]
 pub(crate) struct KvExpiry {
     #[command(flatten)]

@@ -2,7 +2,7 @@
 //!
 //! | module | what it is |
 //! |---|---|
-//! | `callers` | the program of a client: callers over the real `Leases` |
+//! | `callers` | a simulated client, whose callers use the real `Leases` state machine |
 //! | `oracle` | the invariants between the callers and the shard |
 //!
 //! `RING_SEARCH=all` widens the bounds to those of `sim/EXPLORED.md`. `RING_SEARCH=1,2,3` allows

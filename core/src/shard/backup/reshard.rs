@@ -70,8 +70,8 @@ impl Resharder {
         Ok(Self { placer, pending: Pending::default() })
     }
 
-    /// Whether each new shard is a subset of one old shard. Keys ascend across all the pieces that
-    /// [`split`](Self::split) returns for a shard only in that case.
+    /// Whether each new shard is a subset of one old shard. Only in that case does
+    /// [`split`](Self::split) return each new shard's keys in ascending order across pieces.
     #[must_use]
     pub fn keeps_order(&self) -> bool {
         self.placer.shards.is_multiple_of(self.placer.old_shards)

@@ -11,8 +11,8 @@ use crate::shard::task::StoreDone;
 use crate::store::Store;
 
 impl<S: Store> Worker<S> {
-    /// Applies entries, and takes a snapshot after each entry that fixes the state that a backup
-    /// will read.
+    /// Applies entries, and takes a snapshot after each entry that marks the point in the log
+    /// at which a backup reads the shard.
     pub(super) fn apply_and_pin(
         &mut self,
         group: GroupId,

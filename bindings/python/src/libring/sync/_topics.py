@@ -61,7 +61,7 @@ class Proc:
 
 
 class Logs:
-    """A range or a tail: an iterator over `Log`s. `with` ends it."""
+    """A range or a tail: an iterator over `Log`s. Leaving its `with` block ends it."""
 
     def __init__(self, logs: libring.Logs) -> None:
         self._inner = now(logs.__aenter__())
@@ -84,7 +84,7 @@ class Logs:
 
 
 class Subscription:
-    """An iterator over `Claim`s. `with` cancels it. See `libring.Subscription`."""
+    """Yields `Claim`s. Leaving its `with` block cancels it. See `libring.Subscription`."""
 
     def __init__(self, subscription: libring.Subscription) -> None:
         self._inner = now(subscription.__aenter__())
@@ -109,7 +109,7 @@ class Subscription:
 
 
 class Processor:
-    """A handler running in the background. `with` stops it. See `libring.Processor`."""
+    """A background handler. Leaving its `with` block stops it. See `libring.Processor`."""
 
     def __init__(self, processor: libring.Processor) -> None:
         node = processor._link.node
