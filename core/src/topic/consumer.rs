@@ -9,7 +9,7 @@
 //! 1. A call claims only records that it has already fetched, and has at most one claim in flight.
 //! 2. A claim is released if it was granted but cannot be delivered to a caller.
 //! 3. A call returns no records only if each proc had no records to offer at some point during the
-//!    call.
+//!    call, or if a seek invalidated the offer that the call tried to claim.
 //! 4. The node has one waiting query per idle proc, regardless of the number of calls.
 //! 5. Except for the release of a claim, no step outlives its call by more than `STEP_TIME`.
 //! 6. A call skips a disabled proc only after the node has reported it with `Event::ProcDisabled`.
@@ -575,6 +575,10 @@ impl Consumer {
         }
         if is_fresh && refusal_in(&result) == Some(TopicError::Fenced) {
             call.missed.extend(claimed.map(|it| (place.1, it.claimed.token.id)));
+        }
+        // Report a destroyed proc as missing, even if the call's wait is over.
+        if refusal_in(&result) == Some(TopicError::NoProc) {
+            call.unseen.insert(place.1);
         }
         self.look_again(now, place);
     }
