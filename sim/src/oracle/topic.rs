@@ -441,10 +441,15 @@ impl Oracle {
                     time,
                 )
             }));
+            let parts = self.answers.shard(*group).map(|shard| shard.parts());
             for (key, claim) in &topics.claims {
+                // A prepared move to the dead-letter topic keeps its claim open until the decision.
+                // The check DOUBT bounds that time.
+                let proc = || (key.0.clone(), claim.name.clone());
                 if claim.fate == Fate::Open
                     && claim.index > *quiet_from
                     && !self.topics.held.contains_key(key)
+                    && !parts.is_some_and(|parts| parts.pins_claim(&proc(), key.1))
                 {
                     owed.push((format!("claim {key:?} is open, but no caller received it"), 0));
                 }

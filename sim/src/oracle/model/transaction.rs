@@ -95,7 +95,7 @@ impl Parts {
     }
 
     /// Whether a prepared participant ends a claim of a shared proc.
-    pub(super) fn pins_claim(&self, (topic, name): &ProcKey, id: ClaimId) -> bool {
+    pub(in crate::oracle) fn pins_claim(&self, (topic, name): &ProcKey, id: ClaimId) -> bool {
         self.locked_since(&procs_of(topic), &claim_key(name, id)).is_some()
     }
 
