@@ -76,11 +76,22 @@ fn explore_with(
     scripts: Scripts,
     expected: &[&str],
 ) {
+    explore_within(env::var_os("RING_SEARCH").is_some(), oracle, before, scripts, expected);
+}
+
+/// Searches with one crash or one message fault on each path, or with both if `has_both` is set.
+fn explore_within(
+    has_both: bool,
+    oracle: &impl Oracle<Caller>,
+    before: &[Op<Bytes>],
+    scripts: Scripts,
+    expected: &[&str],
+) {
     let callers = [0, 1].map(|who| Caller::new(who, scripts[who]));
     let budget = |crashes, messages| Budget { crashes, messages, delays: 0 };
-    let budgets = match env::var_os("RING_SEARCH") {
-        Some(_) => Vec::from([budget(1, 1)]),
-        None => Vec::from([budget(1, 0), budget(0, 1)]),
+    let budgets = match has_both {
+        true => Vec::from([budget(1, 1)]),
+        false => Vec::from([budget(1, 0), budget(0, 1)]),
     };
     let mut situations = Situations::new();
     for budget in budgets {

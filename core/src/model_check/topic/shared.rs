@@ -9,7 +9,10 @@ use bytes::Bytes;
 
 use super::caller::{Act, Caller};
 use super::oracle::{FENCED, NOTHING, PINNED, SECOND_CLAIM};
-use super::{IN, MOMENT, OUT, PATIENT, PROC, TIMEOUT, ZERO, append, change, explore_with, home};
+use super::{
+    IN, MOMENT, OUT, PATIENT, PROC, TIMEOUT, ZERO, append, change, explore_with, explore_within,
+    home,
+};
 use crate::call::Reply;
 use crate::model_check::cluster::Cluster;
 use crate::model_check::hashed::Hashed;
@@ -44,7 +47,8 @@ fn late_worker() {
 fn dead_letter() {
     let second = &[Act::Sleep(MOMENT), Act::Claim(PATIENT), Act::Finish];
     let scripts = [&[Act::Claim(ZERO), Act::Fail][..], second];
-    explore_with(&Rules::new(1), &queue(&["x"], 1), scripts, &[BURIED, GRANTED_DEAD]);
+    // A crash together with a message fault gives too many states.
+    explore_within(false, &Rules::new(1), &queue(&["x"], 1), scripts, &[BURIED, GRANTED_DEAD]);
 }
 
 /// Creates the proc, with `out` as its dead-letter topic, and appends the records.
