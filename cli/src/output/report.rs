@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use serde_json::{Map, Value, json};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
-use tracing_subscriber::filter::filter_fn;
+use tracing_subscriber::filter::{LevelFilter, filter_fn};
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
@@ -46,7 +46,15 @@ impl Report {
         // with a rate limit for a member whose connections flap.
         let others = filter_fn(|event| event.name() != "majority lost");
         tracing_subscriber::registry().with(format).with(filter).with(others).init();
-        Ok(Self { is_closed: false })
+        let mut report = Self { is_closed: false };
+        if let Some(word) = mistyped_level(&log.log) {
+            let text = format!(
+                "the log filter \"{word}\" is not a level, so it selects a module of that name: \
+                 use error, warn, info, debug or trace"
+            );
+            report.print(&Line { level: Level::WARN, kind: "log_filter", is_logged: false, text });
+        }
+        Ok(report)
     }
 
     /// Prints a progress message of the command itself, such as "starting".
@@ -120,3 +128,25 @@ impl Visit for Fields {
 pub(crate) const NOT_READY: &str = "not_ready";
 /// The target under which the library logs events.
 const EVENTS: &str = "libring::logger";
+
+/// Returns the first word of a log filter that is neither a level nor one of libring's modules.
+/// Such a word hides all log output.
+fn mistyped_level(filter: &str) -> Option<&str> {
+    filter.split(',').map(str::trim).find(|word| {
+        let is_module = word.starts_with("libring") || word.starts_with("ring");
+        !is_module && !word.contains(['=', ':', '[']) && word.parse::<LevelFilter>().is_err()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mistyped_log_level_is_noticed() {
+        assert_eq!(mistyped_level("libring=debug,warning"), Some("warning"));
+        for filter in ["", "off", "WARN", "libring", "info,rustls=trace", "lsm_tree::tree"] {
+            assert_eq!(mistyped_level(filter), None, "{filter}");
+        }
+    }
+}
