@@ -566,6 +566,14 @@ async fn a_copy_that_is_put_back_catches_up() {
             node.partition(partition).put("k", value).await.unwrap();
         }
     };
+    let has_new = async |node: &Node| {
+        for partition in &partitions {
+            let read = async || node.partition(partition).get_local("k").await.unwrap().value;
+            while read().await.is_none_or(|entry| entry.value != "new") {
+                sleep(Duration::from_millis(5)).await;
+            }
+        }
+    };
     write(&nodes[0], "old").await;
     let (place, kept) = (dir.path().join("n3"), dir.path().join("kept"));
     copy(&place, &kept);
@@ -581,23 +589,14 @@ async fn a_copy_that_is_put_back_catches_up() {
         });
     }
     write(&nodes[0], "new").await;
+    // The other two members are a majority, so the writes alone do not wait for this member.
+    timeout(LIMIT, has_new(&nodes[2])).await.expect("the member receives the writes");
     drop(nodes.pop());
     fs::remove_dir_all(&place).unwrap();
     fs::rename(&kept, &place).unwrap();
     nodes.push(Node::open(options[2].clone()).await.unwrap());
     timeout(LIMIT, told.recv()).await.expect("a member reports the lost writes").unwrap();
-    for partition in &partitions {
-        let caught_up = async {
-            loop {
-                let read = nodes[2].partition(partition).get_local("k").await.unwrap();
-                if read.value.is_some_and(|entry| entry.value == "new") {
-                    return;
-                }
-                sleep(Duration::from_millis(5)).await;
-            }
-        };
-        timeout(LIMIT, caught_up).await.expect("it is brought up to date");
-    }
+    timeout(LIMIT, has_new(&nodes[2])).await.expect("it is brought up to date");
     // Stop another member, so that the majority needs the restored member. No data may be missing.
     drop(nodes.remove(0));
     for partition in &partitions {

@@ -205,8 +205,15 @@ async fn a_member_that_holds_requests_is_asked_again() {
     linked(&nodes).await;
     let held = &nodes[1];
     for caller in &nodes {
-        let request = Request::new("echo").deadline(Duration::from_millis(200));
-        let failed = failure(caller.request_to(held.whoami(), request).await);
+        // The outcome is unknown if an attempt happens to be in flight at the deadline.
+        let mut failed = RequestFailure::OutcomeUnknown;
+        for _ in 0..20 {
+            let request = Request::new("echo").deadline(Duration::from_millis(200));
+            failed = failure(caller.request_to(held.whoami(), request).await);
+            if failed != RequestFailure::OutcomeUnknown {
+                break;
+            }
+        }
         assert_eq!(failed, RequestFailure::Deadline { waited: Waited::Room });
     }
     let waiting = nodes.iter().map(|node| {
