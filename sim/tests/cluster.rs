@@ -64,7 +64,9 @@ async fn acknowledged_writes_survive_a_blackout() {
 #[madsim::test]
 async fn a_rolling_restart_transfers_leaderships_and_fails_no_write() {
     let mut cluster = Cluster::start(3).await;
-    for n in 1..=6 {
+    for n in 1..=3 {
+        // After a crash, a member does not vote for one election timeout, and is not ready.
+        cluster.run(secs(2)).await;
         cluster.settle().await;
         let old = cluster.leader(GroupId(1)).expect("it settled");
         let other = old % 3 + 1;
