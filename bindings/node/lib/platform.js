@@ -1,14 +1,9 @@
 // @ts-check
 'use strict';
-// Platform-specific code: the name of the prebuilt package, how the addon is linked, and how a
-// directory is locked.
+// Platform-specific code: the name of the prebuilt package, and how the addon is linked.
 
-const { createHash } = require('node:crypto');
-const { once } = require('node:events');
 const fs = require('node:fs');
-const net = require('node:net');
 
-/** @typedef {{ close(): Promise<void> }} Lock */
 /**
  * @typedef {object} System
  * @property {string} library the file name that cargo gives the C library
@@ -18,8 +13,6 @@ const net = require('node:net');
  *   ready for linking
  * @property {string[]} linking the linker flags that make the addon load the library from the
  *   addon's own folder
- * @property {(folder: string) => Promise<Lock | undefined>} tryLock locks a directory until the
- *   lock is closed or the process ends; undefined if it is already locked
  */
 
 /** @type {System} */
@@ -29,23 +22,7 @@ const linux = {
   // The debug information is five times as large as the rest of the library.
   prepare: (file) => [['strip', '--strip-debug', file]],
   linking: ['-shared', '-s', '-ldl', '-Wl,-rpath,$ORIGIN'],
-  // Node.js has no `flock`. An abstract Unix socket serves as the lock, because only one process
-  // can bind its name.
-  async tryLock(folder) {
-    const name = `\0libring-${createHash('sha256').update(folder).digest('hex')}`;
-    const server = net.createServer((socket) => socket.destroy()).unref();
-    try {
-      await once(server.listen({ path: name, exclusive: true }), 'listening');
-    } catch (error) {
-      if (Object(error).code === 'EADDRINUSE') return undefined;
-      throw error;
-    }
-    return { close: () => new Promise((resolve) => server.close(() => resolve())) };
-  },
 };
-
-/** The flag of `open` that takes an exclusive `flock` on macOS. Node.js has no constant for it. */
-const O_EXLOCK = 0x20;
 
 /** @type {System} */
 const macos = {
@@ -57,15 +34,6 @@ const macos = {
   ],
   // The Node-API functions are resolved at load time, from the program that loads the addon.
   linking: ['-bundle', '-undefined', 'dynamic_lookup', '-Wl,-rpath,@loader_path'],
-  async tryLock(folder) {
-    await fs.promises.mkdir(folder, { recursive: true });
-    try {
-      return await fs.promises.open(folder, O_EXLOCK | fs.constants.O_NONBLOCK);
-    } catch (error) {
-      if (Object(error).code === 'EAGAIN') return undefined;
-      throw error;
-    }
-  },
 };
 
 /**

@@ -11,9 +11,9 @@
 
 const fs = require('node:fs/promises');
 const path = require('node:path');
-const { system } = require('../../lib/platform.js');
 const { failure } = require('./callbacks.js');
 const { sync } = require('./directory.js');
+const { tryLock } = require('./lock.js');
 
 /** @typedef {import('./opener.js').Notes} Notes */
 /** @typedef {{ name: string, port: number, generation: number, notes: Notes }} Saved */
@@ -26,7 +26,7 @@ class Seat {
 
   /**
    * @param {string} folder
-   * @param {import('../../lib/platform.js').Lock} lock
+   * @param {import('./lock.js').Lock} lock
    * @param {Saved | undefined} saved
    */
   constructor(folder, lock, saved) {
@@ -47,7 +47,7 @@ class Seat {
     for (let number = 0; ; number++) {
       const folder = path.join(root, String(number));
       // A separate lock is needed, because no node locks the directory between two generations.
-      const lock = await system.tryLock(folder);
+      const lock = await tryLock(folder);
       if (!lock) continue;
       try {
         await fs.mkdir(folder, { recursive: true });
