@@ -323,7 +323,7 @@ fn pages() -> Vec<String> {
             let path = entry.expect("the checkout can be read").path();
             if path.is_dir() {
                 dirs.push(path);
-            } else {
+            } else if path.extension().is_some_and(|extension| extension == "md") {
                 let page = path.strip_prefix(&root).expect("the path is in the checkout");
                 pages.push(page.to_string_lossy().into_owned());
             }
