@@ -27,6 +27,11 @@ impl Subscriber for Heard {
     fn record(&self, _: &Id, _: &Record<'_>) {}
     fn record_follows_from(&self, _: &Id, _: &Id) {}
     fn event(&self, event: &tracing::Event<'_>) {
+        // Whether the lines about leaderships appear depends on when the first elections end.
+        let fields = event.metadata().fields();
+        if fields.field("leader").is_some() || fields.field("led").is_some() {
+            return;
+        }
         let thread = std::thread::current().name().unwrap_or_default().to_owned();
         self.0.lock().push((event.metadata().name(), thread));
     }
