@@ -359,7 +359,7 @@ impl Consumer {
         for claim in claims.into_iter().filter(|claim| !claim.page.logs.is_empty()) {
             let id = ClaimId { number: claim.number, ..first };
             if claim.dead_letter.is_some() {
-                let deadline = now + STEP_TIME.min(until.since(now) / 2);
+                let deadline = now + STEP_TIME;
                 self.move_dead_letter((key.0.clone(), id), claim, deadline, None);
                 continue;
             }
