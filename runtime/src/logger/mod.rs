@@ -26,6 +26,7 @@ use ring_core::ids::MemberId;
 use ring_core::ring::RingEvent;
 use tracing::Dispatch;
 use tracing::dispatcher::{DefaultGuard, set_default};
+use tracing::field::display;
 use tracing::subscriber::NoSubscriber;
 
 use crate::error::explain;
@@ -113,16 +114,16 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
             version = table.version,
             members = table.members.len(),
             moving = table.moving(),
-            "directory"
+            "the registry has changed"
         ),
         Event::RingChanged { placement } => {
-            tracing::info!(members = placement.members().len(), "ring");
+            tracing::info!(members = placement.members().len(), "the hash ring has changed");
         }
         Event::Ring(RingEvent::Move { to, slots }) => {
-            tracing::info!(?to, slots = count(slots), "keys leave");
+            tracing::info!(to = to.map(display), slots = count(slots), "slots moved away");
         }
         Event::Ring(RingEvent::Steal { from, slots }) => {
-            tracing::info!(?from, slots = count(slots), "keys come");
+            tracing::info!(from = from.map(display), slots = count(slots), "slots moved here");
         }
         Event::Ring(_) => {}
         Event::Member { peer, change } => {
@@ -135,16 +136,16 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
             log_discovery(found, *expect, missing.as_deref());
         }
         Event::PeerConnected { member, address } => {
-            tracing::info!(%member, ?address, "peer connected");
+            tracing::info!(%member, address, "peer connected");
         }
         Event::PeerDisconnected { member, address } => {
-            tracing::info!(%member, ?address, "peer disconnected");
+            tracing::info!(%member, address, "peer disconnected");
         }
         Event::PeerReconnecting { member, address } => {
             tracing::debug!(%member, address, "peer is dialled again");
         }
         Event::PeerFailed { member, address } => {
-            tracing::info!(?member, address, "nobody answers");
+            tracing::info!(member = member.map(display), address, "no response");
         }
         Event::Ready => tracing::info!("a majority is connected"),
         Event::NotReady => {
@@ -155,10 +156,11 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
         // A rejection by a peer is logged where the peer's address is known.
         Event::PeerRefused { by_us: false, .. } => {}
         Event::PeerRefused { member, address, reason, by_us: true } => {
-            tracing::warn!(?member, ?address, "it was refused, because: {}", explain(reason));
+            let member = member.map(display);
+            tracing::warn!(member, address, "it was refused, because: {}", explain(reason));
         }
         Event::LeaderChanged { group, term, leader } => {
-            tracing::debug!(%group, %term, ?leader, "leader changed");
+            tracing::debug!(%group, %term, leader = leader.map(display), "leader changed");
         }
         Event::LeaseLost { name, holder, token } => {
             tracing::warn!(name, holder = %holder.escape_ascii(), %token, "lease lost");
@@ -185,7 +187,7 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
 }
 
 fn log_discovery(found: &[String], expect: u16, missing: Option<&str>) {
-    tracing::info!(?found, expect, "discovering peers to bootstrap the cluster");
+    tracing::info!(found = found.join(", "), expect, "discovering peers to bootstrap the cluster");
     if let Some(name) = missing {
         tracing::warn!(
             name,

@@ -16,6 +16,7 @@ use ring_core::store::MemoryStore;
 use tokio::net::UdpSocket;
 use tokio::runtime::Runtime;
 use tokio::task::AbortHandle;
+use tracing::field::display;
 
 use super::connection::Net;
 use super::datagrams::{receive, scope_of, transmit};
@@ -165,9 +166,16 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
         threads.listening = Some(sockets.spawn(net.listen(entrance)).abort_handle());
     }
     threads.spawn(watch_core(Arc::downgrade(&shared), Arc::downgrade(&threads.requests)));
-    let Options { name, data, .. } = &shared.options;
-    tracing::info!(name, ?address, ?data, "started");
+    log_start(&shared.options, address);
     Ok((shared, threads, address))
+}
+
+fn log_start(Options { name, data, .. }: &Options, address: Option<SocketAddr>) {
+    let data = match data {
+        Data::Dir(dir) => Some(display(dir.display())),
+        Data::Memory => None,
+    };
+    tracing::info!(name, address = address.map(display), data, "started");
 }
 
 impl Threads {
