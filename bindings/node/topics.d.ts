@@ -61,8 +61,8 @@ export interface LogRangeOptions extends CallOptions {
   limit?: number | undefined;
 }
 /**
- * Selects the records to remove: those that exceed any limit and that all procs (durable consumers)
- * have acked.
+ * Selects the records to remove. A record is removed if it exceeds any of these limits and every
+ * proc (durable consumer) has acked it.
  */
 export interface PruneOptions extends CallOptions {
   /** Removes records of at least this age, in milliseconds. */
@@ -338,7 +338,8 @@ export class Proc {
 }
 
 /**
- * Records that the caller holds exclusively until it acks or reclaims them, or the claim times out.
+ * A batch of records that is reserved for the caller. The reservation lasts until the caller acks
+ * the claim, reports a failure with `reclaim`, or lets the claim time out.
  */
 export class Claim {
   private constructor();

@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Claims, and the calls that extend or end a claim by its token.
+// Claims (topic records reserved for one worker), and the calls that extend or end a claim by its
+// token.
 
 const { inspect } = require('node:util');
 const { constants } = require('./addon.js');
@@ -31,7 +32,7 @@ const EXTEND = { op: constants.RING_OP_EXTEND, flags: 0, read: (record) => recor
 
 /**
  * RING_CLAIM_HEADERS and RING_CLAIM_BACKOFF of ring.h. These flags are in the field `a` of a
- * claim's event. The low 32 bits of that field hold the number of reclaims.
+ * claim's event. The low 32 bits of that field hold the number of earlier failed claims.
  */
 const [HAS_HEADERS, HAS_BACKOFF] = [2 ** 32, 2 ** 33];
 /** UINT64_MAX, rounded to a number. */
@@ -40,7 +41,8 @@ const WITHOUT_END = 2 ** 64;
 const ERROR_MAX = 1024;
 
 /**
- * Records that the caller holds exclusively until it acks or reclaims them, or the claim times out.
+ * A batch of records that is reserved for the caller. The reservation lasts until the caller acks
+ * the claim, reports a failure with `reclaim`, or lets the claim time out.
  */
 class Claim {
   #calls;

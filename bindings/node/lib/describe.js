@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Describes a call and its subject in the library's wording, for errors without a library message.
+// Describes a call and its subject (such as a partition or a topic) as the library would. Used for
+// errors that come without a message.
 
 const { constants } = require('./addon.js');
 

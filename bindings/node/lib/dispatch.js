@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Dispatches the addon's messages. Each completion queue has a number, which identifies its reader.
+// Dispatches the addon's messages. Each completion queue has a number, by which a message finds the
+// queue's reader.
 
 const addon = require('./addon.js');
 const { Record, listen } = require('./record.js');
@@ -52,7 +53,7 @@ function removeReader(number) {
 const record = new Record();
 
 /**
- * `EVENTS` is the maximum number of records per drain. `TURN` is the number of records to read
+ * `EVENTS` is the maximum number of events per drain. `TURN` is the number of events to read
  * before yielding to the event loop.
  */
 const [EVENTS, TURN] = [256, 4096];

@@ -7,7 +7,7 @@ const { Stream } = require('node:stream');
 const types = require('node:util/types');
 const check = require('./check.js');
 
-/** Further built-in types that keep their content outside of enumerable properties. */
+/** Built-in types whose content is not in enumerable properties, so JSON would drop it. */
 const OPAQUE = new Set(
   'Blob DataView DOMException File RegExp Request Response WeakMap WeakRef WeakSet'
     .split(' ')

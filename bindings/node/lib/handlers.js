@@ -161,7 +161,7 @@ class Handlers {
   /**
    * Called when the caller no longer waits for the response.
    * @param {bigint} id
-   * @param {boolean} isOver whether the request has ended; if not, it ends with its response
+   * @param {boolean} isOver whether the request has ended; if not, the handler must still respond
    */
   onGone(id, isOver) {
     const request = this.#open.get(id);

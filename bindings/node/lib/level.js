@@ -130,7 +130,7 @@ function define() {
     /** The most recent entries of the scan. `#at` is the index of the next one. @type {Item[]} */
     #kept = [];
     #at = 0;
-    /** Whether the buffer still starts with the scan's first entry. */
+    /** Whether `#kept` still starts with the scan's first entry. */
     #isWhole = true;
 
     /**
@@ -237,7 +237,7 @@ function define() {
 
   class Database extends AbstractLevel {
     #partition;
-    /** The number of iterators without a snapshot yet. Writes wait for them in `#held`. */
+    /** The number of iterators that have no snapshot yet. Until it is 0, writes wait in `#held`. */
     #young = 0;
     /** @type {(() => void)[]} */
     #held = [];

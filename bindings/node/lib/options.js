@@ -83,7 +83,7 @@ const TEXTS = {
 };
 
 /**
- * For each boolean option: the value that turns a flag on, and the flag that it turns on.
+ * For each boolean option: a value, and the flag that is set if the option has that value.
  * @type {{ [name: string]: [when: boolean, flag: number] }}
  */
 const FLAGS = {

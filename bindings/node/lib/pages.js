@@ -23,7 +23,7 @@ const { RING_EV_ELECTED } = addon.constants;
 /** @typedef {import('./record.js').Record} Record */
 /** @typedef {import('./addon.js').Handle} Handle */
 /**
- * An operation that has not begun. `call` names it and its subject in errors.
+ * An operation that has not begun. `call` describes the operation in error messages.
  * @typedef {{ call: string, submit: (queue: Handle) => RingError | undefined }} Source
  */
 

@@ -134,7 +134,7 @@ class Proc {
   async create(options) {
     await this.#write(CREATE, this.#given, options);
     this.#isPending = false;
-    // This read only produces the warning about an unused offset, so it may fail silently.
+    // The only purpose of this read is to warn if the offset was ignored, so it may fail silently.
     if (this.#given?.offset) await this.#stored(options).catch(nothing);
   }
 

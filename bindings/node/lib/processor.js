@@ -1,8 +1,9 @@
 // @ts-check
 'use strict';
-// Processors: handlers that claim records automatically and commit their output with the ack. A
-// processor reads each source topic through a *proc* (durable consumer). A *run* is one call of the
-// handler. A *shared* processor handles many records of a topic at once, in any order.
+// Processors: handlers that claim (reserve) records automatically. Their output is committed
+// atomically with the ack of their input. A processor reads each source topic through a *proc*
+// (durable consumer). A *run* is one call of the handler. A *shared* processor handles many records
+// of a topic at once, in any order.
 
 const { setMaxListeners } = require('node:events');
 const { setTimeout: sleep } = require('node:timers/promises');

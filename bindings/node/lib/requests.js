@@ -70,8 +70,8 @@ function request(calls, target, route, body, given) {
     }
     if (!source) return;
     pipeline(source, streams[BODY], (error) => {
-      // A handler may respond without reading the whole body, but a failing source ends the
-      // request.
+      // Ignore a `RingError`: a handler may respond without reading the whole body. An error in the
+      // body's source cancels the request.
       if (!error || error instanceof RingError) return;
       call.cause = error;
       addon.cancel(calls.queue, id);

@@ -10,8 +10,8 @@ const { toBody } = require('./log.js');
 const { warnOnce } = require('./warn.js');
 
 /**
- * A run of a handler. Aborting `signal` stops the iteration over the handler's result. Creating a
- * signal is slow, so the signal is created on first access.
+ * One call of a handler. Aborting `signal` stops the iteration over the handler's result. Creating
+ * a signal is slow, so the signal is created on first access.
  * @typedef {{ readonly signal: AbortSignal }} Run
  */
 

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Topics: commits, ranges, tails and retention.
+// Topics: appending (committing) records, reading ranges, following new records, and retention.
 
 const { constants } = require('./addon.js');
 const check = require('./check.js');
@@ -208,8 +208,8 @@ class Topic {
   }
 
   /**
-   * Returns a handle to a proc (durable consumer) of this topic. The first claim creates the proc,
-   * or applies these options if the proc exists.
+   * Returns a handle to a proc (durable consumer) of this topic. The handle's first `claim` call
+   * creates the proc, or applies these options if the proc exists.
    * @param {string} name
    * @param {import('../index.js').ProcOptions} [options]
    */
@@ -233,7 +233,7 @@ class Topic {
   }
 
   /**
-   * Creates a subscription, which yields the topic's records as claims.
+   * Creates a subscription, which yields the topic's records as claims (batches to be acked).
    * @param {import('../index.js').SubscribeOptions} [options]
    */
   subscribe(options) {
@@ -282,7 +282,8 @@ class Logs extends Pages {
 
 class Tail extends Logs {
   /**
-   * Resolves when the offset is fixed. With `$>`, every record committed afterwards is delivered.
+   * Resolves once the start position is fixed. With the offset `$>` (new records only), every
+   * record committed afterwards is delivered.
    */
   ready() {
     return this.begun();

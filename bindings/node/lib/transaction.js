@@ -37,7 +37,7 @@ const { RING_STEP_APPEND, RING_STEP_ACK, RING_OP_SCAN } = addon.constants;
  * @property {import('./writes.js').Write} [write]
  */
 
-/** The maximum number of keys in all ranges that a transaction has read. */
+/** The maximum total number of keys that the scans of one transaction may read. */
 const RANGE_KEYS_MAX = 4096;
 /** The first and the maximum exponential backoff after a conflict, in milliseconds. */
 const [PAUSE_FIRST, PAUSE_MAX] = [2, 250];
@@ -231,7 +231,7 @@ class Transaction {
   }
 
   /**
-   * As `release`, for a holder of `semaphore.acquireAs`.
+   * As `release`, for a lease that was acquired with `semaphore.acquireAs`.
    * @param {string} name
    * @param {string} holder
    * @param {number} token
@@ -258,7 +258,7 @@ class Transaction {
   }
 
   /**
-   * Acks a claim as part of the commit, which succeeds only if the claim is still open.
+   * Acks a claim on topic records at commit time. The commit fails if the claim has ended.
    * @param {string} token
    */
   ack(token) {

@@ -39,7 +39,7 @@ async function main() {
     throw new TypeError(`${workerData.url}: the default export is not a function`);
   port.on('message', async (batch) => {
     try {
-      // A run that times out is ended by terminating the thread, so this signal is never aborted.
+      // This signal is never aborted: if the handler times out, the whole thread is terminated.
       const { signal } = new AbortController();
       const returned = handler({ ...batch, logs: batch.logs.map(revive), signal });
       await answer({ bodies: await outputOf(returned, workerData.hasOutput, { signal }) });

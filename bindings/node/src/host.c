@@ -1,6 +1,6 @@
 /*
- * A host, which is one Node.js environment: wake-ups from the library's threads, the keep-alive
- * count, and teardown.
+ * A host is the addon's state for one Node.js environment. This file handles wake-ups from the
+ * library's threads, the keep-alive count, and teardown.
  */
 #include "addon.h"
 
@@ -129,8 +129,9 @@ static void on_data_end(napi_env env, void *host, void *hint) {
   host_forget(host);
 }
 
-/* (callback, async resource) => [slate, records, bytes before the record of `ask`]: memory that
- * both sides use. A second call throws, because it would replace the host that open nodes use. */
+/* (callback, async resource) => [slate, records, offset]. C and JavaScript share both buffers:
+ * `slate` holds an operation's numeric arguments, and `records` holds packed events. `ask` writes
+ * its event at `offset`. A second call throws, as it would replace the host of open nodes. */
 napi_value host_start(napi_env env, napi_callback_info info) {
   size_t argc = 2;
   napi_value args[2], name, buffer, shared;

@@ -223,7 +223,7 @@ napi_value node_health(napi_env env, napi_callback_info info) {
   ring_node_t *node = queue ? queue->node->handle : NULL;
   if (node && (is_readiness ? ring_node_readiness : ring_node_liveness)(node, &error) == RING_OK)
     return NULL;
-  /* Any other failure is a defect, which halts the node. */
+  /* A code other than RING_AGAIN indicates a defect, which halts the node. */
   error.code = error.code == RING_AGAIN ? (ring_status_t)error.detail : RING_UNREADY_HALTED;
   return make_failure(env, &error);
 }

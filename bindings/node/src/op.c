@@ -183,9 +183,9 @@ static bool read_op(napi_env env, host_t *host, size_t argc, const napi_value *a
          read_bytes(env, arena, args[DEDUPE], &op->dedupe);
 }
 
-/* Submits an operation. Its numeric arguments are on the slate (`slate_t`). Returns the status, or
- * [status, text] if an argument is invalid or a limit is reached. On success, the operation's id is
- * stored on the slate. */
+/* Submits an operation. Its numeric arguments are in the slate, a buffer shared with JavaScript.
+ * Returns the status, or [status, text] if an argument is invalid or a limit is reached. On
+ * success, the operation's id is stored in the slate. */
 napi_value op_submit(napi_env env, napi_callback_info info) {
   size_t argc = ARGS;
   napi_value args[ARGS], result;

@@ -17,7 +17,8 @@ const timeout = 120_000;
 const ALL = Array.from({ length: COUNT }, (_, number) => number);
 
 /**
- * Adds handlers, and resolves with the numbers of `COUNT` requests in order of arrival.
+ * Adds handlers and waits for `COUNT` requests. Resolves with their `number` headers, in order of
+ * arrival.
  * @param {RingNode} node
  * @returns {Promise<number[]>}
  */

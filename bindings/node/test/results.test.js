@@ -38,7 +38,7 @@ async function runOnce(node, name, handler, options) {
   return outcome;
 }
 
-/** Each function calls `step` for 'a' and 'b', but only after the function has returned. */
+/** Each function returns first, and only later calls `step` for 'a' and 'b'. */
 const LAZY = {
   asyncGenerator: async function* (/** @type {Function} */ step) {
     for (const item of 'ab') yield await step(item);

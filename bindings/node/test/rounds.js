@@ -24,7 +24,7 @@ async function round() {
   await node.close();
 }
 
-/** Runs rounds concurrently, as each waits for an election. @param {number} times */
+/** Runs rounds concurrently, because each waits for an election. @param {number} times */
 async function rounds(times) {
   for (let i = 0; i < times; i += 20) await Promise.all(Array.from({ length: 20 }, round));
 }

@@ -27,7 +27,7 @@ async def yields(batch: Batch) -> AsyncIterator[str]:
 
 
 def signalled(_: Batch) -> int:
-    """Receives a supervisor's SIGTERM, and returns how a child process reacts to that signal."""
+    """Sends SIGTERM to this process and then to a child. Returns the child's exit code."""
     os.kill(os.getpid(), signal.SIGTERM)
     with subprocess.Popen(["sleep", "100"]) as program:
         program.terminate()

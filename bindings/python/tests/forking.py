@@ -58,7 +58,7 @@ gc.freeze()  # children exit faster
 
 
 def work(number: int) -> int:
-    """Runs in a child: it opens a member or a client, and uses each thread of the package."""
+    """Runs in a child process. Opens a node, and exercises all of the package's threads."""
     faulthandler.dump_traceback_later(90, exit=True)
     with suppress(libring.RingForked):
         write()

@@ -224,7 +224,7 @@ def test_a_block_reports_a_lost_lease_when_it_exits() -> None:
             went_on = True
         assert went_on
 
-        # No call waits for a lease that another thread has released, or for a closed node.
+        # `lease.lost` returns when another thread releases the lease or closes the node.
         ends: tuple[Callable[[sync.Lease], object], ...] = (
             lambda lease: lease.release(),
             lambda _: client.close(),

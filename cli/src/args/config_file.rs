@@ -24,8 +24,8 @@ use crate::flags::{self, Origins};
 use crate::text;
 
 /// Merges the configuration file into the command line. `typed` is the parsed command line,
-/// including the flags added by environment variables. `variables` lists the flag id and the name
-/// of each of those variables.
+/// including the flags added by environment variables. `variables` has a pair for each of those
+/// variables: the flag's id and the variable's name.
 pub(crate) fn add(
     path: &Path,
     words: Vec<OsString>,

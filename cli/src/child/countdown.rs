@@ -48,7 +48,7 @@ pub(crate) struct Reserve {
     /// The time between the scheduled SIGTERM and SIGKILL: the part of `grace` that is reserved
     /// within the lease.
     lead: Duration,
-    /// The margin between SIGKILL and the end of the lease, in which the signal takes effect.
+    /// The time between SIGKILL and the end of the lease. It lets the signal take effect.
     slack: Duration,
     /// How often the lease is checked for a renewal.
     pub(crate) interval: Duration,

@@ -148,7 +148,7 @@ struct Shape {
 }
 
 impl Plan {
-    /// Combines the command line with the settings stored in the data directory. Writes the
+    /// Combines the command line with the settings stored in the data directory. Writes to the
     /// directory only once the ports are known to be free.
     fn new(common: &Common, args: &Dev) -> Result<Self, Stop> {
         if args.tls && common.secret_file.is_some() {

@@ -28,7 +28,7 @@ class Cluster {
     this.options = { subnode: { skiff: { location } }, ring: { shards: 2 } };
   }
 
-  /** Adds a node, which may be a restart. @param {Node[]} base */
+  /** Starts a new node, or restarts a killed one. @param {Node[]} base */
   async start(base) {
     const program = new Program(this.t, path.join(__dirname, 'borough-program.js'));
     const node = Object.assign(program, { address: '', writes: 0 });

@@ -32,7 +32,7 @@ class Ring {
     return [...this.ids.keys()];
   }
 
-  /** Starts a process that meets the first one. */
+  /** Starts a process, and joins it to the first process's ring. */
   async add() {
     const id = `node ${++this.#started}`;
     const file = require.resolve('./clusterluck-program.js');
@@ -60,7 +60,7 @@ class Ring {
     await settled(this.programs[0]);
   }
 
-  /** Waits until each kind of holder has acquired again. */
+  /** Waits until the semaphore, the read lock and the write lock have been acquired again. */
   async progress() {
     const before = this.history.length;
     const turns = (/** @type {string} */ take) =>

@@ -97,7 +97,7 @@ function stopAtEnd(t, stop) {
 }
 
 /**
- * Resolves when each ring has exactly these nodes.
+ * Resolves when each node's view of the ring contains exactly these nodes.
  * @param {{ gossip: cl.GossipRing }[]} nodes
  */
 async function formed(...nodes) {
@@ -108,7 +108,7 @@ async function formed(...nodes) {
 }
 
 /**
- * The first node meets all others in one tick.
+ * Joins the nodes into one ring: the first node calls `meet` for all others in one tick.
  * @param {Started[]} nodes
  */
 async function meet(...nodes) {

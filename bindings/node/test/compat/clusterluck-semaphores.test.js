@@ -23,7 +23,7 @@ const NO_READER = { message: 'Failed to acquire rlock, retry count exhausted.' }
 const NO_WRITER = { message: 'Failed to acquire wlock, retry count exhausted.' };
 
 /**
- * Resolves when calls are queued at one semaphore or lock of the ring.
+ * Resolves when exactly `count` calls are waiting for the ring's semaphores and locks.
  * @param {Started} node
  * @param {number} count
  */

@@ -56,7 +56,7 @@ class Peer {
     this.location = location;
     this.#create = () => DATABASES[kind](this.location, { ...options });
     this.db = this.#create();
-    // As in programs for the old package, the sockets have no `error` listener.
+    // As in programs written for the original level-2pc, the sockets have no `error` listener.
     this.server = net.createServer((socket) => {
       if (!this.isUp || !this.#replicator) return void socket.destroy();
       this.sockets.add(socket.on('close', () => this.sockets.delete(socket)));
@@ -93,7 +93,7 @@ class Peer {
     if (last?.[0] !== 'ready') await this.next('ready');
   }
 
-  /** Unlike `once`, it does not reject at an `error`. @param {keyof Replicator.Events} name */
+  /** Waits for an event, and ignores `error` events. @param {keyof Replicator.Events} name */
   next(name) {
     return new Promise((resolve) => this.replicator.once(name, resolve));
   }

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The five modules are independent, and use only the public API.
+// The five compatibility modules are independent of each other, and use only the public API.
 
 const assert = require('node:assert/strict');
 const { execFileSync } = require('node:child_process');

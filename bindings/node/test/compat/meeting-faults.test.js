@@ -92,7 +92,7 @@ async function shuffle(t, kind, round) {
   }
   split(peers);
   await Promise.all(outcomes);
-  // A peer that is reopening does not answer within the short `joinTimeout`.
+  // Retry, because a peer that is reopening does not answer within the short `joinTimeout`.
   const insist = (/** @type {Peer} */ a, /** @type {Peer} */ b) =>
     until('an answer', () =>
       meet(a, b).catch((error) => (error.name === 'JoinFailedError' ? 0 : Promise.reject(error))),

@@ -50,7 +50,7 @@ function tolerate(error) {
   if (!codes.includes(String(error.code))) throw error;
 }
 
-/** A client that commits numbers to `in`, and moves the logs of `left` to `end`. */
+/** A client that commits numbers to `in`, and moves the records of `left` to `end`. */
 class Traffic {
   /** @type {number[]} */
   acknowledged = [];

@@ -14,7 +14,7 @@ const bad = (value) => /** @type {never} */ (value);
 const msOf = (/** @type {string} */ id) => id.split('-')[0];
 
 /**
- * Commits five logs in the groups [0, 1], [2, 3] and [4], each in a different millisecond.
+ * Commits five records in the groups [0, 1], [2, 3] and [4], each in a different millisecond.
  * @param {import('node:test').TestContext} t
  */
 async function fiveLogs(t) {

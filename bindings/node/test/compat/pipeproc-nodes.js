@@ -71,7 +71,7 @@ async function fill(client, topic, ns) {
   return [await client.commit(ns.map((n) => ({ topic, body: { n } })))].flat();
 }
 
-/** The `n` of each log. @param {Log | Log[] | undefined} logs */
+/** The `n` of each record. @param {Log | Log[] | undefined} logs */
 function numbers(logs) {
   return [logs ?? []].flat().map(({ body }) => body.n);
 }

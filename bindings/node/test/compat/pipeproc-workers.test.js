@@ -23,7 +23,7 @@ const pidIn = async (file) =>
   until('a run', () => (fs.existsSync(file) ? Number(fs.readFileSync(file, 'utf8')) : 0));
 
 /**
- * Writes its process id to the file that the log names, and never ends its first run.
+ * A processor whose first call never finishes. That call writes the process id to `body.file`.
  * @type {Processor}
  */
 function stuckOnce({ body }, done) {

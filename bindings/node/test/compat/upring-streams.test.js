@@ -24,7 +24,7 @@ async function errorOf(stream) {
 test('messages with streams', async (t) => {
   const [caller, owner] = await bootTwo(t);
   const key = keyOf(owner);
-  /** Each function returns the receiver's stream ends. @type {((streams: object) => any)[]} */
+  /** Each sends streams and returns the receiver's ends. @type {((streams: object) => any)[]} */
   const ways = [
     async function request(streams) {
       const handled = once(owner, 'request');

@@ -22,31 +22,31 @@ class Event:
 
     kind: str
     member: int | None = None
-    """The other member, if it is known."""
+    """The member that the event is about, if it is known."""
     name: str = ""
-    """The other member's name. For `lease_lost`, the name of the semaphore, lock or election. For
-    `proc_disabled`, the name of the proc (durable consumer), which reads `topic`.
+    """The name of `member`. For `lease_lost`, the name of the semaphore, lock or election. For
+    `proc_disabled`, the name of the disabled proc (a durable consumer of `topic`).
     """
     address: str = ""
     """The member's actual or expected address."""
     change: str = ""
-    """`state`: "joined", "suspect", "recovered", "failed", "left" or "updated"."""
+    """For `state`: "joined", "suspect", "recovered", "failed", "left" or "updated"."""
     is_up: bool = False
-    """`member`: the member is connected. `ready`: a majority is connected."""
+    """For `member`: whether the member is connected. For `ready`: whether a majority is."""
     shard: int | None = None
     slots: tuple[range, ...] = ()
-    """`move`, `steal`: the hash ring slots that this member lost or gained."""
+    """For `move` and `steal`: the hash ring slots that this member lost or gained."""
     found: tuple[str, ...] = ()
-    """`gathering`: the names of the members discovered so far."""
+    """For `gathering`: the names of the members discovered so far."""
     expected: int = 0
-    """`gathering`: the number of members needed to bootstrap."""
+    """For `gathering`: the number of members needed to bootstrap."""
     holder: str = ""
-    """`lease_lost`: the holder's name, as in `Lease.holder`."""
+    """For `lease_lost`: the holder's name, as in `Lease.holder`."""
     token: int = 0
-    """`lease_lost`: the lease's token."""
+    """For `lease_lost`: the lease's token."""
     topic: str = ""
     ms: int = 0
-    """`topic_ahead`: by how many milliseconds the record ids of `topic` are ahead of the clock."""
+    """For `topic_ahead`: how far the topic's record ids are ahead of the clock, in milliseconds."""
     text: str = ""
     """A human-readable description, with the remedy."""
 

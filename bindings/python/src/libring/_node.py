@@ -55,7 +55,7 @@ class Member:
     address: str = ""
     weight: int = 0
     standing: str = ""
-    """The member's standing in the registry: "Active", "Leaving" or "Lost"."""
+    """The member's registered status: "Active", "Leaving" or "Lost"."""
     state: str | None = None
     """The failure detector's view: "alive", "suspect", "failed" or "left"."""
     tags: dict[str, str] = field(default_factory=dict)

@@ -577,8 +577,8 @@ class Watch(Pages):
             raise StopAsyncIteration
         if told.kind not in (CHANGED, REMOVED):
             raise self._failed(told)
-        # The changes of one batch share a revision, which is complete when the next revision begins
-        # or the queue is empty.
+        # The changes of one batch share a revision, so a revision is fully delivered only when the
+        # next revision begins or the queue is empty.
         if told.b != self._last:
             self._revision, self._last = self._last, told.b
         if not self._told and self._begin().is_drained:

@@ -123,7 +123,7 @@ class Transaction:
         if len(items) > RANGE_KEYS_MAX:
             text = f'scan of "{partition}": a transaction scans at most {RANGE_KEYS_MAX} keys'
             raise error_of(lib.RING_INVALID, text)
-        if len(items) == wanted:  # the limit was hit, so the range read ends at the last key
+        if len(items) == wanted:  # the limit was hit, so the scan stopped at the last key
             first, stop = (items[-1].key, stop) if reverse else (first, items[-1].key + b"\0")
         newest = max((item.revision for item in items), default=0)
         self._scans.append(Step(lib.RING_STEP_EXPECT_RANGE, name, first, stop, newest, len(items)))
@@ -157,7 +157,7 @@ class Transaction:
     def expect(
         self, partition: str, key: Data, *, revision: int | None = None, value: Data | None = None
     ) -> None:
-        """The key must have this `revision` or this `value`, before the transaction's changes.
+        """Requires the key to have this `revision` or `value` before the transaction's changes.
 
         Revision 0 means that the key must not exist.
         """
@@ -178,7 +178,7 @@ class Transaction:
         self._leases.append(lease)
 
     def release_as(self, name: str, holder: Data, token: int) -> None:
-        """As `release`, for a holder of `Semaphore.acquire_as`."""
+        """As `release`, for a lease that was acquired with `Semaphore.acquire_as`."""
         self._must_be_open()
         step = Step(lib.RING_STEP_RELEASE, to_text(name, "name"), to_bytes(holder, "holder"))
         self._stated.append(step._replace(expect=to_count(token, "token", least=1)))
@@ -198,7 +198,7 @@ class Transaction:
         self._stated.append(step._replace(options=to_record_options(headers, delay, at)))
 
     def ack(self, token: str) -> None:
-        """Acks a claim as part of the commit, which succeeds only if the claim is still open."""
+        """Acks a claim on topic records at commit time. The commit fails if the claim has ended."""
         self._must_be_open()
         self._stated.append(Step(lib.RING_STEP_ACK, b"", to_token(token)))
 

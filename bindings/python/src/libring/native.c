@@ -1,5 +1,6 @@
 /* The package's C helpers. They build operations from plain arguments, so that submitting takes
- * one call from Python, and send log output to a socket, so that no library thread runs Python. */
+ * one call from Python. They also send log output to a socket, so that no library thread runs
+ * Python. */
 #include <pthread.h>
 #include <stdint.h>
 #include <string.h>
@@ -12,7 +13,7 @@
 typedef struct {
   pthread_rwlock_t lock;
   ring_node_t *node; /* NULL: not open */
-  ring_status_t absent; /* what calls return without a node */
+  ring_status_t absent; /* the status that calls return while `node` is NULL */
 } py_node_t;
 
 static void py_node_init(py_node_t *n) {

@@ -92,7 +92,7 @@ impl Members {
         result
     }
 
-    /// Whether a member keeps its data while it is stopped.
+    /// Whether all members keep their data while they are stopped.
     pub(crate) fn are_durable(&self) -> bool {
         self.all.values().all(|slot| matches!(slot.options.data, Data::Dir(_)))
     }

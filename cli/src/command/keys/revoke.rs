@@ -159,8 +159,8 @@ fn sign(authority: &Authority, list: &List) -> Result<String, Stop> {
         key_identifier_method: KeyIdMethod::Sha256,
     };
     let signed = match params.signed_by(&authority.issuer) {
-        // A CA from release 0.1.0 lacks the key usage for signing lists. Nodes do not require that
-        // key usage: a trust anchor is a name and a key (RFC 5280, section 6.1.1).
+        // A CA from release 0.1.0 lacks the `cRLSign` key usage. Nodes do not require it, because a
+        // trust anchor is only a name and a key (RFC 5280, section 6.1.1).
         Err(rcgen::Error::IssuerNotCrlSigner) => {
             let key = authority.issuer.key();
             params.signed_by(&Issuer::new(authority_params(key, &authority.cluster)?, key))

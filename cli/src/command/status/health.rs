@@ -366,8 +366,8 @@ impl Report {
     }
 }
 
-/// Groups that lack a majority of their voters among the reachable members (`here`). A group that
-/// is moving is excluded, because other replicas may still vote.
+/// Groups that lack a majority of their voters among the reachable members (`here`). A group whose
+/// replicas are moving is excluded, because its former replicas may still vote.
 fn stuck(table: &Table, here: &BTreeSet<MemberId>) -> Vec<GroupId> {
     let stuck = table.groups.iter().filter(|group| group.settled && cannot_move(group, here));
     stuck.map(|group| group.group).collect()

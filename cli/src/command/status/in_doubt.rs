@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use crate::output;
 
-/// The in-doubt participants (oldest first) and the locked keys (busiest first) of all shards.
+/// The in-doubt 2PC participants (oldest first) and the locked keys (busiest first) of all shards.
 pub(crate) struct Open<'a> {
     pub(crate) parts: Vec<(GroupId, InDoubt)>,
     pub(crate) keys: Vec<&'a LockedKey>,

@@ -213,7 +213,7 @@ impl Report {
         output::table(&["SHARD", "LEADER", "TERM", "COMMIT", "LAG", "REPLICAS"], rows.collect())
     }
 
-    /// The members, the shards and the health, without the data that applications create.
+    /// The members, the shards and the health as JSON. Application data is left out.
     pub(crate) fn json_of_health(&self) -> Value {
         let members = self.members.iter().map(|(registered, status)| match status {
             Ok(status) => json!({

@@ -160,7 +160,7 @@ struct Limits {
 /// Runs a subcommand of `ring topic`.
 pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
     if let Verb::Commit(commit) = &args.verb {
-        drop(commit.options()?); // A usage error needs no cluster.
+        drop(commit.options()?); // Report usage errors before connecting.
     }
     let (node, json) = (connect(common, common.timeout_or(DEADLINE)).await?, common.json);
     let format = if json { Format::Json } else { Format::Text };

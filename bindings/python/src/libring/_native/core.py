@@ -1,7 +1,8 @@
 """Binds a node of the C library to an event loop: submits operations, dispatches events.
 
-All node events have the same tag, so each node has its own completion queue, whose descriptor the
-loop watches. Python code runs only on the loop's thread, never on the library's threads.
+Each node has its own completion queue, because a node event's tag does not identify the node. The
+loop watches the queue's descriptor. Python code runs only on the loop's thread, never on the
+library's threads.
 """
 
 from __future__ import annotations
@@ -405,8 +406,7 @@ async def in_thread(
         try:
             await future
         finally:
-            # If this second wait is also cancelled, `settle` undoes the result when the result
-            # arrives.
+            # If this second wait is also cancelled, `settle` passes the late result to `undo`.
             if future.done() and not future.cancelled():
                 undo(future.result())
         raise

@@ -35,7 +35,10 @@ def to_path(value: Path, name: str) -> bytes:
 
 
 class Job(Generic[T]):
-    """`fields` are those of `ring_backup_t`. Freeing the queue cancels the job and waits for it."""
+    """A backup, check, restore or recovery. `fields` are those of `ring_backup_t`.
+
+    Freeing the job's completion queue cancels the job and waits for it to end.
+    """
 
     def __init__(
         self,

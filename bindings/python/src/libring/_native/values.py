@@ -218,7 +218,7 @@ class Op:
     def changes(self, changes: Iterable[tuple[Data, Data | None]], expiry: WriteOptions) -> None:
         """The changes of a batch: keys with their values; None removes a key."""
         listed: list[Any] = list(changes)
-        if any(type(change) in (str, dict) for change in listed):  # they could unpack as a pair
+        if any(type(change) in (str, dict) for change in listed):  # these could pass for pairs
             raise TypeError("changes: expected a dict, or pairs of a key and a value")
         array = ffi.new("ring_change_t[]", len(listed))
         for change, (key, value) in zip(array, listed, strict=True):

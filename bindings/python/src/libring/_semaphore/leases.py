@@ -190,7 +190,7 @@ class Lease:
 
 
 class Entered(Generic[T]):
-    """The leases that `with` took, stored per task or thread so tasks can share one handle."""
+    """The leases of open `with` blocks. Kept per task or thread, so a handle can be shared."""
 
     def __init__(self) -> None:
         self._taken: dict[object, list[T]] = {}

@@ -1,4 +1,4 @@
-"""The completion queue for the calls with which a processor claims (reserves) topic records."""
+"""The completion queue for a processor's claim calls, which reserve topic records."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""Processors: handlers that claim records automatically and commit their output with the ack.
+"""Processors: handlers that claim (reserve) records automatically.
 
-A processor reads each source topic through a *proc* (durable consumer). A *run* is one call of the
-handler. A *shared* processor handles many records of a topic at once, in any order.
+A handler's output is committed atomically with the ack of its input. A processor reads each source
+topic through a *proc* (durable consumer). A *run* is one call of the handler. A *shared* processor
+handles many records of a topic at once, in any order.
 """
 
 from __future__ import annotations
@@ -242,7 +243,7 @@ class Processor:
             nonlocal attempts
             attempts += 1
             ids = await claim.ack_commit(logs)
-            if logs and not ids and attempts == 1:  # else an earlier attempt may have committed
+            if logs and not ids and attempts == 1:  # a retry may return no ids after a success
                 text = "the processor of %s discards its output for %s, which was already acked"
                 hint = ": append the output in the transaction that acks"
                 logger.warning(text + hint, claim.proc, claim.logs[0].id)

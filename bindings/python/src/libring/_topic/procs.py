@@ -284,7 +284,7 @@ class Proc:
 
 
 class Claim:
-    """Records that the caller holds exclusively until it ends the claim or the claim times out.
+    """A batch of records, reserved for the caller until the claim is ended or times out.
 
     Any node can end the claim with `token`. `reclaims` is the number of consecutive failed claims
     before this one; for a shared proc, it is the number of failed attempts to process the claimed

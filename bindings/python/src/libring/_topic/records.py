@@ -107,7 +107,7 @@ class LogWithHeaders(Log):
 
 
 class Batch(NamedTuple):
-    """The input of one run of a processor's handler: the fields of its claim."""
+    """The input of one call of a processor's handler: the records and details of one claim."""
 
     logs: list[Log]
     topic: str

@@ -230,7 +230,7 @@ def serve(channel: socket.socket) -> None:
 
 
 def leave_signals_to_parent() -> None:
-    """Ignores stop signals, which a supervisor sends to all processes. The parent ends runs."""
+    """Ignores a supervisor's stop signals, because the parent process decides when runs end."""
     for number, usual in STOP_SIGNALS.items():
         # Avoid SIG_IGN: programs that the handler starts would inherit it and ignore SIGTERM.
         signal.signal(number, lambda *_: None)

@@ -1,4 +1,4 @@
-"""Topics: commits, ranges, tails and retention, and a node's topic calls."""
+"""Topics: appending (committing) records, reading them, retention, and a node's topic calls."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ from libring._topic.runners import BatchHandler, ProcessRunner, Runner
 from libring._topic.subscriptions import Subscription
 
 Exclusive: TypeAlias = bool | Literal["start", "end"]
-"""Whether a range excludes the record at both of its bounds, or at one."""
+"""True excludes the records at both bounds of a range; "start" or "end" excludes only one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -278,7 +278,7 @@ class Topic(Scope):
         await self._to.perform(op)
 
     def proc(self, name: str, **options: Unpack[ProcOptions]) -> Proc:
-        """Returns a handle to a proc of this topic. Its first claim creates it if needed."""
+        """Returns a handle to a proc of this topic. `claim` creates the proc if needed."""
         return Proc(self._to, self.name, name, options)
 
     def existing_proc(self, name: str) -> Proc:
@@ -286,7 +286,7 @@ class Topic(Scope):
         return Proc(self._to, self.name, name, None)
 
     def subscribe(self, *, count: int = 1, **options: Unpack[ProcOptions]) -> Subscription:
-        """Follows the topic in claims of up to `count` records, which the caller acks."""
+        """Yields claims: batches of up to `count` records, each of which the caller must ack."""
         return Subscription(self._to, self.name, count, options)
 
     def _link(self) -> Link:
@@ -429,8 +429,9 @@ class Topics(Scope):
     ) -> Processor:
         """Runs `handler` on the records of `source`, and commits its output to `to` with the ack.
 
-        If there are several sources, each gets a proc "{name}__{topic}". A serial proc has one run
-        at a time. At most `concurrency` runs are active at once; with `shared` the default is 16.
+        If there are several sources, each gets a proc "{name}__{topic}". A *run* is one call of the
+        handler. Without `shared`, each proc has one run at a time. At most `concurrency` runs are
+        active at once; with `shared` the default is 16.
         A run's claim is extended for up to `max_run_time` seconds, after which the run fails. With
         `shared`, `max_run_time` defaults to an hour. Without `shared`, claims are not extended by
         default.

@@ -13,7 +13,7 @@ from libring.sync._blocking import Blocking, background, now, step, waiting, wra
 
 
 class Claim:
-    """Records that the caller holds exclusively. See `libring.Claim`."""
+    """A batch of records that is reserved for the caller. See `libring.Claim`."""
 
     def __init__(self, claim: libring.Claim) -> None:
         self._inner = claim

@@ -60,7 +60,7 @@ class Transaction:
     def expect(
         self, partition: str, key: Data, *, revision: int | None = None, value: Data | None = None
     ) -> None:
-        """The key must have this `revision` (0: it must not exist) or this `value`."""
+        """Requires the key to have this `revision` (0: it must not exist) or this `value`."""
         self._inner.expect(partition, key, revision=revision, value=value)
 
     def release(self, lease: Lease) -> None:
@@ -70,11 +70,11 @@ class Transaction:
         self._inner.release(lease._lease)
 
     def release_as(self, name: str, holder: Data, token: int) -> None:
-        """As `release`, for a holder of `Semaphore.acquire_as`."""
+        """As `release`, for a lease that was acquired with `Semaphore.acquire_as`."""
         self._inner.release_as(name, holder, token)
 
     def ack(self, token: str) -> None:
-        """Acks a claim as part of the commit, which succeeds only if the claim is still open."""
+        """Acks a claim on topic records at commit time. The commit fails if the claim has ended."""
         self._inner.ack(token)
 
     def commit(self) -> list[LogId]:
