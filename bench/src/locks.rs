@@ -4,7 +4,8 @@
 //! as one call. In alternate turns, the same number of callers put values of 64 bytes. Each
 //! caller's puts go to the shard that stores its lock, so that puts and locks are batched alike.
 //! `libring` has all locks in one shard. `libring, spread` has the locks in the shards of 64
-//! partitions, like locks with plain names. All callers share one client process.
+//! partitions, which resembles the default placement of locks. All callers share one
+//! client process.
 //!
 //! The etcd calls mirror those of `Session` and `Mutex` in the `concurrency` package of etcd's Go
 //! client; `locks/etcd.rs` lists the calls. In both systems a lock costs two writes, and is freed
@@ -44,7 +45,7 @@ use crate::report::{Columns, Section, median, range, show};
 pub(crate) struct Plan {
     pub(crate) callers: Vec<usize>,
     pub(crate) rounds: usize,
-    /// How often puts and locks take turns in each round.
+    /// The number of times that puts and locks alternate in each round.
     pub(crate) turns: usize,
     pub(crate) window: Duration,
     pub(crate) hand_overs: usize,
@@ -102,7 +103,7 @@ struct HandOvers {
     hand_overs: Vec<f64>,
 }
 
-/// Shares of a core in percent: of all members together, and of the client's process.
+/// CPU use in percent of one core: first of all members together, then of the client's process.
 type Cores = [f64; 2];
 
 /// The CPU use of a cluster in each turn, without and with a held lock.

@@ -11,10 +11,10 @@
 //! move can be compared with the steady rates of both three and four members. Each rate is shown
 //! with the CPU time of the three members, the new member and the load's process.
 //!
-//! Then the member that leads the most groups is repeatedly killed (SIGKILL). One write starts at
-//! once in each partition that the member led, and the time from the kill until these writes
-//! complete is measured. The member is restarted. The next kill waits until the member has caught
-//! up and votes again. A member does not vote during the first second after it starts.
+//! Then the member that leads the most groups is repeatedly killed (SIGKILL). Right after the kill,
+//! the client writes to each partition that the member led, and measures the time from the kill
+//! until these writes complete. The member is restarted. The next kill waits until the member has
+//! caught up and votes again. A member does not vote during the first second after it starts.
 //!
 //! Not measured: a network (all members share loopback, the disk and the cores, so a move slows the
 //! load more than between machines), deletion of moved data, a leader that falls silent.

@@ -2,10 +2,10 @@
 //! records to different workers), the cost of records that are not yet due, and counters.
 //!
 //! Each part starts its own three members, and calls them from one client in this process. A *run*
-//! processes a fixed number of no-op jobs that were committed earlier, one record per claim. It
-//! ends when the response to the last ack arrives. The parts `workers` and `waiting` consist of
-//! such runs. The part `increment` compares increments of one key with puts to 10,000 keys of the
-//! same partition.
+//! processes a fixed number of no-op jobs that were committed earlier. Workers claim one job at a
+//! time. The run ends when the response to the last ack arrives. The parts `workers` and `waiting`
+//! consist of such runs. The part `increment` compares increments of one key with puts to 10,000
+//! keys of the same partition.
 //!
 //! In `workers`, JetStream has a stream and a pull consumer with three replicas each, and syncs
 //! every write. Each ack is explicit and confirmed. Workers of both systems either request each

@@ -227,7 +227,7 @@ fn measure(
     }
 }
 
-/// Sends a fixed number of concurrent requests until the window ends.
+/// Keeps `in_flight` requests in flight until the measurement window ends.
 fn load(
     runtime: &Runtime,
     plan: &Plan,
@@ -410,7 +410,7 @@ async fn member(listen: Option<u16>) -> Result<Node, String> {
     };
     let node = Node::open(options).await.map_err(|e| e.to_string())?;
     node.handle("stream", stream_through).map_err(|e| e.to_string())?;
-    // Registered last, so that a response from it implies that the other handler exists.
+    // `echo` is registered last, so a response from it implies that `stream` is registered too.
     let echo = |incoming: Incoming| async move { Ok(incoming.body().clone()) };
     node.handle("echo", echo).map_err(|e| e.to_string())?;
     Ok(node)

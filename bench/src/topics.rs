@@ -134,8 +134,8 @@ async fn take_turns(
     Ok(all)
 }
 
-/// Creates the readers' procs. Their topics (one, or four for `libring, spread`) are filled with
-/// more records than a proc can read in a window.
+/// Creates the readers' procs. Each topic is filled with more records than a proc can read in one
+/// measurement. `libring` has one topic, and `libring, spread` has four.
 async fn readers(client: &Ring) -> Result<Vec<Work>, Error> {
     let mut readers = Vec::new();
     for number in 0..len_u64(PROCS) {

@@ -34,7 +34,8 @@ export interface Options {
   /** Opens a client, which routes calls to members but stores no data and owns no keys. */
   client?: boolean | undefined;
   /**
-   * The name and address of every initial member, including this one. All must use the same list.
+   * The name and address of every initial member, including this one. All of them must use the same
+   * list.
    */
   members?: { [name: string]: string } | undefined;
   /** Seed addresses, for a client or for a member that joins a cluster. */
@@ -234,7 +235,7 @@ export interface PartitionInfo {
   appliedTerm: number;
 }
 
-/** Options for acquiring a semaphore, a lock or a leadership. */
+/** Options for acquiring a permit or a lock, or for running in an election. */
 export interface HoldOptions {
   /**
    * The lease duration in milliseconds, 100 to 86,400,000. If the holder dies, waiters are blocked
@@ -670,9 +671,9 @@ export class Transaction {
    * Releases a lease as part of the commit. The commit succeeds only if the lease is still held.
    */
   release(lease: Lease): void;
-  /** As `release`, for a holder of `semaphore.acquireAs`. */
+  /** As `release`, for a lease acquired with `semaphore.acquireAs`. */
   releaseAs(name: string, holder: string, token: number): void;
-  /** Appends a record as part of the commit, which resolves with the record ids. */
+  /** Appends a record as part of the transaction. `commit` resolves with the record ids. */
   append(topic: string, body: LogBody, options?: RecordOptions): void;
   /** Acks a claim as part of the commit. The commit succeeds only if the claim is still open. */
   ack(token: string): void;

@@ -1,5 +1,5 @@
-//! Client processes: copies of this program that receive a load to run and return its results, as
-//! JSON lines on pipes.
+//! Client processes: copies of this program. Each receives a workload, runs it and returns the
+//! results. Messages are JSON lines on pipes.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
@@ -71,8 +71,8 @@ impl Drop for Process {
     }
 }
 
-/// Shares a load among client processes, and measures those processes and the servers in one time
-/// window.
+/// Divides a workload among client processes, and measures those processes and the servers in one
+/// time window.
 pub(super) fn measure(
     servers: &Servers,
     clients: &mut [Process],

@@ -3,9 +3,9 @@
 //!
 //! Every system is started once, with its data on the same file system, and filled with the same
 //! keys. Each caller makes one call at a time. The callers of a process share one connection per
-//! server, so that a system can coalesce its writes. The machine's speed varies, so the systems
-//! take short turns under each load, and ratios are taken within a round. One system is under load
-//! at a time; the others stay up and may still be compacting.
+//! server, so that a system can coalesce its writes. The machine's speed varies, so in each round
+//! the systems take short turns under each load. Ratios compare figures of the same round. One
+//! system is under load at a time; the others stay up and may still be compacting.
 //!
 //! Not measured: a network (all traffic is on loopback), servers with their own CPUs (servers and
 //! clients share the cores, so CPU time per call limits throughput), large values, a data set

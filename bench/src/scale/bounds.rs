@@ -32,7 +32,7 @@ pub(super) async fn responses(rig: &mut Rig, bytes: u64) -> Outcome<Verdict> {
         async move { Outcome::Ok(matches!(timeout(patience, watch?.next()).await, Ok(Ok(_)))) }
     };
     let write = async {
-        sleep(rig.seconds(1)).await; // the watches reach the member
+        sleep(rig.seconds(1)).await; // let the watches reach the member
         partition.put("w", noise(0, rig.pick(100, 1) * KIB)).await
     };
     let (delivered, written) = tokio::join!(each(rig.pick(500, 5), 500, deliver), write);

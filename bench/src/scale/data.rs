@@ -1,4 +1,4 @@
-//! Dimensions of stored data: keys, values, names and deletions.
+//! Measures how cost grows with stored data: keys, values, names and deletions.
 
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ pub(super) async fn append(topic: &Topic, bytes: u64) -> Outcome<()> {
     each(bytes / (512 * KIB), 4, commit).await.map(drop)
 }
 
-/// Measures the cost of one call on each of `n` new names, and the member's memory afterwards.
+/// Runs `call` once for each of `n` new names. Returns the cost per call and the member's memory.
 async fn names<T: Send + 'static, F>(
     rig: &Rig,
     n: u64,

@@ -1,5 +1,5 @@
-//! The member under test with its client, and the loads and gauges that the parts of `bench scale`
-//! share.
+//! The test rig of `bench scale`: the member under test, its client, and shared helpers that
+//! generate load and measure it.
 
 use std::error::Error;
 use std::fs;

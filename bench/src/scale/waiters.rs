@@ -1,4 +1,4 @@
-//! Dimensions of concurrency: waiters, readers, clients and members.
+//! Measures how cost grows with concurrency: waiters, readers, clients and members.
 
 use std::ops;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ pub(super) async fn watch_other_keys(
         let mut watch = partition.watch(Range::prefix(format!("user/{k}/"))).await?;
         waiting.spawn(async move { drop(watch.next().await) });
     }
-    sleep(rig.seconds(1)).await; // the watches reach the member
+    sleep(rig.seconds(1)).await; // let the watches reach the member
     Ok(waiting)
 }
 
@@ -72,15 +72,15 @@ pub(super) async fn deliveries(rig: &mut Rig, n: u64) -> Outcome<Figures> {
     Ok(vec![("to a watch, µs", watches), ("to a tail, µs", tails), ("to a proc, µs", procs)])
 }
 
-/// Makes `writes` writes and waits for all readers to finish. Returns the cost per write and
-/// reader.
+/// Makes `writes` writes and waits for all readers to finish. Returns the cost of delivering one
+/// write to one reader.
 async fn deliver<T>(
     rig: &Rig,
     readers: &mut JoinSet<Outcome<()>>,
     writes: u64,
     write: impl AsyncFn() -> Result<T, Error>,
 ) -> Outcome<f64> {
-    sleep(rig.seconds(1)).await; // the readers reach the member
+    sleep(rig.seconds(1)).await; // let the readers reach the member
     let count = writes * len_u64(readers.len());
     let all = async {
         for _ in 0..writes {
@@ -111,7 +111,7 @@ pub(super) async fn claims(rig: &mut Rig, n: u64) -> Outcome<Figures> {
         other.create().await?;
         waiting.spawn(consume(other, 1));
     }
-    sleep(rig.seconds(1)).await; // the claims reach the member
+    sleep(rig.seconds(1)).await; // let the claims reach the member
     let cycle = async |_| {
         own.topic().commit("v").await?;
         consume(own.clone(), 1).await
@@ -181,7 +181,7 @@ pub(super) async fn large_put(rig: &mut Rig, kib: u64) -> Outcome<Figures> {
     let partition = rig.node.partition("p");
     let mut watch = partition.watch(Range::prefix("watched")).await?;
     let write = async {
-        sleep(rig.seconds(1)).await; // the watch reaches the member
+        sleep(rig.seconds(1)).await; // let the watch reach the member
         partition.put("large", noise(0, kib * KIB)).await?;
         partition.put("watched", "v").await
     };
@@ -232,7 +232,7 @@ pub(super) async fn members(rig: &mut Rig, n: u64) -> Outcome<Figures> {
     // Ten members are too many for a quick run.
     let count = rig.pick(n, n.min(2));
     rig.grow(len_usize(count)).await?;
-    sleep(rig.seconds(5)).await; // replicas move
+    sleep(rig.seconds(5)).await; // let the replicas move
     rig.settle().await;
     let partition = rig.node.partition("p");
     Ok(vec![

@@ -129,7 +129,7 @@ static void watch(void) {
   must(event.kind == RING_EV_CHANGED && is(ring_event_key(&event), "fig"), "watch");
   release(event);
   must(ring_cancel(node, id) == RING_OK, "cancel");
-  release(next_event()); /* its DONE */
+  release(next_event()); /* the watch's final event */
 }
 
 static void info(void) {
@@ -268,7 +268,7 @@ static void tell(uint16_t code) {
   release(done);
 }
 
-/* Adds a seed address, in case the known ones cannot be reached. */
+/* Adds a seed address, in case the known addresses cannot be reached. */
 static void join(void) {
   ring_op_t op = ring_op(RING_OP_JOIN);
   op.value = ring_text("127.0.0.1:4701");
@@ -384,7 +384,7 @@ static void subscribe(void) {
   release(made);
 }
 
-/* Removes all but the newest record: first once, then as a retention rule. */
+/* Removes all but the newest record: first with a single call, then with a retention rule. */
 static void remove_logs(void) {
   ring_op_t op = on_key(RING_OP_GC, "", "");
   op.more_flags = RING_BY_COUNT;

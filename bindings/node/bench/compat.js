@@ -4,8 +4,8 @@
 //
 //     node bench/compat.js [MODULE...]
 //
-// The two variants alternate, and a case's ratio is the median of its rounds. The exit code is 1 if
-// a ratio is below the case's minimum (`floor`). Use a release build of the library.
+// The two variants alternate. Each case reports the median of its per-round ratios. The exit code
+// is 1 if a ratio is below the case's minimum (`floor`). Use a release build of the library.
 
 const fs = require('node:fs');
 const path = require('node:path');
@@ -35,7 +35,7 @@ async function rate(subject, count) {
 }
 
 /**
- * Warms a subject up.
+ * Warms up the variant that is to be measured.
  * @param {Subject} subject
  * @returns {Promise<number>} the number of calls that take about `RUN_TIME`
  */

@@ -91,8 +91,8 @@ function findAddon() {
 
 /** @returns {Addon} */
 function load() {
-  // jest and hot reloaders evaluate this package again, but `require` would return the same addon.
-  // Each `dlopen` makes an instance with its own state.
+  // jest and hot reloaders evaluate this package again, but `require` would return the cached
+  // addon. Use `dlopen` instead, which makes an instance with its own state.
   const instance = { exports: /** @type {Addon} */ ({}) };
   process.dlopen(instance, findAddon());
   const addon = instance.exports;

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The operations of one node: submitted here, and completed by the events of its completion queue.
+// Submits a node's operations, and completes them when their events arrive on its completion queue.
 
 const abort = require('./abort.js');
 const addon = require('./addon.js');
@@ -42,7 +42,7 @@ const OPTIONS = ['timeout', 'signal'];
  * @property {number} flags
  * @property {(record: Record) => any} read
  * @property {number} [answer]
- * @property {string[]} [options] the names of its options, if it has more than `CallOptions`
+ * @property {string[]} [options] the names of its options, if it takes any besides `CallOptions`
  */
 /**
  * Arguments that most operations do not have.

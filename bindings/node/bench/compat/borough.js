@@ -12,7 +12,7 @@ const { drive } = require('./upring.js');
 
 const VALUE = 'v'.repeat(100);
 const KEYS = 1024;
-/** Partitions with different leaders, so that the placement does not decide the rate. */
+/** Many partitions, so that the rate does not depend on which node leads a given one. */
 const NAMES = Array.from({ length: 64 }, (_, number) => `partition-${number}`);
 
 const keyOf = (/** @type {number} */ number) => `key-${number % KEYS}`;

@@ -54,7 +54,7 @@ async function nativeRing() {
   return { a, b, close: () => Promise.all([a.close(), b.close()]) };
 }
 
-/** Many names spread the work over the shards, whichever member leads them. */
+/** Using many names spreads the work over the shards, and so over their leaders. */
 const names = Array.from({ length: WORKERS }, (_, worker) => `jobs-${worker}`);
 
 exports.cases = [

@@ -1,8 +1,8 @@
 // @ts-check
 'use strict';
-// Three nodes on disk in one process. It needs the tests' packages: run `npm ci` in `test`.
-// Callers are spread over the nodes, and a single caller rotates among the nodes, so that the
-// result does not depend on which node leads.
+// Three nodes on disk in one process. This benchmark needs the tests' packages: run `npm ci` in
+// `test`. Callers are spread over the nodes, and a single caller rotates among the nodes, so that
+// the result does not depend on which node leads.
 
 const { once } = require('node:events');
 const fs = require('node:fs');

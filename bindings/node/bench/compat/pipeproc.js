@@ -124,7 +124,7 @@ const systemProc = {
   },
 };
 
-/** The native side's worker process. @param {string} join */
+/** The worker process of the native-API variant. @param {string} join */
 async function work(join) {
   process.on('disconnect', () => process.exit());
   const node = await open({ client: true, join });

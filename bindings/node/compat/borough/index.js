@@ -34,7 +34,7 @@ class Node extends EventEmitter {
   #callables = new Map();
   /**
    * Requests that arrive before the callback of `start` has run. They are held because programs add
-   * their listener in that callback. The native node limits the number of held requests.
+   * their listener in that callback. libring limits the number of held requests.
    * @type {[Incoming, Answer][] | undefined}
    */
   #held = [];
@@ -171,8 +171,8 @@ class Node extends EventEmitter {
   }
 
   /**
-   * Runs a call, and repeats it if it was interrupted or a move to another cluster
-   * (`shared/meeting.js`) replaced the node. A write with an unknown outcome is not repeated.
+   * Runs a call, and repeats it after an interruption or after the node has moved to another
+   * cluster (`shared/meeting.js`). A write with an unknown outcome is not repeated.
    * @template T
    * @param {'use' | 'write'} access
    * @param {(node: RingNode) => Promise<T>} call

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The replicas of partitions: their addresses, and waiting for them after a node starts or joins.
+// Lists a partition's replicas, and waits for replicas to be created after a node starts or joins.
 
 const { setTimeout: delay } = require('node:timers/promises');
 const { failure } = require('../shared/callbacks.js');
@@ -61,7 +61,7 @@ async function replicated(member, shards = 16) {
 
 /**
  * @param {RingNode} node
- * @param {number} shards the number of shards, which divide the slots into equal ranges
+ * @param {number} shards the number of shards; each covers an equal range of hash slots
  * @returns {string[]} the name of an empty partition in each shard
  */
 function namesOfShards(node, shards) {

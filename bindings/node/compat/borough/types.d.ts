@@ -81,7 +81,7 @@ export interface Partition {
   open(callback: () => void): void;
   open(options: object, callback: () => void): void;
   close(callback: () => void): void;
-  /** A missing key is the error `Key not found in database`. */
+  /** A missing key fails with the error `Key not found in database`. */
   get<T = any>(key: Key, callback: Callback<T>): void;
   get<T = any>(key: Key, options: object, callback: Callback<T>): void;
   put(key: Key, value: unknown, callback: Done): void;
@@ -114,7 +114,7 @@ export interface Events {
 }
 
 export interface Instance extends EventEmitter<Events> {
-  /** Throws `already starting...` the second time. Other calls start the node too. */
+  /** Throws `already starting...` the second time. Other methods start the node implicitly. */
   start(callback?: Done): this;
   stop(callback?: Done): this;
   /** `host:port`. Throws until the node listens. */

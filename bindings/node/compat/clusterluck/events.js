@@ -2,7 +2,7 @@
 'use strict';
 
 /**
- * Emits an event without arguments. clusterluck emits such events inside the call that causes them.
+ * Emits an event without arguments. As in clusterluck, the event is emitted synchronously.
  * If there is no listener yet, the event is emitted in the next tick instead, so that a listener
  * added after the call receives it.
  * @param {import('node:events').EventEmitter} emitter

@@ -85,9 +85,10 @@ class Holds {
   }
 
   /**
-   * Acquires a permit or a lock. The wait happens outside `member.write`, so that it does not delay
-   * a move to another cluster. A grant during that wait may come too late to be copied to the new
-   * cluster, so the grant is confirmed by another acquire inside `member.write`.
+   * Acquires a permit or a lock. The wait happens outside `member.write`, because running writes
+   * delay the node's move to another cluster (`shared/meeting.js`). A grant during that wait may
+   * come too late to be copied to the new cluster, so a second acquire inside `member.write`
+   * confirms the grant.
    * @param {Hold} hold
    * @param {Limits} limits
    * @returns {Promise<boolean>} false if there was no grant within `wait`

@@ -23,7 +23,7 @@ const { Peers, tagsOf } = require('./peers.js');
 const DEFAULT_CLUSTER = 'clusterluck';
 /** The largest body that libring allows. clusterluck accepts replies of 10 MB. */
 const BODY_BYTES = 12 << 20;
-/** Milliseconds after a reopen during which members of the previous cluster may still arrive. */
+/** For this many milliseconds after the node reopens, its former peers may still be joining. */
 const SETTLE_TIME = 5000;
 
 /**
@@ -33,9 +33,9 @@ const SETTLE_TIME = 5000;
 const closing = new Map();
 
 /**
- * The state, including the `Member`, that is shared by a node's kernel (network endpoint), gossip
- * (membership) and servers. The host exists before the member, because a program creates the
- * kernel, the gossip and the servers before it passes the cookie (the shared secret).
+ * A host holds a node's `Member` and other shared state. It is used by the node's kernel (network
+ * endpoint), gossip (membership) and servers. The host exists before the member, because a program
+ * creates the kernel, the gossip and the servers before it passes the cookie (the shared secret).
  *
  * Events: `view` after each refresh of the peers, `left`, and `halt` with an error.
  */
@@ -271,7 +271,7 @@ class Host extends EventEmitter {
 
   #onView() {
     this.mail.flush();
-    // Listeners of the program must run outside any promise chain.
+    // The program's listeners must run outside any promise chain.
     process.nextTick(() => this.emit('view'));
   }
 }

@@ -40,7 +40,7 @@ export interface ServerOptions {
    */
   minWaitTimeout?: number | undefined;
   maxWaitTimeout?: number | undefined;
-  /** Keeps the node's data below `path`. */
+  /** Stores the node's data on disk, under `path`. */
   disk?: boolean | undefined;
   path?: string | undefined;
   /** The maximum number of nodes that are passed to a lock's callback. Default: 3. */
@@ -153,8 +153,9 @@ export interface Job {
 }
 
 /**
- * A named mailbox. A message is an event with the arguments `data`, which is JSON with Buffers, and
- * `from`. Its own events are `idle`, `pause`, `resume` and `stop`. Times are in milliseconds.
+ * A named mailbox. Each message is emitted as an event with the arguments `data` and `from`. `data`
+ * is a JSON value that may contain Buffers. The server also emits `idle`, `pause`, `resume` and
+ * `stop`. Times are in milliseconds.
  */
 export class GenServer extends EventEmitter {
   constructor(kernel: NetKernel, options?: object);

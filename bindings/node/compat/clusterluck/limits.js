@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Limits on names, queues and time, and their errors.
+// Limits on names, queues and time, and the errors for exceeding them.
 
 const { createHash } = require('node:crypto');
 const { failure } = require('../shared/callbacks.js');

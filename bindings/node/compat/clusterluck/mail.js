@@ -139,7 +139,7 @@ class Mail {
   setUp(node) {
     node.handle(ROUTE, (request, response) => {
       if (request.oneWay) response.end();
-      // Deliver in the next tick, or the native handler would catch a listener's exception.
+      // Deliver in the next tick, or libring would catch an exception that a listener throws.
       process.nextTick(() => this.#deliver(request.body.toString(), response, request.oneWay));
     });
   }
@@ -211,7 +211,7 @@ class Mail {
   }
 
   /**
-   * Fails the calls that the native node does not track: messages that wait for their destination
+   * Fails the calls that libring does not track: messages that wait for their destination
    * to appear (`#parked`), and unanswered calls.
    * @param {Error} error
    */
@@ -335,7 +335,7 @@ class Mail {
 
   /**
    * @param {Response} response
-   * @returns {string} its tag
+   * @returns {string} the tag of the unanswered call
    */
   #remember(response) {
     if (this.#unanswered.size >= QUEUED_MAX) {

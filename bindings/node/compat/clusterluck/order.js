@@ -23,7 +23,7 @@ const LANES_KEPT = 1024;
 
 /**
  * Keeps the order of one node's calls on a semaphore or lock. Programs rely on this order: they
- * call `post` without waiting for `create`, and `read` after `closeAsync`.
+ * call `post` without waiting for `create`, and call `read` right after `closeAsync`.
  */
 class Order {
   /** @type {Map<string, Lane>} */

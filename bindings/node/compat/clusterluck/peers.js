@@ -34,7 +34,7 @@ function tagsOf(self) {
 
 /**
  * @param {Member} member
- * @returns {Node | undefined} undefined: it is not a live node of this module
+ * @returns {Node | undefined} undefined unless the member is a live clusterluck node
  */
 function toNode({ state, standing, tags, address }) {
   if ((state !== 'alive' && state !== 'suspect') || standing === 'Lost') return undefined;
@@ -106,7 +106,7 @@ class Peers {
       const members = this.#host.node?.members().filter(({ standing }) => standing !== 'Lost');
       if (members && this.ready().length + 1 >= members.length) break;
     }
-    await delay(0); // the ring follows the view one tick later
+    await delay(0); // the program's ring is updated one tick after the view
   }
 
   /** Whether every live member is in the view. */
@@ -128,7 +128,8 @@ class Peers {
   }
 
   /**
-   * Schedules a refresh of the view. The refresh waits during a reopen, and is dropped on close.
+   * Schedules a refresh of the view. The refresh waits while the node is being reopened, and is
+   * dropped if the node closes.
    */
   schedule() {
     if (this.#isScheduled) return;

@@ -108,7 +108,7 @@ class HoldServer extends GenServer {
   }
 
   /**
-   * Checks a job and runs it.
+   * Checks the arguments of an operation (`job`), and runs the operation.
    * @template T
    * @param {string} command
    * @param {object} job

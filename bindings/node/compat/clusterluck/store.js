@@ -2,9 +2,9 @@
 'use strict';
 // Semaphores and locks as they are stored in the cluster.
 //
-// They are native semaphores and locks with named holders. A move to another cluster must find all
-// of them, but libring cannot list their names, and lists only the first 256 holders of each. A
-// partition called the catalog records the missing names and holders:
+// They are native semaphores and locks with named holders. A node that moves to another cluster
+// must copy all of them. However, libring cannot list their names, and lists only the first 256
+// holders of each. A partition called the catalog records the missing names and holders:
 //
 //   semaphore/NAME      each semaphore
 //   holder/NAME\nHOLDER each lock holder, and each semaphore holder that `read` may omit
@@ -220,7 +220,7 @@ class Store {
   }
 
   /**
-   * Restarts the lease of an entry.
+   * Restarts the lease of the holder in a catalog entry.
    * @param {Entry} entry
    * @returns {Promise<boolean>} false if the lease has ended
    */

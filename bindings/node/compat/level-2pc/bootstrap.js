@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
 // Decides whether a new node bootstraps a cluster or joins one, based on the statuses that its
-// peers report over links (`link.js`).
+// peers report over their status connections, called *links* (`link.js`).
 //
 // A node's closure is the node, its listed peers, their listed peers, and so on. The nodes of a
 // closure bootstrap together if each has all the others in its own closure. This rule ensures that
@@ -11,10 +11,10 @@
 /** @typedef {import('./link.js').Status} Status */
 /** @typedef {Pick<import('./mesh.js').Mesh, 'own' | 'at' | 'wasTried'>} Links */
 /**
- * How to open the native node.
+ * How to open the libring node.
  * @typedef {object} Plan
  * @property {string[]} join member names
- * @property {string[]} initial the names of the initial members, if this node is one
+ * @property {string[]} initial the names of the initial members, if this node is one of them
  * @property {string} [cluster] the id of the cluster, if it exists
  */
 

@@ -2,8 +2,8 @@
 'use strict';
 // The program's reads and writes: their order, their grouping and their timeout.
 //
-// One batch is committed at a time and contains the writes that were waiting, which preserves their
-// order. Likewise, reads share one lookup of the *head key*, which every batch updates
+// Waiting writes are grouped into a batch. Only one batch is committed at a time, so writes keep
+// their order. Likewise, reads share one lookup of the *head key*, which every batch updates
 // (`partition.js`). A lookup serves all reads that began before it.
 
 const { failure, toError } = require('../shared/callbacks.js');
@@ -15,7 +15,7 @@ const { failure, toError } = require('../shared/callbacks.js');
  * @typedef {object} Call
  * @property {Done} done
  * @property {number} deadline
- * @property {Change[]} [changes] undefined: a read
+ * @property {Change[]} [changes] undefined for a read
  * @property {number} bytes
  * @property {boolean} [isSent] the write may have happened
  * @property {boolean} [isAlone] the call's group was refused, so it is resent alone
@@ -79,7 +79,7 @@ class Calls {
   }
 
   /**
-   * After this tick's calls, fails overdue calls and starts those that can run.
+   * Schedules a task that fails overdue calls and starts those that can run.
    * @returns {void}
    */
   drive() {

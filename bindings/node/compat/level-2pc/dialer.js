@@ -21,7 +21,7 @@ class Dialer {
   id;
   /** Whether an attempt has been answered or has failed. */
   wasTried = false;
-  /** Whether the address is a peer of the program. Other addresses are dialled without events. */
+  /** Whether this address is in the peer list. Connection events are emitted only for peers. */
   isPeer = false;
   #host;
   #isConnected = false;
@@ -53,7 +53,7 @@ class Dialer {
     return !this.status && (this.link !== undefined || !this.wasTried);
   }
 
-  /** Makes the address a peer of the program. @param {Peer} [peer] as the program specified it */
+  /** Makes this address a peer. @param {Peer} [peer] as the program specified it */
   promote(peer = this.peer) {
     if (this.isPeer) return;
     this.peer = peer;

@@ -12,7 +12,7 @@ const { sync } = require('../shared/directory.js');
 
 /**
  * @typedef {object} State
- * @property {string} [imported] the cluster to which the database has added its own keys
+ * @property {string} [imported] the cluster into which the database's keys were imported
  * @property {import('./bootstrap.js').Plan & { name: string, isOpened?: boolean }} [member]
  * @property {string} [inode] the directory's inode; a copy has another inode, and counts as another
  *   member

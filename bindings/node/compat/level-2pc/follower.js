@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Keeps the program's database equal to the partition.
+// Keeps the program's local database in sync with the replicated partition.
 //
 // The database does not record which revision it has reached. At each startup it is compared with
 // the partition, so a power cut that loses the database's latest writes does no harm.
@@ -16,7 +16,7 @@ const REPAIR_CHANGES = 1000;
 const REPAIR_BYTES = 4 << 20;
 
 class Follower {
-  /** The database has every write up to this revision. It is -1 during the comparison. */
+  /** The database has every write up to this revision. The value is -1 during the comparison. */
   applied = -1;
   /** Why the database refused the last write. @type {Error | undefined} */
   error;
@@ -81,7 +81,7 @@ class Follower {
   }
 
   /**
-   * Writes the differences between one scan and the database.
+   * Scans the partition, and updates the database wherever it differs from the scan.
    * @param {AbortSignal} signal
    * @returns {Promise<number>} the revision of the scan
    */

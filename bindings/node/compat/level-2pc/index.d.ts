@@ -63,12 +63,12 @@ declare namespace Replicator {
     initialDelay?: number | undefined;
     /** Longest delay between two attempts to dial. Default: 10,000. */
     maxDelay?: number | undefined;
-    /** Options of the native node, such as `secret`, `keys` or `timeout`. */
+    /** Options of the libring node, such as `secret`, `keys` or `timeout`. */
     ring?: OpenOptions | undefined;
     [ignored: string]: unknown;
   }
 
-  /** Host and port are as they were listed. */
+  /** Events report a peer's host and port exactly as the program listed them. */
   interface Events {
     ready: [];
     notready: [];

@@ -187,7 +187,7 @@ async function clear(down, range) {
 }
 
 /**
- * A cursor that takes its snapshot when the store has every acknowledged write.
+ * A cursor that takes its snapshot only once the store has every acknowledged write.
  * @param {Down} down
  * @param {Store} store
  * @param {object} options

@@ -15,7 +15,7 @@ const { notAPeer, readLines } = require('./wire.js');
  * @property {string[]} listed the peers configured at startup, which determine the initial members
  * @property {string[]} peers the current peers
  * @property {string} [address] the replicator's own address, if known
- * @property {string} [name] its member name, which is also its address for the native node
+ * @property {string} [name] its member name, which is also its address for libring
  * @property {string} [cluster] the id of its cluster
  * @property {number} [size] the number of nodes in that cluster, while the replicator serves
  * @property {boolean} [backlog] whether it holds writes that could not be sent yet
@@ -23,7 +23,7 @@ const { notAPeer, readLines } = require('./wire.js');
  * @property {boolean} [isPeer] set by the dialling side: whether it counts the receiver as a peer
  */
 
-/** The first line of a connection identifies it as a link or as a native node's connection. */
+/** The first line of a connection identifies it as a link or as a libring connection. */
 const LINK = 'libring/level-2pc 1 link';
 const NODE = 'libring/level-2pc 1 node';
 /** A link is closed after this many heartbeats without a line from the other side. */

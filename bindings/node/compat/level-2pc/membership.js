@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Opens the native node of a database, and opens it again when its role or its cluster changes.
+// Opens the libring node of a database. Reopens the node when its role (member or client) or its
+// cluster changes.
 
 const { open } = require('../../index.js');
 const { toError } = require('../shared/callbacks.js');
@@ -21,7 +22,7 @@ const ROLLED_BACK = /older than what a peer has seen/;
 class Membership {
   /** @type {Session | undefined} */
   session;
-  /** The cluster that a merge has chosen. @type {string | undefined} */
+  /** The cluster to join in a merge (`merge.js`). @type {string | undefined} */
   #target;
   #context;
   #signal;
@@ -87,8 +88,8 @@ class Membership {
 
   /**
    * Returns the member's name and cluster. A member keeps its name when its address changes, but a
-   * copy of its directory gets a new name. Both values must be announced together, or a peer would
-   * mistake this member for a new one.
+   * copy of its directory gets a new name. The name and the cluster must be announced together, or
+   * a peer would mistake this member for a new one.
    */
   #identity() {
     const { directory, mesh, settings } = this.#context;
@@ -117,7 +118,7 @@ class Membership {
   }
 
   /**
-   * Records the plan before the node acts on it.
+   * Saves the plan (`bootstrap.js`) to disk before the node acts on it.
    * @param {Plan & { name: string, isOpened?: boolean }} member
    */
   async #record(member) {
@@ -217,7 +218,7 @@ class Membership {
     await changed.until(() => session.busy === 0, session.signal);
   }
 
-  /** @returns {Status | undefined} a member of another cluster, the largest first */
+  /** @returns {Status | undefined} a member of the largest other cluster */
   #foreign() {
     const { mesh } = this.#context;
     return mesh

@@ -4,9 +4,9 @@
 // example after `addPeer` on a node that started alone.
 //
 // A cluster of one node moves to the other cluster, unless a key has different values in the two
-// clusters. Larger clusters stay apart. A link is not authenticated, so it only suggests the move.
-// The node first opens a client of the other cluster, authenticated by keys or a secret. This
-// client verifies the other cluster and copies the data to it.
+// clusters. Larger clusters stay apart. A link is not authenticated, so the node does not move on
+// the basis of a link alone. It first opens a client of the other cluster, authenticated by keys or
+// a secret. This client verifies the other cluster and copies the data to it.
 
 const { open } = require('../../index.js');
 const { failure } = require('../shared/callbacks.js');

@@ -2,7 +2,7 @@
 'use strict';
 // All connections of a replicator. The mesh keeps links (status connections, see `link.js`) to the
 // peers and to their peers, so that it can reach every member by name. It also carries the
-// connections of the native node.
+// connections of the native libring node.
 
 const { Transport } = require('../../index.js');
 const { formatAddress, parseAddress } = require('../shared/network.js');
@@ -100,7 +100,7 @@ class Mesh {
   }
 
   /**
-   * The status of each other replicator that answers an outgoing link.
+   * The statuses of the other replicators that answer on outgoing links.
    * @param {boolean} [peersOnly]
    * @returns {Status[]}
    */
@@ -311,8 +311,8 @@ class Mesh {
 
   /**
    * Whether `source` was first seen less than `GRACE` ago. A source is a reason to delay calls, and
-   * each source causes only one delay. Callers check all sources without stopping early, so that
-   * the delays overlap.
+   * each source causes only one delay. Call this method for every source, even after one returns
+   * true, so that the delays overlap.
    * @param {object} source
    */
   #isRecent(source) {

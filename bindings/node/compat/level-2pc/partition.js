@@ -7,8 +7,8 @@
 // | `f` + name   | the initial members' names, or []; set once `name` added its keys |
 // | `h`          | the head: the ids of the replicator and member that wrote last    |
 //
-// Every write ends with a put of the head. So the head's revision equals the partition's latest
-// revision, and a follower knows where a batch ends.
+// Every write batch ends with a put of the head. So the head's revision equals the partition's
+// latest revision, and a watcher (`follower.js`) can tell where a batch ends.
 
 const { failure } = require('../shared/callbacks.js');
 

@@ -1,11 +1,11 @@
 // @ts-check
 'use strict';
-// Tracks the revision that each other member's database has applied. The requests use the native
-// node's connections, so keys or a secret authenticate every confirmation.
+// Tracks which revisions the other members' databases have applied. Members confirm revisions over
+// libring's own connections, which are authenticated by keys or a secret.
 //
 // After applying a batch, a member sends a one-way report to the node that wrote the batch. The
-// writer queries the member only if the report is late: because the report was lost, the member is
-// starting, or its database fails.
+// writer queries the member only if the report is late. That happens if the report was lost, the
+// member is starting, or its database refused the write.
 
 const { failure, toError } = require('../shared/callbacks.js');
 const { pause, scope } = require('./condition.js');

@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
 // One replicator: it connects the database, the status connections to peers (`link.js`) and the
-// native node, and decides when to emit `ready`.
+// libring node, and decides when to emit `ready`.
 
 const { failure } = require('../shared/callbacks.js');
 const { earlierClosed, markClosing } = require('../shared/directory.js');

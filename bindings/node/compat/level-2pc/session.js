@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The reads and writes of a database while one native node is open.
+// The reads and writes of a database while one libring node is open.
 
 const { failure, toError } = require('../shared/callbacks.js');
 const { pause } = require('./condition.js');

@@ -41,7 +41,7 @@ function settingsOf({ host, port, peers, transport, ring, ...numbers }) {
 /**
  * @param {import('./index.js').PeerOptions} peer
  * @param {string} where
- * @returns {Peer} with the values as the program wrote them, which the events repeat
+ * @returns {Peer} with the host and port unchanged, because events report them
  */
 function checkPeer(peer, where) {
   const { host = 'localhost', port } = peer ?? {};

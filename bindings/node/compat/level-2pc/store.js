@@ -15,7 +15,7 @@ const path = require('node:path');
 /** A put, or a delete if `value` is absent. @typedef {{ key: Buffer, value?: Buffer }} Change */
 /** @typedef {{ key: Buffer, value: Buffer }} Entry */
 /**
- * The methods that a store implements. Their arguments are encoded and checked.
+ * The methods that a store implements. Their arguments arrive already encoded and checked.
  * @typedef {object} Down
  * @property {(key: Data, options: object, done: Done) => void} _get
  * @property {(key: Data, value: Data, options: object, done: Done) => void} _put

@@ -1,8 +1,8 @@
 // @ts-check
 'use strict';
 // Keeps one client's commits in order. libring orders commits to a single topic, but a commit to
-// several topics may overtake others. Such a commit therefore waits for the earlier ones, and the
-// commits that queue behind it are sent in groups.
+// several topics may overtake others. Such a commit therefore waits for earlier commits to finish.
+// Later commits queue behind it, and are sent in groups.
 
 const { failure } = require('../shared/callbacks.js');
 const { codeOf } = require('./errors.js');

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Opens the client node behind `connect`.
+// Implements `connect`: opens a libring node as a client.
 
 const { once } = require('node:events');
 const net = require('node:net');

@@ -43,7 +43,7 @@ function endpointOf({ socket, tcp, namespace }, hasTls) {
 
 /**
  * @param {Endpoint} endpoint
- * @returns {string} the address as libring writes it
+ * @returns {string} the address in libring's format
  */
 function nativeAddress(endpoint) {
   return 'path' in endpoint ? `unix:${endpoint.path}` : formatAddress(endpoint.host, endpoint.port);
@@ -51,7 +51,7 @@ function nativeAddress(endpoint) {
 
 /**
  * @param {Endpoint} endpoint
- * @returns {string} the address as the option `socket` writes it
+ * @returns {string} the address in the format of the option `socket`
  */
 function socketAddress(endpoint) {
   return 'path' in endpoint ? `ipc://${endpoint.path}` : `tcp://${nativeAddress(endpoint)}`;
@@ -59,7 +59,7 @@ function socketAddress(endpoint) {
 
 /**
  * @param {Endpoint} endpoint
- * @returns {Endpoint} the loopback address in place of one that means all interfaces
+ * @returns {Endpoint} the endpoint, with a wildcard host replaced by the loopback address
  */
 function toDial(endpoint) {
   if ('path' in endpoint) return endpoint;

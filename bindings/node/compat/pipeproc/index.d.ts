@@ -40,9 +40,9 @@ export interface SpawnOptions extends AddressOptions {
   location?: string | undefined;
   /** The number of processes that run systemProcs (stored log handlers). Default: 1. */
   workers?: number | undefined;
-  /** The number of concurrent processor runs in each worker. Default: 1. */
+  /** The number of handler calls that each worker runs at once. Default: 1. */
   workerConcurrency?: number | undefined;
-  /** The number of runs after which a worker is replaced. Default: 0, never. */
+  /** The number of handler calls after which a worker is replaced. Default: 0, never. */
   workerRestartAfter?: number | undefined;
   /**
    * Removes old logs that all procs (durable consumers) have acked.
@@ -126,7 +126,7 @@ export interface LiveProcOptions {
   /** The maximum number of logs in one call of the listener. Default: 1. */
   count?: number | undefined;
 }
-/** The next call comes after `next()`, or when the returned promise has settled. */
+/** The listener is called again after `next()`, or once the promise that it returned settles. */
 export type Listener = (
   this: LiveProc,
   error: Error | null,

@@ -55,7 +55,7 @@ async function openMember(options, defer) {
 
 /**
  * The socket is bound in a private directory and is linked to its public path only after its mode
- * is set to 0600. No other user can then connect, whatever the umask.
+ * is set to 0600. So no other user can connect, whatever the umask.
  * @param {{ path: string }} endpoint
  * @param {OpenOptions} options
  * @param {Defer} defer

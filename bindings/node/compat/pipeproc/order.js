@@ -69,9 +69,9 @@ class Order {
   }
 
   /**
-   * Like `read`, but all later calls wait until this one ends. It is for calls that span several
-   * procs, that both ack and add records, or that create a proc which must not miss the next
-   * commit.
+   * Like `read`, but all later calls wait until this one ends. Three kinds of call need this: calls
+   * that span several procs, calls that both ack and add records, and calls that create a proc
+   * which must not miss the next commit.
    * @template T
    * @param {() => Promise<T>} work
    */

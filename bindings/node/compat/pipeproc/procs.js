@@ -44,7 +44,7 @@ class Procs {
   }
 
   /**
-   * Makes the subscription of a live proc available under a name.
+   * Registers a live proc (a subscription that ends with its client) under a name.
    * @param {string} name
    * @param {import('../../index.js').Proc} proc
    * @returns {Entry}
@@ -117,7 +117,7 @@ class Procs {
   }
 
   /**
-   * Claims from the proc that has logs and has waited longest. `node.available` cannot be used,
+   * Claims from the least recently used proc that has logs. `node.available` cannot be used,
    * because it does not support a separate `count` for each proc.
    * @param {(ProcOptions & { topic: string })[]} list
    */
@@ -206,8 +206,8 @@ class Procs {
   async destroy(name) {
     const entry = await this.#find(name);
     const state = await this.#describe(name, entry);
-    // Delete the stored state first. Otherwise a crash could leave a processor that a later proc of
-    // this name would inherit.
+    // Delete the stored state first. Otherwise a crash could leave a stored handler behind, and a
+    // later proc of this name would inherit it.
     if (!entry.isLive) await forget(this.#node, entry.proc.name);
     await entry.proc.destroy();
     this.#entries.delete(name);

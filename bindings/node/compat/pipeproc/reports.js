@@ -28,13 +28,13 @@ function writeReport(tokens) {
   try {
     fs.writeSync(DESCRIPTOR, `${tokens.join('\t')}\n`, 0);
   } catch {
-    // A full disk must not stop the worker: its parent also releases claims that are not reported.
+    // A full disk must not stop the worker: its parent releases unreported claims too.
   }
 }
 
 /**
  * @param {number} descriptor
- * @returns {string[]} tokens; a read during a write may return damaged ones
+ * @returns {string[]} the claims' tokens, possibly damaged by a concurrent write
  */
 function readReport(descriptor) {
   const bytes = Buffer.alloc(fs.fstatSync(descriptor).size);

@@ -34,7 +34,7 @@ class Runner {
   #node;
   #settings;
   #watchdog;
-  /** The jobs, by proc name. @type {Map<string, Job>} */
+  /** The procs to run, with their processors, by name. @type {Map<string, Job>} */
   #jobs = new Map();
   /** The groups, in round-robin order. @type {Group[]} */
   #groups = [];
@@ -229,7 +229,7 @@ function execute(run, claim) {
     if (claim.left <= INTEGER_MAX) timer = setTimeout(late, claim.left);
     const logs = oneOrMany(claim.logs.map(decodeLog));
     const returned = run(logs, (error, result) => (error ? reject(error) : resolve(result)));
-    // A function of one parameter cannot call back.
+    // A function with only one parameter takes no callback, so its return value is the result.
     if (typeof Object(returned).then === 'function' || run.length === 1)
       Promise.resolve(returned).then(resolve, reject);
   }).finally(() => clearTimeout(timer));

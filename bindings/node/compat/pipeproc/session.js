@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// One node of a client, from `spawn` or `connect` until `shutdown`.
+// A session: the libring node that a client uses from `spawn` or `connect` until `shutdown`.
 
 const { setMaxListeners } = require('node:events');
 const { earlierClosed, markClosing } = require('../shared/directory.js');
@@ -13,7 +13,7 @@ const { Procs } = require('./procs.js');
  * @typedef {object} Opened
  * @property {import('../../index.js').RingNode} node
  * @property {string} address the node's address, in the format of the option `socket`
- * @property {string} [refusal] why its workers run no systemProcs
+ * @property {string} [refusal] why the node's workers run no stored handlers (systemProcs)
  * @property {() => Promise<void>} close
  */
 /**
@@ -27,7 +27,7 @@ class Session {
   order = new Order();
   #plan;
   #end = new AbortController();
-  /** Aborted at the shutdown: it ends the calls that wait without a limit. */
+  /** Aborted at the shutdown: it ends the calls that wait indefinitely. */
   signal = this.#end.signal;
   /** @type {(Opened & { procs: Procs, commits: Commits }) | undefined} */
   #opened = undefined;

@@ -8,13 +8,13 @@ const { lastSeq } = require('./logs.js');
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
 /** @typedef {import('./logs.js').EncodedLog} EncodedLog */
-/** @typedef {[last: string, previous: string]} Acked ranges `FIRST..LAST`, or '' */
+/** @typedef {[last: string, previous: string]} Acked each is `FIRST..LAST` or '' */
 /** @typedef {{ token: string, firstSeq: number, range: string }} Held an open claim */
 /**
  * @typedef {object} Reader a proc as one client knows it
  * @property {import('../../index.js').Proc} proc
  * @property {Acked} [acked] as of this client's last ack
- * @property {boolean} [isLive] a live proc ends with its client, so nothing of it is stored
+ * @property {boolean} [isLive] whether the proc ends with its client; if so, nothing is stored
  */
 /**
  * @typedef {object} Definition the settings with which a worker runs one proc of a systemProc
@@ -63,7 +63,7 @@ async function readAcked(node, reader) {
 async function acknowledge(node, reader, { token, firstSeq, range }, logs) {
   const precedes = (/** @type {string} */ other) => other !== '' && lastSeq(other) === firstSeq - 1;
   let previous = reader.acked?.[0] ?? '';
-  // The read needs no condition: no other ack can commit while this claim is open.
+  // This read can be outside the transaction: no other ack can commit while this claim is open.
   if (firstSeq > 0 && !precedes(previous)) [previous] = await readAcked(node, reader);
   /** @type {Acked} */
   const acked = [range, precedes(previous) ? previous : ''];

@@ -12,8 +12,8 @@ const { Runner } = require('./runner.js');
 const { Watchdog } = require('./watchdog.js');
 
 /**
- * The open timeout in milliseconds. The default (the timeout of a call) may be too short to derive
- * keys from a secret.
+ * The timeout of `open`, in milliseconds. The default (the timeout of a call) may be too short to
+ * derive keys from a secret.
  */
 const OPEN_TIME = 30_000;
 

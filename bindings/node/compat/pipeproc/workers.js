@@ -35,9 +35,9 @@ const { flush, readDefinitions } = require('./store.js');
  * @property {Promise<string>} ended resolves with the reason
  */
 
-/** Milliseconds for runs under way to finish at a shutdown. */
+/** Milliseconds that a shutdown waits for running processors to finish. */
 const STOP_TIME = 1000;
-/** Milliseconds for a claim to reach the member, and for its worker to report it. */
+/** Milliseconds allowed for a claim call to reach the member and for its worker to report it. */
 const REPORT_TIME = 100;
 /** Milliseconds before a failed start of a worker, or a failed release, is tried again. */
 const RETRY_TIME = 1000;

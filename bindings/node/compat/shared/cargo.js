@@ -8,7 +8,7 @@
 //
 // The destination may itself be moving, and may have saved its own cargo before the arriving cargo
 // was restored. A member therefore keeps a restored cargo for `KEEP_TIME`, and tries to restore it
-// again after the member's next move. The repeated attempt is harmless, because a saved cargo
+// again if the member moves once more. The repeated attempt is harmless, because a saved cargo
 // includes the markers of all cargos that were restored into its data.
 
 const { setTimeout: delay } = require('node:timers/promises');

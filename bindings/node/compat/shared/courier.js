@@ -2,7 +2,7 @@
 'use strict';
 // Delivery of messages: every request is answered or fails, however long its handler takes.
 //
-// The native node resends a request to the next owner when a connection is lost. The courier adds
+// libring itself resends a request to the next owner when a connection is lost. The courier adds
 // two things: it resends a request when the sending or the handling node closes, and it fails a
 // request whose target stays unreachable.
 
@@ -20,8 +20,8 @@ const { discard, pack, send, unpack } = require('./messages.js');
  * The destination of a message.
  * @typedef {object} Target
  * @property {string} name used in error messages
- * @property {() => string | undefined} locate returns a location key, shared by targets that
- *   are reachable together; undefined while the target is unknown
+ * @property {() => string | undefined} locate returns the target's location, or undefined while
+ *   that is unknown. Targets with the same location share one reachability check
  * @property {(node: RingNode, timeout: number) => boolean | Promise<boolean>} isReachable
  * @property {(node: RingNode, body: string, options: RequestOptions) => PendingResponse} request
  * @property {(node: RingNode, body: string) => Promise<void>} [fire] used for one-way messages

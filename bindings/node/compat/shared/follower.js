@@ -24,7 +24,7 @@ class Follower {
 
   /** Called for each new node. */
   attach() {
-    if (!this.#isWatching) this.#watch().catch(() => {}); // it fails when the member closes
+    if (!this.#isWatching) this.#watch().catch(() => {}); // rejects on close
     this.#isWatching = true;
   }
 

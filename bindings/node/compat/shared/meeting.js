@@ -2,11 +2,10 @@
 'use strict';
 // A meeting: the protocol that puts two members of different clusters into one cluster.
 //
-// A member sends a greeting to an address. The greeting carries the rank of its cluster
-// (`rank.js`), and the response carries the rank of the other cluster. The members of the
-// lower-ranked cluster then move to the other one (`mover.js`). Greetings repeat until both sides
-// report the same cluster id, so a lost message, a changed rank or a concurrent meeting only costs
-// another round.
+// A member sends a greeting to an address. The greeting and its response exchange the *ranks* of
+// the two clusters (`rank.js`). The members of the lower-ranked cluster then move to the other one
+// (`mover.js`). Greetings repeat until both sides report the same cluster id, so a lost message, a
+// changed rank or a concurrent meeting only costs another round.
 //
 // In the background, a member also greets addresses that should be in its cluster: former peers
 // that missed a move, seed addresses (`base`) that did not respond, and in-memory members that have
@@ -29,7 +28,7 @@ const { QUORUM_TIMEOUT, decideFate, judge, readFate } = require('./rank.js');
  * @typedef {object} Host
  * @property {import('./opener.js').Opener} opener
  * @property {AbortSignal} signal aborted when the member closes
- * @property {() => RingNode | undefined} node the open node, also while calls are held
+ * @property {() => RingNode | undefined} node the open node, even while calls are queued
  * @property {() => boolean} isUp
  * @property {<T>(work: () => Promise<T>) => Promise<T>} exclusive
  * @property {(open: () => Promise<RingNode>) => Promise<void>} replace
@@ -196,7 +195,7 @@ class Meeting {
       for (const address of peers) this.#miss(address, id);
       return peers;
     });
-    // Calls are held during the meeting, so that they find the cluster's data. After the time
+    // Calls are queued during the meeting, so that they find the cluster's data. After the time
     // limit, greetings continue in the background.
     const limit = delay(JOIN_TIMEOUT, undefined, { ref: false });
     await Promise.race([this.meet(peers).catch(() => {}), limit]);
@@ -310,7 +309,7 @@ class Meeting {
     const [id, self] = [node.clusterId(), node.whoami()];
     const others = node.members().filter((m) => m.id !== self && m.standing !== 'Lost');
     const live = others.filter(({ connected }) => connected).map((member) => member.address);
-    // A cluster whose members are all connected must not lose its rank because it is slow.
+    // A cluster whose members are all connected must not rank lower merely for being slow.
     const [hasRegistry, fate] = await Promise.all([
       live.length === others.length ||
         node.replication({ timeout: QUORUM_TIMEOUT }).then(Boolean, () => false),

@@ -1,10 +1,10 @@
 // @ts-check
 'use strict';
-// A cluster member that keeps its address while its native node is replaced.
+// A cluster member that keeps its address while its libring node is replaced.
 //
 // The compatibility modules emulate older packages, whose nodes start alone and merge later.
-// libring clusters never merge. A `Member` therefore replaces its node whenever a meeting
-// (`meeting.js`) moves it to another cluster, and queues the module's calls meanwhile.
+// libring clusters never merge. A `Member` therefore replaces its node whenever it meets another
+// cluster and moves there (`meeting.js`), and queues the module's calls meanwhile.
 
 const { randomUUID } = require('node:crypto');
 const { EventEmitter } = require('node:events');
@@ -29,7 +29,7 @@ const { Opener } = require('./opener.js');
 /**
  * @typedef {object} MemberOptions
  * @property {string} [host]
- * @property {() => string} [oldDefaultHost] used without `host` if the node may be public
+ * @property {() => string} [oldDefaultHost] the default `host` if non-loopback hosts are allowed
  * @property {number | string} [port] default: any free port
  * @property {boolean} [client]
  * @property {readonly string[]} [base] addresses to meet before `start` resolves
@@ -57,7 +57,7 @@ class Member extends EventEmitter {
   /** @type {Meeting | Follower} */
   #peers;
   #stop = new AbortController();
-  /** The open node, also while calls are held. @type {RingNode | undefined} */
+  /** The open node, even while calls are queued. @type {RingNode | undefined} */
   #node;
   /** @type {RingNode | undefined} */
   #announced;

@@ -18,7 +18,7 @@ const { abandon, connect, kindOf, wrap } = require('./streams.js');
 /** @typedef {{ body: string, streams: readonly Attached[] }} Packed */
 /** @typedef {(error?: unknown, value?: unknown) => void} Reply */
 
-/** The emulated packages limited neither the streams of a node nor the size of a message. */
+/** High limits, because the emulated packages limited neither stream count nor message size. */
 const MESSAGE_LIMITS = { streams: 65_536, bodyBytes: 12 << 20 };
 
 /** @type {readonly Attached[]} */

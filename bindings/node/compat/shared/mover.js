@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// Merges two clusters (`meeting.js`) by moving the members of the lower-ranked one into the other.
+// Merges two clusters (`meeting.js`) by moving the members of one cluster into the other.
 //
 // 1. One member leads the move. It records the destination in the cluster (see `rank.js`). If the
 //    cluster holds data, the leading member instead seals all connected members, which stops their
@@ -124,9 +124,9 @@ class Mover {
   }
 
   /**
-   * Takes this member out of its cluster, and replaces its node with the one that `open` returns.
-   * The member takes the data along if no other member takes over its replicas. Call this method
-   * within `exclusive`.
+   * Removes this member from its cluster, and replaces its node with the one that `open` returns.
+   * If no other member takes over its replicas, this member copies the data to the new node. Call
+   * this method within `exclusive`.
    * @param {() => Promise<RingNode>} open
    * @param {boolean} hasLeft
    */
@@ -156,8 +156,8 @@ class Mover {
     const { opener, signal } = this.#host;
     const open = () => this.#join(move.to, move.into).catch(() => opener.restart([], signal));
     // The destination may seal this member's new node before this move ends. That new seal must
-    // stay in force after the move. It also needs its own id, because saved data is identified by a
-    // seal's id, and each id is restored only once.
+    // stay in force after the move. It also needs a new id: saved data is labelled with a seal's
+    // id, and data with a given id is restored only once.
     const seals = this.#seals;
     this.#seals = new Set();
     try {

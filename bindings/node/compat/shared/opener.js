@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Opens the successive nodes of one member: at the same address, in memory or on disk.
+// Opens a member's libring node, in memory or on disk. A member gets a new node, at the same
+// address, whenever it moves to another cluster (`meeting.js`).
 
 const { randomUUID } = require('node:crypto');
 const { once } = require('node:events');
@@ -18,7 +19,7 @@ const { Seat } = require('./seat.js');
  * State that a member keeps when its node is replaced, and across restarts if it is on disk.
  * @typedef {object} Notes
  * @property {import('./cargo.js').Cargo[]} cargo data that is not restored yet
- * @property {string[]} dissolved clusters that have moved, and left no data behind
+ * @property {string[]} dissolved clusters that merged into another and left no data behind
  * @property {string[]} left clusters that the member has left on purpose
  */
 

@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
-// Sends a greeting (see `meeting.js`) to a member of another cluster, through a temporary client.
+// Sends a greeting to a member of another cluster, through a temporary client. In a greeting, two
+// clusters exchange their *ranks*, which decide which of them moves into the other (`meeting.js`).
 
 const { once } = require('node:events');
 const { failure } = require('./callbacks.js');
@@ -10,7 +11,7 @@ const { QUORUM_TIMEOUT } = require('./rank.js');
 /**
  * @typedef {object} Greeting
  * @property {Rank} [rank] the sender's rank; without it, the receiver only reports its own
- * @property {string} [knownFrom] the cluster in which the sender knew the receiver
+ * @property {string} [knownFrom] a cluster that the sender and the receiver once shared
  */
 
 const GREET = 'meeting/greet';

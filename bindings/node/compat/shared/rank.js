@@ -15,10 +15,10 @@
  * @property {string} address the address of the member that reports this rank
  * @property {string[]} addresses the addresses of the cluster's live members
  * @property {'none' | 'movable' | 'fixed' | 'unknown'} data whether the cluster holds data, and
- *   whether that can be carried over; `unknown` data may be `fixed`
+ *   whether the data can be carried over; `unknown` may turn out to be `fixed`
  * @property {boolean} hasMajority whether the cluster can admit members
  * @property {boolean} isUp whether the member has finished starting
- * @property {string[]} dissolved clusters that have moved, and left no data behind
+ * @property {string[]} dissolved clusters that merged into another and left no data behind
  * @property {string[]} left clusters that the member has left on purpose
  */
 

@@ -5,7 +5,7 @@
 //     DIRECTORY/0/member.json    name, port, current generation, and state of its cluster moves
 //     DIRECTORY/0/data-N/        the node's data; each move to another cluster increments N
 //
-// N is the *generation*. `member.json` records a new generation before its directory exists, and
+// N is the *generation*. `member.json` records a new generation before `data-N` is created. It also
 // holds the data to be restored in the new cluster. A member that crashes during a move therefore
 // keeps both that data and the replicas that it has received.
 

@@ -5,7 +5,7 @@
 const { Duplex, Readable, Writable, finished } = require('node:stream');
 const { failure, toError } = require('./callbacks.js');
 
-/** @typedef {'bytes' | 'objects' | null} Mode null: the stream lacks this side */
+/** @typedef {'bytes' | 'objects' | null} Mode null: the stream is not readable, or not writable */
 /** @typedef {{ read: Mode, write: Mode }} Kind */
 /** @typedef {(error?: Error | null) => void} Done */
 /** @typedef {{ objectMode?: boolean, readable?: boolean, writable?: boolean }} State */

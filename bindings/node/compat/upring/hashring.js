@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// `_hashring`: the private calls that the known plugins make.
+// The parts of upring's private `_hashring` object that known plugins use.
 
 const { notOffered } = require('../shared/callbacks.js');
 const { checkKey } = require('./sender.js');

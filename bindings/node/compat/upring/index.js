@@ -65,7 +65,7 @@ class Instance extends EventEmitter {
     );
   }
 
-  /** The name of `log` before upring 0.22. */
+  /** An alias of `log`, which had this name before upring 0.22. */
   get logger() {
     return this.log;
   }

@@ -48,7 +48,7 @@ class Plugins {
 
   /**
    * Calls a hook of `after` or `ready`: `()`, `(error)`, `(error, done)` or
-   * `(error, instance, done)`. A hook that takes the error has handled it.
+   * `(error, instance, done)`. If the hook has an `error` parameter, the error counts as handled.
    * @param {Function} hook
    * @param {Error | null} error
    * @returns {Promise<Error | null>} the error that remains
@@ -59,7 +59,7 @@ class Plugins {
   }
 
   /**
-   * Runs the steps in order. Steps that a running step adds run before the remaining steps.
+   * Runs the steps in order. If a step adds new steps, the new ones run next.
    * @returns {Promise<Error | null>} the error that no hook handled
    */
   async load() {

@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
-// Passes incoming messages to the program's handlers. They come from the native node or from this
-// instance itself.
+// Passes incoming messages to the program's handlers. Messages come from the libring node or
+// directly from this instance.
 
 const { failure } = require('../shared/callbacks.js');
 const { discard, handlerError, replyTo, unpack } = require('../shared/messages.js');
@@ -68,7 +68,7 @@ class Receiver {
   /**
    * Runs the handler of a message. A throw or a rejection becomes its reply.
    * @param {unknown} message
-   * @param {Reply} [given] none for a message of `fire`
+   * @param {Reply} [given] undefined for a one-way message (`fire`)
    */
   dispatch(message, given) {
     const { log } = this.#upring;

@@ -2,8 +2,8 @@
 'use strict';
 // The ring as upring shows it: peers, owners of keys, and the events of their changes.
 //
-// A move to another cluster (`shared/meeting.js`) replaces the native node. Until the new node is
-// open, answers come from the last known ring.
+// A move to another cluster (`shared/meeting.js`) replaces the native libring node. Until the new
+// node is open, answers come from the last known ring.
 
 const { setTimeout: delay } = require('node:timers/promises');
 const { parseAddress } = require('../shared/network.js');

@@ -80,7 +80,7 @@ class Sender {
   }
 
   /**
-   * Sends waiting messages. Messages that callbacks and handlers send meanwhile are queued last.
+   * Sends the waiting messages. New messages from callbacks and handlers queue behind them.
    */
   #flush() {
     const waiting = this.#waiting ?? [];
@@ -115,7 +115,7 @@ class Sender {
       callback(null);
       return this.#dispatch(message);
     }
-    // The callback of a local `fire` runs before its handler, but not before `fire` returns.
+    // For a local `fire`, the callback runs after `fire` returns and before the handler runs.
     if (this.#waiting) return void this.#waiting.push(outgoing);
     this.#waiting = [outgoing];
     process.nextTick(() => this.#flush());

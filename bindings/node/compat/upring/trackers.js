@@ -1,8 +1,9 @@
 // @ts-check
 'use strict';
-// `track` and `replica`: each notifies once, when a key has left this node or has arrived at it.
+// One-time notifications: `track` when this node loses a key, and `replica` when it gains one.
 //
-// Owners are compared after each change of the ring, so a tracker outlives a reopened node.
+// Owners are compared after each change of the ring, so trackers keep working after the libring
+// node is reopened.
 
 const { EventEmitter } = require('node:events');
 

@@ -16,7 +16,7 @@ export interface Request extends Message {
 export type Callback<T = any> = (error: Error | null, result: T) => void;
 /** Only the first call counts. */
 export type Reply = (error?: unknown, value?: unknown) => void;
-/** Answers by `reply`, or by the promise that it returns. */
+/** A handler answers by calling `reply` or by returning a promise. */
 export type Handler = (this: Instance, request: Request, reply: Reply) => unknown;
 /** An object, `'a:1,b:x'`, or a word, which means `{ cmd: word }`. */
 export type Pattern = string | object;
