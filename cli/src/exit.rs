@@ -200,7 +200,7 @@ pub(crate) fn json_line(level: Level, message: &str, mut fields: Map<String, Val
 
 pub(crate) static IS_JSON: AtomicBool = AtomicBool::new(false);
 
-/// The message for an error, followed by the error's cause if the command's client knows the cause.
+/// The message for an error, followed by its cause if the diagnostics in `CLIENT` provide one.
 pub(crate) fn explain(error: &Error) -> String {
     CLIENT.get().map_or_else(|| error.to_string(), |client| client.explain(error))
 }

@@ -14,7 +14,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<String, usize> {
         [0xef, 0xbb, 0xbf, rest @ ..] => of_utf8(rest),
         [0xff, 0xfe, rest @ ..] => of_utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => of_utf16(rest, u16::from_be_bytes),
-        // Text contains zero bytes only in UTF-16.
+        // A zero byte in a text file indicates UTF-16.
         [_, 0, ..] => of_utf16(bytes, u16::from_le_bytes),
         [0, _, ..] => of_utf16(bytes, u16::from_be_bytes),
         _ => of_utf8(bytes),

@@ -133,8 +133,8 @@ pub enum Event {
         change: MemberChange,
     },
     /// This node has lost a permit, a lock or leadership, or is about to lose it. Work that depends
-    /// on the lease must stop now. If the name is empty, the lost lease is the lease of the node's
-    /// ephemeral keys, and those keys expire.
+    /// on the lease must stop now. An empty name refers to the lease of the node's ephemeral keys,
+    /// which then expire.
     LeaseLost {
         /// The semaphore, lock or election.
         name: String,
@@ -161,9 +161,9 @@ pub enum Event {
         /// The proc. The name of a subscription begins with `~`.
         name: String,
     },
-    /// A claim of this node specified a starting offset, but the proc already exists and was
-    /// created with a different offset. An offset applies only to a new proc, so the proc keeps its
-    /// position.
+    /// This node specified a starting offset when it claimed records, but the proc already exists
+    /// and was created with a different offset. An offset applies only to a new proc, so the proc
+    /// keeps its position.
     OffsetIgnored {
         /// The proc.
         name: String,

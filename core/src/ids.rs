@@ -75,7 +75,7 @@ id! {
     /// The generation of a group's state in the store. Installing a snapshot starts a new
     /// generation.
     Epoch(u32), "e";
-    /// A query to the store, numbered by core.
+    /// A query to the store. The node assigns the id.
     ReadId(u64), "read-";
     /// The snapshot that a replica keeps open between two pages of a scan.
     CursorId(u64), "cursor-";

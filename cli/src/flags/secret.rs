@@ -32,7 +32,7 @@ pub(crate) fn read(common: &Common) -> Result<Option<Secret>, Stop> {
     secret.map(Some).map_err(|error| wrong(&source, &error.problem))
 }
 
-/// Reads only enough to detect that a file is too long, because it may be an endless device.
+/// Reads a file, but stops once it is too long for a secret: the path may name an endless device.
 fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?

@@ -97,8 +97,8 @@ impl Leaders {
 /// Rate-limits repeated lines.
 ///
 /// Refusals and faults recur with each attempt, so each distinct line is printed once per minute. A
-/// connection or a majority can flap: after [`FLAPS_MAX`] changes in a minute, only its state at
-/// the end of that minute is printed.
+/// member can also lose and regain a connection, or its majority, many times. After [`FLAPS_MAX`]
+/// such changes in a minute, only the state at the end of that minute is printed.
 #[derive(Debug, Default)]
 pub(crate) struct Repeats {
     refusals: BTreeMap<String, Instant>,
@@ -355,8 +355,8 @@ fn discovery(node_name: &str, found: &[String], expect: u16) -> String {
 const QUIET: Duration = Duration::from_secs(60);
 /// The maximum number of distinct refusals reported per `QUIET` interval.
 const REPEATS_MAX: usize = 64;
-/// The maximum number of changes of one connection, or of the majority, that are printed per
-/// `QUIET` interval.
+/// The maximum number of lines per `QUIET` interval about losing or regaining one connection, or a
+/// majority.
 const FLAPS_MAX: usize = 6;
 
 /// The event kind of the lines that [`Leaders`] produces.

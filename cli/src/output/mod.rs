@@ -90,7 +90,7 @@ pub(crate) fn show_value(bytes: &[u8]) -> String {
     }
 }
 
-/// Parses a claim's token, either raw or as [`escape`] prints it.
+/// Parses the token of a claim on topic records, either raw or as [`escape`] prints it.
 pub(crate) fn parse_token(text: &str) -> Result<ClaimToken, Refused> {
     let mut parts = text.split("\\u{");
     let mut token = String::from(parts.next().unwrap_or_default());

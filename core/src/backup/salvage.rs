@@ -2,8 +2,8 @@
 //!
 //! The newest Raft log is the one whose replica would win an election (Raft, section 5.4.1). All
 //! its entries are kept, since any of them may have been acknowledged. That log is guaranteed to
-//! have every committed entry if the available data directories include at least one member of
-//! every majority of the voters.
+//! have every committed entry if every majority of the voters includes a member whose data
+//! directory is available.
 
 use alloc::format;
 use alloc::vec::Vec;

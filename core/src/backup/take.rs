@@ -41,11 +41,11 @@ pub struct Taker {
     left: BTreeSet<GroupId>,
     /// Held shards that reported a prepared transaction. They are polled again at `due`.
     open: Vec<GroupId>,
-    /// Shards that still had a prepared transaction after half of the hold's duration.
+    /// Shards that still had a prepared transaction halfway through the hold.
     stuck: BTreeSet<GroupId>,
     copying: BTreeMap<GroupId, Intake>,
     due: Option<Instant>,
-    /// The number of `End` steps in flight.
+    /// The number of `End` steps in flight. Each releases one shard's hold and snapshot.
     ending: usize,
     error: Option<TakeError>,
     calls: Vec<(Asked, Call)>,

@@ -18,8 +18,8 @@
 //! 4. When all other members hold the genesis, the proposer persists that the cluster exists, and
 //!    then announces its decision. Each holder that receives the announcement starts its replicas.
 //! 5. Until then the proposer may abort, because a member has disconnected or holds another
-//!    genesis. The proposer persists the abort, and then responds to every holder that the genesis
-//!    is *void*. A member releases a genesis only after that response. Each genesis includes a
+//!    genesis. The proposer persists the abort, and then notifies every holder that the genesis is
+//!    *void*. A holder releases the genesis only after that notification. Each genesis includes a
 //!    fresh random number, so a void genesis is never proposed again.
 //!
 //! Guarantees:
@@ -46,8 +46,8 @@
 //!   must empty their directories, which hold no other acknowledged data yet.
 //! - A member that restarts on an old *copy* of its directory may have forgotten its genesis or its
 //!   decision. Each holder therefore persists the `Boot` of each listed member, which identifies
-//!   the current run of that member's process. The holder refuses a member whose history of runs
-//!   does not include the persisted `Boot`.
+//!   the current run of that member's process. The holder refuses a member that has no record of
+//!   that run.
 //!
 //! # Limits
 //!
@@ -276,9 +276,8 @@ impl Discovery {
             return Step::Wait;
         }
         let may_leave = |held: &Genesis| {
-            // This member may drop the genesis that it holds if the proposer of that genesis is
-            // this member or the peer. A proposer that belongs to another cluster has aborted its
-            // proposal.
+            // This member may drop the held genesis if it was proposed by this member or by `from`.
+            // A proposer that belongs to another cluster has aborted its proposal.
             held.cluster == genesis.cluster || [self.own.id, from].contains(&held.proposer())
         };
         if self.held.as_ref().is_none_or(may_leave) { Step::Found(genesis) } else { Step::Wait }
@@ -372,8 +371,8 @@ impl Discovery {
             && seeds.is_some_and(|seeds| seeds.iter().all(|&id| proposal.founder(id).is_some()))
     }
 
-    /// Whether a genesis matches this member's terms, has at least the expected number of distinct
-    /// members, and lists this member correctly.
+    /// Whether a genesis matches this member's settings (`Terms`), has at least the expected number
+    /// of distinct members, and lists this member correctly.
     fn fits(&self, genesis: &Genesis) -> bool {
         let names: BTreeSet<&str> = genesis.members.iter().map(|f| f.name.as_str()).collect();
         let terms = Terms {

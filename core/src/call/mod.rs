@@ -283,7 +283,7 @@ pub enum BackupAction {
     },
 }
 
-/// A condition of a transaction that does not hold.
+/// A failed condition of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Conflict {
     /// The index of the condition among the transaction's operations, from 0.
@@ -404,7 +404,8 @@ pub enum Reply {
         until: Instant,
     },
     /// Any other outcome of a semaphore command. A write or a transaction with an expiry returns
-    /// `NotHeld` if the node's lease has ended, and `Full` if the shard has too many expiring keys.
+    /// `NotHeld` if the lease of the node's ephemeral keys has ended, and `Full` if the shard has
+    /// too many expiring keys.
     Semaphore(SemaphoreOutcome),
     /// The result of a semaphore query.
     SemaphoreAnswer(Box<SemaphoreAnswer>),
@@ -416,16 +417,16 @@ pub enum Reply {
     Transactions(Box<OpenTransactions>),
     /// The outcome of one step of a transaction or of a backup.
     Step(TransactionOutcome),
-    /// A step that appends topic records succeeded. Only the node's internal calls receive this
-    /// reply.
+    /// Topic records were appended by a step of a transaction. Only the node's internal calls
+    /// receive this reply.
     Placed {
         /// The wall-clock time of the step's Raft entry, in milliseconds since 1970.
         wall_ms: u64,
         /// The id of the first record of each `Append`.
         ids: Vec<LogId>,
     },
-    /// A transaction that appends topic records committed. Holds the id of the first record of each
-    /// `Append`.
+    /// The transaction committed and appended topic records. Holds the id of the first record of
+    /// each `Append`.
     Appended(Vec<LogId>),
     /// The outcome of a write to a topic, or the reason why a topic or a proc refused a call.
     Topic(TopicOutcome),
@@ -625,8 +626,8 @@ impl Action {
         }
     }
 
-    /// Whether the action can make the node hold a lease, or a claim on topic records, that other
-    /// nodes wait for.
+    /// Whether the action can acquire something that other nodes wait for: a lease, or a claim on
+    /// topic records.
     #[must_use]
     pub fn may_hold(&self) -> bool {
         if let Self::Key(KeyAction::Write(command)) = self {

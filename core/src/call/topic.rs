@@ -43,9 +43,9 @@ pub enum TopicAction {
     /// Ends a pending `Claim` call with `Interrupted`. Returns `Reply::Committed`. The call's
     /// partition is ignored.
     Cancel(RequestId),
-    /// Ends the node's `Claim` calls and subscriptions before it closes. Returns `Reply::Committed`
-    /// once all claims that were granted but never delivered to a caller have been released, or at
-    /// the deadline.
+    /// Ends the node's `Claim` calls and subscriptions before it closes. Releases the claims that
+    /// were granted but never delivered to a caller. Returns `Reply::Committed` when that is done,
+    /// or at the deadline.
     Close,
     /// Like `Claim`, but the options in `given` also apply to existing procs. The node writes the
     /// options to each proc before it first claims from that proc. Returns `Reply::Delivered`, or
@@ -75,10 +75,10 @@ pub enum TopicAction {
         /// version 6, which does not support headers.
         error: Option<String>,
     },
-    /// Delays the timeout of a claim to at least `time` from now. Returns `Reply::Topic`. To allow
-    /// for clock drift, the caller may rely on the claim only for the shorter duration that
-    /// [`countable`](crate::shard::semaphore::command::countable) returns for `time`. That duration
-    /// starts just before the call is submitted.
+    /// Extends a claim, so that it stays open for at least `time` from now. Returns `Reply::Topic`.
+    /// To allow for clock drift, the caller may rely on the claim only for the shorter duration
+    /// that [`countable`](crate::shard::semaphore::command::countable) returns for `time`. That
+    /// duration starts just before the call is submitted.
     Extend {
         /// The proc.
         name: Bytes,
@@ -123,7 +123,7 @@ pub struct Claimed {
     pub token: ClaimToken,
     /// The records, in order. There is at least one.
     pub logs: Vec<Log>,
-    /// The number of consecutive earlier claims of the proc that failed.
+    /// The number of consecutive failed claims on the proc before this one.
     pub reclaims: u32,
     /// The claim does not time out before this time. `None` means that it never times out.
     pub until: Option<Instant>,

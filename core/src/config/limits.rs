@@ -1,9 +1,9 @@
 //! The limits that can be set by name in the configuration file, C, Node.js and Python.
 //!
-//! A limit is listed only if nodes may use different values: the limit must not affect the result
-//! of applying an entry, and every value in its range must produce messages that every release
-//! decodes. The limits on keys and names are not listed. Their defaults are the maximum that a
-//! shard stores, and a lower limit would make existing keys unreadable.
+//! A limit is listed only if nodes may use different values for it. It must not affect the result
+//! of applying a Raft entry, and no value in its range may produce a message that some release
+//! cannot decode. The limits on keys and names are not listed. Their defaults are the maximum that
+//! a shard stores, and a lower limit would make existing keys unreadable.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -26,7 +26,7 @@ pub struct Limit {
     pub max: u64,
     /// The nodes on which the limit has an effect.
     pub scope: Scope,
-    /// The `what` strings of the [`Refused`](crate::io::Refused) errors that this limit causes.
+    /// The `what` field of each [`Refused`](crate::io::Refused) error that this limit causes.
     refusals: &'static [&'static str],
     read: fn(&Limits, &Timers) -> u64,
     write: fn(&mut Limits, &mut Timers, u64),

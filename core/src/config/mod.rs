@@ -89,9 +89,9 @@ pub struct Timers {
     pub handshake: Duration,
     /// The time after which a call without a response is sent again.
     pub retry: Duration,
-    /// A node does not reuse a session that has been idle for half of this time, because the
-    /// session's group may have expired the session. Groups expire sessions after 60 s on the
-    /// shard's replicated clock, regardless of this value.
+    /// A node does not reuse a session that has been idle for half of this time, because the shard
+    /// may have expired it. (A session deduplicates a node's retried writes.) Shards expire
+    /// sessions after 60 s on their replicated clock, regardless of this value.
     pub session_ttl: Duration,
     /// The idle time after which a scan's snapshot is closed.
     pub cursor_ttl: Duration,
@@ -257,7 +257,7 @@ pub struct Limits {
     pub history_bytes: usize,
     /// How long a replica keeps the change history, measured on the shard's replicated clock.
     pub history_time: Duration,
-    /// Maximum bytes of unfetched changes that a member keeps for open watches, over all groups.
+    /// Maximum bytes of changes that a member keeps until open watches fetch them, over all groups.
     /// Beyond this limit, the watches that are furthest behind can read only the changes that are
     /// still in the history.
     pub watch_bytes: usize,

@@ -112,7 +112,7 @@ pub struct Counters {
     pub replayed: u64,
     /// Datagrams dropped because they were sent before their sender's latest restart.
     pub stale: u64,
-    /// Datagrams ignored because their sender had not yet proven that its datagrams are fresh.
+    /// Datagrams ignored because their sender had not yet passed the replay check.
     pub unproven: u64,
     /// Pings dropped because they were meant for a previous owner of this address.
     pub misdirected: u64,

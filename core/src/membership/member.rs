@@ -47,10 +47,10 @@ impl Incarnation {
         Self((start << START_SHIFT) | ((drawn & DRAWN_MASK) << LIFE_SHIFT))
     }
 
-    /// The incarnation to restore at startup, for a member that keeps its own durable start
-    /// counter. `start` is the number of the current start, beginning at 1. The first incarnation
-    /// derived from the result exceeds every incarnation of earlier starts. This holds for the
-    /// first 2^24 starts.
+    /// The incarnation to restore at startup, for a member that persists a start counter instead of
+    /// its incarnation. `start` is the number of the current start, beginning at 1. The first
+    /// incarnation derived from the result exceeds every incarnation of earlier starts. This holds
+    /// for the first 2^24 starts.
     #[must_use]
     pub fn before_start(start: u64) -> Self {
         Self(start.saturating_sub(1).min(u64::MAX >> START_SHIFT) << START_SHIFT)

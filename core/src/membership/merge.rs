@@ -288,10 +288,10 @@ impl Membership {
         }
     }
 
-    /// Moves this member to an incarnation above `theirs`. If the new incarnation is within the
-    /// current life (run), it is used immediately, because a restart always begins a higher life.
-    /// Otherwise the incarnation is persisted first, so that the next start cannot begin with a
-    /// lower incarnation.
+    /// Moves this member to an incarnation above `theirs`. An incarnation's upper bits are its
+    /// *life*, which increases with each restart. A new incarnation within the current life can
+    /// therefore be used immediately. One in a higher life is persisted first, so that a restart
+    /// cannot fall below it.
     fn outrank(&mut self, theirs: Incarnation) {
         if theirs.life() <= self.incarnation().life() && theirs.next().life() == theirs.life() {
             self.speak_as(theirs.next());
@@ -340,7 +340,7 @@ impl Membership {
         self.news.add_sent(member, sent);
     }
 
-    /// Counts a datagram that repeats a queued update as one transmission of that update.
+    /// If a datagram repeats an update that is queued here, counts that as one transmission.
     fn heard_again(&mut self, member: MemberId, via: Via) {
         if matches!(via, Via::Datagram(..)) && self.news.contains(member) {
             self.news.heard(member, self.tellings());

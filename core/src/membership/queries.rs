@@ -23,7 +23,7 @@ pub(super) enum Why {
     Indirect { target: MemberId, nacked: bool },
     /// A ping on behalf of another member.
     Relay { origin: SocketAddr, echo: u64, due: Instant },
-    /// A request for a freshness proof, a notification to a suspect, or a probe of a dead member.
+    /// A replay-protection challenge, a notification to a suspect, or a probe of a dead member.
     Other,
     /// A join request to a seed.
     Seed(SocketAddr),

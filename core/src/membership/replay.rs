@@ -1,7 +1,7 @@
 //! Replay protection: a sliding window over each sender's datagrams, as in RFC 4303 section 3.4.3.
 
-/// The window over the sequence numbers that one sender uses between its start and its stop. `life`
-/// identifies that period.
+/// The window over the sequence numbers of one run of a sender's process. `life` identifies that
+/// run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Window {
     life: u64,
@@ -12,8 +12,8 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// Creates the window of a sender that has just proven datagram `top` to be fresh. Earlier
-    /// datagrams are rejected.
+    /// Creates the window of a sender that has just proven that datagram `top` is not a replay.
+    /// Earlier datagrams are rejected.
     pub(crate) fn proven(life: u64, top: u64) -> Self {
         Self { life, top, seen: u64::MAX }
     }

@@ -3,7 +3,7 @@
 //! A datagram is accepted only if all of these hold:
 //!
 //! - It belongs to this cluster.
-//! - It comes from its sender's latest life (run).
+//! - It comes from its sender's latest *life* (process run).
 //! - It is not a duplicate.
 //! - Its sender has proven *freshness*, by responding to a datagram that this member sent in its
 //!   current run.

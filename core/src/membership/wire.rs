@@ -132,7 +132,7 @@ impl From<MemberId> for Recipient {
     }
 }
 
-/// The variant tag of `Join`, read from datagrams that cannot be decoded any further.
+/// The variant tag of `Join`. It identifies a `Join` in an otherwise undecodable datagram.
 const JOIN_TAG: u8 = 6;
 
 /// An update about one member (SWIM section 4.2, with `Left` as a separate state).

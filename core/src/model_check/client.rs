@@ -26,7 +26,7 @@ pub(super) trait Program: Clone + Hash {
     /// When `drive` must next be called.
     fn deadline(&self) -> Option<Instant>;
 
-    /// Asserts the invariants at the end of each turn.
+    /// Asserts the invariants after each input has been handled.
     fn check(&self, now: Instant);
 }
 

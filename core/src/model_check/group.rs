@@ -33,8 +33,8 @@ pub(super) struct Group {
     pub(super) pending_queries: BTreeMap<ReadId, PendingQuery>,
     /// Responses to writes that hit a lock. They are sent when a lock is released.
     blocked: Sends,
-    /// The leader in its role as a caller. It sends the groups the commands that complete or abort
-    /// prepared transactions.
+    /// The leader in its role as a caller. It sends commands to complete or abort prepared
+    /// transactions.
     member: Client<ResolverTasks>,
     news: News,
     /// Shard time of the last entry.

@@ -157,10 +157,9 @@ impl Node {
             Step::Wait => return,
             Step::Hold(genesis) => {
                 // From now on this member relies on the durable state of the listed members,
-                // especially the proposer's state. This member therefore records their start
-                // counters, which number their process runs, so that it can detect a rollback. For
-                // a disconnected member, forget any earlier start counter, and record the counter
-                // from that member's next handshake.
+                // especially the proposer's state. To detect a rollback of that state, record their
+                // start counters, which number their process runs. For a disconnected member,
+                // forget any earlier counter and take the one from its next handshake.
                 for founder in &genesis.members {
                     if let Some(conn) = self.links.conn_of(founder.id) {
                         self.boots.insert(founder.id, self.links.boot_of(conn));

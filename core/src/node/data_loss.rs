@@ -58,8 +58,8 @@ const REJECTED_TIMEOUTS_MAX: u32 = 10;
 const LEADERLESS: u32 = 10;
 
 impl Node {
-    /// Reports the loss of the link to a member to each group that this node leads. The member may
-    /// restart with fewer entries than it acknowledged.
+    /// Handles a lost link to `member` in each group that this node leads. The member may restart
+    /// with fewer entries than it acknowledged.
     pub(super) fn suspect_peer_data_loss(&mut self, now: Instant, member: MemberId) {
         if member.is_client() {
             return;
@@ -121,9 +121,9 @@ impl Node {
         self.groups.values().all(|group| group.raft.is_cast_off() || group.raft.is_sure(now))
     }
 
-    /// Handles a peer's report that the peer is connected to another start of this member. Returns
-    /// true once these reports have continued for `REJECTED_TIMEOUTS_MAX` election timeouts. The
-    /// delay allows for another start that is about to exit.
+    /// Handles a peer's report that it is connected to another process with this member's id.
+    /// Returns true once these reports have continued for `REJECTED_TIMEOUTS_MAX` election
+    /// timeouts. The delay gives that process time to exit.
     ///
     /// `by` is only the member expected at the dialled address; the responder is not identified. A
     /// copy of this member that runs at a dead member's address would send the same report. A

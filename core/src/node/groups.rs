@@ -30,7 +30,7 @@ const APPLY_BYTES: usize = 1 << 20;
 /// Once this many acknowledgements wait for one WAL batch, further duplicate acknowledgements are
 /// dropped.
 const HELD_MAX: usize = 256;
-/// Maximum number of leadership transfers to preferred members that start together.
+/// Maximum number of transfers to preferred leaders that are started at once.
 const HAND_OVERS: usize = 4;
 
 /// An empty `Effects` whose allocations are reused by the next step.
@@ -448,7 +448,7 @@ impl Node {
             self.with_group(now, id, |group, fx| {
                 group.persisted = group.persisted.max(state.index);
                 let mut target = group.compaction_target(if pins { 0 } else { tail_bytes });
-                // Keep the entries that a catching-up replica needs, as long as they fit in memory.
+                // Keep the entries that a replica needs to catch up, as long as they fit in memory.
                 if let Some(floor) = group.raft.needed_index(now, is_early)
                     && group.raft.log().bytes() < memory_max
                 {

@@ -50,7 +50,7 @@ impl Node {
         self.router.query(now, request, deadline, group, query, true);
     }
 
-    /// Holds a write until this node has its lease for ephemeral keys in `group`.
+    /// Defers a write until this node has its lease for ephemeral keys in `group`.
     pub(super) fn await_lease(
         &mut self,
         now: Instant,

@@ -16,10 +16,11 @@
 //! heard from yet), the member is alive while its link is connected. Clients, and nodes without a
 //! datagram address, use links alone.
 //!
-//! If a gossiping node loses the link to a member that is known only by its link, the member stays
-//! alive for a grace period of the minimum suspicion timeout. The grace period is needed when two
-//! members dial each other. They close one connection once the second connection is up, and one
-//! member may see the first connection close before it sees the second come up.
+//! If a gossiping node loses the link to a member for which the failure detector has no
+//! information, the member stays alive for a grace period equal to the minimum suspicion timeout.
+//! The grace period is needed when two members dial each other. They close one connection once the
+//! second connection is up, and one member may see the first connection close before it sees the
+//! second come up.
 //!
 //! Members with equal registry tables and equal failure detector views agree on the set of live
 //! members. No guarantee that needs a majority depends on this set. The set determines only where
@@ -31,8 +32,8 @@
 //! incarnation's upper part is the start counter, which is durable before this node sends anything
 //! ([`Incarnation::before_start`]), so incarnations need no WAL record.
 //!
-//! A peer may report this member as suspect or dead with an incarnation from a later start than the
-//! current start. That can happen only if this data directory was rolled back, so the node does not
+//! A peer may report this member as suspect or dead with an incarnation from a start later than the
+//! current one. That can happen only if this data directory was rolled back, so the node does not
 //! refute the report. Peers that saw the later start refuse the handshake, which halts this node.
 //! Until then, those peers correctly consider the node dead.
 //!
@@ -396,7 +397,7 @@ impl Node {
     }
 
     /// The current state of a member. Returns `None` if the member has neither gossip state nor a
-    /// link, and was not last reported as present.
+    /// link, unless it was last reported as present.
     fn known(&self, id: MemberId, name: String, before: Option<&Known>) -> Option<Known> {
         let (state, life) = match self.alive.opinion(id) {
             Some((state, life)) => (state, Some(life)),

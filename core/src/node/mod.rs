@@ -139,8 +139,8 @@ pub use view::View;
 /// Invariants, checked by [`Node::check`]:
 /// 1. The invariants of every group (see [`crate::raft::Raft`]), of the links and of the calls
 ///    hold.
-/// 2. A replica's pending acknowledgement waits for the last batch with a WAL record of that
-///    replica, and that batch is not yet durable.
+/// 2. Each pending acknowledgement waits for a WAL batch that is not yet durable: the last batch
+///    that its replica wrote to.
 /// 3. A node has groups only after bootstrap. A client never has any.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Node {
@@ -158,8 +158,8 @@ pub struct Node {
     boots: BTreeMap<MemberId, Boot>,
     /// The WAL batch that persists the latest change to `boots`.
     boots_at: LogSeq,
-    /// Members that joined and are no longer registered, but whose starts are still tracked. At
-    /// most [`FORMER_MAX`].
+    /// Former members that had joined after bootstrap. They are no longer registered, but their
+    /// starts are still tracked. At most [`FORMER_MAX`].
     former: BTreeSet<MemberId>,
     bootstrap: Bootstrap,
     /// The WAL batch that persists the genesis.
@@ -277,8 +277,8 @@ enum Purpose {
     Lease(CallPurpose),
     /// A step of a transaction of this node.
     Transaction(coordinator::CallPurpose),
-    /// A transaction task, such as delivering a commit to the other participants, that one of this
-    /// node's replicas has requested.
+    /// A transaction task that a local replica has requested, such as delivering a commit to the
+    /// other participants.
     Chore(resolver::CallPurpose),
     /// A query or a transaction that serves a claim on topic records.
     Claim(consumer::CallPurpose),

@@ -155,9 +155,9 @@ impl Node {
                     self.outputs.0.push(Output::Disconnect { conn });
                     return;
                 }
-                // A joining member without a cluster closes a connection that provides no *genesis*
-                // (the cluster's initial configuration), unless the connection serves peer
-                // discovery.
+                // A joining member first needs the *genesis* (the cluster's initial configuration).
+                // Until it has one, it closes each connection that neither provides the genesis nor
+                // serves peer discovery.
                 let is_unborn = self.me.is_joiner() && self.genesis.is_none();
                 let is_discovering = self.discovery.is_some()
                     && (peer.agreement != 0 || peer.cluster.is_some())
@@ -190,8 +190,8 @@ impl Node {
                     // because the member may be assigned replicas during that run.
                     self.boots.insert(peer.member, peer.boot);
                 }
-                // A client persists nothing. It gives no guarantee that a rollback of a peer's disk
-                // could break.
+                // A client persists nothing. A rollback of a peer's disk cannot break any guarantee
+                // that a client gives.
                 if let Some(boot) = new_boot.filter(|_| !self.config.client) {
                     self.boots.insert(peer.member, boot);
                     self.note_boot(peer.member);
@@ -228,8 +228,8 @@ impl Node {
         }
     }
 
-    /// Whether this start of a member may connect. It may if no other start of that member is
-    /// connected and responsive. See [`DuplicateCheck`].
+    /// Whether this start (process run) of a member may connect, which requires that no other start
+    /// of that member is connected and responsive. See [`DuplicateCheck`].
     fn passes_duplicate_check(
         &mut self,
         now: Instant,
@@ -433,7 +433,7 @@ impl Node {
         self.discovery_state.bootstrapped_at = Some(self.log.next_seq());
     }
 
-    /// Whether this member durably belongs to a cluster that exists.
+    /// Whether the cluster exists, and this member has durably recorded that it belongs to it.
     fn may_send_genesis(&self) -> bool {
         self.bootstrap.is_bootstrapped() && self.discovery_state.bootstrapped_at.is_none()
     }

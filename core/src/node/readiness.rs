@@ -189,7 +189,7 @@ impl Group {
         state.contact.map(|(rejoined, _)| rejoined)
     }
 
-    /// Updates and returns the latest time such that the store has applied every write acknowledged
+    /// Updates and returns `applied`: the store has applied every write that was acknowledged
     /// before that time. `None` if no such time is known at or after `rejoined`.
     fn note_applied(&mut self, rejoined: Instant) -> Option<Instant> {
         let state = &mut self.catch_up;

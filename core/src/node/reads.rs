@@ -183,15 +183,15 @@ impl Node {
             let result = Err(AskError::NoLeader);
             self.send(read.asker, Message::Answer { call: read.call, result });
         }
-        // End the queries that have waited `WATCH_WAIT` for a change. The caller then repeats its
+        // End the queries that have waited `WATCH_WAIT` for a change. Each caller then repeats its
         // query, which forces the replica to confirm again that it is up to date.
         self.close_waits(|read| now.since(read.since) >= WATCH_WAIT);
     }
 
     /// Answers all queries that wait for a change, using the current state. Call this before a
-    /// clean shutdown, and keep running turns while [`Node::is_ending_waits`] is true. Each watch
-    /// then knows the shard's last revision, and can resume at a restarted replica, whose change
-    /// history begins at that revision.
+    /// clean shutdown, and keep driving the node while [`Node::is_ending_waits`] is true. Each
+    /// watch then knows the shard's last revision, and can resume at a restarted replica, whose
+    /// change history begins at that revision.
     pub fn end_waits(&mut self) {
         if !self.halted {
             self.close_waits(|_| true);

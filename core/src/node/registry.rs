@@ -36,8 +36,8 @@ const PARTITION: &[u8] = b"directory";
 const KEY: &[u8] = b"table";
 
 impl Node {
-    /// Runs on each tick. Repeats each of this member's registry requests that the table does not
-    /// reflect yet. Also advances the membership changes of the groups that this member leads.
+    /// Runs on each tick. Repeats this member's requests to the registry until the table reflects
+    /// them. Also advances the membership changes of the groups that this member leads.
     pub(super) fn registry_tick(&mut self, now: Instant) {
         if self.config.client {
             return;
@@ -227,9 +227,9 @@ impl Node {
         } else if let Message::Settled { group, order } = message {
             self.on_change(from, Change::Settle { group, order });
         } else if let Message::ChangeRefused(reason) = message {
-            // Only `LastMember` and `NoMajority` refuse a request to leave; other reasons refer to
-            // an earlier request. If the request to leave has since been forced, `NoMajority` is
-            // ignored.
+            // A request to leave is refused only with `LastMember` or `NoMajority`; any other
+            // reason refers to an earlier request. If the request to leave has since been forced,
+            // `NoMajority` is ignored.
             let is_answer = match self.departure {
                 Departure::Leaves { force, .. } => {
                     reason == ChangeRefused::LastMember
@@ -345,9 +345,9 @@ impl Node {
         self.note_departure();
     }
 
-    /// Adds the table to the current WAL batch. If several tables arrive in one turn, the newest
-    /// table replaces the first table at the same position in the batch. A batch is atomic, so no
-    /// consequence of an earlier table becomes durable without the newest table.
+    /// Adds the table to the current WAL batch. If the batch already holds a table, the new table
+    /// replaces it in place. A batch is atomic, so no consequence of an earlier table becomes
+    /// durable without the newest table.
     fn record_table(&mut self, table: &Table) {
         let staged = self.records.iter_mut().find_map(|record| match record {
             Record::Table(staged) => Some(staged),
@@ -722,8 +722,8 @@ impl Node {
     }
 }
 
-/// Recovers the former members: those that joined, have a recorded start, and are no longer
-/// registered.
+/// Recovers the former members: those that joined after bootstrap, have a recorded start, and are
+/// no longer registered.
 pub(super) fn former(recovered: &Recovered) -> BTreeSet<MemberId> {
     let is_listed =
         |id: MemberId| recovered.table.as_ref().is_some_and(|table| table.member(id).is_some());

@@ -5,9 +5,9 @@
 //!    number. The call repeats the request until it sees a setting with that serial or higher.
 //! 2. If another call has used the serial for a different factor, the request can never apply, and
 //!    the call sends a new request.
-//! 3. If the call sees a later serial without having seen its own serial, the call succeeds. The
-//!    later setting was requested while this call ran, so this call can be ordered just before that
-//!    setting. The call sends no new request, because a new request could apply the call twice.
+//! 3. If the call sees a later serial without having seen its own, it succeeds. The later setting
+//!    was requested while this call ran, so this call can be ordered just before that setting. The
+//!    call sends no new request, because a new request could apply the call twice.
 //!
 //! # Limits
 //!

@@ -158,7 +158,7 @@ impl Node {
         self.requests.on_leader(now, |partition| shard_of(partition, shards) == group);
     }
 
-    /// Runs the requests' due work and emits their outputs.
+    /// Runs the work that is due for all requests, and emits the outputs.
     pub(super) fn drive_requests(&mut self, now: Instant) {
         if self.requests.wants_ring(now) {
             self.refresh_ring();
@@ -175,7 +175,7 @@ impl Node {
         }
     }
 
-    /// Times out overdue requests while the node may not send.
+    /// Times out overdue requests. Used while the node is not yet allowed to send messages.
     pub(super) fn expire_requests(&mut self, now: Instant) {
         self.requests.expire(now);
         self.outputs.0.extend(self.requests.effects().map(Output::Request));

@@ -35,15 +35,15 @@ pub(super) struct Responses {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Outgoing {
-    /// The connection for which `Input::Sent` is awaited, and the calls whose responses that input
-    /// will confirm.
+    /// The connection on which `Input::Sent` is awaited, and the calls whose responses it will
+    /// confirm as sent.
     awaited: Option<(ConnId, BTreeSet<u64>)>,
     /// Calls that were answered after the confirmation in `awaited` was requested.
     later: BTreeSet<u64>,
 }
 
 impl Node {
-    /// Sends the store's answer to a read to the caller.
+    /// Sends the caller the result of a read that the store has completed.
     pub(super) fn on_read_done(&mut self, now: Instant, id: ReadId, mut answer: Answer) {
         let Some(read) = self.reads.remove(id) else { return };
         let (asker, call) = (read.asker, read.call);
@@ -143,8 +143,8 @@ impl Node {
         true
     }
 
-    /// Runs on each heartbeat. Releases the budget of closed connections, and cancels deferred
-    /// reads whose caller has disconnected or has stopped repeating the query.
+    /// Runs on each heartbeat. Releases the flow-control budget of closed connections, and cancels
+    /// deferred reads whose caller has disconnected or has stopped repeating the query.
     pub(super) fn drive_responses(&mut self, now: Instant) {
         let is_closed = |(&peer, outgoing): (&MemberId, &Outgoing)| {
             (self.links.conn_of(peer) != Some(outgoing.awaited_conn()?)).then_some(peer)

@@ -29,8 +29,8 @@ const WAIT_MAX: Duration = Duration::from_millis(5);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Rounds {
     running: Option<Round>,
-    /// Whether the running round is full. Computed at the start of a turn, so that all commands of
-    /// one turn are treated alike.
+    /// Whether the running round is full. Computed at the start of a turn (a batch of inputs), so
+    /// that all commands of one turn are treated alike.
     is_full: bool,
     /// Groups that wait for the next round.
     waiting: GroupSet,

@@ -136,8 +136,7 @@ impl Node {
         is_busy
     }
 
-    /// Fails all pending lease calls after a halt. The leases that the node holds expire on their
-    /// own.
+    /// Fails all pending lease calls after a halt. The node's leases are left to expire.
     pub(super) fn close_leases(&mut self) {
         for (request, result) in self.router.take_own() {
             if let Some(Purpose::Lease(
@@ -163,7 +162,8 @@ impl Node {
     }
 }
 
-/// The maximum length of a position in a listing: the longest name, and one byte to start after it.
+/// The maximum length of a position in a listing: the longest name, plus one byte that places the
+/// position after that name.
 const POSITION_BYTES_MAX: usize = 256;
 
 /// Validates a semaphore call.

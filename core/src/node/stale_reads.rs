@@ -159,8 +159,8 @@ impl Node {
         is_taken
     }
 
-    /// Updates the staleness bound at the end of a group's turn, and runs the reads that waited for
-    /// the new bound.
+    /// Updates the staleness bound after a group has handled a batch of inputs, and runs the reads
+    /// that waited for the new bound.
     pub(super) fn note_freshness(&mut self, now: Instant, id: GroupId) {
         let patience = self.config.timers.election_max;
         let group = self.groups.get_mut(&id).expect("the group was driven above");

@@ -49,8 +49,8 @@ pub struct Restored {
     /// been written since. After any other shutdown the member lets its peers start elections
     /// first, in case its disk has lost writes.
     pub closed: bool,
-    /// Every [`Loss::Forgotten`] that earlier runs of this member reported, with its shard. This
-    /// member may hold the only copy of the lost entries, so that copy must survive a restart.
+    /// Every [`Loss::Forgotten`] that this member reported before it restarted, with its shard.
+    /// This member may hold the only copy of the lost entries, so that copy must survive a restart.
     pub forgotten: Vec<(GroupId, Loss)>,
 }
 

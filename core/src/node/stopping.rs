@@ -34,7 +34,7 @@ pub(super) struct Stopping {
 
 impl Node {
     /// Starts transferring this member's leaderships. Call this before [`Node::stop`], and keep
-    /// running turns while [`Node::is_resigning`] is true. The node never campaigns again.
+    /// driving the node while [`Node::is_resigning`] is true. The node never campaigns again.
     pub fn resign(&mut self, now: Now) {
         let until = Some(now.instant + self.config.timers.election_min.min(WAIT_MAX));
         self.stopping.get_or_insert(Stopping { until, led: BTreeSet::new() });

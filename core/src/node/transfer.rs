@@ -10,7 +10,7 @@
 //! log can then be compacted again. If the snapshots advanced together, each would finish late, and
 //! all their Raft logs would grow meanwhile.
 //!
-//! Two kinds of snapshot neither wait nor are charged:
+//! Two kinds of snapshot are exempt from the budget:
 //!
 //! 1. A snapshot of a group whose Raft log fills half of the memory limit. If the log is compacted
 //!    past the snapshot before the snapshot arrives, the transfer must start again. With a budget
@@ -235,8 +235,8 @@ mod tests {
         assert_eq!(transfers.next_chunk(paid, no_group), Some((SnapshotId(7), GroupId(1), 1)));
     }
 
-    /// The oldest snapshot goes first, unless another snapshot's Raft log is too large. The
-    /// snapshot with the large Raft log never waits and is not charged.
+    /// The oldest snapshot goes first, unless the Raft log of another snapshot's group is too
+    /// large. That group's snapshot never waits and is not charged.
     #[test]
     fn a_snapshot_that_its_log_outruns_does_not_wait() {
         let mut transfers = Transfers::new(1000);

@@ -153,7 +153,7 @@ impl Node {
         freed.iter().filter(|id| self.groups.contains_key(id)).for_each(|id| self.dirty.insert(id));
     }
 
-    /// Delivers the node's messages to itself until no work is left.
+    /// Delivers the messages that the node has sent to itself, until no work is left.
     fn settle(&mut self, now: Instant) {
         for _ in 0..SETTLE_MAX {
             let reach = Reachable {
@@ -288,8 +288,8 @@ impl Node {
     }
 
     /// Ensures that every known member is dialled. In each pair, the member with the lower id dials
-    /// first. The member with the higher id also dials, after a delay, in case the member with the
-    /// lower id does not know its address.
+    /// first. Its peer also dials, after a delay, because that member may not know the peer's
+    /// address.
     ///
     /// A client dials every member in the registry.
     pub(super) fn keep_links(&mut self, now: Instant) {

@@ -9,7 +9,7 @@
 //! 3. Versions never decrease along a Raft log (`Group::on_lead`), so a restarted member learns the
 //!    version from its own store.
 //! 4. A new cluster starts with the greatest version that all initial members announced in their
-//!    handshakes. A new cluster thus needs no upgrade, which a single stopped member could block.
+//!    handshakes. It thus needs no upgrade. (A single stopped member could block an upgrade.)
 //!
 //! The decision is made once for the whole cluster, for two reasons. If each call checked the
 //! members' versions, one dead member could make a new kind of call fail long after an upgrade. If

@@ -129,7 +129,7 @@ impl<'a> View<'a> {
         self.0.groups.get(&group).map(GroupView)
     }
 
-    /// The replicas that the last turn touched.
+    /// The replicas that were active in the last turn (batch of inputs).
     pub fn touched(&self) -> impl Iterator<Item = (GroupId, GroupView<'a>)> + use<'a> {
         let node = self.0;
         node.touched.iter().filter_map(|id| node.groups.get(&id).map(|g| (id, GroupView(g))))
@@ -197,8 +197,8 @@ impl<'a> View<'a> {
         self.0.links.member_of(conn)
     }
 
-    /// Whether a connection's peer has passed the handshake, and waits for its start counter to
-    /// become durable.
+    /// Whether a connection's peer has passed the handshake, and waits for this node to persist the
+    /// peer's start counter.
     #[must_use]
     pub fn is_pending(&self, conn: ConnId) -> bool {
         self.0.links.is_pending(conn)

@@ -13,7 +13,7 @@ use crate::wire::message::Message;
 
 /// Maximum size of a command, which must fit in one message together with its entry.
 const COMMAND_BYTES_MAX: usize = 14 << 20;
-/// The part of `proposal_bytes` that large commands cannot take.
+/// The part of `proposal_bytes` that is reserved for small commands.
 const SMALL_RESERVE: usize = 1 << 20;
 
 impl Node {
@@ -72,7 +72,7 @@ impl Node {
         self.dirty.insert(id);
     }
 
-    /// Runs on each heartbeat. Lets writes that have waited too long for a lock retry.
+    /// Runs on each heartbeat. Triggers a retry of the writes that have waited too long for a lock.
     pub(super) fn let_blocked_writes_go(&mut self, now: Instant) {
         let mut answers = Vec::new();
         for (&id, group) in &mut self.groups {

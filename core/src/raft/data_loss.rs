@@ -1,5 +1,4 @@
-//! Data-loss rules: how a replica copes with a member whose disk holds less than the member
-//! acknowledged.
+//! Data-loss rules: how a replica copes when a member's disk has lost acknowledged writes.
 //!
 //! A member can restart without writes that it has acknowledged: its disk may not honour fsync, its
 //! data directory may be restored from a copy, or the tail of its WAL may be lost. Raft assumes
@@ -22,10 +21,9 @@
 //!    timeout it neither votes nor campaigns. For three more timeouts it votes only for the most
 //!    up-to-date candidate log seen since startup. When it campaigns, it skips the terms that it
 //!    may have used before the restart. A replica without other voters is exempt.
-//! 5. **Terms are also compared below the replica's own commit index.** If the leader's term and
-//!    this replica's term for an entry differ, the group has lost entries that this replica has
-//!    committed. This replica may hold the only copy, so it is quarantined and takes no further
-//!    part.
+//! 5. **Terms are also compared below the replica's own commit index.** If the leader has a
+//!    different term for such an entry, the group has lost entries that this replica has committed.
+//!    This replica may hold the only copy, so it is quarantined and takes no further part.
 //!
 //!    The quarantine survives a restart: the node restores it at startup ([`Raft::rest`]).
 //!
@@ -142,7 +140,7 @@ impl Raft {
         let next = self.log.last_index().next();
         let State::Leader(leader) = &mut self.state else { return };
         for progress in leader.progress.values_mut().filter(|p| p.replica.member == member) {
-            // Proposals must not wait for a successor that has probably stopped.
+            // A leadership transfer blocks proposals. Cancel it: the peer has probably stopped.
             leader.transfer.take_if(|transfer| transfer.to == progress.replica.id);
             progress.confirmed = progress.confirmed.max(progress.matched);
             progress.matched = LogIndex(0);

@@ -70,8 +70,8 @@ impl Raft {
         }
     }
 
-    /// Starts an election. Once this replica's vote for itself is durable, that vote counts and the
-    /// vote requests are sent.
+    /// Starts an election. This replica counts its own vote and sends the vote requests only once
+    /// that vote is durable.
     pub(super) fn become_candidate(&mut self, now: Instant, transfer: bool, fx: &mut Effects) {
         assert!(!self.is_leader(), "a leader does not campaign");
         self.reset_election_deadline(now);

@@ -11,8 +11,8 @@
 //! 4. If two voters campaign at once, the voter that is later in the order withdraws. A split vote
 //!    would cost a full timeout.
 //!
-//! Voters campaign through pre-vote (section 9.6), so a leader that a majority still hears from
-//! stays in place. The vote itself waits for disk writes and keeps the full timeout.
+//! Voters campaign through pre-vote (section 9.6), so a leader stays in place while a majority
+//! still hears from it. The vote itself waits for disk writes and keeps the full timeout.
 //!
 //! No guarantee depends on a minimum gap between two leaders: a read consults a majority, and a
 //! shard's clock continues from the timestamp of its last entry. The data-loss rules apply as in

@@ -16,7 +16,7 @@ pub struct Log {
     bytes: usize,
     /// The last index that is durable on this member.
     stored: LogIndex,
-    /// The membership at the compaction point, followed by the memberships that later entries set.
+    /// The membership at the compaction point, followed by the memberships from later entries.
     /// Never empty.
     memberships: VecDeque<(LogIndex, Membership)>,
 }

@@ -50,8 +50,8 @@ pub struct Membership {
     /// Replicas that receive the log but do not vote. Sorted by id and disjoint from `voters`.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub learners: Vec<Replica>,
-    /// The registry numbers each reconfiguration that it orders. This field identifies the
-    /// reconfiguration that produced this membership, and is 0 for the group's initial membership.
+    /// The number of the reconfiguration that produced this membership, or 0 for the group's
+    /// initial membership. The registry, which places replicas on members, assigns these numbers.
     /// See [`crate::registry`].
     pub order: u64,
 }
@@ -163,8 +163,8 @@ pub enum Body {
         /// The term at `hint_index`.
         hint_term: Term,
     },
-    /// A heartbeat. Sent immediately, between the periodic heartbeats, when reads wait for
-    /// leadership to be confirmed (section 6.4) or a follower should learn of a commit.
+    /// A heartbeat. This form is sent between the periodic heartbeats, to confirm leadership for
+    /// waiting reads (section 6.4) or to notify a follower of a commit.
     #[doc(alias = "Heartbeat")]
     Beat(Beat),
     /// Response to `Beat`.
@@ -209,7 +209,7 @@ pub enum Body {
 }
 
 impl Body {
-    /// The highest index in the message, excluding those of the entries, which follow `prev_index`.
+    /// The highest index that the message mentions, not counting the entries of an append.
     #[must_use]
     pub fn greatest_index(&self) -> LogIndex {
         match self {

@@ -258,7 +258,7 @@ impl Worker {
     }
 
     async fn attempt(&self, claim: &Claim) -> Result<Verdict, Stop> {
-        // A claim that arrives late has too little time left to start a command.
+        // If the claim arrived late and has little time left, extend it before the command starts.
         if claim.left().is_some_and(|left| left < self.period / 2) {
             match claim.extend(self.period).await {
                 Ok(()) => {}
@@ -308,7 +308,7 @@ impl Worker {
             sleep(spare.clamp(PAUSE_FIRST, CHECK_INTERVAL)).await;
             match claim.extend(self.period).await {
                 Err(Error::Topic(TopicError::Acked)) => {
-                    is_acked.store(true, Ordering::Relaxed); // By the command, with `RING_CLAIM`.
+                    is_acked.store(true, Ordering::Relaxed); // The command itself has acked.
                     return pending().await;
                 }
                 Err(Error::Topic(error)) => return error,

@@ -93,7 +93,7 @@ pub(super) async fn replace(
     };
     let found = partition.get(key.clone()).await.map_err(|e| Stop::call("get", &e))?;
     let found = found.filter(|found| found.revision == revision).ok_or_else(changed)?;
-    // The browser has received only the start of a longer value, so saving would truncate it.
+    // The browser receives only the start of an oversized value, so saving would truncate it.
     if found.value.len() > VALUE_BYTES_MAX {
         let text = "the value is too long to edit in the console: use `ring kv put`";
         return Err(Stop::new(Code::Refused, text));

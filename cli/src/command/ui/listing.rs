@@ -44,8 +44,8 @@ impl<T> Listing<T> {
         if all.unanswered.len() == count { Err(Failure::Deadline.into()) } else { Ok(all) }
     }
 
-    /// Keeps the first page of the sorted rows. Returns the first row of the next page. No row is
-    /// skipped, because the page that each shard returns can hold more than `PAGE_ROWS` rows.
+    /// Truncates the sorted rows to one page, and returns the first row of the next page. The page
+    /// has no gaps, because each shard can return more than `PAGE_ROWS` rows.
     pub(super) fn cut(&mut self) -> Option<T> {
         self.rows.drain(self.rows.len().min(PAGE_ROWS)..).next()
     }

@@ -96,7 +96,7 @@ pub(crate) struct Console {
     node: OnceCell<Node>,
     deadline: Duration,
     allows_writes: bool,
-    /// The members that run in this process, in `ring dev`.
+    /// The members that run in this process. Set only for `ring dev`.
     members: Option<Arc<Members>>,
     sampler: Sampler,
     /// One permit for each action in progress.

@@ -160,7 +160,7 @@ pub(super) async fn json(console: &Console, node: &Node) -> Value {
 
 /// The number of probe reads in a sample.
 const PROBES: usize = 8;
-/// The picture of the ring shows one slot in this many.
+/// The picture of the hash ring shows every `SLOT_STEP`th slot.
 const SLOT_STEP: usize = 512;
 /// The bounds of the time for which a sample is reused.
 const VALID_MIN: Duration = Duration::from_millis(700);

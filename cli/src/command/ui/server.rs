@@ -60,7 +60,7 @@ async fn route(
         return Ok((kind, Bytes::from_static(text.as_bytes())));
     };
     token.check(&head.headers)?;
-    // Reads use POST too, because a key may be longer than a URL.
+    // Reads use POST too, because a key may be too long for a URL.
     if head.method != Method::POST {
         return Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, "a call must use POST"));
     }
@@ -128,7 +128,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
                       trusted-types 'none'";
 
 const CONNECTIONS_MAX: usize = 64;
-/// Room for the longest editable value with JSON escapes, and its key.
+/// The maximum size of a request body. It fits a key and the longest editable value, JSON-escaped.
 const BODY_BYTES_MAX: usize = 1 << 20;
 /// The time limit for an idle connection, a request's head, and a request's body.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);

@@ -72,7 +72,8 @@ pub(super) async fn records(node: &Node, name: &str, before: Option<u64>) -> Res
     }))
 }
 
-/// One page of the procs of one topic, or of all. `after` holds a topic and a proc.
+/// One page of the procs of `topic`, or of all topics. The page begins after the (topic, proc) pair
+/// in `after`.
 pub(super) async fn procs(
     node: &Node,
     topic: Option<String>,

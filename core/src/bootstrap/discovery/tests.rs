@@ -274,8 +274,8 @@ impl Model {
 
     /// Empties a member's data directory, which makes it a new member. Does nothing if the protocol
     /// does not tolerate the loss. That is the case if the member has an undecided proposal, or if
-    /// no remaining member of some closed set would know of the cluster. A set of members is
-    /// *closed* if it contains the seeds of all its members.
+    /// the loss would leave a closed set in which no member knows of the cluster. A set of members
+    /// is *closed* if it contains the seeds of all its members.
     fn wipe(&mut self, place: usize) {
         let id = self.members[place].own.id;
         let waits = |member: &Member| {

@@ -451,8 +451,8 @@ fn an_accused_member_refutes_with_a_greater_incarnation() {
     assert_eq!(bench.machine.incarnation(), mine.next(), "an old accusation needs no refutation");
 }
 
-/// A member whose disk was rolled back hears of one of its own incarnations that is newer than any
-/// that the disk records.
+/// After a disk rollback, a member hears that it once had a higher incarnation than its disk
+/// records. It moves to a still higher one, but only after persisting it.
 #[test]
 fn an_incarnation_above_a_later_life_is_used_only_once_durable() {
     let mut bench = Bench::among(&[2]);

@@ -116,7 +116,7 @@ fn g4_a_dead_member_is_not_added_again() {
     assert!(!bench.events().iter().any(|event| matches!(event, Event::Joined(_))));
 }
 
-/// The new owner of a member's address does not respond in its place.
+/// A member that takes over an address does not answer pings for the previous owner.
 #[test]
 fn g5_a_ping_for_the_former_owner_of_the_address_is_not_answered() {
     let mut bench = Bench::among(&[2]);

@@ -124,7 +124,7 @@ struct Faults {
     crashes: &'static [Crash],
     /// The fault budget when `RING_SEARCH` is not set.
     quick: Budget,
-    /// The budgets with delays, for `RING_SEARCH=all`.
+    /// The fault budgets that allow message delays, for `RING_SEARCH=all`.
     delayed: &'static [Budget],
 }
 
@@ -174,7 +174,7 @@ const fn ms(millis: u64) -> Duration {
 const GROUP: GroupId = GroupId(1);
 const NAME: &str = "x";
 const HOLD: Duration = ms(200);
-/// A caller that waits for this time must get the lock.
+/// A wait that is long enough to guarantee that the caller gets the lock.
 const PATIENCE: Duration = ms(30_000);
 const CRASHES: Faults = Faults {
     crashes: &[

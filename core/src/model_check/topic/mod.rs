@@ -25,8 +25,8 @@ use crate::shard::topic::id::Offset;
 use crate::shard::transaction::command::{Op, TransactionCommand};
 use crate::topic::consumer::ops_of;
 
-/// Both clients try to claim the only record, and to ack it together with an output record in the
-/// other group. Only one client waits if no record is available.
+/// Both clients try to claim the only record. In one transaction, each then acks the record and
+/// appends an output record in the other group. Only one client waits if no record is available.
 #[test]
 fn two_consumers() {
     let scripts: Scripts = [&[Act::Claim(PATIENT), Act::Ack], &[Act::Claim(ZERO), Act::Ack]];

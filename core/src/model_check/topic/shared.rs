@@ -41,8 +41,8 @@ fn late_worker() {
     explore_with(&Rules::new(1), &queue(&["x"], 9), [late, second], &expected);
 }
 
-/// The first worker reports a failure on the record's only allowed attempt. Either worker may move
-/// the dead letter to the other group.
+/// The first worker reports a failure on the record's only allowed attempt. Either worker may then
+/// move the record to the dead-letter topic in the other group.
 #[test]
 fn dead_letter() {
     let second = &[Act::Sleep(MOMENT), Act::Claim(PATIENT), Act::Finish];

@@ -15,14 +15,14 @@ pub(crate) struct Admission<'a> {
     /// The known members by id, each with its name and birth (the random id of its data directory).
     /// The birth is `None` until it has been agreed.
     pub(crate) members: &'a BTreeMap<MemberId, (String, Option<u64>)>,
-    /// For each member, the start (run) in which that member was last admitted.
+    /// For each member, the process run in which it was last admitted.
     pub(crate) boots: &'a BTreeMap<MemberId, Boot>,
     /// The members that are no longer registered.
     pub(crate) former: &'a BTreeSet<MemberId>,
     /// The cluster's version of the Raft entry format.
     pub(crate) version: u16,
     /// A proposed *genesis* (initial cluster configuration) that this node has accepted. The
-    /// members that this genesis lists may already have created the cluster.
+    /// members listed in it may already have created the cluster.
     pub(crate) held: Option<&'a Genesis>,
 }
 

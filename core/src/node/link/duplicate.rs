@@ -1,5 +1,5 @@
-//! Duplicate members: when two starts (runs) of one member exist at the same time, the start that
-//! is connected and responsive keeps the link.
+//! Duplicate members: when two *starts* (process runs) of one member exist at the same time, a peer
+//! keeps its link to the start that is already connected, if that start responds.
 //!
 //! A cloned machine, or a copy of a data directory that runs beside the original, presents itself
 //! as the member's next start. If the copy were admitted, it would replace the original with older

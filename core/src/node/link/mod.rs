@@ -8,9 +8,9 @@
 //! back.
 //!
 //! Each registered member is a *target*, which is dialled at its registered address. A configured
-//! address is a *seed*. A seed is dialled only while it may lead to a disconnected member for which
-//! the registry has no working address. If an unexpected member answers at a member's address, the
-//! node keeps dialling that address in order to reach the expected member.
+//! address is a *seed*. A seed is dialled only while it may lead to a disconnected member that has
+//! no working registered address. If the wrong member answers at a registered address, the node
+//! keeps dialling that address.
 
 mod admission;
 mod duplicate;
@@ -321,8 +321,8 @@ impl Links {
         conn.is_some_and(|conn| conn.heard > after)
     }
 
-    /// The links that have been silent for at least `idle`. Each link's flag is true if the link
-    /// counts as broken, because the link has stayed silent for too long despite pings.
+    /// The links that have been silent for at least `idle`. A link's flag is true if it has been
+    /// silent for `SILENCE` such periods, and thus counts as broken.
     pub(crate) fn idle(&self, now: Instant, idle: Duration) -> Vec<(ConnId, bool)> {
         let up = self.conns.iter().filter(|(_, conn)| matches!(conn.stage, Stage::Up(_)));
         up.filter(|(_, conn)| now.since(conn.heard) >= idle)
@@ -431,8 +431,8 @@ impl Links {
             // No other message is allowed before the handshake is over.
             return Some(Handshake::Refused { peer: None, reason: Refusal::Stranger });
         };
-        // A member must support the cluster version, because otherwise it could not decode the
-        // entries that the other members write.
+        // A member must support the cluster's Raft entry format, because otherwise it could not
+        // decode the entries that the other members write.
         let is_client = peer.member.is_client() || admission.me.member.is_client();
         let min = if is_client { VERSION_MIN } else { admission.version.max(VERSION_MIN) };
         if versions.0 > VERSION_MAX || versions.1 < min {
@@ -450,8 +450,8 @@ impl Links {
         Some(Handshake::Accepted(Box::new(Accepted { peer: peer.clone(), new_boot, welcome })))
     }
 
-    /// Whether the connection limit for this kind of peer has been reached. A member's own existing
-    /// connection does not count, because the new connection replaces the existing connection.
+    /// Whether the connection limit for this kind of peer has been reached. An existing connection
+    /// to the same peer does not count, because the new one replaces it.
     fn is_full_for(&self, member: MemberId, admission: &Admission<'_>) -> bool {
         if member.is_client() {
             return self.clients >= self.clients_max;
@@ -550,7 +550,7 @@ impl Links {
 
     /// Buffers a request part that arrived on a pending connection. The peer considers the link up,
     /// and would resend the part only after a disconnection. Returns false if the peer has exceeded
-    /// its window.
+    /// its flow-control window.
     pub(crate) fn keep_early(&mut self, conn: ConnId, at: u64, part: Part) -> bool {
         let Some(state) = self.conns.get_mut(&conn) else { return true };
         if state.early_weight >= WINDOW {

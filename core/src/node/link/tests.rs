@@ -188,8 +188,8 @@ fn a_member_is_dialled_at_its_registered_address_then_at_its_seed() {
     assert_eq!(addresses, ["a", "seed"]);
 }
 
-/// One host name resolves to several members. Finding one member at that name does not stop any
-/// member from being dialled at its registered address.
+/// One host name resolves to several members. After one of them is found at that name, each member
+/// is still dialled at its registered address.
 #[test]
 fn a_name_shared_by_several_members_displaces_none() {
     let mut links = Links::new(Timers::default(), 8, 8);
@@ -295,8 +295,8 @@ fn a_reused_address_is_dialled_once_its_old_member_is_removed() {
     assert_eq!(dialled(&mut links, now), ["a"]);
 }
 
-/// Two seeds led to a member that has since moved. The stale seed, which is also the member's
-/// registered address, does not prevent dials of the other seed, even if the stale seed accepts
+/// Two seeds led to a member that has since moved. One seed is also the member's registered
+/// address, and is now stale. The other seed is still dialled, even if the stale seed accepts
 /// connections and stays silent.
 #[test]
 fn a_dead_seed_does_not_block_another() {

@@ -29,8 +29,8 @@ struct Write {
 }
 
 impl Blocked {
-    /// Whether a command follows a blocked write, in which case the command's outcome could only be
-    /// a gap.
+    /// Whether a command comes after a blocked write of its session. Its outcome could then only be
+    /// `Gap`.
     pub(super) fn is_behind(&self, session: SessionId, seq: Seq) -> bool {
         self.all.get(&session).is_some_and(|write| seq > write.seq)
     }

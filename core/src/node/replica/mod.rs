@@ -264,7 +264,7 @@ impl Group {
 
     /// Whether to write an entry without commands now, because expired keys or claims still await
     /// removal, or scheduled records are due. Such entries are needed even while commands keep
-    /// arriving, because an entry with commands may add more expiry work than it completes.
+    /// arriving, because an entry with commands may add more expiring items than it removes.
     pub(crate) fn wants_expiry_tick(&self, wall_ms: u64) -> bool {
         let has_due_records = self.news.schedule_due.is_some_and(|due| due.max(1) <= wall_ms);
         (self.news.is_expiring || has_due_records)
@@ -333,8 +333,8 @@ impl Group {
         }
     }
 
-    /// The current shard time: the last stamp in the Raft log at the election, plus the time
-    /// elapsed since the election.
+    /// The current shard time: the Raft log's last stamp when this replica was elected, plus the
+    /// time elapsed since then.
     pub(crate) fn stamp_now(&self, now: Instant) -> u64 {
         let led = u64::try_from(now.since(self.clock.1).as_nanos()).unwrap_or(u64::MAX);
         self.clock.0.saturating_add(led)

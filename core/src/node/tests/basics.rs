@@ -128,8 +128,8 @@ fn a_rolled_back_member_halts() {
     }
 }
 
-/// A rollback is detected regardless of the number of restarts before the member connects to a
-/// peer. A member that only restarted often is admitted.
+/// A rollback is detected even if the member restarts many times before it connects to a peer.
+/// Without a rollback, the member is admitted after the same restarts.
 #[test]
 fn unobserved_restarts_do_not_hide_a_rollback() {
     for is_rolled_back in [true, false] {
@@ -276,7 +276,7 @@ fn handshakes_time_out_and_are_limited() {
     assert_eq!(closed(node, later), strangers + 2, "the two silent links close too");
 }
 
-/// Commands that exceed one message are split over several messages, and all are applied.
+/// Commands that do not fit in one message are split over several messages, and all are applied.
 #[test]
 fn a_flood_of_large_values_is_sent_in_parts() {
     let mut cluster = Cluster::start(3);
@@ -295,8 +295,8 @@ fn a_flood_of_large_values_is_sent_in_parts() {
     }
 }
 
-/// A compare-and-set is refused immediately if its two values are each allowed but together exceed
-/// a message.
+/// A compare-and-set is refused immediately if its two values are each within the limit, but do not
+/// fit in one message together.
 #[test]
 fn a_comparison_of_large_values_is_refused() {
     let mut cluster = Cluster::start(1);
@@ -313,7 +313,7 @@ fn a_comparison_of_large_values_is_refused() {
     assert!(matches!(refused, Err(crate::error::Refused::TooLarge { .. })), "{refused:?}");
 }
 
-/// A late response to this member's previous run matches no query of this run.
+/// A late response to a query from before a restart matches no query made after the restart.
 #[test]
 fn a_response_to_an_earlier_run_is_ignored() {
     let mut cluster = Cluster::start(5);

@@ -135,8 +135,8 @@ fn a_copy_at_a_dead_members_address_does_not_halt_the_original() {
     assert!(refused_for_long(&mut cluster, dead));
 }
 
-/// A member ignores being refused as a duplicate unless the sender is known to be another member,
-/// because a copy that runs at a seed address also refuses the original member.
+/// When a member is refused as a duplicate, the refusal counts only if it is known to come from
+/// another member. Otherwise the member's own copy, running at a seed address, could halt it.
 #[test]
 fn the_refusal_of_its_own_copy_halts_no_original() {
     let mut cluster = Cluster::start(3);
@@ -218,8 +218,8 @@ fn the_awaited_member_is_reported_when_no_leader_can_be_elected() {
     assert!(!reported(&mut cluster), "an isolated replica reports nothing");
 }
 
-/// A member's replicas are quarantined because they have entries that their groups have lost. The
-/// other members' replicas serve that member's reads.
+/// A member's replicas are quarantined because they have entries that their groups have lost. Reads
+/// on that member are served by other members' replicas.
 #[test]
 fn a_quarantined_replica_serves_no_reads() {
     let mut cluster = Cluster::start(3);

@@ -332,8 +332,8 @@ fn a_member_registered_after_it_left_leaves_again() {
     cluster.assert_voters(&[0]);
 }
 
-/// A member that is requested to leave before it was registered reports that it has left, and sends
-/// no more requests.
+/// If a member is asked to leave before it is registered, it reports that it has left, and sends no
+/// more requests.
 #[test]
 fn a_member_that_was_never_registered_leaves() {
     let mut cluster = Cluster::alone();
@@ -355,8 +355,7 @@ fn a_member_that_was_never_registered_leaves() {
     assert_eq!(left.count(), 1);
 }
 
-/// A member that is requested to leave while its registration is pending withdraws the
-/// registration.
+/// If a member is asked to leave while its registration is pending, it withdraws the registration.
 #[test]
 fn a_pending_registration_is_withdrawn() {
     let mut cluster = Cluster::alone();
@@ -527,8 +526,8 @@ fn a_member_joins_during_a_split() {
     }
 }
 
-/// An initial member that was declared dead and removed returns like any other member, whichever
-/// side dials.
+/// After an initial member is declared dead and removed, it can return like any other member,
+/// whichever side dials.
 #[test]
 fn an_initial_member_that_was_replaced_returns() {
     for gone in [0, 3] {
@@ -551,8 +550,8 @@ fn an_initial_member_that_was_replaced_returns() {
     }
 }
 
-/// An initial member that is isolated just before its leave completes learns of the completion when
-/// it reconnects.
+/// An initial member is isolated just before it finishes leaving. When it reconnects, it learns
+/// that it has left.
 #[test]
 fn an_initial_member_that_left_learns_of_it_later() {
     for gone in [0, 3] {

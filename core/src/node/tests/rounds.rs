@@ -1,5 +1,6 @@
-//! Group commit: a member's leaders batch their proposals in *rounds* (see `node/rounds.rs`). These
-//! tests check how a full round affects that member's follower replicas.
+//! Group commit: a member's leaders batch their proposals in *rounds* (see `node/rounds.rs`). While
+//! a round is full, that member's follower replicas delay applying entries. These tests check that
+//! delay.
 
 use super::*;
 use crate::ring::shard_of;

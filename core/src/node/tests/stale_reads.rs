@@ -16,8 +16,9 @@ impl Cluster {
     }
 }
 
-/// A replica that reaches its leader is fresh. An isolated replica, even the former leader, reports
-/// a growing bound, and every write that the replica lacks was acknowledged within that bound.
+/// A replica that can reach its leader reports a small staleness bound. An isolated replica, even
+/// the former leader, reports a growing bound, and every write that the replica lacks was
+/// acknowledged within that bound.
 #[test]
 fn staleness_grows_while_a_replica_is_cut_off() {
     for cut_off in 0..3 {

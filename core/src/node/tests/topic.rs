@@ -373,8 +373,8 @@ fn a_claim_is_released_after_an_outage_that_outlasts_the_session() {
     assert_eq!(cluster.claimed(SECOND * 15, 0, next).reclaims, 0);
 }
 
-/// A node is disconnected as soon as its `Close` completes. The node leaves behind neither a
-/// subscription nor a claim that no caller received.
+/// A node is disconnected as soon as its `Close` completes. The node leaves no subscription behind,
+/// and no claim that was granted but never delivered to a caller.
 #[test]
 fn a_close_after_each_turn_leaves_no_subscription_and_no_claim_without_a_caller() {
     for turns in 0..16 {

@@ -132,8 +132,8 @@ fn a_conflict_in_any_shard_names_its_operation_and_changes_nothing() {
     assert_eq!([1, 2, 3, 4].map(|shard| cluster.value_in(shard)), ["old"; 4]);
 }
 
-/// A commit stays atomic if the caller or one member is isolated, or has a full disk, after any
-/// turn.
+/// A commit stays atomic if, at any step, the caller or one member becomes isolated or its disk
+/// fills up.
 #[test]
 fn a_loss_at_each_step_leaves_all_or_nothing() {
     let mut seen = BTreeSet::new();
@@ -318,8 +318,9 @@ fn a_lease_that_ends_before_the_decision_fences_the_changes_in_other_shards() {
     assert_eq!(cluster.value_in(4), "old");
 }
 
-/// A holder that acquires again while its release is only prepared gets a new token. If the holder
-/// got its old token, the `Resolve` would release the lock without the holder's knowledge.
+/// A holder releases a lock in a transaction that is prepared but not yet resolved. If it acquires
+/// the lock again, it gets a new token. If the holder got its old token, the `Resolve` would
+/// release the lock without the holder's knowledge.
 #[test]
 fn a_holder_that_asks_again_before_its_release_is_resolved_gets_a_new_lease() {
     let mut cluster = Cluster::with_caller();

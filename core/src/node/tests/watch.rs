@@ -80,8 +80,8 @@ fn a_watch_outlives_the_replica_that_was_asked() {
     assert_eq!(seen, [1, 2, 3, 4, 5, 6]);
 }
 
-/// A replica whose link to its leader breaks, before or after the replica requested a read index,
-/// does not block a read. Other replicas serve the read.
+/// A replica loses its link to the leader, before or after it requests a read index. The read is
+/// not blocked, because another replica serves it.
 #[test]
 fn a_read_does_not_wait_for_a_broken_link() {
     let mut cluster = Cluster::start(3);

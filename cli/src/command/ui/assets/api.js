@@ -48,7 +48,7 @@
 
 /**
  * The latest response to a read, and the error of the latest attempt. `isCurrent` is false while
- * `data` belongs to another position in the same list.
+ * `data` still holds a different page of the same list.
  * @template Data
  * @typedef {{data?: Data, error?: Failure, isCurrent: boolean}} Result
  */

@@ -9,7 +9,7 @@ const SLOTS = 65_536;
 const HUES = [258, 175, 68, 310, 215, 130, 355, 100];
 /** The time that a chart covers. */
 export const WINDOW_MS = 60_000;
-/** A line is not drawn across a longer pause between samples. */
+/** A chart leaves a gap where two samples are further apart than this. */
 const GAP_MS = 8000;
 
 /** The CSS variable that selects a member's colour. @param {number} id */

@@ -11,7 +11,7 @@ import {
 /** @import {Content, Key} from './api.js' */
 
 /**
- * The edit in progress. `revision` is the one that the user saw; refreshes do not change it.
+ * The edit in progress. `revision` is the revision that the user saw; a refresh does not alter it.
  * @typedef {{partition: string, key: string, revision: number, isHex: boolean, text: string,
  *   error: string, isSaving: boolean}} Draft
  * @type {Draft | null}

@@ -21,7 +21,7 @@ let last;
 let samples = [];
 /** The changes that the page has seen, newest first. @type {{at: number, text: string}[]} */
 let changes = [];
-/** When each mark of the ring last changed its owner. @type {number[]} */
+/** When each displayed slot of the hash ring last changed its owner. @type {number[]} */
 const movedAt = [];
 /** Each shard's leader, and when it took over. @type {Map<number, {id: number, at: number}>} */
 const leaders = new Map();

@@ -1,5 +1,5 @@
 // @ts-check
-// What the views share: addresses, formats, tables, paging and actions.
+// What the views share: page addresses, formats, tables, paging and actions.
 
 import { read, redraw, write } from './api.js';
 import { h } from './dom.js';
@@ -21,7 +21,7 @@ export function href(view, params = {}) {
   return `#/${view}${query && `?${query}`}`;
 }
 
-/** The current address with other parameters. @param {Record<string, string>} params */
+/** The current address, with `params` overriding its own. @param {Record<string, string>} params */
 export function hrefWith(params) {
   return href(route().view, { ...route().params, ...params });
 }
@@ -145,8 +145,8 @@ export function loaded({ data, error }, render) {
 const visited = new Map();
 
 /**
- * The positions of the pages that lead to the current page of a list. When the filter changes, the
- * list returns to its first page.
+ * The paging history of a list: one position for each step to the next page. When the filter
+ * changes, the list returns to its first page.
  * @param {string} list @param {unknown[]} filter
  */
 export function pages(list, ...filter) {

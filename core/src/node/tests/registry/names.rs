@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// The field and reason with which a start from this configuration and WAL state is refused.
+/// Starts a node from this configuration and WAL state. If that is refused, returns the invalid
+/// field and the reason.
 fn refusal(cluster: &Cluster, config: Config, log: Recovered) -> Option<(&'static str, String)> {
     let (_, store) = Worker::new(MemoryStore::new(), &config.limits).unwrap();
     match Node::new(config, Restored { log, store, ..Restored::default() }, 77, cluster.now) {
@@ -118,9 +119,9 @@ fn a_replaced_member_returns_what_it_holds() {
     assert!(cluster.members[1].events.contains(&refused));
 }
 
-/// A member on a new disk dials its predecessor's address, which is now the new member's own
-/// address. The member reports that it has reached itself only while the predecessor has a
-/// different name and is not marked as lost.
+/// A new member takes over its predecessor's address, and so reaches itself when it dials the
+/// predecessor. It reports this only while the predecessor has a different name and is not marked
+/// as lost.
 #[test]
 fn a_replacement_does_not_report_its_own_address() {
     for name in ["m2", "other"] {

@@ -141,8 +141,8 @@ fn a_call_that_has_missed_its_outcome_is_not_applied_twice() {
     assert_eq!(cluster.heard(cluster.controller()), [5, 4]);
 }
 
-/// The factor is lowered from five to three. Just before that, two of the three members that are to
-/// keep a shard have failed. The change waits until those two members return or are declared lost.
+/// The factor is lowered from five to three. Three members are to keep a shard's replicas, and two
+/// of them have just failed. The change waits until those two members return or are declared lost.
 #[test]
 fn lowering_waits_for_members_that_are_away_until_they_are_back_or_lost() {
     for comes_back in [true, false] {

@@ -166,8 +166,8 @@ fn a_new_member_tracks_the_start_of_the_peer_that_admitted_it() {
     assert_eq!(cluster.members[0].halt, Some(Halt::RolledBack { seen: boot }));
 }
 
-/// A start that ran on another data directory is not attributed to an initial member, even if that
-/// directory used the same member id.
+/// If another data directory has used an initial member's id, its starts are not attributed to that
+/// member.
 #[test]
 fn starts_on_another_directory_do_not_count() {
     for (birth, counts) in [(0, true), (1, false)] {
@@ -186,8 +186,8 @@ fn starts_on_another_directory_do_not_count() {
     }
 }
 
-/// All members may share one address list, so a member that dials itself reports nothing. A
-/// duplicate that runs on a copy of the member's data directory is reported by both members, and
+/// All members may share one address list, so a member that dials itself reports nothing. If a
+/// duplicate runs on a copy of the member's data directory, both processes report the conflict, and
 /// the duplicate keeps dialling the member's address.
 #[test]
 fn a_member_that_dials_itself_is_no_twin() {
@@ -296,8 +296,8 @@ fn a_follower_responds_to_a_change_with_its_table_version() {
     assert_eq!(out.outputs().iter().filter(is_table).count(), 0);
 }
 
-/// Tables that arrive in one turn share one WAL record, which precedes the WAL records of the
-/// changes that the tables cause.
+/// Tables that arrive in one batch of inputs share one WAL record. That record precedes the WAL
+/// records of the resulting changes.
 #[test]
 fn a_batch_holds_one_table() {
     let mut cluster = Cluster::start(3);

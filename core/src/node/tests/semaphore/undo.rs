@@ -44,8 +44,8 @@ impl Cluster {
         token
     }
 
-    /// Runs a client's acquire that is applied but whose response is lost, and then isolates the
-    /// client.
+    /// Runs an acquire on the client, drops the response after the shard has applied the acquire,
+    /// and then isolates the client.
     fn unanswered(&mut self, holder: &'static str, keep: bool) -> Result<Reply, Failure> {
         self.net.loses = Some(|message| matches!(message, Message::Proposed { .. }));
         let request = self.enter(CLIENT, holder, keep);
@@ -76,8 +76,8 @@ impl Cluster {
     }
 }
 
-/// The error of an acquire whose response is lost, at this cluster version, if the holder's name
-/// was not generated.
+/// The error that an acquire returns at this cluster version if its response is lost. Applies only
+/// to holder names that the application chose.
 fn failure_in(format: u8) -> Result<Reply, Failure> {
     Err(if format < 6 { Failure::OutcomeUnknown } else { Failure::Deadline })
 }
