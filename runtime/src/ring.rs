@@ -55,7 +55,7 @@ impl Node {
         self.ring().owners(slot, count)
     }
 
-    /// The first member in line for a key that is neither its owner nor in `skip`.
+    /// The first member in line for a key, skipping the owner and the members in `skip`.
     #[must_use]
     pub fn next(&self, key: impl AsRef<[u8]>, skip: &[MemberId]) -> Option<MemberId> {
         self.ring().next(slot_of(key.as_ref()), skip)

@@ -381,9 +381,9 @@ impl Election {
 }
 
 impl Observer {
-    /// Waits until the leader differs from the previous result, and returns it (`None` for no
-    /// leader). Intermediate leaders may be skipped. The call waits through an outage of any length
-    /// and is cancel safe.
+    /// Waits until the leader differs from the one last returned, and returns the new leader
+    /// (`None` if there is none). Intermediate leaders may be skipped. The call waits through an
+    /// outage of any length and is cancel safe.
     ///
     /// # Errors
     /// The node has stopped, the call is not permitted, or another cluster has replaced this node's

@@ -45,7 +45,7 @@ struct Gathered {
     /// The first value read, by partition and key.
     reads: BTreeMap<(Bytes, Bytes), Option<Value>>,
     scans: Vec<Op<Bytes>>,
-    /// Expectations, releases and acks.
+    /// The operations added by `expect`, `release` and `ack`.
     stated: Vec<Op<Bytes>>,
     /// The last write, by partition and key.
     changes: BTreeMap<(Bytes, Bytes), Option<Bytes>>,
@@ -226,8 +226,8 @@ impl Transaction {
     }
 
     /// Sets a key and its expiry. A TTL counts from the commit. Any expiry other than
-    /// [`Expiry::Never`] needs cluster format 6. With such an expiry, the commit can also fail with
-    /// the errors of [`Partition::put_with`].
+    /// [`Expiry::Never`] needs version 6 of the cluster's data format. With such an expiry, the
+    /// commit can also fail with the errors of [`Partition::put_with`].
     pub fn put_with(
         &self,
         partition: &str,

@@ -86,7 +86,7 @@ async fn a_scan_reads_every_page_in_both_directions() {
     assert_eq!(keys(&p, Range::all().reverse()).await, backwards);
     assert_eq!(keys(&p, Range::prefix("x")).await, Vec::<String>::new());
 
-    // A scan reads one snapshot, and dropping a future of `next` loses no item.
+    // A scan reads one snapshot, and cancelling `next` loses no item.
     let mut scan = p.scan(Range::all());
     let mut seen = vec![scan.next().await.unwrap().unwrap().key];
     p.delete("k104").await.unwrap();

@@ -298,7 +298,7 @@ async fn a_partition_comes_back_beside_itself_or_in_its_own_place() {
     }
 }
 
-/// A file that signals when its first value arrives, and then blocks until it is released.
+/// A file whose first large write sends a signal, and then blocks until the test lets it continue.
 struct Stalling(fs::File, Option<(oneshot::Sender<()>, mpsc::Receiver<()>)>);
 
 impl Write for Stalling {

@@ -17,7 +17,7 @@ async fn error(options: Options) -> OpenError {
     }
 }
 
-/// Writes and closes, leaving a directory with a WAL and a store.
+/// Opens a node, writes to it and closes it, leaving a directory with a WAL and a store.
 async fn lived_in(dir: &Path) {
     let node = Node::open(alone(dir)).await.unwrap();
     node.partition("p").put("k", "v").await.unwrap();
@@ -130,7 +130,7 @@ async fn directories_that_cannot_be_used() {
 async fn a_damaged_wal_is_named_and_kept() {
     let dir = tempfile::tempdir().unwrap();
     lived_in(dir.path()).await;
-    lived_in(dir.path()).await; // The second start seals the first segment.
+    lived_in(dir.path()).await; // The restart closes the first WAL segment.
     let sealed = segments(dir.path()).remove(0);
     let mut bytes = fs::read(&sealed).unwrap();
     let middle = bytes.len() / 2;

@@ -52,8 +52,8 @@ impl Pair {
         self.metrics().await.datagrams.unwrap()
     }
 
-    /// The number of replays that the second member detected. With keys (`sealed`), datagram
-    /// authentication counts them; without keys, the failure detector does.
+    /// The number of replays that the second member detected. With keys (`sealed`), they are
+    /// counted when datagrams are authenticated. Without keys, the failure detector counts them.
     async fn replayed(&self, sealed: bool) -> u64 {
         let metrics = self.metrics().await;
         let (datagrams, gossip) = (metrics.datagrams.unwrap(), metrics.gossip.unwrap());

@@ -21,8 +21,8 @@ use tokio::time::{sleep, timeout};
 
 /// A timeout that expires only if the test hangs.
 const LIMIT: Duration = Duration::from_secs(60);
-/// The limit for detecting a fault and ending the pending requests: a silent link is dropped after
-/// 3 s, and machines can be slow.
+/// The time allowed for detecting a fault and ending the pending requests: a silent link is dropped
+/// after 3 s, and machines can be slow.
 const NOTICED: Duration = Duration::from_secs(10);
 /// The default request deadline. No request in these tests should reach it.
 const DEADLINE: Duration = Duration::from_secs(20);

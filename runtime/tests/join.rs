@@ -589,7 +589,7 @@ async fn a_copy_that_is_put_back_catches_up() {
         });
     }
     write(&nodes[0], "new").await;
-    // The other two members are a majority, so the writes alone do not wait for this member.
+    // The other two members are a majority, so the writes can complete without this member.
     timeout(LIMIT, has_new(&nodes[2])).await.expect("the member receives the writes");
     drop(nodes.pop());
     fs::remove_dir_all(&place).unwrap();

@@ -34,7 +34,7 @@ fn each_node_logs_to_its_own_logger() {
     TcpStream::connect(first.address().unwrap()).unwrap().write_all(&[0xff; 64]).unwrap();
     one.wait("closed: it sent an invalid message");
     // When a caller's thread does work for a node, the log output goes to that node's logger. This
-    // holds even if the thread has its own subscriber, or calls from inside a subscriber.
+    // holds even if the thread has its own subscriber, or makes the call from inside one.
     let refused = || runtime.block_on(first.tell_to_leave(first.whoami(), false)).unwrap();
     tracing::dispatcher::with_default(&caller.dispatch(), || {
         refused();

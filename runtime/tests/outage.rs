@@ -116,7 +116,7 @@ async fn streams_and_waits_resume_after_all_members_have_restarted() {
     timeout(MINUTE, waits).await.unwrap().unwrap();
 }
 
-/// Writes to other keys advance the shard's revision while the watch waits, and the restart empties
+/// While a watch waits, writes to other keys advance the shard's revision. A restart then empties
 /// the shard's history of changes. The watch must not report a gap.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_that_missed_nothing_survives_a_restart_after_writes_to_other_keys() {
@@ -147,7 +147,7 @@ async fn a_watch_turns_to_a_replica_that_still_has_the_history() {
     let options = members(3, Some(dir.path()));
     let mut nodes = open_all(&options).await;
     let revision = nodes[2].partition("p").put("k", "").await.unwrap();
-    nodes[2].partition("p").get("k").await.unwrap().unwrap(); // Its own replica has applied it.
+    nodes[2].partition("p").get("k").await.unwrap().unwrap(); // Its replica has applied the put.
     nodes.pop().unwrap().close().await.unwrap();
 
     let restarted = open_all(&options[2..]).await;

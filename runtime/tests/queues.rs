@@ -440,8 +440,8 @@ async fn the_largest_record_becomes_a_dead_letter() {
     assert!(letter == body && headers.without_origin() == full);
     assert_eq!(header(&headers, Headers::DEAD_ERROR), "€".repeat(341));
 
-    // The replay's transaction is too large, because it also holds topic and proc names. A seek
-    // skips this dead letter.
+    // This dead letter is too large to replay, because the replay's transaction also holds topic
+    // and proc names. The test then seeks past it.
     let dead = node.topic("jobs-dead");
     let result = dead.replay(None).await;
     assert!(matches!(result, Err(Error::Refused(Refused::TooLarge { .. }))), "{result:?}");

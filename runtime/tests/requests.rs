@@ -730,8 +730,8 @@ fn handlers_go_on_when_the_runtime_of_their_program_does_not() {
     });
 }
 
-/// Requests reach the handlers in the order sent, even those that begin before the client has a
-/// connection to the member.
+/// Requests reach the handlers in the order sent, even if they begin before the client has
+/// connected to the member.
 #[tokio::test(flavor = "multi_thread")]
 async fn handlers_in_order_are_called_in_the_order_of_the_requests() {
     const COUNT: u32 = 3000;

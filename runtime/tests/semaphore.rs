@@ -114,7 +114,7 @@ async fn what_runs_under_a_lost_lease_is_cancelled() {
     let lock = nodes[0].lock("l").with_lease(SECOND);
     let lease = lock.exclusive().await.unwrap();
     let mut events = nodes[0].events();
-    // Without the others there is no majority, and nothing is renewed.
+    // Without the other members there is no majority, so the lease is not renewed.
     let others = nodes.split_off(1);
     drop(others);
 

@@ -467,8 +467,8 @@ async fn a_fenced_ack_is_no_failure_of_the_handler() {
     let (node, heard) = with_jobs().await;
     let mut options = ProcessorOptions::new(&["jobs"], &[]);
     options.proc.reclaim_timeout = None;
-    // The claim is failed through its token, which the processor does not notice. The processor
-    // therefore still sends its ack.
+    // The claim is marked as failed through its token. The processor does not notice this, so it
+    // still sends its ack.
     let other = node.clone();
     let lose_first_claim = move |claim: Claim| {
         let other = other.clone();

@@ -3,8 +3,9 @@
 //!
 //! # Resource bounds
 //!
-//! 1. *Memory.* A peer's input stays in its socket while core's inbox is full. Output that the peer
-//!    has not read waits in a bounded queue ([`Link`]), and an overflow closes the connection.
+//! 1. *Memory.* A peer's input stays in its socket while the inbox of core (the protocol state
+//!    machine) is full. Output that the peer has not read waits in a bounded queue ([`Link`]), and
+//!    an overflow closes the connection.
 //! 2. *Isolation.* No task waits for two connections, and the core thread waits for no connection,
 //!    so one peer cannot stall another.
 //! 3. *Connections.* The total number of connections is limited, and so is the number of
@@ -12,8 +13,9 @@
 //! 4. *File descriptors.* The last descriptors below the process's limit are reserved for the WAL,
 //!    the store, and connections to members ([`crate::sys::fd_limit`]).
 //!
-//! With keys, a connection's task first completes the TLS handshake ([`crate::security`]), and only
-//! then reports the connection to core. Without keys, the socket carries plain bytes.
+//! If the node has TLS keys, a connection's task first completes the TLS handshake
+//! ([`crate::security`]), and only then reports the connection to core. Without keys, the socket
+//! carries plain bytes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -51,12 +53,12 @@ pub(crate) struct Net {
     pub(super) shared: Arc<Shared>,
     pub(super) tasks: Handle,
     next_conn: AtomicU64,
-    /// Permits for accepted connections. Each connection holds a permit of `places`. Until its
-    /// handshake is complete, a connection also holds a permit of `strangers`.
+    /// Permits for accepted connections. Each connection holds one permit from `places`. Until its
+    /// handshake is complete, it also holds one from `strangers`.
     places: Arc<Semaphore>,
     strangers: Arc<Semaphore>,
-    /// Permits for handshakes on the descriptors that are reserved for members. These handshakes
-    /// may use half of that reserve; the rest is left for outgoing connections.
+    /// Used instead of `strangers` for handshakes on descriptors that are reserved for members.
+    /// These handshakes may use half of that reserve; the rest is left for outgoing connections.
     late_strangers: Arc<Semaphore>,
     dial_time: Duration,
     /// Unreachable addresses, each with the time of its first failed dial.
@@ -93,7 +95,7 @@ impl Net {
         (Arc::new(net), gone)
     }
 
-    /// Returns a guard. A clean shutdown waits until the guard is dropped.
+    /// Returns a guard that delays a clean shutdown until the guard is dropped.
     pub(crate) fn alive(&self) -> mpsc::Sender<()> {
         self.alive.clone()
     }
@@ -491,8 +493,8 @@ async fn read(
     }
 }
 
-/// Sends `Input::Sent` to core whenever core has requested a notification for queued messages and
-/// those messages have been written.
+/// Core can ask to be notified once the queued messages have been written. This task sends those
+/// notifications (`Input::Sent`).
 async fn confirm(shared: &Shared, link: &Link) -> End {
     loop {
         link.sent().await;

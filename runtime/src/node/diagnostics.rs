@@ -166,10 +166,9 @@ impl Shared {
         Some(Cause { summary: "timed out", detail: Some(detail) })
     }
 
-    /// Returns the reason why this node is connected to no other member. Returns `None` if the node
-    /// is connected to a member. Also returns `None` if this node is a member and has had no
-    /// connection rejected recently: such a member still serves requests, and only lacks a
-    /// majority.
+    /// If this node is connected to no other member, returns the reason. On a member, the result is
+    /// `None` unless a connection was recently rejected: a member that is merely alone lacks a
+    /// majority, but still serves requests.
     fn isolation(&self) -> Option<Cause> {
         if self.events.connected().iter().any(|peer| !peer.is_client()) {
             return None;

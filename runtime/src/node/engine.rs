@@ -54,8 +54,8 @@ pub(crate) struct Engine {
     /// Held until core has completed the waiting watches. See [`Item::EndWaits`].
     ending_waits: Option<mpsc::Sender<()>>,
     commit_timer: CommitTimer,
-    /// The sender to drop when core has transferred its leaderships, and the number of groups that
-    /// this member led when the transfers began. See [`Item::Resign`].
+    /// The sender to drop once core has transferred its leaderships. The number counts the groups
+    /// that this member led when the transfers began. See [`Item::Resign`].
     resigning: Option<(mpsc::Sender<()>, usize)>,
     /// When the readiness is next checked.
     next_check: Instant,
@@ -263,7 +263,7 @@ impl Engine {
     /// Starts accepting datagrams from the members that core has admitted.
     ///
     /// Accepting them at the handshake would be too early. A second process with a member's
-    /// identity could announce a later start (process run) in its handshake. Core would then reject
+    /// identity could claim in its handshake that the member has restarted. Core would then reject
     /// that duplicate, but the original member's datagrams would already be dropped as outdated.
     fn introduce_peers(&mut self) {
         self.unjudged.retain(|conn| {
@@ -516,7 +516,7 @@ impl Host {
             log.push_all(&mut self.appends);
         }
         self.store.push_all(&mut self.tasks);
-        // If more inputs are waiting, leave the writes to the connections' tasks.
+        // If more inputs are waiting, let each connection's own task write to its socket.
         let is_idle = self.next.is_empty() && self.shared.inbox.is_idle();
         for link in self.written.drain(..) {
             link.flush(is_idle);

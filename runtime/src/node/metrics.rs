@@ -55,7 +55,7 @@ pub struct Metrics {
     /// The number of durable WAL batches. Zero for a client.
     pub batches_stored: u64,
     /// The expiry time of this node's certificate, in seconds since the Unix epoch. `None` without
-    /// keys.
+    /// TLS keys.
     pub certificate_expires: Option<u64>,
     /// The transactions that are open in this member's replicas.
     pub transactions: TransactionCounts,
@@ -67,7 +67,7 @@ pub struct Metrics {
     pub disk: DiskUsage,
 }
 
-/// Core's part of a snapshot.
+/// The metrics that come from core (the protocol state machine).
 #[derive(Debug)]
 struct Measured {
     status: MemberStatus,

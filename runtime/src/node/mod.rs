@@ -407,9 +407,9 @@ impl Node {
     }
 }
 
-/// Resolves when every address in `join` has answered with a different secret or cluster name.
-/// Unlike keys, these settings cannot change while a node runs, so the client can fail without
-/// waiting for its deadline.
+/// Resolves once every peer in `join` has turned out to use another secret or cluster name than
+/// this client. Unlike TLS keys, these settings cannot change while a node runs, so the client can
+/// fail without waiting for its deadline.
 async fn secret_mismatch(shared: &Shared) {
     let mut phase = shared.events.phase();
     while !shared.rejections.are_all_foreign(Instant::now(), &shared.options.join) {

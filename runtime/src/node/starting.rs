@@ -17,7 +17,8 @@ use crate::sys::node_thread::is_node_thread;
 /// threads.
 pub(crate) struct Starting {
     result: oneshot::Receiver<Result<Node, OpenError>>,
-    /// Disconnects once the thread has released everything. The lock only makes the future `Sync`.
+    /// Disconnects once the startup thread has released its resources. The mutex is needed only to
+    /// make the future `Sync`.
     thread: Mutex<mpsc::Receiver<()>>,
 }
 

@@ -67,7 +67,7 @@ pub(crate) struct Threads {
     directory: Option<Directory>,
 }
 
-/// The recovered state, and the bodies of the WAL and store threads.
+/// The recovered state, and the closures that the WAL and store threads will run.
 struct Prepared {
     restored: Restored,
     log: Option<Body>,
@@ -141,8 +141,8 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
     };
     let seed = getrandom::u64().map_err(|e| OpenError::System(io::Error::other(e)))?;
     let mut node = Node::new(config, restored, seed, shared.clock.now())?;
-    // Make core deliver every request to the runtime. The runtime rejects those that have no
-    // handler.
+    // Make core (the protocol state machine) deliver every request to the runtime. The runtime
+    // rejects those that have no handler.
     node.serve_requests();
     shared.me.get_or_init(|| node.view().me());
     let gossip = datagrams
@@ -313,8 +313,8 @@ impl Threads {
     /// threads have exited.
     pub(crate) fn close(mut self, done: impl FnOnce(bool) + Send + 'static) {
         self.shared.set_stopping();
-        // A client without leases or claims can stop immediately. A member must first complete its
-        // waiting watches.
+        // A client without leases or claims can stop immediately. A member must first respond to
+        // the watches that are waiting on it.
         if self.shared.options.client && !self.shared.calls.may_hold() {
             self.shared.inbox.close();
         }

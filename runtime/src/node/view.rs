@@ -42,8 +42,8 @@ pub struct View {
     pub members: Vec<Member>,
     /// The clients connected to this node, sorted. Clients of other members are not included.
     pub clients: Vec<MemberId>,
-    /// Whether a majority of the registered members is connected, counting this one. If not, calls
-    /// that need a majority wait.
+    /// Whether a majority of the registered members is connected, counting this member. While this
+    /// is false, calls that need a majority have to wait.
     pub is_ready: bool,
 }
 

@@ -54,7 +54,7 @@ pub(crate) fn unix_path(address: &str) -> Option<&Path> {
     address.strip_prefix(UNIX).map(Path::new)
 }
 
-/// The host of an address with port 0, which lets the operating system choose the port.
+/// Returns the address's host if its port is 0, which lets the operating system choose a port.
 pub(crate) fn host_without_port(address: &str) -> Option<&str> {
     let (host, port) = address.rsplit_once(':')?;
     (port.parse() == Ok(0_u16) && unix_path(address).is_none()).then_some(host)

@@ -79,7 +79,7 @@ pub struct Options {
     /// A shared secret in place of `keys`, with the same encryption. All members and clients need
     /// the same secret and the same `cluster`.
     pub secret: Option<Secret>,
-    /// Allows listening beyond this machine without keys or a secret.
+    /// Allows listening on a non-loopback address without keys or a secret.
     pub insecure: bool,
     /// A custom transport to use instead of sockets. `None` uses TCP, or Unix domain sockets for
     /// `unix:` addresses.

@@ -56,7 +56,7 @@ pub(crate) fn check_options(options: &Options) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Sets `keys` from `secret`, if there is one. Blocks for the derivation.
+/// Sets `keys` from `secret`, if there is one. Blocks while the keys are derived.
 pub(crate) fn with_derived_keys(options: Options) -> Result<Options, OpenError> {
     let Some(secret) = &options.secret else { return Ok(options) };
     let wrong = |field, problem: &str| {

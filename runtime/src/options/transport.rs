@@ -21,9 +21,9 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 ///
 /// The transport defines its addresses: strings of 1 to 255 bytes without control characters, with
 /// the same meaning on all nodes. A node with a transport opens no socket except for metrics, and
-/// sends no datagrams, so members treat their connected peers as alive. Keys work as they do over
-/// TCP: TLS then runs over the transport. Without keys, the transport is responsible for access
-/// control.
+/// sends no datagrams, so members treat their connected peers as alive. If the node has TLS keys,
+/// TLS runs over the transport as it does over TCP. Without keys, the transport is responsible for
+/// access control.
 ///
 /// The transport's futures run on the node's own threads. They are dropped on a timeout or when the
 /// node stops.

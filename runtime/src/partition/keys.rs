@@ -123,7 +123,7 @@ impl Partition {
 
     /// Deletes the keys of a range in batches, and returns the number of keys found. The call is
     /// not atomic: readers may see part of the deletion, and keys that are written meanwhile may
-    /// remain. The deadline applies to each step.
+    /// remain. The deadline applies to each batch separately.
     ///
     /// # Errors
     /// See [`Partition`]; [`Refused::Invalid`] for a range that is reversed or limited. After any

@@ -156,7 +156,7 @@ impl Partition {
     }
 
     /// Sets a key with a TTL of `time`. Unless it is written again, the key expires shortly after
-    /// the TTL has elapsed, and never before. Watches see the expiry as a deletion.
+    /// the TTL has elapsed, and never before. A watch reports the expiry as a deletion.
     ///
     /// # Errors
     /// See [`Partition`].
@@ -184,7 +184,8 @@ impl Partition {
 
     /// Sets an ephemeral key, for example for service discovery. The key is deleted when this node
     /// closes, or has been dead or disconnected for 10 s. If that happens while the node is still
-    /// running, it emits [`Event::LeaseLost`] with an empty name; put the key again then.
+    /// running, it emits [`Event::LeaseLost`] with an empty name; the application should then put
+    /// the key again.
     ///
     /// [`Event::LeaseLost`]: crate::Event::LeaseLost
     ///

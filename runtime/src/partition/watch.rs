@@ -21,7 +21,7 @@ use crate::sys::coop::on_any_executor;
 /// have yet to fetch ([`crate::Limits::watch_bytes`]). The second set is a history for watches that
 /// begin in the past or move from another replica ([`crate::Limits::history_bytes`]). A watch that
 /// needs a change that is in neither set ends with [`WatchError::Compacted`]. To recover, scan the
-/// range and watch after the scan's revision.
+/// range, then start a new watch after the scan's revision.
 ///
 /// A watch waits through an outage of any length, and then resumes at its previous position.
 #[derive(Debug)]

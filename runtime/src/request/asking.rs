@@ -14,7 +14,8 @@ use crate::sys::locks::Mutex;
 
 type Answer = Result<Response, Error>;
 
-/// All outstanding requests of this node, including those that core has not yet received.
+/// All outstanding requests of this node, including those that core (the protocol state machine)
+/// has not yet received.
 ///
 /// Core ends each request at its deadline. If the core thread is stuck, because of a bug or CPU
 /// starvation, [`PendingRequests::fail_overdue`] ends the request shortly afterwards. A later
@@ -25,7 +26,7 @@ pub(crate) struct PendingRequests(Mutex<HashMap<RequestId, Waiting>>);
 #[derive(Debug)]
 struct Waiting {
     answer: oneshot::Sender<Answer>,
-    /// When the request times out if core does not end it.
+    /// The fallback deadline, in case core does not end the request.
     guard: Instant,
 }
 

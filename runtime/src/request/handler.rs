@@ -426,7 +426,8 @@ struct Table {
 }
 
 impl Routes {
-    /// If `held` is true, more handlers are expected until [`Routes::serve`].
+    /// If `held` is true, the application is assumed to be still registering handlers until
+    /// [`Routes::serve`].
     pub(crate) fn new(held: bool) -> Self {
         Self { table: RwLock::default(), held: AtomicBool::new(held) }
     }
@@ -467,8 +468,8 @@ impl Routes {
 
     pub(super) fn of(&self, route: &str) -> Option<Handler> {
         let table = self.table.read();
-        // The fallback handler serves only routes that need write permission. Read-only clients may
-        // call the monitoring routes, even after their handlers are removed.
+        // The fallback handler serves only routes that need write permission. Otherwise a read-only
+        // client could reach it through a monitoring route whose handler was removed.
         let rest = || table.rest.as_ref().filter(|_| Right::of_route(route) == Right::Write);
         table.by_route.get(route).or_else(rest).cloned()
     }

@@ -1,4 +1,5 @@
-//! The core thread's side of requests: outstanding requests, running handlers and stream ends.
+//! Request handling on the thread that runs core (the protocol state machine): outstanding
+//! requests, running handlers and stream ends.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,8 +34,8 @@ struct Handled {
     given: Arc<HandlerState>,
     running: Option<AbortHandle>,
     streams: u16,
-    /// Commands that close one of a response's streams, and that arrived before the response
-    /// itself. These commands are deferred until core knows the response's streams.
+    /// A command to close a response's stream can arrive before the response itself. Such commands
+    /// wait here until core has the response.
     early: Vec<RequestCommand>,
 }
 
@@ -109,8 +110,7 @@ impl RequestHost {
         self.report_load();
     }
 
-    /// Sends the response, and returns the commands that were deferred until core knows the
-    /// response's streams.
+    /// Sends the response, and returns the deferred commands for its streams.
     fn respond(
         &mut self,
         node: &mut Node,

@@ -238,8 +238,8 @@ impl fmt::Debug for Canceller {
 }
 
 /// Requests. Each request ends within its deadline. After an error, [`Error::is_outcome_unknown`]
-/// reports whether the request may have been handled. A request that this node handles itself takes
-/// the same path, with the same results.
+/// reports whether the request may have been handled. A request that this node handles itself
+/// behaves exactly like a remote one.
 ///
 /// The hash ring is not a lock: while a change propagates, two members may handle requests for the
 /// same key. State that needs a single authority belongs in a partition ([`Partition::request`]).
@@ -335,7 +335,7 @@ impl Node {
 
     /// Like [`Node::handle`] (or [`Node::handle_rest`] if `route` is `None`), but calls `handler`
     /// for one request at a time, in arrival order across all such routes. The futures that it
-    /// returns run concurrently. The first attempts of one node's requests arrive in the order in
+    /// returns run concurrently. Except for retries, requests from one node arrive in the order in
     /// which they were started.
     ///
     /// The whole node waits while `handler` runs: it must return its future without blocking.

@@ -92,7 +92,7 @@ fn memory() -> Result<Response, HandlerError> {
     Ok(Response::new(format!("{{\"resident\":{resident},\"virtual\":{mapped}}}")))
 }
 
-/// The node's shared state, which does not keep the node open while a handler waits.
+/// Returns the node's shared state. A waiting handler can hold it without keeping the node open.
 fn shared_of(incoming: &Incoming) -> Result<Arc<Shared>, HandlerError> {
     Ok(Arc::clone(incoming.node().ok_or_else(gone)?.inner.shared()))
 }

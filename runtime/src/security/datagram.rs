@@ -16,13 +16,13 @@
 //!
 //! Numbers are little-endian. The cipher is AES-256-GCM (NIST SP 800-38D), with a separate key for
 //! each *start* (process run) of each sender. That key is derived from the cluster's key by HKDF
-//! with SHA-256 (RFC 5869). The HKDF `info` is the cluster, the sender and the sender's start (the
-//! start counter and a random number generated at startup).
+//! with SHA-256 (RFC 5869). The HKDF `info` identifies the cluster, the sender and the start. A
+//! start is identified by a start counter and a random number generated at startup.
 //!
-//! The nonce is the counter. The caller supplies the counter with the plaintext, and a counter is
-//! rejected unless it exceeds all earlier ones. A nonce is therefore never reused under one key,
-//! across all members and restarts and without coordination, as AES-GCM requires (SP 800-38D,
-//! section 8.2.1, deterministic construction).
+//! The nonce is the datagram's counter. The caller supplies the counter with the plaintext, and a
+//! counter is rejected unless it exceeds all earlier ones. A nonce is therefore never reused under
+//! one key, across all members and restarts and without coordination, as AES-GCM requires (SP
+//! 800-38D, section 8.2.1, deterministic construction).
 //!
 //! The header and the cluster id are associated data. The start is not transmitted. The receiver
 //! learns the start from the sender's introduction (see below), and has no key for a datagram of

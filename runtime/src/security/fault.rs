@@ -128,7 +128,7 @@ impl Fault {
         Some((what, format!("it {what}: {remedy}")))
     }
 
-    /// Whether this side refused the other's certificate.
+    /// Whether this node rejected the peer's certificate.
     pub(crate) fn is_refusal(&self) -> bool {
         match self {
             Self::NoCertificate

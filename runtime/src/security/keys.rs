@@ -429,7 +429,7 @@ fn is_server(roots: &RootCertStore, chain: &[CertificateDer<'static>], at: UnixT
     })
 }
 
-/// When peers stop accepting this chain, in seconds since the Unix epoch.
+/// The time at which peers stop accepting this chain, in seconds since the Unix epoch.
 fn expiry(roots: &RootCertStore, chain: &[CertificateDer<'static>]) -> Result<u64, Error> {
     let verifier = client_verifier(&Arc::new(roots.clone()), &provider())?;
     let mut at = UnixTime::since_unix_epoch(NEVER);

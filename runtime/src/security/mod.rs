@@ -1,7 +1,7 @@
 //! Authentication and encryption: mutual TLS for connections, and shared keys for datagrams.
 //!
-//! A cluster has its own certificate authority (CA). The CA issues each member a certificate that
-//! binds the member's name and the cluster's name, and each client a certificate that marks it as a
+//! A cluster has its own certificate authority (CA). The CA issues a certificate to each node. A
+//! member's certificate names the member and the cluster, and a client's certificate marks it as a
 //! client ([`Subject`]). A node with [`Keys`] uses only TLS 1.3. Both sides of a connection present
 //! a certificate, and both make these checks:
 //!
@@ -15,16 +15,17 @@
 //!
 //! With a [`Secret`], each node derives the CA and issues its own certificate.
 //!
-//! A connection is unauthenticated until it has passed these checks. Such connections are limited
-//! in number (`Limits::strangers`), in time (`Timers::handshake`, once for TLS and once for
-//! libring's handshake), and to the bytes that a handshake needs.
+//! A connection is unauthenticated until it has passed these checks. `Limits::strangers` limits the
+//! number of such connections. Each connection may send only the bytes that a handshake needs.
+//! `Timers::handshake` limits the duration of the TLS handshake, and then of libring's own
+//! handshake.
 //!
 //! TLS sessions are never resumed, so every connection checks the certificate, including its
 //! expiry. Key material never appears in log output, errors or `Debug` output.
 //!
 //! A running node reloads changed files from its key directory (`reload`). A connection is closed
-//! when a certificate in its peer's chain is revoked, and carries only the messages that the peer's
-//! [`Right`] permits.
+//! when a certificate in its peer's chain is revoked. A connection carries only the messages that
+//! the peer's [`Right`] permits.
 //!
 //! # Limits
 //!

@@ -1,11 +1,11 @@
 //! Reloads a running node's keys from their directory.
 //!
-//! 1. Changed files take effect once two consecutive polls read the same contents, because a copy
-//!    may be in progress. The result of the poll at startup takes effect immediately, because the
-//!    keys may have been read long before.
-//! 2. The revocation list, the certificate with its key, and the datagram keys are reloaded
-//!    independently. A bad certificate does not block a revocation, and a new `ca.pem` does not
-//!    block a renewal.
+//! 1. Changed files take effect once two consecutive polls read the same contents, because a file
+//!    may still be half written. Changes found at startup take effect immediately, because the keys
+//!    may have been read long before.
+//! 2. Three parts are reloaded independently: the revocation list, the certificate with its key,
+//!    and the datagram keys. A bad certificate does not block a revocation, and a new `ca.pem` does
+//!    not block a renewal.
 //! 3. An unusable file changes nothing, and is retried when any file changes. A certificate that is
 //!    not valid yet is retried at each poll.
 //! 4. Revocations accumulate, so an older list does not reinstate a certificate.

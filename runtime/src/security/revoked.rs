@@ -94,8 +94,8 @@ impl Revoked {
         let Some(signed) = Signed::parse(certificate) else { return false };
         let listed = signed.number.and_then(|serial| self.serials.get(serial));
         let mut issuers = listed.into_iter().flatten().chain(&self.anchors);
-        // A root never revokes itself, even if the root has issued and revoked a certificate with
-        // the same serial number as its own.
+        // A root never counts as revoked, even if its list has the root's own serial number: that
+        // entry refers to another certificate that the root issued.
         issuers.any(|issuer| {
             issuer.has_signed(&signed) && Issuer::of(certificate).as_ref() != Some(issuer)
         })

@@ -71,7 +71,7 @@ impl Secret {
         Ok(Self(bytes.into()))
     }
 
-    /// Issues the keys of one node. Blocks for the derivation, unless its result is cached.
+    /// Issues the keys of one node. Blocks during key derivation, unless the result is cached.
     pub(crate) fn issue(&self, subject: &Subject) -> io::Result<Keys> {
         let keys = self.derive_cached(&subject.cluster).and_then(|derived| derived.issue(subject));
         keys.map_err(|e| io::Error::other(format!("cannot derive keys from the secret: {e}")))

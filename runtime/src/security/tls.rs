@@ -24,7 +24,7 @@ use super::fault::Fault;
 use super::revoked::Revoked;
 use super::subject::{Role, Subject};
 
-/// Both sides of TLS for one node.
+/// One node's TLS configuration, both as a client and as a server.
 #[derive(Clone)]
 pub(super) struct Tls {
     acceptor: TlsAcceptor,

@@ -27,7 +27,8 @@ use crate::sys::coop::on_any_executor;
 use crate::sys::locks::Mutex;
 use crate::sys::mailbox::Closed;
 
-/// One node's table of calls in flight, and the submission of new calls to core.
+/// One node's table of calls in flight, and the submission of new calls to core (the protocol state
+/// machine).
 pub(crate) struct Calls {
     inbox: Arc<Inbox>,
     clock: Clock,
@@ -82,7 +83,7 @@ struct Waiting {
     bytes: usize,
     /// When the call began. `None` unless the call [is timed](is_timed).
     began: Option<Instant>,
-    /// When the call times out if the core thread does not end it.
+    /// The fallback deadline, in case the core thread does not end the call.
     guard: Instant,
 }
 
@@ -154,10 +155,10 @@ impl Calls {
                 None
             }
         };
-        // The yield in `Deferred::turn` does not wake a task that blocks on this future, so such a
-        // task never runs its deferred turn. Its call is instead processed in the turn that
-        // completes the other quick call in flight, and the task wakes when its own result arrives.
-        // If that turn may already have run, drop `deferred`, which wakes the core thread.
+        // Under `block_on`, a task is not woken after the yield in `Deferred::turn`, so it never
+        // runs its deferred turn. It relies on another quick call that is in flight: the turn that
+        // completes that call also processes this one. If that turn may already have run, drop
+        // `deferred`, which wakes the core thread.
         let deferred = deferred.filter(|_| self.rounds.load(Ordering::Relaxed) == rounds);
         let mut is_deferred = deferred.is_some();
         let mut turn = pin!(async {
@@ -222,7 +223,7 @@ impl Calls {
         );
         let times = if action.frees() { 2 } else { 1 };
         if bytes > self.bytes_max {
-            bytes = 0; // Core rejects it and names the part that is too long.
+            bytes = 0; // Core will reject the call and name the part that is too long.
         }
         let operation = Operation::of(partition, &action);
         let mut table = self.table.lock();
@@ -278,8 +279,8 @@ impl Calls {
         let _: Result<(), mpsc::RecvTimeoutError> = given.recv_timeout(RELEASE_TIMEOUT * 2);
     }
 
-    /// Detaches the caller from a call that core still runs. Returns the completion and whether the
-    /// call is a write, or `None` if the call has ended.
+    /// Detaches the caller from a call that is still running in core. Returns the completion and
+    /// whether the call is a write, or `None` if the call has ended.
     pub(crate) fn abandon(&self, request: RequestId) -> Option<(Completion, bool)> {
         let mut table = self.table.lock();
         let waiting = table.waiting.get_mut(&request)?;
@@ -413,8 +414,9 @@ impl Table {
     }
 }
 
-/// Whether a call counts towards the latency metrics. Watches, acquires, claims and similar calls
-/// do not count: they wait for other callers by design, which would hide the cluster's own latency.
+/// Whether a call counts towards the latency metrics. Calls that wait for other callers by design,
+/// such as watches and lock acquisitions, do not count: their waits would hide the cluster's own
+/// latency.
 fn is_timed(action: &Action) -> bool {
     let is_on_keys = matches!(
         action,

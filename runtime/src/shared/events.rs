@@ -147,7 +147,7 @@ impl Publisher {
                 self.connected.lock().remove(member);
             }
             Event::LeaseRenewed { holder, token, until } => {
-                // Renewals concern only the holder and are not published.
+                // Lease renewals concern only the holder and are not published.
                 return self.held.renew(holder, *token, *until);
             }
             Event::LeaseLost { holder, token, .. } => self.held.lose(holder, *token),

@@ -1,4 +1,5 @@
-//! Core's input queue, and the lock that selects the thread to process it.
+//! The input queue of core (the protocol state machine), and the lock that decides which thread
+//! processes the queue.
 //!
 //! In a *turn*, core processes the queued items. One thread at a time runs core: the holder of the
 //! *core lock*. The holder is either the core thread, which the inbox wakes, or a thread that has
@@ -325,8 +326,8 @@ impl Inbox {
         few(&self.asked) && few(&self.handling)
     }
 
-    /// Sends the current revision to each watch that waits at this member, and blocks until the
-    /// responses have been produced. A restarted replica has no change history, so a watch can
+    /// Sends the current revision to each watch that is waiting on this member, and blocks until
+    /// the responses have been produced. A restarted replica has no change history, so a watch can
     /// resume on that replica only from the current revision.
     pub(crate) fn end_waits(&self) {
         self.put_and_wait(Item::EndWaits, END_WAITS_TIMEOUT);
@@ -365,7 +366,7 @@ const BYTES_MAX: usize = 64 << 20;
 const HERE_BYTES: usize = 16 << 10;
 /// The maximum number of consecutive turns on a thread other than the core thread.
 const TURNS_MAX: usize = 3;
-/// How long a closing member waits for its store to complete the watches.
+/// How long a closing member waits for its store to respond to the waiting watches.
 const END_WAITS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 /// How long a closing member waits for its leadership transfers, even if core is stuck.
 const RESIGN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);

@@ -60,7 +60,7 @@ use crate::sys::locks::Mutex;
 /// The state shared by the threads of one node.
 pub(crate) struct Shared {
     pub(crate) options: Options,
-    /// The keys in use. `options` holds the keys as they were at startup.
+    /// The TLS keys in use. `options` holds the keys as they were at startup.
     pub(crate) keys: Option<watch::Sender<Keys>>,
     /// The keys' permission as an index into [`Right::ALL`], cached because each call reads it.
     right: AtomicUsize,
@@ -95,7 +95,7 @@ pub(crate) struct Shared {
     pub(crate) root: OnceLock<PathBuf>,
     /// A handle to the store in the data directory.
     pub(crate) store: OnceLock<Box<dyn StoreControl>>,
-    /// Whether the node stopped without suspecting that its disk has lost data. See
+    /// True if, when the node stopped, it had no reason to suspect data loss on its disk. See
     /// [`crate::data_dir::clean_shutdown`].
     pub(crate) is_sure: AtomicBool,
     /// The first bug detected in libring, in core or a layer above it.

@@ -1,4 +1,5 @@
-//! Request commands from the application's threads to core.
+//! Commands about requests, sent from the application's threads to core (the protocol state
+//! machine).
 
 use bytes::Bytes;
 use ring_core::ids::RequestId;

@@ -1,4 +1,4 @@
-//! Results of host name lookups, as the inbox carries them.
+//! Results of host name lookups, which are queued for core (the protocol state machine).
 
 use std::net::SocketAddr;
 
@@ -11,7 +11,7 @@ pub(crate) enum Resolved {
     /// The addresses of a host name in `join`. `reply` receives the addresses that have not
     /// answered and therefore delay the bootstrap.
     Join { name: String, found: Vec<SocketAddr>, reply: oneshot::Sender<Vec<SocketAddr>> },
-    /// The address at which other members reach this one with datagrams.
+    /// The address to which other members send datagrams for this member.
     Gossip(SocketAddr),
 }
 

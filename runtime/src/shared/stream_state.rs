@@ -1,4 +1,5 @@
-//! The stream state shared by core and the application: received bytes and write credit.
+//! The stream state shared by the application and core (the protocol state machine): received bytes
+//! and write credit.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Tracked keys: tracking requests to core, and the queues of their notifications.
+//! Tracked keys: keys for which the application is notified when their owner changes. This module
+//! passes tracking requests to core (the protocol state machine) and queues the notifications.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -3,8 +3,8 @@
 //! misread a section.
 //!
 //! Each file is an *archive* of the crate `sfa`: sections, their table of contents, and a trailer
-//! with that table's checksum and offset. The sections of a table consist of *blocks*, each with
-//! its own checksum.
+//! with the checksum and offset of the table of contents. In an LSM table file, the sections
+//! consist of *blocks*, each with its own checksum.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};

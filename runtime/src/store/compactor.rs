@@ -1,6 +1,6 @@
 //! The merge thread, which runs merges, surveys and sweeps. A *survey* finds tables with many dead
-//! (overwritten or deleted) entries, and a *sweep* rewrites one table without them. Merges that are
-//! due run before each sweep.
+//! (overwritten or deleted) entries, and a *sweep* rewrites one table without them. Before each
+//! sweep, the thread runs any merges that are due.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -57,7 +57,7 @@ struct Compactor<'a> {
     survey: Survey,
     /// The earliest start of the next survey.
     idle_until: Instant,
-    /// The files of swept tables that a snapshot may still hold.
+    /// The old files of swept tables. A snapshot may still hold them.
     replaced: Vec<PathBuf>,
 }
 
@@ -88,8 +88,8 @@ pub(super) fn run(flusher: &Flusher) -> Result<(), StoreError> {
 
 impl Compactor<'_> {
     /// Sweeps the tables that a survey selects. If the goal includes streaks (long sequences of
-    /// tombstones), the survey repeats until no table is swept. A sweep can remove the entries that
-    /// are hidden by tombstones in newer sorted runs, and those tombstones are then dead too.
+    /// tombstones), the survey repeats until no table is swept. Repeating helps because a tombstone
+    /// becomes dead once a sweep has removed the older entry that it hides.
     fn reclaim(&mut self, goal: Goal, mut recent: Recent) -> Result<(), StoreError> {
         let tables = &self.flusher.tables;
         loop {
@@ -146,8 +146,8 @@ impl Compactor<'_> {
         Ok(swept)
     }
 
-    /// Runs a full compaction, which removes all entries that were dead at its start. The cheapest
-    /// sweeps run before and after the memtable flush, to make room on a full disk.
+    /// Runs a full compaction, which removes all entries that were dead at its start. To make room
+    /// on a full disk, it runs the cheapest sweeps before and after the memtable flush.
     fn compact(&mut self) -> Result<(), StoreError> {
         let goal = Goal { is_quiet: true, streaks: false };
         self.sweep_cheapest(goal)?;

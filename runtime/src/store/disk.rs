@@ -240,8 +240,7 @@ impl Store for DiskStore {
     }
 
     fn start_sync(&mut self) -> Result<SyncNumber, StoreError> {
-        // A sync may exceed the writers' limit on frozen memtables by one, so that the sync starts
-        // without waiting.
+        // A sync may freeze one more memtable than writers may, so that it starts without waiting.
         self.freeze(FROZEN_MAX + 1)
     }
 
@@ -279,5 +278,5 @@ const MEMTABLE_BYTES: usize = 16 << 20;
 /// Bulk writes count as finished after a pause of this length. The pauses between consecutive
 /// replica transfers are shorter than this.
 const BULK_PAUSE: Duration = Duration::from_secs(3);
-/// Writers block while this number of frozen memtables await their flush.
+/// Writers block once this number of frozen memtables are waiting to be flushed.
 const FROZEN_MAX: usize = 2;

@@ -2,8 +2,8 @@
 //! separate so that a large merge does not delay a flush and thereby block writers.
 //!
 //! Each merge rewrites the output of the previous merge. Merges are therefore postponed while Raft
-//! snapshots are arriving, and afterwards one merge combines many sorted runs. Reads visit more
-//! runs in the meantime.
+//! snapshots are arriving, and afterwards one merge combines many sorted runs. Until then, each
+//! read has more runs to search.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -39,8 +39,8 @@ pub(super) struct State {
     pub(super) frozen: SyncNumber,
     pub(super) flushed: SyncNumber,
     pub(super) orders: Orders,
-    /// Range snapshots that the flush thread must narrow, so that each snapshot holds only the data
-    /// in its own range (see `pinned`).
+    /// Snapshots of key ranges. The flush thread must *narrow* each one, so that it holds only the
+    /// data in its own range (see `pinned`).
     ranged: Ranged,
     /// The tables have changed since the last merge.
     unmerged: bool,
@@ -221,7 +221,7 @@ impl Flusher {
         }
     }
 
-    /// Runs the merges that are due until `ready` returns a value. `ready` is called after each
+    /// Runs merges as they become due, until `ready` returns a value. `ready` is called after each
     /// merge, after each change of the state, and at `ask_at`. Fails if the store is stopped.
     pub(super) fn merge_until<T>(
         &self,
@@ -308,8 +308,8 @@ mod tests {
 
     const RUNS: usize = UNMERGED_MAX + 4;
 
-    /// Postpones merges and writes more than `UNMERGED_MAX` runs, stopping one run short of the
-    /// count that ends the pause. Then checks that the runs are merged after `release`.
+    /// Postpones merges, then writes more than `UNMERGED_MAX` runs, but one run too few to end the
+    /// pause. Finally checks that the runs are merged after `release`.
     fn postpone_and(release: impl FnOnce(&Flusher)) {
         let dir = tempfile::tempdir().unwrap();
         let flusher = Arc::new(Flusher::new(tables(dir.path()), Box::new(|| ())));

@@ -27,7 +27,7 @@ pub struct DirectoryReport {
     /// Why the consistency of the store and the WAL could not be checked, if that check was
     /// skipped.
     pub unchecked: Option<String>,
-    /// Signs that the WAL has lost its tail. A member logs them and still starts.
+    /// Signs that the WAL has lost its tail. A member logs these warnings and still starts.
     pub warnings: Vec<String>,
 }
 

@@ -317,7 +317,7 @@ pub(super) fn foreign(dir: &Path) -> Result<Vec<Problem>, Problem> {
     Ok(found)
 }
 
-/// Checks the parts of all listed tables that `lsm-tree` trusts without a checksum.
+/// In each listed table, checks the parts that `lsm-tree` trusts without a checksum.
 pub(super) fn check_frames(dir: &Path, list: &List) -> Result<(), Problem> {
     for id in list.tables.keys() {
         let (path, mut file) = open_table(dir, *id)?;

@@ -49,8 +49,8 @@ impl Memtable {
         self.live - self.map.len() * (ENTRY_BYTES - output::ENTRY_BYTES)
     }
 
-    /// Frees the memory of overwritten values, if at most `live_max` bytes then remain. This keeps
-    /// frequently overwritten keys from causing flushes.
+    /// Frees the memory of overwritten values, provided that at most `live_max` bytes would remain.
+    /// This keeps frequently overwritten keys from causing flushes.
     pub(super) fn thin(&mut self, live_max: usize) {
         self.sort_in(Vec::new());
         if self.live > live_max {

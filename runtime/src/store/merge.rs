@@ -1,4 +1,4 @@
-//! Leveled merging: bounds the number of runs that a read goes through.
+//! Leveled merging, which limits the number of sorted runs that a read must search.
 //!
 //! Each flush adds a sorted run to level 0. Each of the other levels is a single run. The last
 //! level has no size limit, and each level above it may hold an eighth of the size of the level
@@ -80,8 +80,8 @@ impl Merge {
         self.inputs.iter().flatten()
     }
 
-    /// The number of files read at once. With one run, the tables move to the new level without a
-    /// rewrite.
+    /// The number of input runs, which is also the number of files read at once. With one run, the
+    /// tables move to the new level without a rewrite.
     pub(super) fn runs(&self) -> usize {
         self.inputs.len()
     }

@@ -1,4 +1,4 @@
-//! The on-disk store, an LSM tree, and the store thread.
+//! The on-disk store (an LSM tree) and the store thread.
 //!
 //! Recent writes go to the memtable, an ordered map ([`ring_core::store::Map`]). When the memtable
 //! is large or a sync is requested, the memtable is frozen between two batches. The flush thread
@@ -8,12 +8,12 @@
 //! the manifest.
 //!
 //! The store has no journal: unflushed writes are applied again from the member's WAL. A memtable
-//! whose keys are overwritten repeatedly is compacted in memory from time to time, and is not
-//! flushed before a sync.
+//! whose keys are overwritten repeatedly is compacted in memory from time to time, and is flushed
+//! only when a sync is requested.
 //!
 //! An entry is *dead* once it is overwritten or deleted. Merges drop dead entries. In addition, a
-//! *survey* samples the tables to estimate their dead share, and a *sweep* rewrites one table
-//! without its dead entries.
+//! *survey* samples the tables to estimate their share of dead entries, and a *sweep* rewrites one
+//! table without its dead entries.
 //!
 //! | module | contents |
 //! |---|---|
@@ -150,7 +150,7 @@ pub(crate) fn store_error(path: &Path) -> impl FnOnce(StoreError) -> OpenError +
     }
 }
 
-/// The interval at which an idle store removes some of its garbage.
+/// The interval at which an idle store deletes some of its obsolete keys.
 const TIDY_PAUSE: Duration = Duration::from_millis(1);
 
 #[cfg(test)]

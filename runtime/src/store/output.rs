@@ -3,7 +3,7 @@
 //! A *value table* is an ordinary table that holds only large values, one per block. All its
 //! entries have one sequence number, its *generation*. The key's own table holds a [`Pointer`] with
 //! that generation, so a merge copies 12 bytes in place of the value. A value table can be
-//! rewritten without its dead values and keep its generation; no pointer changes then.
+//! rewritten without its obsolete values. It keeps its generation, so the pointers stay valid.
 //!
 //! The blob files of `lsm-tree` are unsuitable: the crate cannot add them to an existing tree, and
 //! it reads blob files only under a lock that it also holds during a sync.

@@ -94,8 +94,8 @@ impl Ranged {
         self.forget_closed();
     }
 
-    /// Narrows each snapshot to its range. Once the copies would exceed [`COPY_BYTES`], the
-    /// remaining snapshots keep sharing the memtables, which is then cheaper.
+    /// Narrows each snapshot to its range. At most [`COPY_BYTES`] are copied in total. The
+    /// remaining snapshots keep sharing the memtables, which is cheaper than more copies.
     pub(super) fn narrow(self) {
         let mut room = Some(COPY_BYTES);
         for Open { snapshot, from, to } in self.0 {

@@ -1,9 +1,9 @@
 //! Surveys, which find the tables with enough dead (overwritten or deleted) entries to justify a
 //! sweep (a rewrite without those entries).
 //!
-//! A survey estimates each table's dead share from a few keys, sampled in proportion to their size.
-//! A *streak*, a long sequence of consecutive tombstones, slows scans down even when its share is
-//! small, so streaks are searched for separately. A survey needs no persistent statistics, so it
+//! To estimate how much of a table is dead, a survey samples a few entries, weighted by size. A
+//! *streak*, a long sequence of consecutive tombstones, slows scans down even if it takes little
+//! space, so streaks are searched for separately. A survey needs no persistent statistics, so it
 //! also works after a restart and on tables of older releases.
 
 use std::collections::btree_map::Entry;
@@ -47,8 +47,8 @@ pub(super) struct Survey {
     tables: BTreeMap<TableId, Sampled>,
     /// The version of the table list against which the samples were checked.
     checked: Option<u64>,
-    /// A version number, and the tables of that version that hold an entry for a key in a streak of
-    /// tombstones.
+    /// The tables that hold an entry for any key in a streak, and the version of the table list in
+    /// which they were found.
     streaks: Option<(u64, BTreeSet<TableId>)>,
 }
 

@@ -41,7 +41,7 @@ impl<'a> Placed<'a> {
         values.chain(keys)
     }
 
-    /// Whether the table's entry of this key is dead.
+    /// Whether the table's entry for this key is dead.
     pub(super) fn is_dead(self, key: &[u8], is_tombstone: bool) -> lsm_tree::Result<bool> {
         let runs = &self.version.runs;
         let Some(run) = self.run else {

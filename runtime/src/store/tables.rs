@@ -1,8 +1,8 @@
 //! The tables of a store, and all changes to its manifest.
 //!
-//! The crate `lsm-tree` writes and reads single tables. The crate's tree is not used, because it
-//! accepts no custom compaction strategy, and none of its built-in strategies frees space in small
-//! steps.
+//! The crate `lsm-tree` writes and reads single tables. Its LSM tree implementation is not used,
+//! because it accepts no custom compaction strategy, and none of its built-in strategies frees
+//! space in small steps.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -287,8 +287,8 @@ impl Tables {
         output.finish()
     }
 
-    /// Runs work that reads `inputs` files at once, and retries it while too few file descriptors
-    /// are free.
+    /// Runs an operation that reads `inputs` files at once. Retries it while too few file
+    /// descriptors are free.
     pub(super) fn attempt<T>(
         &self,
         inputs: usize,
@@ -366,7 +366,7 @@ impl Tables {
 
 /// An iterator over the table entries of a frozen memtable.
 struct Run<'a> {
-    /// The tables before this run.
+    /// The tables as they were before this run was added.
     before: Arc<Version>,
     pairs: Peekable<Range<'a, Option<Bytes>>>,
     /// The run's sequence number. If a key has several entries, the greatest number wins.

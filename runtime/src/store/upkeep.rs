@@ -1,6 +1,7 @@
 //! The store thread's role in compaction. After writes, the thread requests a *survey*, which looks
-//! for tables with much dead (overwritten or deleted) data. It also flushes early when the merge
-//! thread asks. Each step takes constant time. A store without writes sets no timer.
+//! for tables with much dead (overwritten or deleted) data. The thread also flushes the memtable
+//! early if the merge thread requests it. Each step takes constant time. A store without writes
+//! sets no timer.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -153,8 +154,8 @@ impl Upkeep {
     }
 }
 
-/// Enables *value tables*, which hold only large values, once a shard has applied an entry of a new
-/// enough format. Such an entry proves that no member runs a release that lacks value tables.
+/// Enables *value tables*, which hold only large values, once a shard has applied a Raft entry in a
+/// sufficiently new format. Such an entry proves that every member's release supports value tables.
 fn learn_format(store: &DiskStore, format: u8) {
     let tables = &store.flusher().tables;
     if format >= VALUE_TABLES_SINCE && !tables.separates() {

@@ -1,7 +1,7 @@
 //! An immutable list of tables, and the reads from those tables.
 //!
-//! Readers hold a version, so they never wait for a change of the list. A table's file is removed
-//! when the last version that lists the table is dropped.
+//! Each reader holds one *version* of the list, so a change to the list never blocks readers. A
+//! table's file is removed when the last version that lists the table is dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
@@ -30,7 +30,7 @@ use crate::sys::fd_retry::{FdRetry, IsFdExhausted};
 ///    empty.
 /// 2. If two runs have the same key, the entry in the earlier run has the greater sequence number.
 /// 3. Large values are kept in *value tables*, each identified by a *generation* number. If the
-///    newest entry of a key is a pointer, the value table of the pointer's generation has the key.
+///    newest entry of a key points to a generation, the value table of that generation has the key.
 #[derive(Clone)]
 pub(super) struct Version {
     dir: PathBuf,

@@ -56,7 +56,7 @@ pub(crate) struct Shares {
     tables: u64,
     /// The number of descriptors reserved for connections to members.
     members: u64,
-    /// How many sorted runs a store may accumulate for one merge, which opens them all.
+    /// How many sorted runs a store may accumulate for one merge. The merge opens all of them.
     runs: u64,
 }
 

@@ -1,5 +1,5 @@
-//! Options for a *commit*, which appends records to a topic: headers, a due time and a
-//! deduplication key. This module also has the calls on a topic's scheduled records.
+//! A *commit* appends records to a topic. Its options are headers, a due time and a deduplication
+//! key. This module also has the calls on a topic's scheduled records.
 
 use std::collections::HashMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -111,11 +111,11 @@ impl Node {
         Ok(removed)
     }
 
-    /// Waits until the named procs have all finished every record of their topics at the same
-    /// moment. The wait therefore covers records that the procs produce for each other. With no
-    /// names, it waits for all procs except the procs that [`Topic::replay`] creates.
+    /// Waits for a moment at which none of the named procs has an unfinished record. The wait
+    /// therefore covers records that the procs produce for each other. With no names, it waits for
+    /// all procs except those that [`Topic::replay`] creates.
     ///
-    /// It waits for retries, but not for scheduled records.
+    /// The call waits for retries, but not for scheduled records.
     ///
     /// A disabled or missing proc counts as done. A warning is logged if a named proc is missing or
     /// a disabled proc has unfinished records. The call waits through outages.
@@ -185,8 +185,8 @@ impl Node {
         if names.is_empty() {
             for ProcInfo { topic, name, .. } in self.procs().await? {
                 let (topic, name) = (show_name(&topic), show_name(&name));
-                // Skip the proc of a replay. It has no worker between replays, so it might never
-                // catch up.
+                // Skip the proc that `Topic::replay` creates. It has no worker between replays, so
+                // it might never catch up.
                 if name != super::replay::proc_name(&topic) {
                     procs.push(self.topic(&topic).existing_proc(&name));
                 }

@@ -45,7 +45,7 @@ use crate::shared::calls::wrong;
 /// An ordered, replicated sequence of records. The first *commit* (append of records) creates the
 /// topic. Cheap to clone.
 ///
-/// Calls are linearizable, except that listing and pruning may miss a very recent ack. They fail
+/// Calls are linearizable, except that listing and pruning may miss a very recent ack. Calls fail
 /// with an [`Error`]; errors specific to topics are [`Error::Topic`].
 #[derive(Clone, Debug)]
 pub struct Topic {
@@ -180,8 +180,8 @@ impl Topic {
         self.call(TopicAction::Write(TopicCommand::Retain(retention))).await.map(|_| ())
     }
 
-    /// Removes the topic's records, schedule, deduplication keys and retention rule. A later commit
-    /// creates the topic again. Record ids are never reused.
+    /// Removes the topic's records, scheduled records, deduplication keys and retention rule. A
+    /// later commit creates the topic again. Record ids are never reused.
     ///
     /// # Errors
     /// [`TopicError::InUse`] while the topic has procs or subscriptions, and

@@ -41,9 +41,9 @@ pub struct Proc {
     given: GivenOptions,
 }
 
-/// Records that the caller holds exclusively. The claim ends when the caller acks it or *reclaims*
-/// it (marks it as failed), or when it times out. Dropping a claim has no effect, because its token
-/// may have been passed to another process.
+/// Records that the caller holds exclusively. The claim ends when it is acked, is *reclaimed*
+/// (marked as failed), or times out. Dropping a claim has no effect, because its token may have
+/// been passed to another process.
 #[derive(Clone, Debug)]
 #[must_use = "the records stay unfinished until the claim has ended"]
 pub struct Claim {
@@ -71,8 +71,8 @@ pub struct Claim {
 pub struct Subscription {
     proc: Proc,
     count: u32,
-    /// The claim call in flight. It is kept when a future of `next` is dropped, so that a busy
-    /// `select!` loop still makes progress.
+    /// The claim call in flight. It is kept when the future returned by `next` is dropped, so that
+    /// a busy `select!` loop still makes progress.
     claiming: Mutex<Option<Claiming>>,
     is_cancelled: bool,
 }
@@ -332,9 +332,9 @@ impl Proc {
     /// even fields with default values. `max_pending` and `backoff` change only if they are set.
     ///
     /// # Errors
-    /// [`TopicError::NameTaken`] if another topic has a proc with this name. If the existing proc
-    /// is shared and the options are for a serial proc, or the reverse, the error is `NameTaken` or
-    /// [`TopicError::WrongKind`]. See also [`Topic`].
+    /// [`TopicError::NameTaken`] if another topic has a proc with this name. If the options are for
+    /// a different kind of proc (serial or shared) than the existing one, the error is `NameTaken`
+    /// or [`TopicError::WrongKind`]. See also [`Topic`].
     pub async fn create(&self) -> Result<(), Error> {
         let (offset, rules) = self.options()?;
         if self.given.exceeds_rules() {
@@ -536,8 +536,8 @@ impl Claim {
 
     /// Like [`Claim::reclaim`]. `delay` replaces the proc's backoff for this failure. If the record
     /// becomes a dead letter, the first KiB of `error` is stored in the dead letter's header
-    /// `dead.error`. A processor's handler may call this as its last step: the processor then sends
-    /// no ack.
+    /// `dead.error`. A handler passed to `Node::processor` may call this as its last step: the
+    /// processor then sends no ack.
     ///
     /// # Errors
     /// The same as [`Claim::reclaim`].

@@ -1,4 +1,5 @@
-//! Processors: loops that claim records, run a handler, and commit its output with the ack.
+//! Processors: loops that *claim* a topic's records (take them exclusively), run a handler on them,
+//! and commit the handler's output together with the ack.
 //!
 //! The loops run on the node's own threads, and each run of a handler is a separate task. A handler
 //! that panics or hangs therefore cannot keep its claim open.
@@ -30,9 +31,9 @@ use crate::request::HandlerError;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessorOptions {
     /// The input topics. With one topic, the proc (durable consumer) has the processor's name. With
-    /// several topics, each topic has a proc named `{name}__{topic}`. If no proc has the expected
-    /// name, but the topic has a proc whose name follows the other convention, the processor uses
-    /// that proc.
+    /// several topics, each topic has a proc named `{name}__{topic}`. If that proc does not exist,
+    /// but the topic has a proc with the other of these two names, the processor uses the existing
+    /// proc.
     pub from: Vec<String>,
     /// The output topics. Each receives all of the output.
     pub to: Vec<String>,
@@ -63,7 +64,7 @@ pub struct ProcessorSettings {
 pub struct Processor {
     procs: Vec<Proc>,
     stop: watch::Sender<bool>,
-    /// The errors that ended loops. The channel closes when the last loop ends.
+    /// Receives the error that ended each loop. The channel closes when the last loop ends.
     ended: mpsc::UnboundedReceiver<Error>,
 }
 
@@ -235,7 +236,8 @@ impl ProcessorSettings {
     /// Sets the maximum duration of one run of the handler. Until this time has elapsed, the
     /// processor keeps extending the claim. It then cancels the handler and fails the claim.
     /// [`Duration::MAX`] means no limit. The default for shared procs is 1 h. The claims of serial
-    /// procs are not extended by default. Extending a claim needs cluster format 6.
+    /// procs are not extended by default. Extending a claim needs version 6 of the cluster's data
+    /// format.
     pub fn max_run_time(self, time: Duration) -> Self {
         Self { max_run_time: Some(time), ..self }
     }

@@ -50,8 +50,8 @@ enum Rest {
     Between(Bound<Position>, Bound<Position>),
     /// The remaining sequence numbers of a range, fixed by its first page.
     Seqs(Range<u64>),
-    /// The rest of a tail: all records that have at least this sequence number and come after the
-    /// offset. The offset may lie in the future.
+    /// The rest of a tail: all records that come after the offset and have at least this sequence
+    /// number. The offset may lie in the future.
     Tail(u64, Offset),
 }
 
@@ -225,7 +225,7 @@ impl Logs {
             && self.generation.is_none()
             && generation > 0
         {
-            // The tail began while the topic was deleted. Sequence numbers continue after a
+            // The tail began after the topic had been deleted. Sequence numbers continue after a
             // deletion, so the next record's `seq` is not 0.
             self.rest = Rest::Tail(page.logs.first().map_or(rest.start, |log| log.id.seq), offset);
         }

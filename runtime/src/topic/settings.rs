@@ -11,9 +11,9 @@ use ring_core::time::nanos;
 /// The basic options of a *serial* proc, which delivers its records in order to one worker at a
 /// time. [`ProcSettings`] has all options.
 ///
-/// If the proc already exists, a claim or a processor applies only the fields that differ from
-/// their defaults, and the proc keeps its other options. To reset an option to its default, use
-/// [`Proc::create`](crate::Proc::create).
+/// These options are applied when a worker *claims* records (takes them for processing) or a
+/// processor starts. If the proc already exists, only the fields that differ from their defaults
+/// are applied. To reset an option to its default, use [`Proc::create`](crate::Proc::create).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcOptions {
     /// Where a new proc starts. Default: at the first record.
@@ -28,8 +28,8 @@ pub struct ProcOptions {
 }
 
 /// The options of a serial or a shared proc. For each option that is not set, a new proc takes the
-/// default and an existing proc keeps its value. `shared`, `max_pending` and `backoff` need cluster
-/// format 6.
+/// default and an existing proc keeps its value. `shared`, `max_pending` and `backoff` need version
+/// 6 of the cluster's data format.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct ProcSettings(pub(super) GivenOptions);

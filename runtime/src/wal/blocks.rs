@@ -5,7 +5,7 @@
 //! called *prepared*. The next writes go into the prepared blocks, so their syncs need not update
 //! the file's length.
 //!
-//! The number of prepared bytes is proportional to the size of recent small writes, up to
+//! The number of prepared bytes grows with the total size of recent small writes, up to
 //! [`AHEAD_MAX`]. An idle member prepares nothing. Large writes prepare nothing either, because
 //! writing their blocks twice costs more than updating the file's length. Preparing on another
 //! thread would not help: file systems lock a file while it grows, so the WAL would wait anyway.
@@ -124,7 +124,7 @@ impl Blocks {
 
 /// A multiple of the common sector sizes, and the block size of common file systems.
 pub(super) const BLOCK: usize = 4 << 10;
-/// The maximum number of zeros that one write prepares.
+/// The maximum number of bytes that one write prepares.
 const AHEAD_MAX: usize = 256 << 10;
 /// The size of the largest write that prepares blocks.
 const SMALL_MAX: usize = 32 << 10;

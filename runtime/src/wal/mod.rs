@@ -1,4 +1,5 @@
-//! The WAL thread, which writes core's batches and reports when they are durable.
+//! The WAL thread, which writes the batches produced by core (the protocol state machine) and
+//! reports when they are durable.
 //!
 //! All queued batches are written together and made durable by one sync (group commit); the next
 //! batches accumulate during that sync. A batch that opens a segment waits until the previous
@@ -10,8 +11,8 @@
 //!
 //! After a failed write or sync, durability is unknown, and a later successful sync proves nothing,
 //! because the kernel may have dropped the data. The node therefore never touches the WAL again,
-//! and the next start rewrites the bytes that may not be durable ([`Files::secure`]). The only
-//! exception is descriptor exhaustion: nothing has been written then, and the operation is retried.
+//! and at its next startup rewrites the bytes that may not be durable ([`Files::secure`]). Only an
+//! operation that failed for lack of file descriptors is retried, because it has written nothing.
 
 mod blocks;
 mod direct;

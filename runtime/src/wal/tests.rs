@@ -246,8 +246,8 @@ fn a_cleanly_closed_wal_has_no_zeros_and_matches_its_marker() {
     assert!(crate::data_dir::clean_shutdown::take(dir.path(), &tail).unwrap());
 }
 
-/// Recovery treats any subset of a write's sectors as a torn write, even if the segment is no
-/// longer the last. It treats a durable sector that reads as zeros as damage.
+/// If only some of a write's sectors reached the disk, recovery sees a torn write, even if the
+/// segment is no longer the last. If a durable sector contains only zeros, recovery reports damage.
 #[test]
 fn a_power_cut_in_prepared_blocks_is_distinguished_from_damage() {
     const SECTOR: usize = 512;

@@ -13,7 +13,7 @@ use tracing::{Metadata, Subscriber};
 #[derive(Clone, Default)]
 pub(crate) struct Heard {
     lines: Arc<(Mutex<Vec<String>>, Condvar)>,
-    /// A node to call on each log event.
+    /// If set, the subscriber makes a call on this node for each log event.
     pub(crate) calls: Arc<Mutex<Option<Node>>>,
 }
 

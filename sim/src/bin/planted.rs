@@ -5,10 +5,10 @@
 //! target directory, applies a patch there, and runs seeds until a check fails or the budget is
 //! spent.
 //!
-//! The build is a release build, which keeps core's assertions. A failed assertion can therefore
-//! end a run before a check sees the bug, so the search continues with the next seeds. If only
-//! assertions detect a bug, this program prints a warning. If nothing detects it, the program
-//! fails.
+//! The assertions of `ring-core` stay enabled in the release build that the runner uses. A failed
+//! assertion can therefore end a run before a check sees the bug, so the search continues with the
+//! next seeds. If only assertions detect a bug, this program prints a warning. If nothing detects
+//! it, the program fails.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -50,7 +50,7 @@ struct Patch {
 /// The suite that must detect a bug.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Suite {
-    /// Seeds of the simulator.
+    /// The simulator's default seeds.
     Swarm,
     /// Seeds in which members join and leave.
     Churn,

@@ -1,6 +1,7 @@
-//! Runs many seeds (`swarm --seeds 1000 --jobs 2`) or one (`swarm --seed 77`), shrinks a failing
-//! plan (`swarm --seed 77 --shrink`), or runs a saved plan (`swarm --plan-file seed-77.json`).
-//! `--timeline FILE.html` draws one run.
+//! Simulates clusters. Each seed generates a *plan*: a cluster with its workload and faults. This
+//! program runs many seeds (`swarm --seeds 1000 --jobs 2`) or one (`swarm --seed 77`), shrinks a
+//! failing plan (`swarm --seed 77 --shrink`), or runs a saved plan
+//! (`swarm --plan-file seed-77.json`). `--timeline FILE.html` draws one run.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};

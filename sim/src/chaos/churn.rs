@@ -94,8 +94,8 @@ impl Chaos {
         true
     }
 
-    /// Makes a member ask to leave while others are lost. If it is still present at `then`, it
-    /// leaves by force.
+    /// Makes a member ask to leave while other members are permanently lost. If it is still present
+    /// at the time `then`, it is forced out.
     fn abandon(&mut self, cluster: &mut Cluster, then: Nanos, who: Who) -> bool {
         let decides = || cluster.sim.oracle(|oracle| oracle.may_lose(None, |_| false));
         let may = |m: &usize| others(cluster, *m) > 0 && decides();
@@ -194,8 +194,7 @@ impl Chaos {
         true
     }
 
-    /// Returns `machine` if it is a member whose disk can be lost without exceeding the faults that
-    /// the design tolerates.
+    /// Returns `machine` if it is a member, and the cluster can tolerate the loss of its disk.
     fn may_lose(&self, cluster: &Cluster, machine: Option<usize>) -> Option<usize> {
         // The plan may reduce any shard to three replicas, and three replicas tolerate only one
         // undetected loss of a member.

@@ -1,4 +1,5 @@
-//! Injects each fault of a plan at its scheduled time, and ends it later.
+//! Injects each fault of a plan (the description of a simulated run) at its scheduled time, and
+//! ends the fault later.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -114,7 +115,7 @@ impl Chaos {
         self.steps.push(Reverse(Step { at, number, what }));
     }
 
-    /// Carries out everything that is due until `end`.
+    /// Carries out the scheduled steps up to the time `end`.
     pub(crate) async fn run(&mut self, cluster: &mut Cluster, end: Nanos) -> Result<(), Violation> {
         while let Some(Reverse(step)) = self.steps.peek()
             && step.at < end
@@ -397,7 +398,7 @@ impl Chaos {
     }
 
     /// Drops the most recent writes of a disk, although they were synced. The member may continue
-    /// with the remaining data, and the others bring it up to date.
+    /// with the remaining data, and the other members bring it up to date.
     fn tear(&mut self, cluster: &mut Cluster, m: usize, backup: &Backup, down: Nanos) {
         let now = cluster.sim.now();
         if !cluster.sim.machines[m].inbox.is_up() {

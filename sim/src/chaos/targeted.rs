@@ -46,8 +46,8 @@ pub(super) fn is_there(cluster: &Cluster, scenario: Scenario) -> bool {
     match scenario {
         Scenario::Unseat => cluster.sim.tracker(|tracker| tracker.writing_controller()).is_some(),
         Scenario::Strand => leader_to_strand(cluster).is_some(),
-        // Do not wait for this scenario. If a group with three replicas exists at all, the group
-        // exists throughout the run.
+        // Waiting would not help: if a group with three replicas exists at all, it exists for the
+        // whole run.
         Scenario::Overtake => true,
     }
 }
@@ -128,8 +128,8 @@ impl Chaos {
         cluster.sim.say(leader, words);
     }
 
-    /// Connects an isolated leader, if it still leads, to a former voter as soon as that voter has
-    /// dropped its replica.
+    /// Waits until a former voter has dropped its replica, then connects it to the isolated leader
+    /// if that leader has not stepped down.
     pub(super) fn join(&mut self, cluster: &mut Cluster, stranded: Box<Stranded>) {
         let now = cluster.sim.now();
         let Stranded { group, leader, alone, long, until, .. } = *stranded;

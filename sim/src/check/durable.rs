@@ -1,6 +1,6 @@
 //! Checks that no acknowledged write is lost at the end of a run. The check is deliberately simple,
 //! slow and independent of the linearizability search: it takes the last read of each key, and
-//! looks for an acknowledged write that should have replaced the value read.
+//! looks for an acknowledged write that should have replaced the value that this read returned.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
 //! Checks local reads. A local read may be stale, but it must return a value that was written, with
-//! the revision of that write. The read must not return the value before the write was invoked.
+//! the revision of that write. That write must have been invoked before the read returned.
 
 use std::collections::BTreeMap;
 

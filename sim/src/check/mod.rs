@@ -127,8 +127,8 @@ mod tests {
     use super::testing::random::{self, Shape};
     use super::{Linearizable, Outcomes, all};
 
-    /// Every checker reaches a verdict on whole runs of a model, and none reports a false
-    /// violation.
+    /// Every checker reaches a verdict on full-length histories generated from a model, and none
+    /// reports a false violation.
     #[test]
     fn good_runs_pass_every_checker() {
         for seed in 0..10 {

@@ -19,9 +19,10 @@ use crate::check::history::{Done, History, Key, Op, Operation, Outcome, Value};
 /// The checker that compares our verdict with that of `todc-utils` on each register.
 #[derive(Clone, Copy, Debug)]
 pub struct SecondOpinion {
-    /// Registers with more operations are left out: `todc-utils` takes quadratic time.
+    /// A register with more operations than this is skipped: `todc-utils` takes quadratic time.
     pub operations_max: usize,
-    /// Registers with more unknown outcomes are left out: `todc-utils` takes exponential time.
+    /// A register with more unknown outcomes than this is skipped: `todc-utils` takes exponential
+    /// time.
     pub unknown_max: usize,
     /// Maximum operations that `todc-utils` tries on one register before the register is
     /// skipped.

@@ -54,7 +54,7 @@ fn check_partition(operations: &[Operation<'_>]) -> Option<Violation> {
 enum Sight<'h> {
     /// A key's value was written at this revision.
     Key(&'h Key, u64),
-    /// A change of this process got this revision.
+    /// A write by this process got this revision.
     Change(u64),
     /// A scan's snapshot includes all changes up to this revision.
     Snapshot(u64),

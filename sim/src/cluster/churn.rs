@@ -23,8 +23,8 @@ impl Cluster {
         self.founded_once
     }
 
-    /// Permanently closes members that have left, or that returned from an old copy and were
-    /// refused.
+    /// Permanently closes members that have left, or that were refused after restarting from an old
+    /// copy of their data.
     pub(crate) fn close_departed(&mut self) {
         for m in 0..self.sim.members {
             self.close_if_refused(m);
@@ -34,8 +34,8 @@ impl Cluster {
         }
     }
 
-    /// If none of a joining member's seed addresses leads to a running member, gives the joining
-    /// member the addresses of the current members.
+    /// Gives a joining member the addresses of the current members, if none of its seed addresses
+    /// leads to a running member.
     pub(crate) fn redirect_stranded(&self) {
         let table = self.sim.oracle(|oracle| oracle.newest_table().cloned());
         let registered = table.iter().flat_map(|table| &table.members);

@@ -86,7 +86,8 @@ impl Cluster {
         Self::start_with(members, |_| {}).await
     }
 
-    /// Like `start`, with a plan modified by `change`.
+    /// Like `start`, but `change` first modifies the plan (the description of the cluster and its
+    /// run).
     ///
     /// # Panics
     /// The cluster does not bootstrap in time.
@@ -212,7 +213,7 @@ impl Cluster {
         }
     }
 
-    /// Runs the simulation for `long`.
+    /// Runs the simulation for the duration `long`.
     ///
     /// # Panics
     /// An invariant was violated.

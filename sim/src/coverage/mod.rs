@@ -1,8 +1,9 @@
 //! Coverage points: states that a run rarely reaches. A state that no seed reaches is untested. A
-//! table lists how many seeds reached each point, which shows whether the plans are aggressive
-//! enough.
+//! table lists how many seeds reached each point, which shows whether the injected faults are
+//! aggressive enough.
 //!
-//! All points are inferred from the inputs and outputs of the nodes; core has no hooks for them.
+//! All points are inferred from the inputs and outputs of the nodes; `ring-core` has no hooks for
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -111,8 +112,8 @@ pub(crate) struct CoverageTracker {
 struct Seen {
     /// The observations of its current process.
     alive: Life,
-    /// The nonces of its attempts to open a session, by group. A member normally needs two sessions
-    /// per group.
+    /// The nonces of its attempts to open a session (for deduplicating writes), by group. A member
+    /// normally needs two sessions per group.
     openings: BTreeMap<GroupId, BTreeSet<u64>>,
 }
 

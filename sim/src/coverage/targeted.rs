@@ -11,10 +11,10 @@ use super::{CoveragePoint, CoverageTracker};
 /// The observations of one process.
 #[derive(Debug, Default)]
 pub(super) struct Life {
-    /// The index of the last registry change that the process appended as leader, until that index
-    /// is applied.
+    /// The index of the last data entry that the process appended as leader of the registry (the
+    /// Raft group for cluster metadata). Cleared once that index is applied.
     writes: Option<LogIndex>,
-    /// True if the process has lost the leadership since it appended that change.
+    /// True if the process has lost the leadership since it appended that entry.
     is_unseated: bool,
     /// The last reported leader term, by group.
     terms: BTreeMap<GroupId, Term>,
@@ -33,7 +33,8 @@ impl CoverageTracker {
         self.members.iter().position(|seen| writes(&seen.alive))
     }
 
-    /// Whether a machine's store has a whole snapshot of a group that it has not installed.
+    /// Whether a machine's store has received a whole snapshot of the group, but not yet installed
+    /// it.
     pub(crate) fn is_installing(&self, machine: usize, group: GroupId) -> bool {
         self.members[machine].alive.targeted.installing.contains_key(&group)
     }

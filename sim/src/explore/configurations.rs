@@ -1,5 +1,6 @@
-//! The bounds to search. `cargo run --release -p sim --bin explore` searches all of them, and a
-//! test searches the quick ones.
+//! The configurations of the exhaustive Raft state search, each with its own bounds.
+//! `cargo run --release -p sim --bin explore` searches all of them, and a test searches the quick
+//! ones.
 
 use super::{Bounds, Start, Times};
 

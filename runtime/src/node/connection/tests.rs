@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::*;
 use crate::options::Options;
 
-/// A listening `Net` without a core. Tests read its inbox themselves.
+/// A listening `Net` without core (the protocol state machine). Tests read the inbox themselves.
 struct World {
     shared: Arc<Shared>,
     net: Arc<Net>,
@@ -179,7 +179,7 @@ async fn garbage_is_counted_and_its_connection_closed() {
     ));
 }
 
-/// Complete messages before the malformed data are delivered.
+/// Complete messages are delivered even if malformed data follows them.
 #[tokio::test]
 async fn messages_before_garbage_arrive() {
     let world = World::new(Options::default()).await;

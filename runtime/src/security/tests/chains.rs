@@ -11,7 +11,8 @@ use crate::security::issuer::{Issuer, Signed};
 use crate::security::revoked::Revoked;
 
 impl Authority {
-    /// An intermediate. Its directory has the same `ca.pem`. All intermediates have the same name.
+    /// Creates an intermediate CA, with a copy of this CA's `ca.pem`. All intermediates have the
+    /// same name.
     fn intermediate(&self, serial: u64) -> Self {
         self.intermediate_with(serial, &[], KeyPair::generate().unwrap())
     }

@@ -339,8 +339,8 @@ fn sweeps_leave_a_reserve_while_a_snapshot_holds_the_tables_that_they_replace() 
     assert!(!bench.compact().lacks_space);
 }
 
-/// The merged levels must stay readable by the tree of `lsm-tree`, because releases up to 0.2.0
-/// open the store with that tree.
+/// The crate `lsm-tree` must still be able to open the merged levels as a tree, because releases up
+/// to 0.2.0 open the store that way.
 #[test]
 fn merges_keep_all_data_in_levels_that_the_crate_reads_and_write_a_bounded_multiple() {
     let (dir, mut tables) = tables();
@@ -442,7 +442,7 @@ fn a_snapshot_of_a_range_releases_the_buffers_and_tables_of_other_keys() {
     let snapshot = bench.store.snapshot_range(&key(0), &key(5));
     assert_eq!(snapshot.levels().tables.tables().count(), 1);
     bench.flush(writes(0..5, Some(2)));
-    bench.flush(writes([9], Some(2))); // The first flush has dropped its map by now.
+    bench.flush(writes([9], Some(2))); // The first flush has freed its memtable by now.
 
     assert!(buffer.is_unique());
     let levels = snapshot.levels();

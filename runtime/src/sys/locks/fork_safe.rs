@@ -4,9 +4,10 @@
 //! what its parent's threads were doing. That rules out `parking_lot`, whose waiters are in one
 //! table for the whole process:
 //!
-//! 1. The process forks while a thread of a node waits, or has locked a bucket of the table.
-//! 2. The child inherits the locked bucket, and queues that point into the stacks of threads that
-//!    exist only in the parent. The child's new threads reuse those stacks.
+//! 1. The process forks while one of a node's threads is waiting for a lock, or has locked a bucket
+//!    of the table.
+//! 2. The child inherits the locked bucket. It also inherits wait queues that point into the stacks
+//!    of the parent's threads. The child's new threads reuse those stacks.
 //! 3. The child's own node hangs or crashes when one of its locks is in such a bucket.
 
 pub(crate) use std::sync::MutexGuard;

@@ -57,7 +57,7 @@ pub(crate) fn memory() -> Option<Memory> {
 }
 
 /// Sends several slices in one call. The standard library's vectored write omits `MSG_NOSIGNAL`, so
-/// a closed connection would raise `SIGPIPE` and kill a C program whose own thread made the write.
+/// a closed connection would raise `SIGPIPE` and could kill a C program that embeds the node.
 pub(crate) fn send_slices(socket: impl AsFd, slices: &[IoSlice<'_>]) -> io::Result<usize> {
     Ok(sendmsg(socket, slices, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL)?)
 }

@@ -4,7 +4,8 @@
 //! `portable` also run on Linux.
 //!
 //! Limits: with `portable`, the WAL goes through the page cache, urgent messages wait behind a full
-//! socket buffer, and the ports of a closed node stay taken while a forked child has their sockets.
+//! socket buffer, and the ports of a closed node stay taken while a forked child holds the node's
+//! sockets.
 
 #[cfg(target_os = "linux")]
 mod linux;

@@ -267,7 +267,7 @@ impl Reader {
             }
             return Ok(Phase::Invoke(op));
         }
-        // Events that no client asked for (deliveries, views of members) have no invoke.
+        // Events that no client asked for (deliveries, membership views) have no `invoke` line.
         let op = match self.open.remove(&process) {
             Some(op) => op,
             None if fields.get("w") == Some(&json!("kv")) => {

@@ -42,8 +42,8 @@ pub struct History {
 }
 
 impl History {
-    /// The operations: each invoke with its completion, in order of invocation. An operation that
-    /// is still open counts as `info`.
+    /// The operations: each invocation with its completion, in order of invocation. An operation
+    /// that is still open counts as `info`.
     #[must_use]
     pub fn operations(&self) -> Vec<Operation<'_>> {
         let mut operations = Vec::with_capacity(self.events.len() / 2);
@@ -484,7 +484,7 @@ pub struct Operation<'h> {
     pub process: ProcessId,
     /// The node that was called.
     pub node: Option<u64>,
-    /// Index of the invoke.
+    /// Index of the invocation.
     pub invoked: u64,
     /// Index of the completion; `None` if the operation is still open at the end of the history.
     pub completed: Option<u64>,

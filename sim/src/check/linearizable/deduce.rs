@@ -1,6 +1,7 @@
 //! Deductions from the operations of one partition, made before the search: which writes must have
-//! taken effect, by when, and at which revision. These facts hold in every legal order, so a
-//! contradiction among them is a violation. They also reduce the number of orders to search.
+//! taken effect, by when, and at which revision. These facts hold in every legal order
+//! (linearization), so a contradiction among them is a violation. They also reduce the number of
+//! orders to search.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -9,7 +10,7 @@ use super::tasks::{ABSENT, Names, Task, UNSEEN, Want};
 /// A placeholder for any value that an operation with an unknown outcome wrote and no read saw.
 const SOME_VALUE: u32 = u32::MAX;
 
-/// Operations that cannot all be true.
+/// Operations whose results contradict each other.
 #[derive(Debug)]
 pub(super) struct Conflict {
     /// A description of the conflict.
@@ -195,8 +196,8 @@ impl<'a> Deduction<'a> {
         }
     }
 
-    /// Turns revisions without a known write into [`Want::Unseen`], and drops preconditions that
-    /// other preconditions imply.
+    /// Replaces a precondition on a revision with [`Want::Unseen`] if no known write has that
+    /// revision. Also drops redundant preconditions.
     fn settle_wants(&mut self) -> Result<(), Conflict> {
         for at in 0..self.tasks.len() {
             let mut wants = core::mem::take(&mut self.tasks[at].wants);

@@ -1,9 +1,9 @@
 //! A second attempt to check a history whose search has exceeded its budget.
 //!
 //! The cost of the search grows with the number of writes whose outcome is unknown. Each value is
-//! written once, so the committed entries show whether such a write took effect, and at which
-//! revision. The search then only verifies that order. A wrong hint cannot hide a violation: an
-//! order that is legal with the hints is also legal for the recorded history.
+//! written once, so the committed Raft entries show whether such a write took effect, and at which
+//! revision. With these *hints*, the search only has to verify one order. A wrong hint cannot hide
+//! a violation: an order that is legal with the hints is also legal for the recorded history.
 
 use super::{Linearizable, Verdict};
 use crate::check::history::{Done, Key, Op, Operation, Outcome, Value};
@@ -12,7 +12,7 @@ use crate::check::history::{Done, Key, Op, Operation, Outcome, Value};
 pub type Committed<'a> = &'a dyn Fn(&Key, &Value) -> Option<u64>;
 
 impl Linearizable {
-    /// Checks the operations of one partition, with the outcomes of unknown writes filled in.
+    /// Checks the operations of one partition, with unknown outcomes filled in from the hints.
     pub(super) fn check_with_hints(
         &self,
         operations: &[Operation<'_>],

@@ -20,8 +20,8 @@
 //! - Effort is bounded ([`Linearizable::budget`]). Beyond the budget, keys are checked singly and
 //!   in pairs, and if those checks pass, the verdict is [`Verdict::Unknown`]. A simulator run then
 //!   gets its verdict from [`hints`].
-//! - The checker does not require a free revision number for an unknown write: such a write may be
-//!   placed even between revisions 4 and 5. If a failed compare-and-set saw a revision that may
+//! - The checker does not require an unused revision number for an unknown write: such a write may
+//!   be placed even between revisions 4 and 5. If a failed compare-and-set saw a revision that may
 //!   belong to either of two unknown writes, the checker accepts either write, at any position.
 //! - Constraints across partitions are not checked, although the partitions of one shard share a
 //!   revision counter.
@@ -152,7 +152,7 @@ enum Checked {
 
 struct Broken {
     what: String,
-    /// Indices into the case's operations.
+    /// Indices into `Case::operations`.
     operations: Vec<usize>,
     /// The keys that were looked at.
     keys: Vec<usize>,

@@ -12,9 +12,8 @@
 //!    operation overwrites the key without reading it, the write can be left out. Writes of several
 //!    keys are exempt: they are tried at every position, after all other choices.
 //! 4. A *dead* configuration (one from which no legal order continues) also rules out similar
-//!    configurations. A configuration is similar if it has the same writes and the same state, has
-//!    placed no additional reads, and has used every unknown write that the dead configuration has
-//!    used.
+//!    configurations. A similar configuration has the same state and the same known writes as the
+//!    dead one, no additional reads, and at least the same unknown writes.
 
 use std::collections::HashMap;
 
@@ -42,7 +41,7 @@ pub(super) struct Stuck {
     pub(super) state: Vec<(usize, u32)>,
 }
 
-/// Maximum cached dead configurations of one kind.
+/// The maximum number of cached dead configurations per hash value.
 const DEAD_MAX: usize = 64;
 
 /// Looks for a legal order of `tasks` over `keys` keys, in at most `budget` steps (each places one

@@ -17,9 +17,9 @@ pub(super) const NEVER: u64 = u64::MAX;
 pub(super) struct Task {
     /// The operation's index in the list of operations.
     pub(super) operation: usize,
-    /// The event before which the operation cannot take effect.
+    /// The event index of the invocation. The operation cannot take effect earlier.
     pub(super) invoked: u64,
-    /// The event after which the operation cannot take effect.
+    /// The event index by which the operation must have taken effect, if it ever does.
     pub(super) deadline: u64,
     /// The operation is known to have taken effect, so every legal order includes it.
     pub(super) mandatory: bool,

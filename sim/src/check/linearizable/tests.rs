@@ -161,7 +161,7 @@ fn an_unknown_write_that_took_effect_twice_is_found() {
     assert!(verdict(&script).is_violation());
 }
 
-/// One unknown removal explains one disappearance, not two.
+/// A delete with an unknown outcome can explain one disappearance of a key, but not two.
 #[test]
 fn an_unknown_removal_is_spent_once() {
     let mut script = Script::new();
@@ -308,7 +308,8 @@ fn a_spent_budget_is_unknown() {
     assert!(matches!(verdict, Verdict::Unknown { .. }), "{verdict}");
 }
 
-/// The committed entries resolve the unknown writes that exhaust a search, and hide no violation.
+/// If writes with unknown outcomes exhaust the search budget, the committed entries supply their
+/// outcomes. This hides no violation.
 #[test]
 fn hints_give_an_exhausted_search_its_verdict() {
     let mut script = Script::new();

@@ -36,7 +36,7 @@ fn extend(operations: &[Operation<'_>], order: &mut Vec<usize>) -> bool {
     false
 }
 
-/// A run of the model along an order.
+/// A sequential model of the store, to which the operations are applied in one order.
 #[derive(Default)]
 struct Run {
     /// Each key's value and which change set it.
