@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | 0 | [`header`] | the constants and structs of `include/ring.h` |
 //! | 1 | [`error`] | the status code and message of a failed call |
-//! | 2 | [`sys`] | host pointers, guards against panics and forks, locks, wake-ups |
+//! | 2 | [`sys`] | the C program's pointers, guards against panics and forks, locks, wake-ups |
 //! | 3 | [`queue`] | completion queues |
 //! | 3 | [`node`] | a node: its life cycle, pending operations, events and log output |
 //! | 3 | [`op`] | operations: from the header's structs to core's actions |

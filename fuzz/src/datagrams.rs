@@ -1,11 +1,11 @@
-//! Fuzzes the decryption (*opening*) of encrypted (*sealed*) datagrams with key rotation, honest
-//! senders, unknown senders and replays.
+//! Fuzzes the *opener*, which decrypts (*opens*) encrypted (*sealed*) datagrams. The inputs cover
+//! key rotation, honest senders, unknown senders and replays.
 //!
 //! - There is no panic, and every opened datagram is identical to a datagram that an honest sender
 //!   sealed under its own name.
 //! - A datagram is opened at most once.
-//! - A datagram is never opened if it was sealed before its sender was introduced to the opener, or
-//!   by an earlier process of that sender.
+//! - A datagram is never opened if it predates the sender's introduction (handshake) with the
+//!   opener, or comes from an earlier process of that sender.
 //! - A modified, truncated or forged datagram is dropped and counted, and affects no other
 //!   datagram.
 
@@ -240,7 +240,7 @@ impl Play {
         let host = &mut self.hosts[place];
         let back = u.ratio(1, 4)?;
         let counter = if back { 1 } else { host.start.counter + 1 };
-        // The random part differs for every start.
+        // `drawn` stands in for the random number that differs for every start.
         host.start = Start { counter, drawn: host.start.drawn + 1 };
         host.sealer = Sealer::new(&keys(host.keys), CLUSTER, id(place), host.start);
         Ok(())

@@ -2,8 +2,8 @@
 //!
 //! - An entry is applied, or the store reports that it cannot continue (as for an entry of a later
 //!   version). Nothing panics.
-//! - Two stores that apply the same entries, split into tasks differently, agree on the outcomes
-//!   and the digest.
+//! - Two stores that apply the same entries agree on the outcomes and the digest, however the
+//!   entries are batched.
 //! - A reopened store has the same state, and gives the same responses about topics and keys.
 
 use arbitrary::{Result, Unstructured};
@@ -27,8 +27,8 @@ use crate::{keys, topics};
 /// The Raft group to which all entries belong.
 pub const GROUP: GroupId = GroupId(1);
 
-/// The backup ids to choose from. The number of ids exceeds the number of backups that a shard
-/// keeps at once. Id 0 is the most frequent, so that several steps concern the same backup.
+/// The backup ids to choose from. There are enough to exceed the limit on concurrent backups per
+/// shard. Id 0 is the most frequent, so that several steps concern the same backup.
 pub const BACKUPS: [u64; 8] = [0, 0, 0, 0, 1, 2, 3, 4];
 
 /// See the [module](self).

@@ -1,5 +1,5 @@
-//! Fuzzes a connection's decoder and the decoder of single frames with arbitrary bytes, split into
-//! arbitrary pieces.
+//! Feeds arbitrary bytes, in arbitrary pieces, to a connection's decoder and to the decoder of
+//! single frames.
 //!
 //! - The messages and the error do not depend on how the bytes are split.
 //! - Buffered memory stays within a constant factor of the input.

@@ -7,7 +7,7 @@
 //! | [`handshake`] | a member, from the first message of a connection on |
 //! | [`log_recovery`] | WAL recovery |
 //! | [`snapshot_chunks`] | the store thread's installation of snapshots |
-//! | [`entries`] | the store thread's apply |
+//! | [`entries`] | the store thread, as it applies committed entries |
 //! | [`node`] | a whole member among hostile peers, with an honest disk and store |
 //! | [`membership`] | the failure detector |
 //! | [`world`] | helper: the disk, store and peers of the member under test |

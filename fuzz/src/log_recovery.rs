@@ -1,7 +1,7 @@
 //! Fuzzes WAL recovery with arbitrary bytes as segments, and with damaged copies of realistic WALs.
 //!
-//! - Recovery never panics, and its memory stays within a constant factor of its input (the
-//!   fuzzer's own limit).
+//! - Recovery never panics, and its memory stays within a constant factor of its input (checked
+//!   only by the fuzzer's memory limit).
 //! - Recovery is deterministic, and [`inspect`] gives a report for any input.
 //! - A WAL that recovery accepts can be appended to, and a second recovery returns the same state.
 

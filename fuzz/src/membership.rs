@@ -1,5 +1,5 @@
-//! Feeds a failure detector arbitrary bytes, well-formed datagrams from members and unknown peers,
-//! and view comparisons.
+//! Fuzzes the failure detector. Its inputs are arbitrary bytes, well-formed datagrams from members
+//! and unknown peers, and messages that synchronize membership views.
 //!
 //! - Nothing panics, and every invariant holds after each input (`Membership::check`).
 //! - The detector's incarnation never decreases, and it sends nothing before its first incarnation
@@ -68,8 +68,8 @@ struct Play {
 const CLUSTER: ClusterId = ClusterId(7);
 const ME: MemberId = MemberId(1);
 const VERSION: u8 = 1;
-/// The maximum number of datagrams and messages per input. It allows for a probe step, a datagram
-/// per seed address and per peer request, and the parts of a view.
+/// The maximum number of datagrams and messages per input. It allows for one step of a probe, one
+/// datagram per seed address and per peer request, and a membership view sent in several messages.
 const OUTPUTS_MAX: usize = 16_384;
 
 impl Play {

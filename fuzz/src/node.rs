@@ -5,7 +5,7 @@
 //!   *turn*, in which the member processes a batch of inputs.
 //! - The disk never causes a halt, and the member can restart from its own data whatever its peers
 //!   sent.
-//! - Memory stays bounded (the fuzzer's own limit), and so do the outputs of a turn.
+//! - Memory stays bounded (checked by the fuzzer's memory limit), and so do the outputs of a turn.
 //! - Each request of the application ends exactly once, no later than its deadline. A stream
 //!   neither loses nor repeats a byte. `world::Talk` checks these rules.
 
@@ -192,7 +192,7 @@ fn raft(u: &mut Unstructured<'_>, lone: &Lone, peer: Option<MemberId>) -> Result
     Ok(RaftMessage { group, from, to, term: Term(term), body })
 }
 
-/// The previous and the last index of the member's latest append to a replica.
+/// The range of the member's latest append to a replica: its `prev_index` and its last index.
 fn appended(lone: &Lone, to: ReplicaId) -> (LogIndex, LogIndex) {
     let asked = lone.sent.iter().rev().find_map(|(_, message)| match message {
         Message::Raft(RaftMessage {
@@ -248,7 +248,7 @@ fn beats(u: &mut Unstructured<'_>, lone: &Lone, peer: Option<MemberId>) -> Resul
     })
 }
 
-/// Generates a message from a peer's router, or a response to this member's router.
+/// Generates a message that carries a peer's call, or that responds to this member's call.
 fn call(u: &mut Unstructured<'_>, lone: &Lone) -> Result<Message> {
     let group = GroupId(u.int_in_range(0..=3)?);
     let session = SessionId(u.int_in_range(0..=4)?);

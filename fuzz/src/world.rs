@@ -168,7 +168,7 @@ impl Lone {
         }
     }
 
-    /// The store runs `count` of its tasks.
+    /// Makes the store run `count` of its tasks.
     pub fn run(&mut self, count: usize) {
         let count = count.min(self.tasks.len());
         let mut done = Vec::new();

@@ -12,7 +12,7 @@ use libring::{Data, Node, Options};
 async fn main() -> Result<(), Box<dyn Error>> {
     let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await?;
 
-    // The node renews a lease until it is released or dropped.
+    // The node keeps renewing the lease until the program releases or drops it.
     let lock = node.lock("backup");
     let first = lock.exclusive().await?;
     let first_token = first.token();

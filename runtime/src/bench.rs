@@ -41,7 +41,7 @@ impl LogThread {
         Self { shared, tasks, thread: Some(thread), taken: Vec::new() }
     }
 
-    /// Submits a batch, as the core thread does.
+    /// Submits a batch, as a running node does.
     pub fn append(&self, batch: Batch) {
         self.tasks.push_all(&mut vec![WalTask::Append(batch)]);
     }

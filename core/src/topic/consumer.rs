@@ -8,10 +8,12 @@
 //!
 //! 1. A call claims only records that it has already fetched, and has at most one claim in flight.
 //! 2. A claim is released if it was granted but cannot be delivered to a caller.
-//! 3. A call returns no records only if each proc had no records to offer at some point during the
-//!    call, or if a seek invalidated the offer that the call tried to claim.
-//! 4. The node has one waiting query per idle proc, regardless of the number of calls.
-//! 5. Except for the release of a claim, no step outlives its call by more than `STEP_TIME`.
+//! 3. A call returns empty in only two cases: every proc was empty at some point during the call,
+//!    or a seek invalidated the offer that the call tried to claim.
+//! 4. The node has one *waiting query* (a long poll) per idle proc, regardless of the number of
+//!    calls.
+//! 5. Except for the release of a claim, no internal operation outlives its call by more than
+//!    `STEP_TIME`.
 //! 6. A call skips a disabled proc only after the node has reported it with `Event::ProcDisabled`.
 
 mod dead_letter;
@@ -257,8 +259,8 @@ impl Consumer {
         match what {
             CallPurpose::Look(place, proc) => {
                 self.on_heard(&proc);
-                // If the poll found an offer, a waiting query for this proc should have returned
-                // that offer too. Treat that query as lost.
+                // If the poll found an offer, any waiting query for this proc should already have
+                // returned it. Treat such a query as lost.
                 let is_overtaken = matches!(&result, Ok(Reply::TopicAnswer(answer))
                     if matches!(**answer, TopicAnswer::Offer(_) | TopicAnswer::Offered { .. }));
                 self.on_looked(now, place, result);
@@ -510,8 +512,8 @@ impl Consumer {
         let Offer { id, mut logs, reclaims, timeout, dead_letter } = offered.offer;
         let has_origin = offered.details.is_some();
         let (mut headers, has_backoff) = offered.details.unwrap_or_default();
-        // Unless the proc was recreated, another caller took the missed offer, so the proc had
-        // nothing to offer at that moment (invariant 3).
+        // If this call missed an earlier offer, another caller took it, unless the proc was
+        // recreated. The proc thus counts as empty at that moment (invariant 3).
         if call.missed.remove(&place.1).is_some_and(|missed| missed.proc == id.proc) {
             call.unseen.remove(&place.1);
         }
@@ -656,8 +658,8 @@ pub(crate) fn ops_of((topic, name): ProcKey, op: ProcOp<Bytes>) -> Vec<Op<Bytes>
         | ProcOp::Return { .. }
         | ProcOp::End { .. } => None,
     };
-    // The position of `Offset::Live` or of a seek to `Offset::After` may depend on records that a
-    // prepared transaction has yet to append.
+    // A prepared transaction may still append records. They can change the position that
+    // `Offset::Live`, or a seek to `Offset::After`, resolves to.
     let reads_end = offset == Some(Offset::Live) || matches!(op, ProcOp::Seek(Offset::After(_)));
     let ops = [
         registers.then(|| TopicOp::Register(name.clone())),
@@ -701,7 +703,7 @@ pub(super) fn refusal_in(result: &Result<Reply, Failure>) -> Option<TopicError> 
     if let Ok(Reply::Topic(TopicOutcome::Refused(error))) = result { Some(*error) } else { None }
 }
 
-/// How long an unresponsive proc delays a call's poll of the next proc.
+/// How long a call waits for a proc's response before it polls the next proc.
 const LOOK_PATIENCE: Duration = Duration::from_millis(50);
 /// The initial timeout of the transaction that makes a claim, in a call with several procs. After
 /// this timeout, the call tries its other procs.

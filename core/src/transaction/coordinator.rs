@@ -75,7 +75,7 @@ struct Running {
     stage: Stage,
     /// When the current attempt began.
     begun: Instant,
-    /// The number of attempts that hit a lock. `slow` counts the attempts that timed out.
+    /// The number of attempts that had a lock conflict. `slow` counts the attempts that timed out.
     locked: u32,
     slow: u32,
     due: Option<Instant>,
@@ -396,7 +396,7 @@ impl Coordinator {
         }
     }
 
-    /// Handles a shard's refusal of the participant at `place`.
+    /// Handles a refusal from the participant at index `place`.
     fn on_refused(
         &mut self,
         now: Instant,
@@ -443,7 +443,8 @@ impl Coordinator {
         self.look_at(request, Some(now));
     }
 
-    /// Aborts an attempt that hit a lock, and schedules the next attempt after a random backoff.
+    /// Aborts an attempt after a lock conflict, and schedules the next attempt after a random
+    /// backoff.
     fn pause(&mut self, now: Instant, request: RequestId) {
         self.abort(now, request);
         let running = &self.all[&request];
@@ -462,8 +463,8 @@ impl Coordinator {
         self.end(request, result);
     }
 
-    /// Aborts the participants of an attempt that cannot commit. Each abort follows its prepare in
-    /// the same session.
+    /// Aborts the participants of an attempt that cannot commit. Each abort is sent in the same
+    /// session as the prepare, so it cannot overtake the prepare.
     fn abort(&mut self, now: Instant, request: RequestId) {
         let running = self.all.get_mut(&request).expect("the transaction is pending");
         let stage = mem::replace(&mut running.stage, Stage::Paused);
@@ -521,14 +522,13 @@ impl Running {
 
 impl Part {
     /// The participant's priority for becoming the deciding shard, which is never prepared. The
-    /// priority is higher if the participant's operations would do more harm while they are
-    /// prepared.
+    /// more harm its operations would do in the prepared state, the higher the priority.
     fn need_to_decide(&self) -> (bool, bool, bool) {
         let has = |is_it: fn(&Op<Bytes>) -> bool| self.ops.iter().any(is_it);
         (
             // A lease can still expire while its release is prepared.
             has(|op| matches!(op, Op::Release { .. })),
-            // Prepared records block all other commits to their topic.
+            // A prepared append blocks all other commits to its topic.
             has(Op::is_append),
             // A proc (durable consumer) whose creation is only prepared does not yet protect
             // records from removal.

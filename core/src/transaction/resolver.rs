@@ -1,7 +1,7 @@
 //! The resolver, which completes transactions on behalf of this member's replicas. It runs the
 //! tasks ([`Chore`]s) that the replicas request: delivering a commit to the other participants,
 //! asking the *deciding shard* (which records the commit) for an outcome, and keeping new writers
-//! out of a partition while a scan waits for its locks.
+//! out of a partition while a scan waits for the partition's locks to be released.
 //!
 //! No resolver state is durable. A failed step is dropped, and its shard requests the task again.
 //! Invariants:
@@ -30,7 +30,7 @@ pub(crate) struct Resolver {
     /// The prepared participants for which an `Inquire` or its `Resolve` is in flight, by shard and
     /// transaction.
     inquiries: BTreeSet<(GroupId, TxnId)>,
-    /// The shards with a pending reservation request.
+    /// The shards with a pending request to reserve a partition for a scan.
     reserving: BTreeSet<GroupId>,
     /// Decisions that have reached all their shards. They are forgotten together at `forget_at`.
     delivered: BTreeMap<GroupId, Vec<TxnId>>,
@@ -118,7 +118,7 @@ impl Resolver {
         }
     }
 
-    /// Forgets the delivered decisions when their timer has expired.
+    /// Has the deciding shards forget the delivered decisions, once `forget_at` has passed.
     pub(crate) fn drive(&mut self, now: Instant) {
         if self.forget_at.take_if(|at| *at <= now).is_none() {
             return;

@@ -33,7 +33,7 @@ use crate::wal::record::{Batch, Opening, Record};
 /// - Before writing a batch that opens a segment, sync the previous segment's file *and* the
 ///   directory. Afterwards, sync the new file and the directory.
 ///
-/// The existence of an opening batch then implies that everything before it is durable. If the
+/// If a segment's first batch exists, everything before that batch is therefore durable. If the
 /// previous segment was found by recovery, it must be synced too, because the writes of a killed
 /// process may be readable without being durable.
 ///

@@ -1,4 +1,4 @@
-//! Tracks which WAL segments hold a group's entries. The running WAL and recovery share this
+//! Tracks which WAL segments hold a Raft group's entries. The running WAL and recovery share this
 //! bookkeeping.
 
 use alloc::vec::Vec;
@@ -9,8 +9,8 @@ use crate::wal::record::GroupCheckpoint;
 
 /// Metadata about one group's entries in the WAL.
 ///
-/// The entries always end at `last_index`. During replay of a WAL whose first segments were
-/// discarded, they may start later than `cut_index + 1`.
+/// The entries always end at `last_index`. During replay they may start later than `cut_index + 1`,
+/// if the WAL's first segments were discarded.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Extent {
     /// This member's replica of the group.
@@ -175,7 +175,7 @@ pub(super) struct Change {
     /// Whether a compaction also invalidated entries past its own index, as a conflicting snapshot
     /// does. Replay detects this only by comparing the term of the entry at the compaction point.
     /// If that entry's segment is gone, replay keeps the invalid entries until a later checkpoint
-    /// or later entries replace them. So the freed segments must be kept until a later segment has
-    /// been opened.
+    /// or later entries replace them. The freed segments must therefore be kept until the next
+    /// checkpoint, which begins the next segment.
     pub(super) ambiguous: bool,
 }

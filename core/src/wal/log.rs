@@ -13,11 +13,11 @@ use crate::wal::record::{Batch, Checkpoint, Opening, Record};
 /// The member's WAL. It neither writes nor encodes: it produces batches, and is notified when they
 /// are durable.
 ///
-/// 1. Sequence numbers of sealed batches increase by one; batches in a segment have no gaps or
-///    overlaps.
-/// 2. No batch is ever placed in a segment found by recovery: the first batch opens a new one.
-/// 3. A segment is discarded only when two things are durable: the opening batch of a later
-///    segment, and every WAL record that made the discarded segment's entries obsolete.
+/// 1. Batches are numbered consecutively, and those in a segment have no gaps or overlaps.
+/// 2. No batch is ever added to a recovered segment: the first batch after a restart opens a new
+///    segment.
+/// 3. A segment is discarded only when two things are durable: the first batch of a later segment,
+///    and every WAL record that made the discarded segment's entries obsolete.
 #[doc(alias = "WAL")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Log {
@@ -41,12 +41,12 @@ pub struct Log {
     /// The batches that are not durable yet, each with the oldest segment that the batch makes
     /// obsolete.
     freeing: VecDeque<(LogSeq, SegmentId)>,
-    /// For each segment that contains an ambiguous compaction (`Change::ambiguous`), the oldest
-    /// segment that must be kept until a later segment has been opened.
+    /// Maps each segment that contains an ambiguous compaction (`Change::ambiguous`) to the oldest
+    /// segment freed by that compaction. The freed segments are kept until a new segment is opened.
     cutting: BTreeMap<SegmentId, SegmentId>,
-    /// Segments whose opening is not durable yet.
+    /// The segments whose first batch is not durable yet.
     openings: VecDeque<(LogSeq, SegmentId)>,
-    /// The last segment whose opening is durable.
+    /// The last segment whose first batch is durable.
     opened: Option<SegmentId>,
 }
 
@@ -314,7 +314,7 @@ impl Log {
         self.free(segment, Change { freed, ambiguous });
     }
 
-    /// Keeps the segments freed by the current batch at least until that batch is durable.
+    /// Notes that the current batch frees segments. They are kept at least until it is durable.
     fn free(&mut self, segment: SegmentId, change: Change) {
         let Some(freed) = change.freed else { return };
         if change.ambiguous {

@@ -18,8 +18,8 @@
 //!
 //! # What a crash leaves
 //!
-//! A batch is *durable* once it has been synced. Each batch records the last batch that was known
-//! to be durable when it was created. Any part of the unsynced data may be missing after a crash,
+//! A batch is *durable* once it has been synced. Each new batch records the number of the last
+//! batch that is known to be durable. Any part of the unsynced data may be missing after a crash,
 //! in any order. Recovery therefore applies these rules along the chain:
 //!
 //! 1. A segment ends at the length stated in the next segment's opening batch. All data before that
@@ -86,14 +86,14 @@ pub struct Recovered {
     pub genesis: Option<Genesis>,
     /// Whether the cluster is known to exist.
     pub founded: bool,
-    /// The boot (start counter and random number) of the member's most recent startup; 0 in an
-    /// empty directory.
+    /// The *boot* that identifies the member's latest startup: a counter and a random number. It is
+    /// 0 in an empty directory.
     pub boot: Boot,
     /// The random numbers of the boots before `boot`, oldest first.
     pub earlier: Vec<u32>,
-    /// The boot with which each peer was last admitted.
+    /// Each peer's boot when this member last admitted that peer.
     pub peers: BTreeMap<MemberId, Boot>,
-    /// The newest registry table that this member has adopted.
+    /// The newest registry table (members and shard placement) that this member has adopted.
     pub table: Option<Box<Table>>,
     /// Every group that appears in the WAL.
     pub groups: BTreeMap<GroupId, RecoveredGroup>,

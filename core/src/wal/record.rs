@@ -11,7 +11,7 @@ use crate::raft::message::{Entry, Membership};
 use crate::registry::Table;
 use crate::registry::genesis::Genesis;
 
-/// A WAL record. Only add variants, at the end.
+/// A WAL record. Add variants only at the end, and never change existing ones.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Record {
     /// The random id generated when this data directory was created.
@@ -128,11 +128,11 @@ pub struct Checkpoint {
     pub boot: Boot,
     /// The random numbers of earlier boots, oldest first; at most [`Boot::EARLIER_MAX`].
     pub earlier: Vec<u32>,
-    /// The boot with which each peer was last admitted, sorted by member.
+    /// Each peer's boot when this member last admitted that peer, sorted by member id.
     pub peers: Vec<(MemberId, Boot)>,
     /// The newest registry table that this member has adopted.
     pub table: Option<Box<Table>>,
-    /// Every group this member has a replica of, sorted by group.
+    /// The groups in which this member has a replica, sorted by group id.
     pub groups: Vec<GroupCheckpoint>,
 }
 

@@ -14,8 +14,8 @@ use crate::wal::record::{Opening, Record};
 use crate::wal::replay::{Conflict, Replay};
 use crate::wal::{Recovered, Tail};
 
-/// Recovers the state from a WAL directory. It modifies nothing, so it can be repeated. It holds
-/// the result and one segment at a time in memory.
+/// Recovers the state from a WAL directory. It modifies nothing, so it can be repeated. Apart from
+/// the result, it keeps only one segment in memory at a time.
 ///
 /// # Errors
 /// The directory is unreadable or damaged. The error names the file, the offset and the remedy.
@@ -296,9 +296,8 @@ fn find_chain(
     Ok(links)
 }
 
-/// The offset from which the WAL's last segment may be readable without being durable. `len` is the
-/// segment's valid length. No later batch confirms that the batches from this offset on are
-/// durable.
+/// The offset of the first batch in the WAL's last segment that no later batch records as durable.
+/// The data from there on is readable, but may not be on disk. `len` is the segment's valid length.
 #[must_use]
 pub fn unsure_from(bytes: &[u8], segment: SegmentId, len: u64) -> u64 {
     let (mut offset, mut durable, mut batches) = (0, LogSeq(0), Vec::new());
@@ -463,8 +462,8 @@ impl Cursor<'_> {
 /// The limit for segment ids and sequence numbers. No WAL lives long enough to reach this limit, so
 /// a value at or above it cannot have come from libring.
 const IDS_END: u64 = 1 << 63;
-/// The number of bytes read at first to find a segment's opening batch. Most opening batches are
-/// shorter.
+/// The size in bytes of the first read of a segment, which looks for the opening batch. Most
+/// opening batches are shorter.
 const HEAD_LEN: usize = 64 << 10;
 
 #[cfg(test)]

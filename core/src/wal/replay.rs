@@ -100,7 +100,7 @@ impl Replay {
         self.groups.iter().map(|(group, held)| (*group, held.term, held.commit, &held.extent))
     }
 
-    /// Returns the group's state. A WAL record of another replica means that the group was
+    /// Returns the group's state. A WAL record with a different replica id means that the group was
     /// recreated on this member, so the old state is discarded.
     fn group(&mut self, group: GroupId, replica: ReplicaId) -> &mut Group {
         let held = self.groups.entry(group).or_insert_with(|| Group::new(Extent::new(replica)));

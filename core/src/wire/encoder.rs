@@ -73,9 +73,9 @@ impl Encoder {
         self.bulk.lens.len()
     }
 
-    /// Appends a frame with only this message to `out`, which saves one copy of a message that
-    /// nearly fills a frame. Returns false and does nothing if other messages are queued or the
-    /// message does not fit.
+    /// Writes this message directly to `out` as a frame of its own. This avoids one copy of a
+    /// message that nearly fills a frame. Returns false and does nothing if other messages are
+    /// queued or the message does not fit.
     pub fn frame_alone(&mut self, message: &Message, out: &mut Vec<u8>) -> bool {
         if !self.is_empty() {
             return false;

@@ -44,7 +44,7 @@ pub enum Message {
         #[serde(deserialize_with = "bounded::list::<GROUPS_MAX, _, _>")]
         Vec<BeatOf<raft::message::BeatAnswer>>,
     ),
-    /// Asks a group's leader to open a session.
+    /// Asks a group's leader to open a client session, which deduplicates retried commands.
     Open {
         /// The group.
         group: GroupId,
@@ -165,18 +165,18 @@ pub enum Message {
     Sync(SyncMessage),
     /// One message of the request protocol.
     Request {
-        /// The offset of this part: the total `Part::weight` of all parts sent before it on this
-        /// connection.
+        /// The offset of this message: the total size (`Part::weight`) of all earlier `Part`s on
+        /// this connection.
         at: u64,
         /// The part.
         part: Part,
     },
-    /// Acknowledges the parts of the request protocol up to this offset.
+    /// Acknowledges the `Request` messages up to this offset.
     RequestsTaken {
         /// The offset: the total `Part::weight` of the parts since the connection began.
         upto: u64,
     },
-    /// Asks for an acknowledgement of the parts sent up to this offset. Answered with
+    /// Asks the receiver to acknowledge the `Request` messages up to this offset. Answered with
     /// `RequestsTaken`.
     RequestsSent {
         /// The offset: the total `Part::weight` of the parts since the connection began.
@@ -295,7 +295,7 @@ pub enum Refusal {
     /// The refused node's data directory was wiped: the refusing side knows the same member with an
     /// earlier data directory.
     Wiped,
-    /// The refused node is not a member that the refusing side knows.
+    /// The refusing side does not know the refused node as a member.
     Stranger,
     /// The refusing side has reached its limit of clients, or of members that are not registered
     /// yet.
@@ -346,8 +346,8 @@ pub struct Gather {
     pub holds: Option<ClusterId>,
     /// The genesis that the sender proposes to the receiver.
     pub proposal: Option<Genesis>,
-    /// The id of a cluster that the sender will never bootstrap. The receiver has persisted that
-    /// cluster's genesis, and discards the genesis if the sender was its proposer.
+    /// The id of a cluster whose genesis the receiver has persisted, but which the sender will
+    /// never bootstrap. The receiver discards that genesis if the sender proposed it.
     pub void: Option<ClusterId>,
     /// The genesis of the cluster that the sender belongs to, if any.
     pub cluster: Option<Genesis>,

@@ -37,9 +37,9 @@
 //!
 //! # What a sender cannot do
 //!
-//! 1. Make the receiver buffer more than was sent. Buffers grow with the bytes received, regardless
-//!    of declared lengths. A [`Decoder`] holds at most one incomplete frame, and one incomplete
-//!    message per lane.
+//! 1. Make the receiver hold more bytes than were sent. Buffers grow with the bytes received,
+//!    regardless of declared lengths. A [`Decoder`] holds at most one incomplete frame, and one
+//!    incomplete message per lane.
 //! 2. Exhaust memory through decoding. A list element takes at most 256 bytes in memory, and at
 //!    most 32 times its encoded size. A list has at most as many elements as [`bounded`] allows. A
 //!    message of *n* bytes therefore decodes to at most about 32·*n* bytes (twice that while a list

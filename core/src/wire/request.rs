@@ -14,9 +14,9 @@ use crate::ids::{MemberId, len_u64};
 
 /// Maximum number of headers of a request or a response.
 pub const HEADERS_MAX: usize = 64;
-/// Maximum number of streams that a request opens, and that its response adds.
+/// Maximum number of streams that a request opens. The same limit applies to a response.
 pub const STREAMS_MAX: usize = 64;
-/// Maximum number of skipped members that a request lists.
+/// Maximum number of unreachable members that a request lists in `Ask::skipped`.
 pub const SKIPPED_MAX: usize = 16;
 
 /// One message of the request protocol on a connection. Add variants only at the end.
@@ -82,8 +82,8 @@ pub struct Ask {
     pub kind: Kind,
     /// The target that should handle the request.
     pub target: Target,
-    /// The members that precede the receiver in the order of candidates for the target, but that
-    /// the caller could not reach.
+    /// The members that the caller skipped as unreachable. They precede the receiver in the list of
+    /// candidates for the target.
     #[serde(deserialize_with = "bounded::list::<SKIPPED_MAX, _, _>")]
     pub skipped: Vec<MemberId>,
     /// Nanoseconds until the caller's deadline.
@@ -103,8 +103,8 @@ pub struct Ask {
 /// The delivery semantics of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Kind {
-    /// The request has one response. It is retried at the next candidate member if it is unknown
-    /// whether the request was handled.
+    /// The request has one response. If its outcome is unknown, it is retried at the next candidate
+    /// member.
     Retried,
     /// The request has one response, and is handled at most once.
     Once,

@@ -46,8 +46,9 @@ pub unsafe extern "C" fn ring_backup_start(
     guard::run(err, |_| {}, start)
 }
 
-/// Cancels a job of this queue. Its DONE arrives after cleanup, with RING_CANCELLED, or with
-/// RING_OUTCOME_UNKNOWN if the job has begun to change a partition. The job may also still succeed.
+/// Cancels a job of this queue. Its RING_EV_DONE arrives after cleanup, with RING_CANCELLED, or
+/// with RING_OUTCOME_UNKNOWN if the job has begun to change a partition. The job may also still
+/// succeed.
 /// Ownership: none.
 /// Threads: any, but not in callbacks; does not block.
 /// Returns: RING_OK, RING_INVALID (no such job, or it has ended), RING_FORKED, RING_MISUSE.
@@ -59,7 +60,8 @@ pub unsafe extern "C" fn ring_backup_cancel(cq: *mut ring_cq_t, id: ring_id_t) -
 }
 
 /// # Safety
-/// `n` meets the requirements of [`node`], and every view in `job` those of [`raw::bytes`].
+/// `n` meets the requirements of [`node`]. Every view (pointer and length) in `job` meets the
+/// requirements of [`raw::bytes`].
 unsafe fn read(n: *const ring_node_t, job: &ring_backup_t) -> Result<Work, Fault> {
     // SAFETY: guaranteed by the caller.
     let handle = || unsafe { node(n) }.cloned();

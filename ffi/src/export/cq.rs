@@ -126,7 +126,7 @@ pub unsafe extern "C" fn ring_cq_wait(cq: *mut ring_cq_t, timeout_ns: i64) -> ri
 /// Ends the current or the next ring_cq_wait(), and makes the descriptor readable.
 /// Ownership: none.
 /// Threads: any, also in callbacks; does not block.
-/// Returns: nothing. NULL and a queue of the parent process are ignored.
+/// Returns: nothing. NULL is ignored, as is a queue inherited through fork().
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_cq_wakeup(cq: *mut ring_cq_t) {

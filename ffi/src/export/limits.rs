@@ -70,5 +70,5 @@ pub(crate) unsafe fn read(
     Ok(())
 }
 
-/// The maximum length of `limits`; far above the number of names.
+/// The maximum length of `limits`. It is far above the number of limits that exist.
 const GIVEN_MAX: usize = 4096;

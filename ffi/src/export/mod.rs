@@ -3,7 +3,7 @@
 //! | module | functions for |
 //! |---|---|
 //! | `abi` | the version and ABI of the library |
-//! | `limits` | limits that a host sets by name |
+//! | `limits` | limits that the host program sets by name |
 //! | `cq` | completion queues |
 //! | `node` | nodes and their operations |
 //! | `backup` | backup, restore and recovery |

@@ -31,7 +31,7 @@ pub struct ring_node_t {
     log: Log,
 }
 
-/// The host's callbacks for log output, and their argument.
+/// The host program's callbacks for log output, and their argument.
 #[derive(Clone, Copy)]
 struct HostLog {
     log: Option<unsafe extern "C" fn(arg: *mut c_void, level: i32, line: ring_bytes_t)>,
@@ -85,7 +85,7 @@ pub(crate) unsafe fn node<'a>(n: *const ring_node_t) -> Result<&'a Arc<Handle>, 
     Ok(handle)
 }
 
-/// Runs an export on a node; a panic stops the node.
+/// Runs the body of an exported function on a node; a panic stops the node.
 ///
 /// # Safety
 /// As for [`node`], and `err` as in [`raw::write_error`].
@@ -197,13 +197,14 @@ pub unsafe extern "C" fn ring_node_cancel_open(events: *mut ring_cq_t) -> ring_s
 }
 
 /// Starts a graceful shutdown. The node accepts no new operations. It cancels scans, watches,
-/// handlers, tracks, jobs, ranges, tails, and any operation that waits for a claim or for procs. It
-/// responds to delivered requests with RING_CODE_DROPPED. Other operations run to completion, or
-/// end with the node after `timeout_ns` (negative: no limit beyond each operation's deadline). Then
-/// streams are reset, all data is written, and RING_EV_CLOSED arrives in `cq` with `tag`; it is the
-/// node's last event in any queue. A closed member does not leave the cluster: it is down until it
-/// is opened again.
-/// Ownership: ring_node_free() is still required, after RING_EV_CLOSED or earlier to stop at once.
+/// handlers, key tracking, backup jobs, topic reads (ranges and tails), and any operation that
+/// waits for a claim or for procs (durable consumers). It responds to delivered requests with
+/// RING_CODE_DROPPED. Other operations run to completion, or end with the node after `timeout_ns`
+/// (negative: no limit beyond each operation's deadline). Then streams are reset, all data is
+/// written, and RING_EV_CLOSED arrives in `cq` with `tag`; it is the node's last event in any
+/// queue. A closed member does not leave the cluster: it is down until it is opened again.
+/// Ownership: ring_node_free() is still required. Call it after RING_EV_CLOSED, or earlier to stop
+/// the node at once.
 /// Threads: any, but not in callbacks, and also during other calls on the node; does not block.
 /// Later calls return RING_CLOSED. A ring_call() on another thread ends with its operation.
 /// Returns: RING_OK, RING_CLOSED (already closed), RING_INVALID, RING_IO, RING_FORKED, RING_MISUSE.
@@ -291,8 +292,8 @@ pub unsafe extern "C" fn ring_submit_explained(
     unsafe { on_node(n, err, submit) }
 }
 
-/// Cancels an operation. Its DONE has RING_CANCELLED, or RING_OUTCOME_UNKNOWN for a write that may
-/// have been applied. The operation may also complete before it is cancelled.
+/// Cancels an operation. Its RING_EV_DONE has RING_CANCELLED, or RING_OUTCOME_UNKNOWN for a write
+/// that may have been applied. The operation may also complete before it is cancelled.
 /// Ownership: none.
 /// Threads: any, but not in callbacks; does not block.
 /// Returns: RING_OK, RING_INVALID (no such operation, or it has ended), RING_FORKED, RING_MISUSE.
@@ -370,9 +371,9 @@ pub unsafe extern "C" fn ring_node_liveness(
 /// streams or RING_STREAMS.
 /// Ownership: pass *out to ring_events_release(). It is empty if the operation did not start.
 /// Threads: any number at once, but not in callbacks. Blocks only the calling thread, at most until
-/// the operation's deadline. The call drains no queue, so a thread that also drains a queue must
-/// not wait here for anything that depends on draining that queue, such as a request to its own
-/// handler. ring_cancel() cannot cancel the call; ring_node_free() on another thread ends it.
+/// the operation's deadline. The call drains no queue. A thread that drains a queue must therefore
+/// not wait here for anything that needs that queue, such as a request to the thread's own handler.
+/// ring_cancel() cannot cancel the call; ring_node_free() on another thread ends it.
 /// Returns: the statuses of ring_submit(), or the operation's result, such as RING_NOT_FOUND,
 /// RING_CONFLICT, RING_TIMEOUT, RING_HANDLER_ERROR, RING_NO_HANDLER, RING_OUTCOME_UNKNOWN.
 // SAFETY: as for ring_abi().

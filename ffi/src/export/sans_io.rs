@@ -31,7 +31,7 @@ pub struct ring_core_t {
     broken: Option<String>,
 }
 
-/// Runs an export on a member; a panic makes the member unusable.
+/// Runs the body of an exported function on a member; a panic makes the member unusable.
 ///
 /// # Safety
 /// `c` is NULL or came from ring_core_open(), was not freed, and no other thread uses it now.
@@ -140,7 +140,8 @@ pub unsafe extern "C" fn ring_core_submit(
     unsafe { on_core(c, submit) }
 }
 
-/// Returns when RING_IN_WAKEUP is due, on the clock of `now_ns`. Call it when no effect is left.
+/// Returns the time at which RING_IN_WAKEUP is due, on the clock of `now_ns`. Call it when no
+/// effect is left.
 /// Ownership: none.
 /// Threads: one at a time; does not block.
 /// Returns: the time, or -1 if there is no timer or the member is unusable.

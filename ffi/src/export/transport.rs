@@ -1,4 +1,4 @@
-//! Exports: transports that the host provides.
+//! Exports: transports that the host program provides.
 
 #![expect(unsafe_code, reason = "dereferences C pointers")]
 
@@ -85,8 +85,8 @@ pub unsafe extern "C" fn ring_transport_failed(
     guard::run(std::ptr::null_mut(), |_| {}, fail)
 }
 
-/// Passes an incoming connection to the node, also before and during ring_node_open(). `from` names
-/// the peer in log output and events; it may be empty.
+/// Passes an incoming connection to the node. This also works before and during ring_node_open().
+/// `from` names the peer in log output and events; it may be empty.
 /// Ownership: `fd` is duplicated, as by ring_transport_connected(). At most 255 bytes of `from` are
 /// copied.
 /// Threads: any, but not in callbacks; does not block.

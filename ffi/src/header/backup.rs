@@ -1,4 +1,5 @@
-//! The header's types and constants for backups.
+//! The types and constants of `ring.h` for backups. "DONE:" introduces the fields of a job's
+//! completion event, RING_EV_DONE.
 
 use super::types::ring_bytes_t;
 

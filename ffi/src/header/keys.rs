@@ -1,9 +1,11 @@
-//! The header's types and constants for the options of writes, and for operations on many keys.
+//! The types and constants of `ring.h` for the options of writes, and for operations on many keys.
+//! "DONE:" introduces the fields of an operation's completion event, RING_EV_DONE.
 
 use super::types::ring_pair_t;
 
-/// The options of one change, step or record: see `write_options` of ring_op_t. A zeroed struct
-/// sets no option. Options that do not apply to the element are refused.
+/// The options of one change in a batch, step in a transaction, or record for a topic: see
+/// `write_options` of ring_op_t. A zeroed struct sets no option. Options that do not apply to the
+/// element are refused.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct ring_write_options_t {

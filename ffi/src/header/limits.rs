@@ -1,4 +1,4 @@
-//! The constants and structs of limits that a host sets by name.
+//! The constants and structs of the limits that the host program sets by name.
 
 use super::types::ring_bytes_t;
 

@@ -1,4 +1,4 @@
-//! The constants and structs of the sans-IO interface.
+//! The constants and structs of the sans-IO interface, in which the host program performs all I/O.
 
 use super::types::{ring_bytes_t, ring_event_t};
 

@@ -1,4 +1,4 @@
-//! Status codes. They are constants, not an enum, because the host may pass any integer.
+//! Status codes. They are constants, not an enum, because the host program may pass any integer.
 
 /// The result of a call or an operation: RING_OK or a negative code. See ring_status_name().
 pub type ring_status_t = i32;
@@ -22,14 +22,14 @@ pub const RING_MISUSE: ring_status_t = -6;
 pub const RING_NOT_LEADER: ring_status_t = -7;
 /// The operation conflicts with the current state, and nothing changed.
 ///
-/// - RING_OP_CAS, in its DONE: the key is not as expected. The event's `a` is its revision, or 0 if
-///   it does not exist.
+/// - RING_OP_CAS, in its completion event (DONE): the key is not as expected. The event's `a` is
+///   its revision, or 0 if it does not exist.
 /// - RING_OP_HANDLE, from ring_submit(): the route already has a handler on this node.
 /// - RING_OP_TRACK, in its DONE: this member does not own the key.
 /// - RING_OP_REPLICA, in its DONE: this member already owns the key.
 /// - RING_OP_CREATE, RING_OP_ACQUIRE: the semaphore has a different number of permits, `a`; the
-///   name is in use for another kind of object; or the holder has the lock shared and requests it
-///   exclusively.
+///   name is in use for another kind of object; or the holder of a shared lock requests the
+///   exclusive lock.
 /// - RING_OP_TRANSACT: the condition of step `a` does not hold.
 /// - RING_BACKUP_RECOVER: two directories belong to different clusters, or to the same member.
 pub const RING_CONFLICT: ring_status_t = -8;
@@ -97,7 +97,7 @@ pub const RING_DISABLED: ring_status_t = -30;
 pub const RING_ACKED: ring_status_t = -31;
 /// The proc never issued this claim. Nothing happened.
 pub const RING_NO_CLAIM: ring_status_t = -32;
-/// Records were removed before a range or a tail reached them.
+/// Records were removed before a read of the topic (a range or a tail) reached them.
 pub const RING_COLLECTED: ring_status_t = -33;
 
 /// The client's certificate does not grant the required permission. Nothing happened.
@@ -112,8 +112,8 @@ pub const RING_EXISTS: ring_status_t = -36;
 pub const RING_DELETED: ring_status_t = -37;
 /// The topic has procs or subscriptions. Nothing happened.
 pub const RING_IN_USE: ring_status_t = -38;
-/// The options are for a shared proc but the proc is serial, or the options are for a serial proc
-/// but the proc is shared. Nothing happened.
+/// The options are for the wrong kind of proc: a proc is either serial (one open claim at a time)
+/// or shared (many open claims). Nothing happened.
 pub const RING_WRONG_KIND: ring_status_t = -39;
 /// The value to increment is not a decimal 64-bit integer. Nothing happened.
 pub const RING_NOT_INTEGER: ring_status_t = -40;

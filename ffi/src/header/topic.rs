@@ -1,5 +1,7 @@
-//! The header's types and constants for topics and procs (durable consumers). A *claim* is a batch
-//! of records that a proc has handed out for processing.
+//! The types and constants of `ring.h` for topics and procs (durable consumers). A *claim* is a
+//! batch of records that a proc has handed out for processing. A *serial* proc has one open claim
+//! at a time, and a *shared* proc may have many. "DONE:" introduces the fields of an operation's
+//! completion event, RING_EV_DONE.
 
 use super::types::ring_bytes_t;
 
@@ -70,17 +72,17 @@ pub const RING_PROC_DISABLE: u32 = 16;
 ///
 /// With `dedupe`, all records must have the same topic and due time. If the topic still remembers
 /// that key from an earlier commit, nothing is added, and DONE has the ids of that earlier commit.
-/// DONE of any commit with `dedupe`: `a` is 1 for a duplicate, and `b` is 1 if the ids are schedule
-/// ids.
+/// For any commit with `dedupe`, `a` in DONE is 1 for a duplicate, and `b` is 1 if the ids are
+/// schedule ids.
 pub const RING_OP_COMMIT: u16 = 29;
 /// Reads at most `limit` records (0: all) of topic `partition`, from `key` to `value`, both
 /// inclusive. A bound is "MS-SEQ", "MS", ":SEQ" or empty. RING_REVERSE returns the same records,
 /// newest first. Emits one RING_EV_LOG for each record, page by page like RING_OP_SCAN. Errors:
 /// RING_NO_TOPIC, RING_COLLECTED.
 pub const RING_OP_RANGE: u16 = 30;
-/// Reads like RING_OP_RANGE from offset `key` (see ring_proc_t), then waits for new records. Its
-/// first event is RING_EV_WATCHING. The topic need not exist. A tail does not prevent the removal
-/// of records. Errors: RING_COLLECTED, RING_DELETED.
+/// Starts a tail, which reads like RING_OP_RANGE from offset `key` (see ring_proc_t) and then waits
+/// for new records. Its first event is RING_EV_WATCHING. The topic need not exist. A tail does not
+/// prevent the removal of records. Errors: RING_COLLECTED, RING_DELETED.
 pub const RING_OP_TAIL: u16 = 31;
 /// Returns statistics of topic `partition`. DONE: `a` is the number of retained records, `b` their
 /// size in bytes, `data` a JSON object: topic, length, bytes, last, retention. With an empty name,
@@ -98,9 +100,9 @@ pub const RING_OP_RETAIN: u16 = 34;
 /// options are replaced, except for those that `proc_options` leaves unset. Errors:
 /// RING_NAME_TAKEN, RING_WRONG_KIND.
 pub const RING_OP_PROC_CREATE: u16 = 35;
-/// Creates a subscription from the single proc in `procs`, whose name must be empty. The
-/// subscription ends with RING_OP_PROC_DESTROY or ring_node_close(), or 1 minute after its node
-/// dies. DONE: `data` is the subscription's generated name, for use in claims.
+/// Creates a subscription (a temporary proc) from the single proc in `procs`, whose name must be
+/// empty. The subscription ends with RING_OP_PROC_DESTROY or ring_node_close(), or 1 minute after
+/// its node dies. DONE: `data` is the subscription's generated name, for use in claims.
 pub const RING_OP_SUBSCRIBE: u16 = 36;
 /// Claims up to `limit` records (0: 1) from one of `procs`, chosen round-robin. The operation waits
 /// up to `wait_ns` for records, and its deadline is `timeout_ns` after the end of that wait.
@@ -114,9 +116,10 @@ pub const RING_OP_CLAIM: u16 = 37;
 /// for a claim that was already acked it returns RING_OK without ids and appends nothing.
 /// RING_FENCED: the claim has ended.
 pub const RING_OP_ACK: u16 = 38;
-/// Fails the claim with token `key`: its records are delivered again after `wait_ns`. If `wait_ns`
-/// is 0 and RING_DELAYED is not set, the proc's backoff applies. `value` is an optional error
-/// message, UTF-8, for the header "dead.error" of a dead letter. Errors: RING_FENCED, RING_ACKED.
+/// Reports the claim with token `key` as failed: its records are delivered again after `wait_ns`.
+/// If `wait_ns` is 0 and RING_DELAYED is not set, the proc's backoff applies. `value` is an
+/// optional error message, UTF-8, for the header "dead.error" of a dead letter. Errors:
+/// RING_FENCED, RING_ACKED.
 pub const RING_OP_RECLAIM: u16 = 39;
 /// Like RING_OP_RECLAIM, for records whose processing never started: the claim does not count as
 /// failed.

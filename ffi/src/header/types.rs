@@ -1,5 +1,5 @@
-//! The structs of the header. Structs that the host fills start with their size and grow only at
-//! the end. Structs that the library fills are fixed for each ABI number.
+//! The structs of `ring.h`. Structs that the host program fills start with their size and grow only
+//! at the end. Structs that the library fills are fixed for each ABI number.
 
 use std::ffi::{c_char, c_void};
 
@@ -110,7 +110,7 @@ pub const RING_EV_ITEM: u32 = 2;
 /// A connection to member `a` was established (`b` is 1) or lost (`b` is 0). `data` is the member's
 /// address, if known.
 pub const RING_EV_MEMBER: u32 = 3;
-/// The leader of shard `a`, of which this member has a replica, is member `b` (0: no leader).
+/// The leader of shard `a` is member `b` (0: no leader). This member has a replica of that shard.
 pub const RING_EV_LEADER: u32 = 4;
 /// The node has stopped; this is its last event. RING_OUTCOME_UNKNOWN: a disk is unresponsive, and
 /// the data directory stays locked until the process exits.
@@ -381,8 +381,8 @@ pub const RING_INSECURE: u32 = 4;
 /// members.
 pub const RING_NO_GOSSIP: u32 = 8;
 /// Until RING_OP_SERVE, this member rejects any request that has no handler, and reports itself as
-/// overloaded. Callers then retry at this member or at the next member in line for the key. A
-/// restarted member can receive requests before its host has submitted RING_OP_HANDLE.
+/// overloaded. Callers then retry at this member or at the next member in line for the key. This
+/// helps after a restart, when requests can arrive before the host has submitted RING_OP_HANDLE.
 pub const RING_HOLD: u32 = 16;
 
 /// One change of a batch.
@@ -508,7 +508,7 @@ pub struct ring_op_t {
     pub n_steps: usize,
     /// RING_OP_COMMIT, RING_OP_ACK: the records, each a topic name and a body.
     pub logs: *const ring_pair_t,
-    /// The number of records, at most 65,536 for each of 256 topics.
+    /// The number of records: at most 65,536 per topic, in at most 256 topics.
     pub n_logs: usize,
     /// RING_OP_CLAIM, RING_OP_PROC_CREATE, RING_OP_SUBSCRIBE, RING_OP_WAIT_FOR_PROCS: the procs
     /// (durable consumers of topics).
@@ -543,9 +543,9 @@ pub struct ring_op_t {
     pub dedupe_window_ns: i64,
     /// RING_OP_INCREMENT: the amount to add, which may be negative or 0.
     pub amount: i64,
-    /// RING_OP_CLAIM: how many further claims of a shared proc the node may take in advance, so
-    /// that later operations complete at once. The node releases any such claim that is not used
-    /// within 100 ms. Set this field only if the host processes each claim in less than 50 ms.
+    /// RING_OP_CLAIM: the number of claims that the node may prefetch from a shared proc, so that
+    /// later operations complete at once. The node releases any such claim that is not used within
+    /// 100 ms. Set this field only if the host processes each claim in less than 50 ms.
     pub ahead: u32,
     /// Must be 0.
     pub reserved3: u32,
@@ -592,9 +592,9 @@ pub const RING_OP_MEMBERS: u16 = 9;
 /// members that are down are then removed too, which leaves their shards with too few replicas, at
 /// worst a single replica.
 pub const RING_OP_LEAVE: u16 = 10;
-/// Sends a request to the owner of `key`, with RING_TO_MEMBER to member `target`, or with
-/// RING_TO_LEADER to the leader of `partition`, which holds the partition's data. DONE has one of
-/// these statuses:
+/// Sends a request to the owner of `key`. With RING_TO_MEMBER it goes to member `target` instead,
+/// and with RING_TO_LEADER to the leader of the shard that holds `partition`. DONE has one of these
+/// statuses:
 ///
 /// - RING_OK: `data` holds fields (headers, and the streams that the response opens), then the body
 ///   from byte `a`.
@@ -602,8 +602,9 @@ pub const RING_OP_LEAVE: u16 = 10;
 /// - RING_NO_HANDLER, RING_TIMEOUT, RING_CANCELLED: the request was certainly not handled.
 /// - RING_OUTCOME_UNKNOWN: the request may have been handled.
 ///
-/// A request that may have been handled is retried at the successor, unless it has RING_ONCE or
-/// streams. A request's streams stay open if the request succeeds, and are reset if it fails.
+/// A request that may have been handled is retried at the owner's successor, unless it has
+/// RING_ONCE or streams. A request's streams stay open if the request succeeds, and are reset if it
+/// fails.
 pub const RING_OP_REQUEST: u16 = 11;
 /// Registers a handler for `route` (with RING_REST: for all routes without a handler). Each request
 /// that this member is responsible for then arrives as RING_EV_REQUEST. At most `limit` requests
@@ -613,10 +614,10 @@ pub const RING_OP_REQUEST: u16 = 11;
 /// respond to the drained ones. The requests of all handlers of one queue are delivered in arrival
 /// order, and the first attempts of one node's requests arrive in submission order.
 pub const RING_OP_HANDLE: u16 = 12;
-/// Responds to request `target`, with an error if RING_ERROR is set. Incoming streams of the
-/// request that have had no credit by then are reset; its other streams stay open. DONE comes when
-/// the response is being sent; RING_CANCELLED: the caller was no longer waiting. RING_MISUSE from
-/// ring_submit(): the host or the library has already responded.
+/// Responds to request `target`, with an error if RING_ERROR is set. If the host has not yet
+/// granted credit to an incoming stream of the request, that stream is reset; the other streams
+/// stay open. DONE comes when the response is being sent; RING_CANCELLED: the caller was no longer
+/// waiting. RING_MISUSE from ring_submit(): the host or the library has already responded.
 pub const RING_OP_RESPOND: u16 = 13;
 /// Watches a range of keys of `partition`. Reports every change exactly once, in commit order,
 /// through RING_EV_WATCHING, RING_EV_CHANGED and RING_EV_REMOVED. It starts now, or with RING_AFTER
@@ -647,10 +648,11 @@ pub const RING_OP_JOIN: u16 = 19;
 /// immediately, like RING_OP_OWNERS.
 pub const RING_OP_SERVE: u16 = 20;
 
-/// Acquires a permit of semaphore `partition`, or with RING_EXCLUSIVE, RING_SHARED or RING_LEAD a
-/// lock or a leadership. The operation waits up to `timeout_ns`. A missing semaphore is created
-/// with `limit` permits; if `limit` is 0, the semaphore must exist. The node renews the lease until
-/// RING_OP_RELEASE, unless RING_BY_HAND is set.
+/// Acquires a permit of semaphore `partition`. With RING_EXCLUSIVE or RING_SHARED it acquires a
+/// lock instead, and with RING_LEAD the leadership of an election. The operation waits up to
+/// `timeout_ns`. A missing semaphore is created with `limit` permits; if `limit` is 0, the
+/// semaphore must exist. The node renews the lease until RING_OP_RELEASE, unless RING_BY_HAND is
+/// set.
 ///
 /// `key` names the holder; empty: the library generates a name. A holder that acquires again gets
 /// its existing lease, so two tasks must not share a name. `value` is metadata that other nodes can

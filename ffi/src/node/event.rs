@@ -1,4 +1,4 @@
-//! Converts node events and the results of operations to C events.
+//! Converts node events and the results of operations to C events for the host program.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -38,7 +38,8 @@ pub(crate) fn failed(tag: u64, id: u64, fault: &Fault) -> Event {
 
 impl Event {
     /// Prefixes the message of a failure with the name of the call and of the object that it acted
-    /// on. A handler's error message and the key at which a scan resumes are left unchanged.
+    /// on. Two kinds of event data are left unchanged: a handler's error message, and the key at
+    /// which a scan resumes.
     pub(crate) fn name_failure(&mut self, operation: &Operation) {
         let has_text = !matches!(
             self.status,

@@ -1,4 +1,4 @@
-//! Passes a node's log output, line by line, to the host's callback.
+//! Passes a node's log output, line by line, to the host program's callback.
 //!
 //! Invariants:
 //! 1. `free` is called once. No call of `write_line` is running at that time, and none follows.
@@ -57,8 +57,8 @@ impl Log {
         Self { host: Arc::new(Host { forks: guard::forks(), write_line, calls, quiet }), free }
     }
 
-    /// Returns the node's subscriber for lines up to `level` (0: RING_LOG_INFO), or `None` if the
-    /// host has no callback.
+    /// Returns the node's `tracing` subscriber for lines up to `level` (0: RING_LOG_INFO), or
+    /// `None` if the host has no callback.
     pub(crate) fn dispatch(&self, level: i32) -> Result<Option<Dispatch>, Fault> {
         let most = match level {
             0 | RING_LOG_INFO => LevelFilter::INFO,
@@ -72,9 +72,9 @@ impl Log {
                 )));
             }
         };
-        // Register a dummy subscriber first. If only one subscriber is registered, `tracing`
-        // permanently disables any call site that is first reached by a thread without that
-        // subscriber. The runtime applies the same workaround, but later.
+        // Register a dummy subscriber first. With only one subscriber, `tracing` permanently
+        // disables a call site if the first thread to reach it lacks that subscriber. The runtime
+        // crate applies the same workaround, but later.
         static SECOND: OnceLock<Dispatch> = OnceLock::new();
         let host = Arc::clone(&self.host);
         // `Dispatch::new` locks the process's list of subscribers.

@@ -1,4 +1,5 @@
-//! A node's lifecycle and operations.
+//! A node's lifecycle and operations. *Core* is the protocol state machine, `ring_core`, and the
+//! *host* is the program that uses this library.
 //!
 //! Invariants:
 //! 1. Every operation that was accepted ends with exactly one completion event (DONE), which is
@@ -61,7 +62,8 @@ pub(crate) struct Handle {
     pub(crate) closing: AtomicBool,
     /// Makes the closing thread stop waiting for operations in flight.
     hurry: AtomicBool,
-    /// The mutex for `changed`, on which the closing thread waits for `in_flight` or `hurry`.
+    /// The mutex for `changed`, on which the closing thread waits until `in_flight` is zero or
+    /// `hurry` is set.
     turn: Mutex<()>,
     changed: Condvar,
     pub(crate) pending: PendingOps,
@@ -262,7 +264,7 @@ impl Handle {
         }
     }
 
-    /// Halts the node for a bug in this layer. Later calls report the bug.
+    /// Halts the node because of a bug in this layer. Later calls report the bug.
     pub(crate) fn defect(&self, text: &str) {
         self.node.halt_on_defect(text);
         drop(lock(&self.turn)); // so that the closing thread cannot miss the wakeup
@@ -415,7 +417,7 @@ impl Handle {
         self.begin_call((tag, partition, timeout), action, sink)
     }
 
-    /// Starts a core call.
+    /// Starts a call to core.
     pub(crate) fn begin_call(
         self: &Arc<Self>,
         (tag, partition, timeout): (u64, &str, Option<Duration>),
@@ -462,7 +464,7 @@ impl Handle {
         self.end_one();
     }
 
-    /// The DONE of a core call. Never unwinds.
+    /// The DONE of a call to core. Never unwinds.
     pub(crate) fn event_of(&self, tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
         let made = catch_unwind(AssertUnwindSafe(|| self.done(tag, id, answer)));
         made.unwrap_or_else(|panic| self.event_of_panic(tag, id, panic))

@@ -1,5 +1,6 @@
-//! A node's pending work other than plain calls to core: operations that this crate implements,
-//! requests delivered to the host, and stream ends.
+//! A node's pending work: operations that this crate implements, requests delivered to the host
+//! program, and the local endpoints of streams. Plain calls to core (the protocol state machine)
+//! are not tracked here.
 //!
 //! Invariants:
 //! 1. Only the thread that removes an operation from `ops` emits its completion event (DONE), so
@@ -31,7 +32,7 @@ use crate::queue::sink::{Sink, Target};
 use crate::queue::{Event, Queue, User};
 use crate::sys::sync::lock;
 
-/// The bit that marks the ids that this crate assigns; core's call ids never reach it. The lower
+/// This bit is set in every id that this crate assigns, and never in core's call ids. The lower
 /// bits encode the id's kind, so that an unassigned id, or one of the wrong kind, is always
 /// recognized. The ids of streams directly follow the id of their operation or request.
 ///
@@ -116,8 +117,8 @@ pub(crate) enum OpKind {
     },
     /// Waits for a permit, a lock or a leadership.
     Hold(Arc<Waiting>),
-    /// Waits for a subscription or a claim. A claim stores the id of its core call here, so that a
-    /// cancellation can abandon that call.
+    /// Waits for a subscription or a claim. A claim stores the id of its call to core here, so that
+    /// a cancellation can abandon that call.
     Claim(Arc<OnceLock<RequestId>>),
     /// A long-running task, such as tracking a key's owner or following a topic. Dropping the
     /// sender ends it.

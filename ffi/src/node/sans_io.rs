@@ -1,5 +1,5 @@
-//! The sans-IO member. The host supplies bytes and time, and stores WAL batches. The replicated
-//! state is in memory, and store tasks run synchronously.
+//! The sans-IO member. The host program supplies bytes and time, and stores WAL batches. The
+//! replicated state is in an in-memory store, whose tasks run synchronously.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};
@@ -48,7 +48,7 @@ pub(crate) struct Machine {
     wall: Now,
     outbox: Outbox,
     desk: Desk,
-    /// Whether there has been an input since the last call of `turn`.
+    /// Whether there has been an input since the node last processed its inputs (`turn`).
     dirty: bool,
     ops: BTreeMap<RequestId, Pending>,
     last_request: u64,
@@ -67,7 +67,7 @@ pub(crate) struct Effect {
 /// An operation in flight.
 struct Pending {
     tag: u64,
-    /// The operation's id, which is the request id of its first core call.
+    /// The operation's id, which is the request id of its first call to the node.
     id: u64,
     operation: Operation,
     scan: Option<ScanOf>,
@@ -243,7 +243,7 @@ impl Machine {
         Ok(request.0)
     }
 
-    /// When RING_IN_WAKEUP is due.
+    /// The time at which RING_IN_WAKEUP is due.
     pub(crate) fn deadline(&self) -> Option<u64> {
         if self.dirty {
             return Some(self.now.0);
@@ -399,7 +399,7 @@ impl Machine {
     }
 
     fn on_reply(&mut self, request: RequestId, result: Result<Reply, Error>) {
-        // A reply without a pending operation belongs to the release of a scan's snapshot.
+        // Only the call that releases a scan's snapshot has no pending operation.
         let Some(Pending { tag, id, operation, scan, ending }) = self.ops.remove(&request) else {
             return;
         };

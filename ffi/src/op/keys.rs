@@ -21,11 +21,11 @@ use crate::header::types::{
 use crate::queue::Event;
 use crate::sys::raw;
 
-/// Decodes an operation on keys. If a write uses no feature that was added in data format 6, it is
-/// converted to an action that older clusters also support.
+/// Decodes an operation on keys. A write becomes an action that older clusters also support, unless
+/// it uses a feature of data format 6.
 ///
 /// # Safety
-/// Every view and array in `op` is readable, as is every view in those arrays.
+/// Every view (pointer and length) and array in `op` is readable, as is every view in those arrays.
 pub(crate) unsafe fn read(op: &ring_op_t) -> Result<Action, Fault> {
     check_flags(op, if op.op == RING_OP_CAS { RING_IF_VALUE | RING_REMOVE } else { 0 })?;
     // SAFETY: guaranteed by the caller.

@@ -1,5 +1,5 @@
 //! Operations that repeat calls until their work is done. Each runs a future of the Rust API on the
-//! node's threads. The host's timeout applies to each call, and a cancellation ends the loop.
+//! node's threads. The operation's timeout applies to each call, and a cancellation ends the loop.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use crate::error::Fault;
 use crate::node::Handle;
 use crate::queue::sink::Sink;
 
-/// An operation that makes several calls. The `partition` field of the host's operation holds the
-/// name of a partition, the name of a topic, or a prefix of partition names.
+/// An operation that makes several calls. The `partition` field of `ring_op_t` holds the name of a
+/// partition, the name of a topic, or a prefix of partition names.
 pub(crate) enum Loop {
     /// Removes the keys in a range, given as an inclusive start and an optional exclusive end.
     DeleteRange(Bytes, Option<Bytes>),

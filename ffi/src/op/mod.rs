@@ -1,4 +1,5 @@
-//! Converts the operations of the C header, `ring.h`, to core's actions.
+//! Converts the operations of the C header, `ring.h`, to actions for core, the protocol state
+//! machine.
 //!
 //! | module | contents |
 //! |---|---|
@@ -71,7 +72,7 @@ use crate::header::types::{
 use crate::queue::Event;
 use crate::sys::raw;
 
-/// A parsed operation. Only the partition's name still points to the host's memory.
+/// A parsed operation. Only the partition's name still points to the host program's memory.
 pub(crate) struct Op<'a> {
     pub(crate) tag: u64,
     pub(crate) partition: &'a str,
@@ -270,14 +271,14 @@ impl Op<'_> {
         // SAFETY: guaranteed by the caller.
         let op = unsafe { raw::read(op, "ring_op_t")? };
         check_fields(&op)?;
-        // SAFETY: the caller guarantees that every view in `op` is readable.
+        // SAFETY: the caller guarantees that every view (pointer and length) in `op` is readable.
         let partition = unsafe { raw::text(op.partition, "partition")? };
         // SAFETY: as above.
         let what = unsafe { read_what(&op)? };
         let mut timeout = nanos(op.timeout_ns);
         if let What::Pages(Paging::Watch(_) | Paging::Election(_)) = &what {
-            // The timeout must exceed the time for which a replica delays its response while
-            // nothing changes.
+            // A replica delays its response while nothing changes, and the timeout must exceed that
+            // delay.
             timeout = timeout.map(|timeout| timeout.max(WATCH_PAGE_MIN));
         }
         Ok(Op { tag: op.tag, partition, timeout, what })
@@ -320,12 +321,12 @@ fn check_fields(op: &ring_op_t) -> Result<(), Fault> {
     Err(Fault::invalid(text))
 }
 
-/// Decodes a member id from the header; 0 is `None`.
+/// Decodes a member id as `ring.h` encodes it; 0 is `None`.
 fn member(id: u64) -> Option<MemberId> {
     Some(MemberId(id)).filter(|member| member.0 != 0)
 }
 
-/// Decodes a duration from the header; `None` unless it is positive.
+/// Decodes a duration in nanoseconds; `None` unless it is positive.
 pub(crate) fn nanos(ns: i64) -> Option<Duration> {
     u64::try_from(ns).ok().filter(|ns| *ns > 0).map(Duration::from_nanos)
 }
@@ -626,8 +627,8 @@ const CODES: u32 = 0xFFFF_FFF0;
 const PLACES: usize = 1024;
 /// The maximum number of a handler's requests that may wait in a queue.
 const PLACES_MAX: usize = 1 << 20;
-/// The minimum timeout for a page of a watch or an observer: twice the time for which a replica
-/// holds the query while nothing changes.
+/// The minimum timeout for a page of a watch or of an election's observer: twice the time for which
+/// a replica holds the query while nothing changes.
 const WATCH_PAGE_MIN: Duration = WATCH_WAIT.saturating_mul(2);
 const _: () = assert!(
     HandlerError::TOO_LARGE == RING_CODE_TOO_LARGE

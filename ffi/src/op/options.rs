@@ -21,7 +21,7 @@ impl WriteOptions<'_> {
     /// Borrows the options of an operation with `count` changes, steps or records.
     ///
     /// # Safety
-    /// The array, and every view and array in it, is readable while the result is used.
+    /// The array is readable while the result is used, as is all memory that its elements point to.
     pub(crate) unsafe fn read(op: &ring_op_t, count: usize) -> Result<Self, Fault> {
         let given = op.n_write_options;
         if given > 1 && given != count {

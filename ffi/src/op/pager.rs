@@ -1,4 +1,5 @@
-//! Scans and watches in progress. Each page is requested once the previous one has been drained.
+//! Scans and watches in progress. Each page is requested once the host program has drained the
+//! previous one from its completion queue.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
@@ -86,8 +87,8 @@ impl Pager {
         let can_resume = lock(&self.pages).as_ref().is_some_and(Paging::can_resume);
         if can_resume && self.timeout.is_none() && handle.node.diagnostics().is_transient(&error) {
             let this = Arc::clone(self);
-            // If the node halts during the pause, the next call ends the operation. A node that
-            // closes cancels the operation and drops this task.
+            // If the node halts during the pause, the next call ends the operation. If the node
+            // closes, it cancels the operation and drops this task.
             return handle.spawn(async move {
                 tokio::time::sleep(Diagnostics::RETRY_PAUSE).await;
                 this.on_taken();

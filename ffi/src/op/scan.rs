@@ -37,7 +37,8 @@ impl Paging {
         }
     }
 
-    /// The timeout for one page. `limit` is the host's timeout, and `default` is the node's.
+    /// The timeout for one page. `limit` is the operation's own timeout, and `default` is the
+    /// node's.
     pub(crate) fn timeout(&self, limit: Option<Duration>, default: Duration) -> Duration {
         limit.unwrap_or(match self {
             Self::Scan(_) => default,

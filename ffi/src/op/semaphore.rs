@@ -28,7 +28,7 @@ use crate::queue::Event;
 use crate::queue::sink::Sink;
 use crate::sys::raw;
 
-/// A host's request to acquire a lease.
+/// The host program's request to acquire a lease.
 pub(crate) struct Hold {
     /// The holder's name. If it is empty, the library generates one.
     pub(crate) holder: Bytes,
@@ -49,7 +49,7 @@ impl Hold {
         }
     }
 
-    /// The core action for a named holder, and its timeout.
+    /// Returns the `Action` and its timeout. The holder must already have a name.
     pub(crate) fn ask(self, timeout: Option<Duration>, deadline: Duration) -> (Action, Duration) {
         let Self { holder, want, lease, wait, keep, value } = self;
         let time_limit = if want == Want::Lead { A_YEAR } else { deadline };

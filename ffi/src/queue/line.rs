@@ -12,8 +12,8 @@ use super::{Added, Queue};
 use crate::op::request::handler::Session;
 use crate::sys::sync::lock;
 
-/// The waiting requests of one queue. Core limits the number of live requests, and `push` prunes
-/// the requests that have ended.
+/// The waiting requests of one queue. The node limits the number of live requests, and `push`
+/// prunes the requests that have ended.
 #[derive(Default)]
 pub(crate) struct Line(Mutex<Waiting>);
 
@@ -70,5 +70,5 @@ impl Waiting {
     }
 }
 
-/// The line is pruned when it reaches twice its length after the last pruning, plus this margin.
+/// The line is pruned when its length reaches twice `kept` plus this margin.
 const ENDED_SPARE: usize = 64;

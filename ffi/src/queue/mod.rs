@@ -3,10 +3,10 @@
 //! when `ready` is empty.
 //!
 //! Invariants:
-//! 1. `signalled` is true from when an event is queued until a drain finds both buffers empty. The
-//!    descriptor is made readable after the flag is set. The flag and the descriptor are only
-//!    cleared together, under the lock. An unreadable descriptor therefore means an empty queue; at
-//!    worst there is a spurious wakeup.
+//! 1. `signalled` is set when an event is queued, and stays set until a drain finds both buffers
+//!    empty. The queue's file descriptor is made readable after the flag is set. The flag and the
+//!    descriptor are only cleared together, under the lock. An unreadable descriptor therefore
+//!    means an empty queue; at worst there is a spurious wakeup.
 //! 2. After `free`, no call of the host program's `wake` callback is running, and none follows.
 //!
 //! No lock is held while the host's `wake` runs.
@@ -64,8 +64,8 @@ pub(crate) trait Source: Send + Sync {
     fn on_shown(&self);
 }
 
-/// An owner of resources that were passed to the host through a queue, and must be reclaimed when
-/// the queue is freed.
+/// An object that passes resources to the host through a queue, and must reclaim them when the
+/// queue is freed.
 pub(crate) trait User: Send + Sync {
     /// Called when the queue will never be drained again. No lock is held.
     fn on_queue_freed(self: Arc<Self>, queue: &Queue);
@@ -78,7 +78,7 @@ pub(crate) trait Taken: Send + Sync {
     fn on_taken(self: Arc<Self>);
 }
 
-/// The host's callback for a queue that becomes non-empty.
+/// The host's callback, called when the queue becomes non-empty.
 pub(crate) type Wake = Box<dyn Fn() + Send + Sync>;
 
 pub(crate) struct Queue {

@@ -97,8 +97,9 @@ impl Source for Lazy {
     }
 }
 
-/// An event is dropped once its source is over. This holds even if an earlier drain has already
-/// fetched the event's data from the source, and left the event queued for lack of room.
+/// An event is dropped once its source declares it obsolete. This holds even if an earlier drain
+/// has already fetched the event's data from the source, and left the event queued for lack of
+/// room.
 #[test]
 fn an_event_whose_source_is_over_is_not_seen() {
     let queue = Queue::new(None).expect("a file descriptor is available");

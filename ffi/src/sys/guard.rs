@@ -1,7 +1,8 @@
 //! The wrapper around every exported C function (*export*), and the spawning of library threads.
 //! The wrapper catches panics, rejects a parent's handles in a forked child, and rejects calls from
-//! callbacks. A panic is reported in the status and message of the failed call or event. If the
-//! panic occurs on a node's thread, it also appears in that node's log output.
+//! inside the host program's callbacks. A panic is reported in the status and message of the failed
+//! call or event. If the panic occurs on a node's thread, it also appears in that node's log
+//! output.
 
 #![expect(unsafe_code, reason = "signal masks and fork handlers")]
 
@@ -59,7 +60,7 @@ pub(crate) fn run_or<T>(
     }
 }
 
-/// Drops a panic's payload, which may panic again.
+/// Drops a panic's payload, whose destructor may panic too.
 pub(crate) fn let_go(panic: Box<dyn Any + Send>) {
     if let Err(again) = catch_unwind(AssertUnwindSafe(|| drop(panic))) {
         std::mem::forget(again);
@@ -73,8 +74,8 @@ pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
     text.unwrap_or("a panic").to_owned()
 }
 
-/// The number of forks in this process's ancestry since the library was loaded. A handle with a
-/// different count belongs to a parent, whose threads do not exist here.
+/// The number of forks between the process that loaded the library and this process. A handle with
+/// a different count belongs to a parent, whose threads do not exist here.
 pub(crate) fn forks() -> u32 {
     FORKS.load(Ordering::Relaxed)
 }
@@ -86,8 +87,9 @@ pub(crate) fn begin() {
         // SAFETY: the handlers use only atomics. Registration fails only when out of memory; forks
         // then go undetected, as they do when made by a raw system call.
         unsafe { libc::pthread_atfork(Some(block_forks), Some(allow_forks), Some(on_fork)) };
-        // The hook logs the panic to the thread's subscriber, if there is one; threads outside a
-        // node have none. A node that halts because of the panic also reports the panic separately.
+        // The hook logs the panic to the thread's `tracing` subscriber, if there is one; threads
+        // outside a node have none. A node that halts because of the panic also reports the panic
+        // separately.
         std::panic::set_hook(Box::new(|panic| {
             let text = panic.payload_as_str().unwrap_or("a panic");
             let at = panic.location().map(tracing::field::display);
@@ -150,7 +152,7 @@ pub(crate) fn outside_callbacks() -> Result<(), Fault> {
     Ok(())
 }
 
-/// Fails if the process has forked since a handle was created with the fork count `made`.
+/// Fails if a handle was inherited through a fork. `made` is the fork count at its creation.
 pub(crate) fn same_process(made: u32) -> Result<(), Fault> {
     if made == forks() { Ok(()) } else { Err(Fault::forked()) }
 }
@@ -164,8 +166,8 @@ pub(crate) fn spawn<T: Send + 'static>(
 ) -> io::Result<JoinHandle<T>> {
     let mut before = MaybeUninit::<libc::sigset_t>::uninit();
     let mut all = MaybeUninit::<libc::sigset_t>::uninit();
-    // SAFETY: both sets are local. `sigfillset` fills one and `pthread_sigmask` the other; neither
-    // can fail with these arguments.
+    // SAFETY: both sets are local. `sigfillset` fills one, and `pthread_sigmask` fills the other;
+    // neither can fail with these arguments.
     let masked = unsafe {
         libc::sigfillset(all.as_mut_ptr());
         libc::pthread_sigmask(libc::SIG_SETMASK, all.as_ptr(), before.as_mut_ptr())

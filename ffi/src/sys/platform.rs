@@ -24,7 +24,7 @@ pub(crate) fn eventfd() -> io::Result<Option<File>> {
     Ok(None)
 }
 
-/// Keeps the standard library's `send` on a host's socket from raising SIGPIPE.
+/// Prevents SIGPIPE when the standard library's `send` writes to the host program's socket.
 #[cfg(target_vendor = "apple")]
 pub(crate) fn suppress_sigpipe(socket: &impl AsRawFd) -> io::Result<()> {
     let on: libc::c_int = 1;

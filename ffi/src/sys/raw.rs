@@ -1,6 +1,6 @@
-//! Reads and writes through the pointers that the host program passes. These functions check for
-//! NULL, alignment, sizes and lengths. The host must guarantee what they cannot check: that a
-//! pointer points to valid memory of its type.
+//! Functions that dereference the host program's pointers. They check for NULL, alignment, sizes
+//! and lengths. The host must guarantee what they cannot check: that a pointer points to valid
+//! memory of its type.
 
 #![expect(unsafe_code, reason = "dereferences C pointers")]
 
@@ -241,7 +241,7 @@ pub(crate) unsafe fn write_error(to: *mut ring_error_t, fault: &Fault) {
     }
 }
 
-/// An upper bound on the size of any struct of the header, in any version.
+/// An upper bound on the size of any struct in `ring.h`, in any version.
 const SIZE_MAX: usize = 4096;
 
 impl ring_bytes_t {

@@ -1,4 +1,5 @@
-//! Helpers for `std` locks that ignore poisoning: the guarded data is consistent at every moment.
+//! Helpers for `std` locks. They ignore poisoning, because the guarded data is consistent at every
+//! moment.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;

@@ -30,7 +30,7 @@ fn main() -> std::io::Result<()> {
     Ok(())
 }
 
-/// Returns a member that has bootstrapped and been given a few calls.
+/// Returns a member that has bootstrapped a cluster and received a few calls.
 fn life() -> Lone {
     let mut lone = Lone::founded();
     for round in 0..6 {

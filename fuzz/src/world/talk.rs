@@ -27,7 +27,8 @@ pub struct Talk {
     streams: Vec<StreamId>,
     reads: BTreeMap<StreamId, Read>,
     writes: BTreeMap<StreamId, Write>,
-    /// For each connection, the position of the next `Part` that the peer sends.
+    /// For each connection, the offset of the peer's next `Part` (a message of the request
+    /// protocol).
     places: BTreeMap<ConnId, u64>,
     /// The number of bytes that peers have sent on each stream.
     said: BTreeMap<(ConnId, bool, u64, u16), u64>,
@@ -90,7 +91,7 @@ impl Talk {
         self.asked_by_peers
     }
 
-    /// The position of the next `Part` that a peer sends on a connection.
+    /// The offset of the next `Part` that a peer sends on a connection.
     #[must_use]
     pub fn place(&self, conn: ConnId) -> u64 {
         self.places.get(&conn).copied().unwrap_or_default()
@@ -102,7 +103,7 @@ impl Talk {
         self.said.get(&(conn, of.by_caller, of.number, of.index)).copied().unwrap_or_default()
     }
 
-    /// Records that a peer sends a `Part` at this position.
+    /// Records that a peer sends a `Part` at this offset.
     pub fn say(&mut self, conn: ConnId, at: u64, part: &Part) {
         let place = self.places.entry(conn).or_default();
         if at < *place {

@@ -1,7 +1,7 @@
 //! Throttles a backup while the cluster is being written to.
 //!
 //! Writes are detected from the members' commit indexes. The throttle only delays the backup's next
-//! read, so a shard cannot distinguish a throttled backup from a backup with a slow output file.
+//! read, as a slow output file would.
 //!
 //! 1. The total pause time is at most [`THROTTLE_FACTOR`] times the working time, so a backup
 //!    always completes.
@@ -28,7 +28,7 @@ use crate::sys::locks::Mutex;
 
 /// The throttle of one backup. It starts when the first piece of data has been read.
 pub(super) struct Pace {
-    /// The commit indexes from the members' status responses in the current round.
+    /// The commit indexes that the members have reported in the current round of status queries.
     heard: Arc<Mutex<Commits>>,
     asked_at: Instant,
     /// The interval between status queries to all members.
@@ -113,13 +113,14 @@ impl Account {
     }
 }
 
-/// Seconds of pause per second of work. Throttling reduces the backup's cost in write throughput by
-/// a factor of `THROTTLE_FACTOR + 1`.
+/// Seconds of pause per second of work. Throttling divides the backup's impact on write throughput
+/// by `THROTTLE_FACTOR + 1`.
 const THROTTLE_FACTOR: u32 = 4;
 /// The rate, in entries per second over all shards, at which a cluster counts as busy.
 const BUSY_ENTRIES: u128 = 40;
 /// The number of rounds of status queries for which the cluster still counts as busy after writes
-/// were seen. Writes that the backup briefly stalls must not make the cluster look idle.
+/// were seen. Without this delay, the cluster would look idle whenever the backup briefly stalled
+/// writes.
 const BUSY_ROUNDS: u32 = 4;
 /// The maximum outstanding pause time. Without this cap, a long wait, such as for a dead member,
 /// would count as work and cause long pauses.

@@ -1,4 +1,4 @@
-//! Bootstraps a cluster from the data directories that survive the loss of a majority.
+//! Bootstraps a cluster from the surviving data directories after a majority of members is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -71,7 +71,7 @@ impl Serialize for RecoveredShard {
 pub enum Missing {
     /// No acknowledged write is missing, provided that each directory is its member's latest state.
     Nothing,
-    /// The latest writes may be missing, because only the lost members may have stored them.
+    /// The latest writes may be missing, because they may have reached only the lost members.
     LastWrites,
     /// All data is missing: the shard starts empty.
     All,
@@ -192,8 +192,8 @@ fn doubted(
     Ok(doubted)
 }
 
-/// Estimates the old cluster's replication factor. The result is the initial factor or the largest
-/// voter count of a shard in the newest registry table, whichever is higher.
+/// Estimates the old cluster's replication factor. The result is the largest number of voters that
+/// any shard has in the newest placement table, but at least the initial factor.
 fn replication(remains: &[Remains<ReadOnlyStore>], old: &Genesis) -> u32 {
     let tables = remains.iter().filter_map(|one| one.log.table.as_deref());
     let newest = tables.max_by_key(|table| table.version);

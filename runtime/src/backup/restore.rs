@@ -39,8 +39,8 @@ pub struct NewMember {
 /// Bootstraps a single-member cluster from a backup. No node of the old cluster can join it.
 ///
 /// Keys keep their revisions, and topic records keep their ids. Leases, claims and subscriptions
-/// are not restored. New revisions and tokens are greater than all revisions and tokens that the
-/// old cluster issued.
+/// are not restored. New revisions and fencing tokens are greater than any that the old cluster
+/// issued.
 ///
 /// # Errors
 /// See [`BackupError`]. A member cannot start on the directory of an unfinished restore, but
@@ -127,8 +127,8 @@ impl NewMember {
 pub(super) struct Site {
     pub(super) loader: Loader,
     pub(super) new: NewCluster,
-    /// Declared after `loader` so that the loader is dropped first: dropping the directory removes
-    /// the loader's files.
+    /// Declared after the bulk loader, `loader`, which must be dropped first: dropping the
+    /// directory removes the loader's files.
     directory: Unfinished,
 }
 
@@ -152,8 +152,8 @@ impl Site {
         Ok(Self { loader: Loader::open(&directory.store())?, new, directory })
     }
 
-    /// Bootstraps the cluster once the loader has all pieces. `tails` holds, for each shard, the
-    /// Raft log entries to apply after the loaded state.
+    /// Bootstraps the cluster once all data has been added to the loader. `tails` holds, for each
+    /// shard, the Raft log entries to apply after the loaded state.
     pub(super) fn found(
         self,
         tails: BTreeMap<GroupId, Vec<Entry>>,
@@ -189,5 +189,5 @@ impl Site {
 }
 
 /// The maximum number of shards that the loader handles. The loader divides a fixed buffer among
-/// the shards, so more shards would produce tiny tables.
+/// the shards, so more shards would produce tiny LSM tables.
 const LOADED_SHARDS_MAX: u32 = 256;

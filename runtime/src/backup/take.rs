@@ -1,5 +1,5 @@
-//! Takes a backup: submits the calls that core's `Taker` requests, and writes the `Taker`'s output
-//! to the target.
+//! Takes a backup by driving `Taker`, the backup state machine of `ring_core`. This module submits
+//! the calls that `Taker` asks for, and writes the resulting data to the target.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -21,8 +21,8 @@ impl Node {
     /// before this call, a consistent snapshot of each shard, and no partial transaction.
     ///
     /// New multi-shard transactions wait, for at most 2 s, until the multi-shard transactions in
-    /// flight have ended. Each step of the backup may take up to the node's deadline. While the
-    /// cluster is being written to, the backup is throttled and pauses most of the time.
+    /// flight have ended. Each step of the backup may take as long as the node's call timeout.
+    /// While the cluster is being written to, the backup is throttled and pauses most of the time.
     ///
     /// # Errors
     /// See [`BackupError`]. An earlier backup in the same file is unchanged, unless the error

@@ -289,8 +289,8 @@ const LOCK: &str = "LOCK";
 const WAL_DIR: &str = "log";
 const STORE: &str = "store";
 const STORE_ASIDE: &str = "store.new";
-/// Files that a file system keeps in its root: see mke2fs(8), quotacheck(8), tune2fs(8). A new
-/// volume that holds only these counts as empty.
+/// The files that a file system keeps in its root directory: see mke2fs(8), quotacheck(8),
+/// tune2fs(8). A new volume that holds only these counts as empty.
 const OF_FILE_SYSTEMS: [&str; 4] = ["lost+found", "aquota.user", "aquota.group", ".journal"];
 
 #[cfg(test)]

@@ -76,7 +76,7 @@ pub enum SemaphoreError {
     /// The semaphore has too many holders and waiters. For a put, the shard has too many keys with
     /// a TTL.
     Full,
-    /// The lease was lost, and the work running under it was cancelled.
+    /// The lease was lost, so the work that it protected was cancelled.
     Lost,
 }
 
@@ -193,8 +193,8 @@ impl Error {
         )
     }
 
-    /// Whether any subscriber in the process enables this error's log level. If not, formatting can
-    /// be skipped.
+    /// Whether any `tracing` subscriber in the process enables this error's log level. If not,
+    /// formatting can be skipped.
     pub(crate) fn is_logged(&self) -> bool {
         LevelFilter::current()
             >= if self.is_warning() { LevelFilter::WARN } else { LevelFilter::DEBUG }

@@ -1,4 +1,5 @@
-//! The name of a call and of its subject, for error messages and log output.
+//! The name of a call and of its *subject* (the object that it acts on), for error messages and log
+//! output.
 
 use std::fmt::{self, Write as _};
 
@@ -185,8 +186,8 @@ impl Operation {
         Self::on(call, name)
     }
 
-    /// Names a transaction. Acks and commits to several topics are implemented as transactions, but
-    /// are named after the call that the application made.
+    /// Names a transaction. An ack, or a commit to several topics, is implemented as a transaction,
+    /// but is named after the call that the application made.
     fn of_commit(ops: &[Op<Bytes>]) -> Self {
         let subjects = ops.iter().map(|op| match op {
             Op::Expect { partition, .. }

@@ -6,11 +6,11 @@
 //! 1. *The node's own threads* have the logger as their default subscriber for their whole lifetime
 //!    ([`Logger::run`], [`Logger::enter`]). Without a logger no default is set, and there is no
 //!    overhead.
-//! 2. *Foreign threads* (all other threads) may run core right after submitting a call
-//!    ([`crate::shared::inbox`]), and keep their own subscriber. The log output of such a run of
-//!    core is queued, in order, for the core thread ([`crate::node::engine`]). Setting a temporary
-//!    default would panic on a thread that is inside a subscriber, because `tracing` has borrowed
-//!    the default there.
+//! 2. *Foreign threads* (all other threads) keep their own subscriber. Such a thread may run core,
+//!    the protocol state machine, right after submitting a call ([`crate::shared::inbox`]). Core's
+//!    log output is then queued, in order, for the core thread ([`crate::node::engine`]). A
+//!    temporary default is not an option: setting it panics if the thread is inside a subscriber,
+//!    because `tracing` has then borrowed the default.
 //!
 //! A thread-local id identifies the node whose logger is the default. One node's threads are
 //! therefore foreign to every other node in the process.
@@ -54,8 +54,8 @@ impl Logger {
         if to.is_none() {
             return Self { to, id: 0 };
         }
-        // With only one subscriber registered, `tracing` caches a callsite's interest from the
-        // first thread that reaches it. A thread without that subscriber would disable the callsite
+        // With only one subscriber registered, the first thread to reach a callsite decides whether
+        // `tracing` enables it. A thread without that subscriber would disable the callsite
         // permanently. With two subscribers registered, `tracing` consults both. Therefore,
         // register a second subscriber.
         static SECOND: OnceLock<Dispatch> = OnceLock::new();

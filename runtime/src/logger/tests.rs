@@ -27,7 +27,8 @@ impl Subscriber for Heard {
     fn record(&self, _: &Id, _: &Record<'_>) {}
     fn record_follows_from(&self, _: &Id, _: &Id) {}
     fn event(&self, event: &tracing::Event<'_>) {
-        // Whether the lines about leaderships appear depends on when the first elections end.
+        // The lines about leadership may or may not appear, depending on when the first elections
+        // end.
         let fields = event.metadata().fields();
         if fields.field("leader").is_some() || fields.field("led").is_some() {
             return;
@@ -51,9 +52,10 @@ fn memory(logger: Option<Dispatch>) -> (Arc<Shared>, Threads) {
 /// Checks two guarantees. The test needs a process with only one subscriber, because a second
 /// subscriber would hide a violation.
 ///
-/// First, `tracing` caches the interest in each callsite, and the first thread to reach a callsite
-/// must not disable it for other threads. Second, if an application thread runs a *turn* (one batch
-/// of core's work), one of the node's own threads logs that turn's output, exactly once.
+/// First, although `tracing` caches whether each callsite is enabled, the first thread to reach a
+/// callsite must not disable it for other threads. Second, if an application thread runs a *turn*
+/// (one batch of the node's protocol work), one of the node's own threads logs that turn's output,
+/// exactly once.
 #[test]
 fn a_line_is_logged_whichever_thread_reached_it_first() {
     let heard = Heard::default();

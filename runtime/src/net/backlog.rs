@@ -1,4 +1,4 @@
-//! A connection's unsent bulk messages, and the rules for overtaking them.
+//! A connection's unsent bulk (non-urgent) messages, and the rules for overtaking them.
 //!
 //! Messages keep their order within a [`Flow`]. A small message overtakes the backlog if no message
 //! of its flow is in the backlog. A lease renewal or a small response therefore does not wait for
@@ -63,8 +63,8 @@ impl Backlog {
 
     /// Whether a message may be sent before all of the backlog.
     pub(super) fn may_pass(&self, message: &Message, encoder: &Encoder) -> bool {
-        // `NoCursor` can be the response to a repeated query. A `NoCursor` that overtook the scan's
-        // page in the backlog would end the scan.
+        // If a scan's query is sent twice, the second response can be `NoCursor`. It must not
+        // overtake the page in the first response, because it would end the scan.
         let ends_scan = matches!(message, Message::Answer { result: Ok(Answer::NoCursor), .. });
         let before = flow(message)
             .map_or(0, |flow| self.flows.get(&flow).copied().unwrap_or_default().max(self.unknown));

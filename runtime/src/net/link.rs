@@ -1,4 +1,4 @@
-//! The state shared by core and a connection's tasks.
+//! The state that a connection's tasks share with core, the protocol state machine.
 
 use std::future::poll_fn;
 use std::io;
@@ -368,14 +368,14 @@ fn is_retransmitted(message: &Message) -> bool {
     }
 }
 
-/// The queue limit before the peer is known. It is enough for the bootstrap record of a large
+/// The queue limit before the peer is known. It is enough for the initial configuration of a large
 /// cluster.
 const STRANGER_QUEUE_BYTES: usize = 2 << 20;
 /// The queue limits of connections to clients and to members, in addition to the reserve.
 const CLIENT_QUEUE_BYTES: usize = 16 << 20;
 const MEMBER_QUEUE_BYTES: usize = 80 << 20;
-/// The maximum number of bytes that the thread running core sends itself. Sending that many bytes
-/// costs about as much as waking the writer.
+/// The thread that runs core sends up to this number of bytes directly, without the writer. Sending
+/// that many bytes costs about as much as waking the writer.
 const HERE_BYTES: usize = 16 << 10;
 /// The number of spare vectors. The reader fills one vector while core processes the other.
 const SPARES_MAX: usize = 2;

@@ -3,8 +3,8 @@
 //! # Host names that resolve to loopback
 //!
 //! Debian and other systems map the machine's host name to 127.0.1.1 in `/etc/hosts`. A member that
-//! listened there would be unreachable from other machines. If the member's host name resolves only
-//! to loopback addresses while other members are remote, the loopback address is therefore ignored:
+//! listened there would be unreachable from other machines. So if other members are remote and the
+//! member's host name resolves only to loopback addresses, those addresses are ignored:
 //!
 //! 1. The member listens on all interfaces. If its options do not allow remote connections, it
 //!    fails to start.

@@ -5,7 +5,7 @@
 //! | `socket`, `reach` | TCP, Unix and custom sockets; dialling a name with several addresses |
 //! | `listen`, `port` | the addresses on which a member listens; release of its ports |
 //! | `stream` | a plain or TLS byte stream, and the identity of its peer |
-//! | `link` | the state of a connection, shared by core and the connection's tasks |
+//! | `link` | the state of a connection, shared by its tasks and the protocol code |
 //! | `outlet`, `backlog`, `size` | the sending side: encoding, priorities, memory accounting |
 //! | `udp` | the datagrams of the failure detector |
 //! | `counters` | connection statistics |

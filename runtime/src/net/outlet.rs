@@ -18,15 +18,15 @@ use crate::security::Fault;
 pub(super) struct Outlet {
     encoder: Encoder,
     messages: Vec<Message>,
-    /// Bulk messages that are not yet encoded. Messages are encoded in batches of about one socket
-    /// write.
+    /// Bulk (non-urgent) messages that are not yet encoded. Messages are encoded in batches of
+    /// about one socket write.
     waiting: Backlog,
-    /// Core is notified when the bulk message with this number has been written.
+    /// The node is notified when the bulk message with this number has been written.
     awaited: Option<usize>,
     /// Frames, of which the first `sent` bytes have been written.
     buffer: Vec<u8>,
     sent: usize,
-    /// An error that another thread encountered, kept for the writer.
+    /// An error that another thread encountered, kept for the connection's writer task.
     end: Option<End>,
     to: Box<dyn AsyncWrite + Send + Unpin>,
 }
@@ -118,7 +118,8 @@ impl Outlet {
                 self.encode(&message)?;
             }
         } else {
-            // Overtaking messages use at most half of a write, so that the backlog also progresses.
+            // Messages that overtake the backlog may fill at most half of a write, so that the
+            // backlog also progresses.
             let mut passed = 0;
             for message in messages.drain(..) {
                 if message.urgent() {

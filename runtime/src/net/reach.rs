@@ -8,9 +8,9 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-/// Connects to the first of a host name's addresses that responds. `earlier` is the number of
-/// previous dials. Each dial starts one address further down the list, because the first address
-/// may belong to this node or to the wrong peer.
+/// Connects to whichever address of a host name responds first. `earlier` is the number of previous
+/// dials. Each dial starts one address further down the list, because the first address may belong
+/// to this node or to the wrong peer.
 pub(super) async fn connect(name: &str, earlier: usize) -> io::Result<TcpStream> {
     let mut found: Vec<SocketAddr> = lookup_host(name).await?.collect();
     let first = earlier.checked_rem(found.len()).unwrap_or(0);

@@ -73,8 +73,8 @@ impl Peer {
             return Ok(());
         };
         subject.fits(who, self.dialled)?;
-        // Check that the peer's id matches its name in the bootstrap record. On a member, core also
-        // checks this; on a client, it does not.
+        // Check that the peer's id matches its name in the cluster's initial member list.
+        // `ring_core` makes the same check, but only on members.
         let genesis = known.or(reported);
         let other = genesis
             .and_then(|genesis| genesis.members.iter().find(|founder| founder.id == who.member))
@@ -92,7 +92,7 @@ impl Peer {
         }
     }
 
-    /// Whether the peer's first bytes are TLS although this node has no keys.
+    /// Whether the peer has started a TLS exchange, although this node has no TLS keys.
     ///
     /// A TLS peer starts with a handshake record on an accepted connection, or with an alert on a
     /// dialled one (RFC 8446, section 5.1: content type, version 3.x, length). No valid frame

@@ -2,10 +2,10 @@
 //!
 //! # Format
 //!
-//! - With keys, core's datagram is *sealed*, that is, encrypted and authenticated
-//!   ([`crate::security::datagram`]), so it cannot be read or forged without the cluster's key.
-//!   Core's `Stamp` (cluster id, sender and sequence number) is omitted, because the sealed format
-//!   authenticates the same values.
+//! - With keys, each datagram from core (the protocol state machine) is *sealed*, that is,
+//!   encrypted and authenticated ([`crate::security::datagram`]), so it cannot be read or forged
+//!   without the cluster's key. Core's `Stamp` (cluster id, sender and sequence number) is omitted,
+//!   because the sealed format authenticates the same values.
 //! - Without keys, core's datagram is prefixed with a little-endian CRC-32 of the cluster's name
 //!   and the datagram.
 //!
@@ -20,7 +20,7 @@
 //! connection. `Hello` and `Welcome` identify the member and its *start* (process run), and the
 //! connection's reader has checked these messages against the certificate. An attacker can still
 //! replay an earlier datagram of that start once. This is harmless, because core trusts a sender
-//! only if that sender responds to core's current messages.
+//! only after it has responded to a fresh message.
 //!
 //! # Bounds
 //!

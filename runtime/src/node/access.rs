@@ -64,8 +64,8 @@ impl Shared {
         if is_revoked { End::Unsecured(Fault::revoked()) } else { End::Dropped }
     }
 
-    /// Accepts datagrams from a member with a certificate, once core has admitted the member on
-    /// this link. Returns the reason if the datagram layer rejects the member.
+    /// Accepts datagrams from a member with a certificate, once this node has admitted the member
+    /// on this link. Returns the reason if the datagram layer rejects the member.
     pub(crate) fn introduce(&self, link: &Link) -> Option<NotIntroduced> {
         let (datagrams, (who, proof)) = (self.datagrams.get()?, &**link.proven.get()?);
         let mut introduced = self.introduced.lock();

@@ -20,7 +20,7 @@ use crate::shared::meters::Histogram;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Activity {
-    /// The time to write and fsync each group commit of the WAL.
+    /// The duration of each group commit of the WAL, including the write and the fsync.
     pub sync: Histogram,
     /// The time from appending Raft entries as a leader until they are committed.
     pub commit: Histogram,
@@ -34,9 +34,9 @@ pub struct Activity {
     pub writes_served: u64,
     /// The number of times that one of this member's replicas has learned of a new leader.
     pub leader_changes: u64,
-    /// The number of shards that this member currently leads and that have too few connected
-    /// voters. The required number is the replication factor or the number of registered members,
-    /// whichever is lower.
+    /// Among the shards that this member currently leads, the number with too few connected voters.
+    /// The required number is the replication factor or the number of registered members, whichever
+    /// is lower.
     pub under_replicated: u64,
 }
 
@@ -112,7 +112,7 @@ impl Activity {
     }
 }
 
-/// Counts the shards that this member leads with too few connected voters.
+/// Counts the shards that are led by this member and have too few connected voters.
 fn under_replicated(view: View<'_>, replication: u32) -> u64 {
     let wanted = u64::from(replication).min(len_u64(view.registered().len()));
     let reached: BTreeSet<MemberId> = view.connected().chain([view.me()]).collect();

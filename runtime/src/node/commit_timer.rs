@@ -1,5 +1,5 @@
-//! Measures the time from the turn in which a leader appends entries to the turn that commits them.
-//! In a *turn*, core processes one batch of inputs.
+//! Measures how long a leader's appended entries take to commit. Times are sampled once per *turn*,
+//! in which the node processes one batch of inputs.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

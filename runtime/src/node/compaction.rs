@@ -1,8 +1,8 @@
 //! A member's disk usage, and manual compaction.
 //!
-//! Both are implemented as requests to monitoring routes. The disk usage is part of the response to
-//! `monitoring/info`, which every release serves. If a response lacks the disk usage, the member
-//! runs an older release and is never sent `monitoring/compact`.
+//! Both are implemented as requests (RPCs) to the member's `monitoring/` routes. The disk usage is
+//! part of the response to `monitoring/info`, which every release serves. If a response lacks the
+//! disk usage, the member runs an older release and is never sent `monitoring/compact`.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub struct DiskUsage {
 
 impl DiskUsage {
     /// Returns this node's disk usage. It is zero for a node without a data directory, although
-    /// core counts WAL bytes for such a node too.
+    /// `ring_core` counts WAL bytes for such a node too.
     pub(crate) fn of(shared: &Shared, wal_bytes: u64) -> Self {
         let store = shared.store.get();
         store.map(|store| Self { store_bytes: store.bytes(), wal_bytes }).unwrap_or_default()
@@ -122,9 +122,8 @@ pub(crate) struct DiskState {
 impl DiskState {
     pub(crate) async fn of(shared: &Shared) -> Result<Self, Error> {
         let closed = || Error::from(Failure::Closed { maybe: false });
-        // Query the store before core. The store requests the WAL compaction before it finishes its
-        // own compaction. Because of this query order, the store and core cannot both appear idle
-        // while work remains.
+        // Read the store's state first, and then the WAL's. The store requests the WAL compaction
+        // before it finishes its own, so at least one of the two appears busy while work remains.
         let store = shared.store.get();
         let progress = store.map(|store| store.progress().ok_or_else(closed)).transpose()?;
         let (is_running, progress) = progress.unwrap_or_default();

@@ -50,7 +50,7 @@ pub(crate) enum Purpose {
 }
 
 impl Consumer {
-    /// Starts a call that reports a claim as failed. The cluster must have version 6.
+    /// Starts a call that reports a claim as failed. Requires cluster version 6.
     pub(crate) fn fail(&mut self, request: RequestId, failing: Failing) {
         let (((topic, name), id), deadline) = (failing.claim.clone(), failing.deadline);
         self.failing.insert(request, failing);

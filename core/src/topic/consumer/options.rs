@@ -6,8 +6,9 @@
 //!
 //! # Limits
 //!
-//! Before version 6, the write replaces all options. It therefore overwrites any change that
-//! another node made after the read, and recreates a proc that was destroyed after the read.
+//! Before cluster version 6, each write replaces all options. The write therefore overwrites any
+//! change that another node made after the read, and recreates a proc that was destroyed after the
+//! read.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -83,8 +84,8 @@ impl Consumer {
     }
 }
 
-/// Returns the operation that creates a call's proc. It does not change an existing proc that is
-/// not shared.
+/// Returns the operation that creates a call's proc. If the proc already exists and is serial (it
+/// allows only one open claim), the operation leaves it unchanged.
 pub(super) fn creation(
     offset: Offset,
     rules: ProcRules<Bytes>,

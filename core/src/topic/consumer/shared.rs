@@ -5,7 +5,7 @@
 //!
 //! Invariants, for each demand:
 //!
-//! 1. At most one `Take`, one poll and one waiting query are in flight.
+//! 1. At most one `Take`, one poll and one waiting query (a long poll) are in flight.
 //! 2. A granted claim reaches a call, is moved to the dead-letter topic, or is released without
 //!    counting an attempt. If this node dies first, the claim times out.
 //! 3. A call treats the proc as empty only after a poll that began during the call.
@@ -38,7 +38,8 @@ pub(super) struct Demand {
     stock: VecDeque<(Instant, Box<Delivery>)>,
     /// The number of claims to read ahead in the next `Take`, in addition to one per waiting call.
     ahead: u32,
-    /// Whether the latest call asked to read ahead. Otherwise spare claims are released at once.
+    /// Whether the latest call asked to read ahead. If it did not, spare claims are released at
+    /// once.
     keeps_stock: bool,
     /// Whether the latest claims were too large to read ahead.
     is_large: bool,
@@ -325,7 +326,8 @@ impl Consumer {
         } else if refusal_in(result) == Some(TopicError::Disabled) {
             demand.set_idle(Some(Idle::Disabled));
         } else if *result == Err(Failure::Locked) {
-            // Poll instead of retrying: a poll waits for the lock, but each `Take` writes an entry.
+            // A transaction has locked the proc. Poll instead of retrying: a poll waits for the
+            // lock, whereas each retried `Take` would write a Raft entry.
             demand.idle = Some(Idle::Nothing);
             demand.change(Waiter::Idle, Waiter::New);
         } else if *result != Err(Failure::Deadline) {
@@ -378,8 +380,8 @@ impl Consumer {
         self.read(now, key, Unread { first, claims: count - read, ..unread });
     }
 
-    /// Removes all calls from the demand, because the proc is destroyed or serial. Each call then
-    /// polls on its own, or fails if `result` is an error.
+    /// Removes all calls from the demand, because the proc is destroyed or is not shared. Each call
+    /// then polls on its own, or fails if `result` is an error.
     fn dissolve(&mut self, now: Instant, key: &DemandKey, result: &Result<Reply, Failure>) {
         let demand = self.demands.get_mut(key).expect("the caller has added it");
         (demand.is_gone, demand.keeps_stock, demand.idle) = (true, false, None);

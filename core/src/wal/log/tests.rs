@@ -161,7 +161,7 @@ fn a_checkpoint_that_disagrees_with_the_log_is_never_written() {
     log.open_segment(checkpoint(&[(G, 1, 0, 0, 2)]));
 }
 
-/// A segment is discardable only when its entries are not needed and the opening batch of a later
+/// A segment is discardable only when its entries are not needed and the first batch of a later
 /// segment is durable. The segment is reported only once.
 #[test]
 fn a_segment_goes_when_a_later_opening_is_durable() {

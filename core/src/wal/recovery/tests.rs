@@ -360,8 +360,8 @@ fn a_hole_that_a_later_batch_knew_to_be_durable_is_damage() {
     assert_eq!(recover(&mut source), Err(damaged));
 }
 
-/// A member repeatedly recovers, opens a segment, and crashes before the opening is durable.
-/// Recovery ignores these files but does not reuse their ids.
+/// A member repeatedly recovers, opens a segment, and crashes before the segment's first batch is
+/// durable. Recovery ignores these files but does not reuse their ids.
 #[test]
 fn unopened_segments_are_ignored_and_their_ids_are_not_reused() {
     let writer = small();
@@ -389,7 +389,8 @@ fn unopened_segments_are_ignored_and_their_ids_are_not_reused() {
         assert_eq!(recovered.tail.segments.last(), Some(&(SegmentId(orphan), 0)));
     }
 
-    // Finally an opening becomes durable, and the ignored files before it are skipped.
+    // Finally a segment's first batch becomes durable. Recovery skips the ignored files before that
+    // segment.
     let mut run = Writer::new(&recover(&mut source).unwrap().tail);
     run.log.open_segment(Checkpoint::default());
     run.write();

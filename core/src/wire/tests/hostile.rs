@@ -119,8 +119,7 @@ proptest! {
                 let crc = crc32fast::hash(&changed[8..]);
                 changed[4..8].copy_from_slice(&crc.to_le_bytes());
             } else if changed[4..] != at.get(&good)[4..] {
-                // The condition above checks that the frame really differs, because a second change
-                // may undo the first change.
+                // The comparison with `good` is needed because a second change may undo the first.
                 let mut out = Vec::new();
                 prop_assert!(decode_frame(&changed, &mut Assembler::new(), &mut out).is_err());
                 prop_assert!(out.is_empty());

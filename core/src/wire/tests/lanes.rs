@@ -1,5 +1,4 @@
-//! Tests that urgent messages overtake bulk messages, and tests of the coalescing of messages into
-//! frames.
+//! Tests that urgent messages overtake bulk messages, and that small messages share frames.
 
 use alloc::vec;
 use alloc::vec::Vec;

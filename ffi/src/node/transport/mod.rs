@@ -1,5 +1,5 @@
-//! A transport that the host provides: the node requests connections through events, and the host
-//! supplies connected sockets.
+//! A transport that the host program provides: the node requests connections through events, and
+//! the host supplies connected sockets.
 //!
 //! Invariants:
 //! 1. A connection attempt ends once. Whichever side (host or node) removes the attempt from
@@ -150,9 +150,8 @@ impl fmt::Debug for HostTransport {
     }
 }
 
-/// A guard that is held while a node opens. A node that is not listening by the end of
-/// ring_node_open() never will listen, so dropping the guard then discards the backlog of incoming
-/// connections.
+/// A guard that is held while a node opens. If the node is not listening when the guard is dropped,
+/// it never will, so the backlog of incoming connections is discarded.
 pub(crate) struct Opening(Arc<HostTransport>);
 
 impl Drop for Opening {

@@ -1,4 +1,4 @@
-//! Adapts a socket that the host supplies to a node's `Connection`.
+//! Adapts a socket that the host program supplies to a node's `Connection`.
 
 #![expect(unsafe_code, reason = "system calls on descriptors")]
 

@@ -9,8 +9,8 @@
 //!
 //! Invariants:
 //! 1. A job's thread pushes exactly one completion event, after the job has cleaned up.
-//! 2. Before its thread starts, a job is registered with its queue and with its node, if any. A
-//!    queue or a node that ends cancels its jobs and joins their threads.
+//! 2. Before its thread starts, a job is registered with its queue and with its node, if any. When
+//!    a queue or a node ends, it cancels its jobs and joins their threads.
 
 mod answers;
 pub(crate) mod work;
@@ -66,8 +66,7 @@ pub(crate) struct Job {
     id: u64,
     tag: u64,
     control: Control,
-    /// Whether the job has finished, except for pushing its completion event, or has failed to
-    /// start.
+    /// Whether the job has finished or failed to start. Its completion event may still be pending.
     is_over: AtomicBool,
     /// Locked while the thread is started and while it is joined.
     thread: Mutex<Option<JoinHandle<()>>>,

@@ -78,7 +78,7 @@ impl Work {
     fn fault(&self, error: BackupError) -> Fault {
         let text = error.to_string();
         let code = match error {
-            // Every other code guarantees that nothing happened.
+            // Some keys may have changed, and any other status code would claim that none did.
             BackupError::Partly(_) => status::RING_OUTCOME_UNKNOWN,
             BackupError::Call(Error::Failed(Failure::Closed { .. })) => {
                 return self.fault_of_call(Failure::Closed { maybe: false }.into());

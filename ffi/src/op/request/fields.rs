@@ -1,7 +1,7 @@
 //! Fields: the metadata of a request or a response in an event.
 //!
-//! A field is its kind and the length of its content, each a `u32`, then the content. The header's
-//! `ring_field_next()` reads them.
+//! A field consists of its kind (`u32`), the length of its content (`u32`), and the content.
+//! `ring_field_next()` in `ring.h` reads fields.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use libring::Way;
@@ -32,7 +32,8 @@ impl Fields {
         self.add(RING_FIELD_STREAM, &parts);
     }
 
-    /// Adds the request's id: the calling member, its boot number, and its request number.
+    /// Adds the request's id: the calling member, its boot number (different for each start), and
+    /// its request number.
     pub(crate) fn request(&mut self, caller: u64, boot: u64, number: u64) {
         let parts = [&caller.to_ne_bytes()[..], &boot.to_ne_bytes(), &number.to_ne_bytes()];
         self.add(RING_FIELD_REQUEST, &parts);
@@ -67,7 +68,7 @@ impl Fields {
     }
 }
 
-/// Encodes a stream's directions for the header.
+/// Encodes a stream's directions as `ring.h` specifies.
 pub(crate) fn ways(way: Way) -> u32 {
     match way {
         Way::Up => RING_UP,

@@ -1,19 +1,19 @@
-//! This node's handlers, and the requests that they have delivered to the host.
+//! This node's handlers, and the requests that they have delivered to the host program.
 //!
 //! A request takes these steps, each at most once:
 //!
-//! 1. The runtime passes it to [`Route::hand_out`], in arrival order. It becomes a [`Session`],
-//!    which keeps its content until its event is drained, and a task awaits the response.
-//! 2. It waits in its queue's [`Line`](crate::queue::line::Line) for a place, and then becomes an
-//!    event. A place is one of the fixed number of events that a handler may have in the queue. The
-//!    event keeps its place until it leaves the queue, even if the request ends earlier. Core
-//!    rejects further requests when too many wait.
+//! 1. The runtime passes it to [`Route::hand_out`], in arrival order. A [`Session`] keeps the
+//!    request's content until the host drains its event, and a task awaits the response.
+//! 2. Each handler has a fixed number of *places* in its completion queue. The request waits in the
+//!    queue's [`Line`](crate::queue::line::Line) for a free place, and then becomes an event. The
+//!    event keeps its place until it leaves the queue, even if the request ends earlier. Core (the
+//!    protocol state machine) rejects further requests when too many wait.
 //! 3. The host responds. The response goes to the task, and from there to core.
 //!
 //! At the request's deadline core drops the task, at any step. An undrained request is then
-//! withdrawn, and for a drained request the host gets RING_EV_GONE. The caller of an undrained
-//! request gets an error response when the handler is cancelled or the queue is freed. The caller
-//! of a drained request gets an error response when the node is closed or the queue is freed.
+//! withdrawn, and for a drained request the host gets RING_EV_GONE. If the queue is freed, every
+//! request gets an error response. Cancelling the handler fails only the undrained requests in this
+//! way. Closing the node also fails the drained ones.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
@@ -229,7 +229,8 @@ enum Shown {
     Yes,
     /// The request ended before the host received it.
     Never,
-    /// The request ended while the host was draining its event, so the host must be sent GONE.
+    /// The request ended while the host was draining its event, so the host must be sent
+    /// RING_EV_GONE.
     Missed,
 }
 

@@ -1,8 +1,9 @@
-//! Outgoing requests and tracked keys: converts the runtime's futures to events.
+//! Outgoing requests, and waits for a change of a key's owner (*tracking*). This module converts
+//! the runtime's futures to events.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `handler` | handlers, and the incoming requests that the host holds |
+//! | `handler` | handlers, and the incoming requests that the host program holds |
 //! | `stream` | the ends of streams |
 //! | `fields` | the fields of requests and responses in events |
 
@@ -62,7 +63,7 @@ pub(crate) struct Parts {
     pub(crate) streams: Vec<(String, Way)>,
 }
 
-/// The change of a key's ownership to wait for.
+/// Which change of a key's owner to wait for.
 #[derive(Clone, Copy)]
 pub(crate) enum Awaited {
     Leaving,
@@ -263,8 +264,8 @@ impl Handle {
         self.begin_task(about, sink, false, measured)
     }
 
-    /// Starts a short task that core completes as soon as it processes its inputs. `changes` is
-    /// true if it changes state.
+    /// Starts a short task, which completes as soon as the node processes its inputs. `changes` is
+    /// true if the task changes state.
     pub(crate) fn begin_task(
         self: &Arc<Self>,
         (tag, timeout): (u64, Option<Duration>),

@@ -1,17 +1,18 @@
-//! The local ends of streams, exposed to the host as events.
+//! The local ends of streams, exposed to the host program as events.
 //!
 //! Invariants:
 //! 1. At most one chunk has been read but not emitted, and bytes are emitted only within the host's
-//!    credit. A reset drops the bytes that are waiting for credit, because the host may never grant
-//!    it.
+//!    credit. A reset drops the bytes that are waiting for credit, because the credit may never
+//!    come.
 //! 2. Each direction of this end finishes exactly once: with a last RING_EV_BODY, with a
 //!    RING_EV_WRITABLE whose status is RING_RESET, or through a call by the host, which emits no
 //!    event.
 //! 3. A RING_EV_WRITABLE follows every write that found no room, because the runtime's
 //!    `StreamWriter` wakes this stream, and `armed` is set and read under the same lock.
 //!
-//! The runtime's `StreamReader` and `StreamWriter` wake the stream on core's thread, with no lock
-//! held. Wakers hold weak references to the stream, because the stream indirectly owns the wakers.
+//! The runtime's `StreamReader` and `StreamWriter` wake the stream on the node's protocol thread,
+//! with no lock held. Wakers hold weak references to the stream, because the stream indirectly owns
+//! the wakers.
 
 use std::io;
 use std::pin::{Pin, pin};

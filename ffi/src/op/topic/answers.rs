@@ -63,7 +63,7 @@ pub(crate) fn found(event: Event, answer: TopicAnswer) -> Event {
     }
 }
 
-/// The event for a record of a range or a tail, in the format that ring_event_record() reads.
+/// The event for a record that was read from a topic, in the format that ring_event_record() reads.
 pub(super) fn record(event: Event, Log { id, body }: Log, headers: &Headers) -> Event {
     let event = Event { a: id.ms, b: id.seq, ..event };
     if headers.is_empty() {
@@ -74,8 +74,8 @@ pub(super) fn record(event: Event, Log { id, body }: Log, headers: &Headers) -> 
     Event { kind: RING_EV_RECORD, data: data.into(), ..event }
 }
 
-/// The DONE of RING_OP_CLAIM. The host reads it with ring_records() if `has_headers` is set, and
-/// with ring_logs() otherwise.
+/// The DONE of RING_OP_CLAIM. The host program reads it with ring_records() if `has_headers` is
+/// set, and with ring_logs() otherwise.
 pub(crate) fn claimed(
     event: Event,
     delivery: &Delivery,

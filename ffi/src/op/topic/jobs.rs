@@ -1,5 +1,5 @@
-//! Operations on topics and procs (durable consumers) that a sans-IO member does not support. Most
-//! of these operations run a future of the Rust API on the node's threads.
+//! The operations on topics and procs (durable consumers) that need the node's threads, and so are
+//! unavailable in a sans-IO member. Most of them run a future of the Rust API.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ struct Reader {
     queue: Arc<Queue>,
     tag: u64,
     id: u64,
-    /// Whether a tail resumes after an outage. True if the host has set no timeout.
+    /// Whether a tail resumes after an outage. True if the host program has set no timeout.
     resumes: bool,
     /// Whether the host has requested the headers of the records.
     has_headers: bool,

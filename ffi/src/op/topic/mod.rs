@@ -1,4 +1,5 @@
-//! Topics and procs (durable consumers).
+//! Topics and procs (durable consumers). A *claim* is a batch of records that a proc has handed
+//! out. *Core* is the protocol state machine, and the *host* is the program that uses this library.
 //!
 //! | file | contents |
 //! |---|---|
@@ -30,7 +31,7 @@ use crate::node::Handle;
 use crate::queue::Event;
 use crate::queue::sink::Sink;
 
-/// A core call on topics.
+/// A call to core that operates on topics.
 pub(crate) struct Call {
     pub(crate) topic: String,
     pub(crate) action: Action,
@@ -51,8 +52,8 @@ pub(crate) enum Ending {
     WithHeaders,
     /// A commit to several topics, or a commit with an ack.
     Commit(Appends),
-    /// A host's transaction. The vector maps each of core's operations, except appends, to the
-    /// index of the host's step, so that a conflict can name that step.
+    /// A transaction. For each of core's operations except appends, the vector holds the index of
+    /// the step that the host passed, so that a conflict can name that step.
     Steps(Appends, Vec<u32>),
 }
 

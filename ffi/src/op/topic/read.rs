@@ -1,5 +1,5 @@
-//! Converts the C structs of operations on topics and procs (durable consumers) into core calls and
-//! asynchronous jobs.
+//! Converts the C structs of operations on topics and procs (durable consumers) into calls to
+//! `ring_core` and asynchronous jobs.
 
 #![expect(unsafe_code, reason = "reads the host's views")]
 
@@ -28,7 +28,7 @@ use crate::op::loops::Loop;
 use crate::op::{What, check_flags, nanos};
 use crate::sys::raw;
 
-/// The procs of an operation, each with the options that the host has set.
+/// The procs of an operation, each with the options that the host program has set.
 type Procs = Vec<(Source, GivenOptions)>;
 
 /// The `more_flags` that an operation on topics accepts.
@@ -86,7 +86,7 @@ pub(crate) fn check_fields(op: &ring_op_t) -> Result<(), Fault> {
 /// Reads an operation on topics or procs.
 ///
 /// # Safety
-/// Every view and array in `op` is readable, as is every view in those arrays.
+/// Every view (pointer and length) and array in `op` is readable, as is every view in those arrays.
 pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
     let known = match op.op {
         RING_OP_RANGE => RING_REVERSE,

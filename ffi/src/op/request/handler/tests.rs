@@ -39,8 +39,8 @@ fn drain(queue: &Queue) -> Vec<u64> {
     ids
 }
 
-/// However often callers cancel, a handler never exceeds its fixed number of events (its *places*)
-/// in an undrained queue.
+/// However often callers cancel, an undrained queue never holds more of a handler's events than the
+/// handler's limit (its number of *places*).
 #[test]
 fn a_request_that_ended_keeps_its_place_until_its_event_leaves_the_queue() {
     let queue = Arc::new(Queue::new(None).unwrap());
