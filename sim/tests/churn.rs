@@ -27,16 +27,16 @@ fn every_seed_passes_while_the_number_of_replicas_changes() {
     common::seeds::every_seed_passes(("SIM_REPLICAS_SEEDS", 6), &options);
 }
 
-/// Replays saved plans that once failed, or that are the only plan to detect one of the deliberate
-/// bugs in `sim/planted`. The numbered plans cover these bugs:
+/// Replays saved plans (configurations and fault schedules). Each once failed, or is the only plan
+/// that detects one of the deliberate bugs in `sim/planted`. The numbered plans cover these bugs:
 ///
 /// - 26: a new leader of the registry (the table of members and replicas) reads too early, and
 ///   misses its predecessor's write.
 /// - 7, 14: initial members that were removed while away can never rejoin; 78: they return without
 ///   an address.
 /// - 60: a joining member bootstraps a cluster of its own.
-/// - 29, 41, 65: a member leaves while another is lost, so the majority is gone; 88: the same, but
-///   before the loss is detected.
+/// - 29, 41, 65: a member leaves while another is lost, so the majority is gone; 88: a member
+///   leaves before another's loss is detected.
 /// - 100: a replica's state is dropped before the WAL records the drop.
 /// - 2000123, 2000634: requests are lost if they arrive while the peer's start counter (its number
 ///   of process starts) is being stored.

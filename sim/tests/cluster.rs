@@ -21,7 +21,7 @@ async fn a_write_is_seen_everywhere() {
 }
 
 /// The majority continues without the minority. The minority returns no wrong result, and catches
-/// up after the split.
+/// up after the split heals.
 #[madsim::test]
 async fn a_majority_goes_on_across_a_split() {
     let mut cluster = Cluster::start(5).await;

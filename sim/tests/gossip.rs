@@ -1,5 +1,5 @@
-//! The failure detector meets its goals in a small cluster, and the measurement reports any
-//! detector that misses them.
+//! The failure detector meets its goals in a small cluster, and a detector that misses them is
+//! reported.
 
 use std::time::Duration;
 

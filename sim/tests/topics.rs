@@ -58,8 +58,8 @@ fn every_seed_passes() {
 
 /// Replays saved plans that once failed:
 ///
-/// - 824: a commit that waited for a lock used up a busy leader's capacity, which blocked the
-///   transaction steps that were queued behind the commit.
+/// - 824: while a commit waited for a lock, it used up a busy leader's capacity. This blocked the
+///   transaction steps queued behind it.
 /// - 10: a worker got no records from a recreated proc, although the proc had some.
 #[test]
 fn plans_that_failed_once_pass() {

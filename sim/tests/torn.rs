@@ -20,7 +20,8 @@ fn every_seed_passes() {
     common::seeds::every_seed_passes(("SIM_TORN_SEEDS", 20), &torn());
 }
 
-/// Every plan loses synced writes within the fault budget, and some runs report the loss.
+/// Every plan loses synced writes, but no more than the design tolerates. Some runs report the
+/// loss.
 #[test]
 fn losses_are_noticed() {
     let forgets = |plan: &Plan| plan.faults.iter().any(|f| matches!(f.fault, Fault::Forget(..)));

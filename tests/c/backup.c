@@ -78,7 +78,8 @@ static void bad_input(ring_node_t *node, ring_cq_t *cq) {
   CHECK_STATUS(run(NULL, cq, RING_BACKUP_RESTORE, "cut"), RING_BAD_BACKUP);
 }
 
-/* `hold` blocks a job at its first progress event, so that the test can cancel it midway. */
+/* The callback `hold` blocks a job at its first progress event, so that the test can cancel it
+ * midway. */
 static sem_t reached, go_on;
 
 static void hold(void *arg) {

@@ -59,7 +59,7 @@ static ring_event_t call(ring_node_t *node, ring_op_t op, ring_status_t status, 
 
 static void opened(struct member *members) {
   static char text[4096];
-  /* The member waited for the others, and its last report lists all of them. */
+  /* The member waited for the others, and its last RING_EV_GATHERING event lists all of them. */
   ring_event_t ev;
   do ev = next_of(members[0].events, RING_EV_GATHERING, text, sizeof text);
   while (ev.a < MEMBERS);

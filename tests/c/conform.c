@@ -669,7 +669,7 @@ static void open_node(member_t *on) {
   options.n_join = raw("join") != NULL;
   options.listen = bytes("listen");
   snprintf(on->name, sizeof on->name, "%s", raw("on"));
-  /* The suite reads only members' events from the shared queue. */
+  /* Only members use the shared queue, because the suite does not read clients' events. */
   on->events = client ? new_queue() : queue;
   if (ring_node_open(&options, on->events, &on->node, &err) != RING_OK) {
     fprintf(stderr, "%s\n", err.text);

@@ -56,9 +56,9 @@ static void *end_stream(void *arg) {
 }
 
 /*
- * Two threads reset one end and a third resets the other, while an error ends the request. Each
- * direction of each end is reported at most once. Once the program has ended a direction and that
- * call has returned, no event reports the direction. */
+ * Two threads reset one end and a third resets the other, while an error ends the request. Each end
+ * gets at most one closing event per direction. If the program closes a direction itself, no such
+ * event follows the return of that call. */
 static void at_once(void) {
   ring_cq_t *cq = new_queue(), *served = new_queue();
   ring_node_t *node = serving(served);
@@ -160,8 +160,8 @@ static void never_twice(void) {
 }
 
 /*
- * Streams that are never read, ended or reset end when the node is closed or freed, or the queue is
- * freed.
+ * The program never reads, ends or resets these streams. They end when the node is closed or freed,
+ * or when the queue is freed.
  */
 static void abandoned(int how) {
   ring_cq_t *cq = new_queue(), *served = new_queue();
@@ -225,8 +225,8 @@ static void *put(void *arg) {
 }
 
 /*
- * A node is closed or freed while a callback of its queue runs on one of its threads or on a
- * caller's thread. The library waits for the callback, and pending events are delivered. */
+ * A node is closed or freed while a callback of its queue runs, either on a thread of the library
+ * or on a caller's thread. The library waits for the callback, and pending events are delivered. */
 static void in_a_callback(int is_freed) {
   ring_cq_options_t options;
   pthread_t thread;

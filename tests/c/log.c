@@ -144,7 +144,7 @@ static void former_host(void) {
   CHECK(seen.frees == 0 && seen.lines == 0);
 }
 
-/* Two nodes each get only their own output. They are closed and then freed, or freed at once. */
+/* Two nodes each get only their own output. The nodes are freed, with or without a close. */
 static void ends(void) {
   struct seen one, two, quiet;
   ring_node_t *first = NULL, *second = NULL, *third = NULL;

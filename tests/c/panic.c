@@ -1,4 +1,4 @@
-/* A panic in the library stops its node, but not the host or other nodes. */
+/* A panic in the library stops its node, but not the calling program or other nodes. */
 #include "check.h"
 
 static void check_stopped(ring_node_t *node, ring_cq_t *cq) {
@@ -14,7 +14,7 @@ static void check_stopped(ring_node_t *node, ring_cq_t *cq) {
 
 /*
  * A panic while the library itself serves a request is not a handler's error. The request gets no
- * response, and the node halts and reports it. */
+ * response, and the node halts and reports the panic. */
 static void check_serving(void) {
   char text[256];
   ring_cq_t *events = new_queue(), *cq = new_queue();

@@ -128,7 +128,8 @@ static void answers(ring_node_t *node, ring_cq_t *cq) {
   CHECK(is(ring_fields(&ev), "no such thing") && ring_body(&ev).len == 0);
   give_back(ev);
 
-  /* To a member, to a leader, and one-way; a route without a handler, and the fallback handler. */
+  /* Requests to a member and to a leader, a one-way request, a route without a handler, and the
+   * fallback handler. */
   op = ask(1, "echo", "to me");
   op.flags = RING_TO_MEMBER;
   submit(node, cq, op);
@@ -196,8 +197,8 @@ static void answers(ring_node_t *node, ring_cq_t *cq) {
   give_back(done(cq, 10, RING_CANCELLED));
 }
 
-/* Both sides of an unanswered request end at its deadline, by their own clocks and in any order.
- * The caller's notification may therefore arrive first. */
+/* The caller and the handler each end an unanswered request at its deadline, by their own clocks.
+ * Their events may therefore arrive in either order. */
 static void ends_in_time(ring_cq_t *cq, uint64_t tag, uint64_t handler, ring_id_t session) {
   int gone = 0, ended = 0;
   while (!gone || !ended) {
@@ -257,7 +258,7 @@ static void never(ring_node_t *node, ring_cq_t *cq) {
   give_back(done(cq, 10, RING_CANCELLED));
 }
 
-/* A queue is never drained: its requests end at their deadline, and leave no event in it. */
+/* If a handler's queue is never drained, its requests end at their deadline and leave no event. */
 static void undrained(ring_node_t *node, ring_cq_t *cq) {
   enum { N = 40, PLACES = 4 };
   ring_cq_t *slow = new_queue();
@@ -355,7 +356,7 @@ static void *serve(void *arg) {
   }
 }
 
-/* Another thread responds, while this one makes blocking calls and races cancels with responses. */
+/* Another thread responds, while this one makes blocking calls and cancels requests in flight. */
 static void threads(ring_node_t *node, ring_cq_t *cq) {
   enum { N = 500 };
   struct server s = {node, new_queue(), 0};

@@ -162,8 +162,8 @@ static void pressure(struct pair *p) {
   CHECK_STATUS(ring_stream_write(p->here, ours, none(), 2, NULL), RING_INVALID);
   CHECK_STATUS(ring_stream_reset(p->here, ours, 4), RING_INVALID);
   /*
-   * Ids that are not stream ids: unused ids, the ids of an operation and of a request, and the ids
-   * that follow their last streams.
+   * Ids that name no stream: unused ids, the ids of an operation and of a request, and the ids just
+   * past the last stream of each.
    */
   ring_id_t strangers[] = {0, 12345, id, p->handler, session, ours + 1, theirs + 1, p->handler + 1};
   for (size_t i = 0; i < sizeof strangers / sizeof *strangers; i++) {
@@ -344,8 +344,8 @@ static void added(struct pair *p) {
 }
 
 /*
- * The caller is notified if the stream of a response ends early. The stream may end before it is
- * used, when its queue is freed, or as soon as the response is sent. */
+ * The caller is notified if the stream of a response ends early. The handler never uses the stream:
+ * it frees the stream's queue, or resets the stream right after responding. */
 static void early(struct pair *p) {
   for (int i = 0; i < 20; i++) {
     ring_id_t session, theirs;

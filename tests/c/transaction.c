@@ -1,5 +1,5 @@
-/* Transactions: atomicity, the step that a conflict reports, leases, and invalid steps.
- * If argv[1] is an address, the program is a client of that cluster. */
+/* Transactions: atomicity, leases, invalid steps (a step is one condition or write), and which step
+ * is reported on a conflict. If argv[1] is an address, the program is a client of that cluster. */
 #include "check.h"
 
 static ring_node_t *node;
@@ -103,8 +103,8 @@ static void bad_steps_change_nothing(void) {
   CHECK_STATUS(call(op), RING_INVALID);
   CHECK(revision_of("test", "never") == 0);
 
-  /* Other operations have no steps. In earlier headers, the struct ends before the fields for
-   * steps. */
+  /* Other operations have no steps. In earlier versions of ring.h, the struct ends before the
+   * fields for steps. */
   op = new_op(RING_OP_PUT, 0, "k", "v");
   op.n_steps = 1;
   CHECK_STATUS(call(op), RING_INVALID);

@@ -217,7 +217,7 @@ static void on_line(void *events, int32_t level, ring_bytes_t line) {
   if (memmem(line.ptr, line.len, full, sizeof full - 1)) ring_cq_wakeup((ring_cq_t *)events);
 }
 
-/* Each address adds two events to the queue for each attempt that times out. */
+/* Each connection attempt that times out adds two events to the queue. */
 static void *attempts_fail_while_the_host_does_not_drain(void *arg) {
   enum { COUNT = 300, EVENTS_MAX = 2048 };
   static char texts[COUNT][16];

@@ -67,7 +67,7 @@ static void watches(ring_node_t *node, ring_cq_t *cq) {
   CHECK(ev.status == RING_CANCELLED && ev.a >= last);
   uint64_t upto = ev.a;
 
-  /* A watch resumes from its end or from the middle, but not from before the retained history. */
+  /* A watch resumes from its last revision or an earlier one, within the retained history. */
   r1 = put(node, "w1", "again");
   op.flags = RING_PREFIX | RING_AFTER;
   op.expect = upto;

@@ -25,7 +25,7 @@ async function ring(...words) {
   return (await promisify(execFile)(RING, words, options)).stdout.trim();
 }
 
-/** Starts `ring dev` below the range of ephemeral ports; a busy port causes another attempt. */
+/** Starts `ring dev` on a port below the ephemeral range. Retries if the port is busy. */
 async function startCluster() {
   for (let attempt = 0; attempt < 5; attempt++) {
     const port = String(10_000 + Math.floor(Math.random() * 9000));
@@ -38,7 +38,7 @@ async function startCluster() {
   throw new Error('`ring dev` does not start');
 }
 
-/** Creates a proc on a new topic, and fails its only record. @param {string[]} words */
+/** Creates a topic and a consumer that fails its only record. @param {string[]} words */
 async function failOnce(topic = '', proc = '', ...words) {
   await ring('topic', 'commit', topic, 'poison');
   const claim = await ring('topic', 'claim', topic, proc, '--max-reclaims', '1', ...words);
@@ -109,7 +109,7 @@ async function aFailoverIsShown(page) {
   await page.getByText(`${name} is back`).waitFor();
 }
 
-/** Even with the token, a page of another origin changes nothing. @param {Page} page */
+/** A cross-origin page changes nothing, even with the token. @param {Page} page */
 async function anotherOriginIsRefused(page, url = '') {
   const server = createServer((_, response) => response.end('another site'));
   await once(server.listen(0, '127.0.0.1'), 'listening');

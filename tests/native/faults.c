@@ -199,7 +199,7 @@ static long size_of(int fd) {
     return syscall(SYS_fstat, fd, &is) == 0 && S_ISREG(is.st_mode) ? (long)is.st_size : 0;
 }
 
-/* Completes a call that is not a write: it fails, or succeeds just before the process is killed. */
+/* Completes a call that is not a write. On a fault it fails, or runs and then kills the process. */
 #define END(what, real)            \
     do {                           \
         if (what == TORN) {        \
@@ -243,7 +243,7 @@ static void forget_old(int fd) {
     old[fd].bytes = NULL;
 }
 
-/* Writes half of the bytes that a write changes, and kills the process. */
+/* Applies half of a write's changed bytes, and kills the process. */
 static void tear(int fd, const char *bytes, size_t len, off_t offset) {
     const char *before = content(fd, len, offset);
     size_t from = 0;

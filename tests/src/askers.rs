@@ -11,9 +11,9 @@ use tokio::task::JoinSet;
 
 use crate::{PATIENCE, lock};
 
-/// Callers that send requests to the owners of many keys and the leaders of many partitions, one at
-/// a time. Each response names the member that handled the request. These requests are retryable,
-/// so each one must succeed.
+/// Callers that each send one request at a time, to the owners of many keys and the leaders of many
+/// partitions. Each response names the member that handled the request. These requests are
+/// retryable, so each one must succeed.
 #[derive(Debug)]
 pub struct Askers {
     askers: JoinSet<()>,
@@ -46,7 +46,7 @@ struct Seen {
     fault: String,
     /// The start of the current wait. Only requests that began later count.
     since: Option<Instant>,
-    /// The number of requests begun after `since` that got a response.
+    /// How many requests began after `since` and got a response.
     count: usize,
 }
 

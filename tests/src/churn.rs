@@ -1,5 +1,5 @@
 //! A workload that writes and deletes large values while the members compact their storage. It runs
-//! alongside another workload.
+//! alongside a test's main workload.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -109,7 +109,7 @@ async fn compact(client: &Node, compactions: &mut usize) {
 
 const PARTITION: &str = "large";
 const KEPT: u64 = 8;
-/// These pauses leave most of the machine to the other workload.
+/// These pauses leave most of the machine's capacity to the main workload.
 const WRITE_PAUSE: Duration = Duration::from_millis(50);
 const COMPACT_PAUSE: Duration = Duration::from_millis(200);
 const COMPACT_WAIT: Duration = Duration::from_secs(3);

@@ -1,4 +1,4 @@
-//! The record that the program `handler` writes for each request, and its parser for tests.
+//! The *record*: a file in which the program `handler` notes each request. Tests parse it.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};

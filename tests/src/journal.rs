@@ -28,8 +28,7 @@ struct Inner {
     index: u64,
     processes: u64,
     tally: Tally,
-    /// By partition: when `await_puts` was called, and when a put that began after that call was
-    /// acknowledged.
+    /// By partition: when `await_puts` was called, and when the first later put was acknowledged.
     awaited: BTreeMap<String, (Instant, Option<Instant>)>,
 }
 
@@ -46,7 +45,7 @@ pub struct Tally {
     pub failed: BTreeSet<(String, String)>,
 }
 
-/// A put of a key that no other put of the run writes.
+/// A put. Each put of a run writes a different key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Put {
     /// The partition.

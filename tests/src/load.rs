@@ -120,8 +120,8 @@ pub async fn all_there(client: &Node, journal: &Arc<Journal>, puts: &[Put]) {
 /// The status of each member, for failure messages.
 async fn describe(client: &Node) -> String {
     let mut text = String::from("member status:");
-    // Query each member twice, to show which state does not advance. An unreachable member delays
-    // the second round.
+    // Query each member twice, to show what is stuck. If a member is unreachable, waiting for it
+    // puts some time between the two rounds.
     for _round in 0..2 {
         for member in client.members() {
             let status = client.status(member.id).await;

@@ -67,7 +67,7 @@ impl Members {
         }
     }
 
-    /// A cluster that the first member bootstraps alone and the others join.
+    /// A cluster in which the first member bootstraps alone, and the others join.
     ///
     /// # Panics
     /// When there is not enough disk space.
@@ -76,7 +76,7 @@ impl Members {
         Self { joining: true, ..Self::new(count, shards) }
     }
 
-    /// A cluster that any `expect` of the members bootstrap together. The others join.
+    /// A cluster that bootstraps once `expect` members have found each other. The others join.
     ///
     /// # Panics
     /// When there is not enough disk space.
@@ -187,7 +187,8 @@ impl Members {
         format!("member-{}", k + 1)
     }
 
-    /// The directory that holds only a member's data directory. A disk may be mounted there.
+    /// The parent of a member's data directory, which contains nothing else. A disk may be mounted
+    /// there.
     #[must_use]
     pub fn disk(&self, k: usize) -> PathBuf {
         self.dir.path().join(self.name(k))

@@ -1,5 +1,5 @@
-//! A cluster of one whose WAL is small enough to roll over within a hundred writes, the fixed
-//! workload that the program `one` runs on it, and the checks afterwards.
+//! A single-member cluster whose WAL is small enough to roll over within a hundred writes. This
+//! module also has the fixed workload of the program `one`, and the checks that follow it.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -209,8 +209,8 @@ impl Program {
         self.signal(Signal::CONT);
     }
 
-    /// Finds a thread that may still run: the thread is neither stopped, nor in a system call after
-    /// which it will stop.
+    /// Finds a thread that may still run. A thread cannot run if it is stopped, or will stop when
+    /// its current system call returns.
     fn running_thread(&self) -> Option<String> {
         let threads = format!("/proc/{}/task", self.pid.as_raw_nonzero());
         // The process may have exited. The test will notice that when it kills the process.
@@ -352,7 +352,8 @@ impl State {
     fn reap(self: &Arc<Self>, mut child: Child) {
         let state = Arc::clone(self);
         thread::spawn(move || {
-            // Wait without reaping first, so that the id is not reused before the lock is held.
+            // First wait without reaping, so that the process id is not reused before the lock is
+            // held.
             wait_without_reaping(&child);
             let mut seen = state.lock();
             seen.exit = Some(child.wait().expect("a child can be waited for"));

@@ -25,8 +25,8 @@ fn parsed(exit: &Exit) -> Value {
     serde_json::from_str(exit.ok()).expect("one line of JSON")
 }
 
-/// Starts a teller and a stage. Waits until the teller has verified the bank's total and the first
-/// record has passed the stage.
+/// Starts `teller` and `stage`. Waits until `teller` has verified the bank's total, and the first
+/// record has passed through the pipeline.
 fn load(members: &Members) -> [Program; 2] {
     let both =
         [(env!("CARGO_BIN_EXE_teller"), "audit 1:"), (env!("CARGO_BIN_EXE_stage"), "is through")];

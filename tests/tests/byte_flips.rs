@@ -401,8 +401,8 @@ fn log_of_three() -> Log {
         let nodes = [opened.0, opened.1, opened.2];
         let [first, second, third] = nodes.map(|node| node.unwrap_or_else(|e| panic!("{e}")));
         put_all(&first, 0).await;
-        // Without the third member, each write waits for the second member's disk. A lagging member
-        // would end with many batches that are not yet marked as durable.
+        // Close the third member, so that each write waits for the second member's disk. Otherwise
+        // the second could lag, and end with many batches not yet marked as durable.
         third.close().await.unwrap_or_else(|e| panic!("{e}"));
         for k in WRITES..WRITES + 8 {
             let put = one::partition(&first, k).put(one::key(k), one::value(k)).await;
@@ -415,7 +415,7 @@ fn log_of_three() -> Log {
     Log::read(&dir.path().join("member-1").join("log"))
 }
 
-/// The options of the cluster of one, but with a WAL that is never compacted.
+/// Like `one::options`, but the WAL is never compacted.
 fn options(dir: &Path) -> Options {
     let options = one::options(dir);
     Options { limits: Limits { log_bytes: 1 << 20, ..options.limits }, ..options }

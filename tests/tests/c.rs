@@ -150,7 +150,8 @@ fn nothing_else_is_exported() {
     assert_eq!(exported, listed);
 }
 
-/// The example connects to a `ring dev`. The other programs need no cluster.
+/// Runs the C programs of the documentation. One example connects to a `ring dev` cluster, and the
+/// others need no cluster.
 #[test]
 fn what_the_documents_show_works() {
     let Some(place) = Place::new("what_the_documents_show_works", Library::Plain) else {

@@ -52,8 +52,8 @@ impl One {
         Program::spawn(self.client(words)).wait_exit()
     }
 
-    /// Starts the member, writes and kills it, twice. Its WAL then has a sealed segment with data,
-    /// and a second segment.
+    /// Twice: starts the member, writes a key, and kills the member. Its WAL then has a sealed
+    /// segment with data, and a second segment.
     fn with_sealed_segment(&self) -> PathBuf {
         for value in ["first", "second"] {
             let member = self.start();

@@ -1,7 +1,7 @@
 //! Injects a crash or an error at every system call on a data file. A cluster of one must lose no
 //! acknowledged write, stop with a line that gives the cause, and start again.
 //!
-//! `RING_CRASH_POINTS` sets the number of points that each test samples, or `all`.
+//! `RING_CRASH_POINTS` sets how many injection points each test samples, or is `all`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
@@ -105,8 +105,8 @@ fn a_sync_that_lies_is_seen() {
     assert!(seen, "no lost write was noticed");
 }
 
-/// The fault injection library sees every call that a tracer sees. Otherwise the tests above would
-/// miss some calls. The library cannot see calls that bypass libc, so the tracer injects the faults
+/// The fault injection library sees every call that `strace` sees. Otherwise the tests above would
+/// miss some calls. The library cannot see calls that bypass libc, so `strace` injects the faults
 /// into those calls.
 #[test]
 fn no_call_on_a_data_file_is_left_out() {
@@ -189,7 +189,7 @@ enum Kind {
 }
 
 impl Kind {
-    /// The name that the library uses.
+    /// The fault's name in the fault injection library.
     fn name(self) -> &'static str {
         match self {
             Self::Kill => "kill",
@@ -363,8 +363,8 @@ impl<'a> Run<'a> {
         Program::spawn(strace).exit_within(PATIENCE)
     }
 
-    /// Counts the calls on data files that the tracer saw, by the library's names (except
-    /// `renameat`).
+    /// Counts the traced calls on data files. Each call except `renameat` is counted under the name
+    /// that the fault injection library uses.
     fn trace(&self) -> BTreeMap<String, usize> {
         let mut seen = BTreeMap::new();
         let data = self.data().display().to_string();
@@ -532,7 +532,7 @@ fn copy(from: &Path, to: &Path) {
     assert!(copied.is_ok_and(|status| status.success()), "cannot copy {}", from.display());
 }
 
-/// The system calls that the library counts.
+/// The system calls that the fault injection library counts.
 const CALLS: &str = "open,openat,creat,write,pwrite64,writev,pwritev,pwritev2,read,pread64,readv,\
                      preadv,fsync,fdatasync,sync_file_range,rename,renameat,renameat2,unlink,\
                      unlinkat,rmdir,mkdir,mkdirat,ftruncate,truncate,fallocate,link,linkat,\

@@ -29,7 +29,7 @@ impl One {
         Self { dir, ports: Ports::reserve(1) }
     }
 
-    /// A cluster whose older tables hold older values of each key.
+    /// A cluster whose store has several table files, with outdated values in the older ones.
     fn with_tables() -> Self {
         let one = Self::new();
         for round in 1..=3 {
@@ -151,7 +151,7 @@ fn a_file_system_that_cannot_keep_the_promise_is_named() {
     assert!(exit.code == Some(6) && exit.stderr.contains(says), "{exit:?}");
 }
 
-/// A flipped bit in the list of tables must not bring back older values.
+/// A flipped bit in the store's list of table files must not bring back older values.
 #[test]
 fn store_corruption_is_reported_and_no_old_value_is_served() {
     let one = One::with_tables();
@@ -272,8 +272,8 @@ fn a_lost_store_is_called_lost() {
     one.goes_on();
 }
 
-/// An old store with a newer WAL lacks the entries that the WAL has compacted away, although the
-/// store and the WAL are each valid alone.
+/// An old store is combined with a newer WAL. Each is valid alone, but neither has the entries that
+/// the WAL has compacted away.
 #[test]
 fn a_check_notices_a_store_older_than_its_wal() {
     let dir = tempfile::tempdir().expect("the temporary directory can be written");

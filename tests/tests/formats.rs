@@ -73,7 +73,7 @@ async fn count(node: &Node, writer: u8, count: u8) -> Result<(), Error> {
 }
 
 /// The directory holds a topic whose first record was removed, a record that a worker has claimed,
-/// and multi-shard commits at every step.
+/// and unfinished multi-shard commits at each step of the commit protocol.
 #[tokio::test]
 async fn format_4_opens_whole() {
     let dir = unpacked(4);

@@ -23,11 +23,12 @@ use tokio::runtime::Runtime;
 /// A cluster goes through these steps under load:
 ///
 /// 1. One member starts. Two join, and every shard gets three replicas.
-/// 2. Each member is killed and restarted, first the one that the client is configured with.
+/// 2. Each member is killed and restarted, beginning with the only one that the client is
+///    configured with.
 /// 3. One member is suspended for a while.
 /// 4. One loses its disk, returns under its name and recovers.
 /// 5. A fourth joins, and the first leaves.
-/// 6. The others leave too, until only the recovered member's data is left.
+/// 6. The others leave too, until only the member from step 4 is left.
 ///
 /// In the end every acknowledged write is present, and every request has had a response.
 #[test]
@@ -292,7 +293,7 @@ fn nothing_is_written_through(members: &Members, k: usize) {
     }
 }
 
-/// A load, and the client that it comes from.
+/// A workload, and the client that sends it.
 struct Run {
     runtime: Runtime,
     client: Node,
@@ -321,8 +322,8 @@ impl Run {
         self.askers.blame(fault);
     }
 
-    /// Waits until a write to each partition and some requests have succeeded, all begun after this
-    /// call.
+    /// Waits until each partition has acknowledged a new write, and some new requests have
+    /// succeeded. Only operations that begin after this call count.
     fn go_on(&self) {
         self.journal.await_puts(&load::partitions(PARTITIONS));
         let _ = self.journal.wait_puts();

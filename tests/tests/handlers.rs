@@ -178,7 +178,7 @@ struct Load {
 struct Shared {
     stop: AtomicBool,
     act: AtomicU64,
-    /// The callers that have completed a request begun since the last call of `go_on`.
+    /// The callers that have both begun and completed a request since the last call of `go_on`.
     answered: Mutex<BTreeSet<usize>>,
     outcomes: Mutex<BTreeMap<String, Outcome>>,
 }
@@ -325,7 +325,7 @@ const CALLERS: usize = 24;
 const STREAMS: usize = 4;
 const ONCE: &str = "once";
 const AGAIN: &str = "again";
-/// The polling interval. The record is a file, so no event reports a change.
+/// The polling interval. The handlers' records are in a file, so no event reports a change.
 const AGAIN_AFTER: Duration = Duration::from_millis(10);
 /// The limit for detecting a fault: a silent connection is dropped after 2 s, and machines can be
 /// slow.

@@ -1,5 +1,5 @@
-//! The holders of a contended semaphore, and the members that replicate it, are killed. There are
-//! never more holders than permits, and every waiter gets its turn.
+//! Kills the holders of a contended semaphore, and the members that replicate it. There are never
+//! more holders than permits, and every waiter gets its turn.
 
 use std::env;
 use std::process::Command;

@@ -180,6 +180,5 @@ fn history(members: &Members) -> PathBuf {
 const SHARDS: u32 = 8;
 const PARTITIONS: usize = 8;
 const LOAD: Shape = Shape { partitions: PARTITIONS, writers: 16, bytes_max: 0 };
-/// The longest allowed time from a kill to the first acknowledged write that began after it, in any
-/// shard of the dead leader.
+/// After a kill, each shard that the dead member led must acknowledge a new write within this time.
 const OUTAGE_MOST: Duration = Duration::from_secs(2);

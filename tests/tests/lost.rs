@@ -59,8 +59,8 @@ fn a_leave_without_a_majority_is_refused_in_time() {
     members.run(&["kv", "put", "k", "v"]).ok();
 }
 
-/// One of two members is lost. The shards that both held stay without a majority, whichever member
-/// is asked to leave.
+/// One of two members is lost. The shards that were on both members now lack a majority, so neither
+/// member can leave.
 #[test]
 fn a_leave_of_one_of_two_is_refused_in_time() {
     let mut members = Members::joining(2, 4).replaced_after("5m");
@@ -121,8 +121,8 @@ fn replicas_that_cannot_move_are_reported_in_time() {
     assert!(members.run(&["replicas", "1"]).ok().ends_with("1 replica of each shard\n"));
 }
 
-/// A member that lost its disk returns under its name. The registry entry for its old data
-/// directory gets a different name, which a user can read and type.
+/// A member that lost its disk returns under its name. Its old identity stays registered under a
+/// different name, which a user can read and type.
 #[test]
 fn a_replaced_member_can_be_named() {
     // Three members, so that the other two can still decide membership.

@@ -154,8 +154,9 @@ fn on_disks(test: &str) -> Option<(Members, Vec<Disk>)> {
 /// Cuts the power of these members' disks at the same moment, and mounts the disks again. The
 /// members stay down.
 ///
-/// The members are suspended first, as a CPU stops without power. A process that kept running could
-/// get false results: a sync in progress can succeed although the kernel has discarded its data.
+/// The members are suspended first, because a real power cut would stop the CPU too. A process that
+/// kept running could get false results: a sync in progress can succeed although the kernel has
+/// discarded its data.
 fn cut_members(members: &mut Members, disks: &[Disk], hit: &[usize], journal: &Journal) {
     for k in hit {
         journal.fault("power cut", &members.name(*k));

@@ -173,8 +173,8 @@ fn a_worker_runs_commands_and_failures_become_dead_letters() {
 fn commands_run_at_once_outlast_their_claims_and_may_ack() {
     let cluster = Cluster::start();
     cluster.run("topic commit t a b").ok();
-    // Each of the two commands waits until the other command has started, and then sleeps past the
-    // timeout of the worker's claim on the job.
+    // Each of the two commands waits until the other has started. It then sleeps for longer than
+    // the timeout of the worker's claim on the job.
     let script = r#"
         job=$(cat); touch $job; until [ -e a -a -e b ]; do sleep 0.01; done
         [ $job = a ] || "$RING" txn -e "ack $RING_CLAIM" >&2

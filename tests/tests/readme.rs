@@ -41,7 +41,8 @@ fn every_command_of_the_command_line_page_works() {
     type_page("docs/reference/cli.md");
 }
 
-/// The page forms clusters from a fixed list, by joining and by peer discovery. One member leaves.
+/// The page forms clusters in three ways: from a fixed list, by joining, and by peer discovery. One
+/// member leaves.
 #[test]
 fn the_clusters_of_the_pages_form() {
     type_page("docs/guide/clusters.md");
@@ -102,7 +103,8 @@ fn the_readme_installs_the_packages_of_the_checkout() {
     }
 }
 
-/// A member with gossip reports every metric except the certificate's expiry, which the test adds.
+/// The table of metrics is complete. The member here has no certificate, so the test adds the
+/// metric for certificate expiry itself.
 #[tokio::test]
 async fn every_metric_is_in_the_table() {
     let listen = Some(String::from("127.0.0.1:0"));

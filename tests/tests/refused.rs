@@ -1,4 +1,4 @@
-//! A member that may not join reports why while it retries, and stops on request.
+//! If a member is not allowed to join, it reports the reason, keeps retrying, and stops on request.
 
 use std::ffi::OsString;
 use std::process::Command;

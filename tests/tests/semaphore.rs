@@ -302,7 +302,7 @@ fn semaphores_can_be_held_by_hand() {
     assert_eq!(info["holders"][0]["token"].to_string(), token);
     assert!(sem(&["read", "s"]).ok().contains("1 of 1"));
 
-    // The list and the status show the holders that others wait for.
+    // `ring sem list` and `ring status` show the semaphores that have waiters.
     assert_eq!(sem(&["list"]).ok(), "nobody waits\n");
     let waiting = start(&members, &["sem", "acquire", "s", "--wait", "1m"]);
     let list = ask_until(&members, &["sem", "list"], |list| list["contended"] != json!([]));

@@ -72,7 +72,7 @@ fn clients_cannot_take_the_descriptors_that_a_member_needs() {
     let second = Program::spawn(second);
     drop(second.wait_line(" is up: "));
 
-    // The store writes a table for every 16 MiB, and opens it.
+    // The store writes and opens a new table file for every 16 MiB.
     runtime.block_on(async {
         for key in 0..80 {
             let value = vec![key; 1 << 20];
@@ -104,8 +104,8 @@ fn a_member_takes_the_descriptors_that_it_may_have() {
     assert_eq!(numbers, ["500", "500"]);
 }
 
-/// `timeout` and supervisors signal a process and then its group. A member shuts down cleanly even
-/// if more signals arrive while it closes.
+/// The `timeout` command and process supervisors send a signal to a process and then to its group.
+/// A member shuts down cleanly even if more signals arrive while it closes.
 #[test]
 fn signals_that_follow_the_first_change_nothing() {
     let dir = tempfile::tempdir().expect("the temporary directory can be written");

@@ -261,7 +261,7 @@ fn no_log_holds_a_secret() {
     }
 }
 
-/// Runs the page's commands for three machines on one machine.
+/// Runs the three-machine commands of `docs/guide/security.md`, all on this machine.
 #[test]
 fn the_three_machines_of_the_security_page_form_a_cluster() {
     let (members, typed) = type_section(&User::new(), "## Three machines");

@@ -1,4 +1,4 @@
-//! One replica with its disk and its store: exactly the state on which its steps depend.
+//! One replica with its disk and its store. This is all the state on which its steps depend.
 //!
 //! A step mirrors one iteration of the event loop of `ring_core::node`. It handles the input,
 //! flushes, puts the WAL records into one batch, and passes committed entries to the store.
@@ -233,7 +233,7 @@ impl Member {
         Ok(())
     }
 
-    /// ONCE: entries are applied consecutively.
+    /// Checks the invariant ONCE: entries are applied consecutively.
     fn hand_over(&mut self) -> Result<(), String> {
         for entry in self.raft.take_committed(usize::MAX) {
             let mut store = self.store().clone();
@@ -262,8 +262,8 @@ impl Member {
         self.raft = restart((self.id(), self.append_entries), &self.disk, self.store(), fx);
     }
 
-    /// `PROMISE`: an outgoing message must remain true if this member loses power now. Messages
-    /// that are sent without waiting for the disk are checked too, because one of them might be a
+    /// Checks the invariant `PROMISE`: an outgoing message must remain true if this member loses
+    /// power now. A message that does not wait for the disk is checked too, because it might be a
     /// premature acknowledgement.
     fn check_acknowledgement(&self, message: &Message) -> Result<(), String> {
         let Disk { term, vote, log } = &self.disk;

@@ -105,8 +105,8 @@ pub(super) struct Search<'a> {
     flying: Vec<Flying>,
     pasts: Table<Past>,
     runs: HashMap<(u32, u32), Run, QuickBuilder>,
-    /// A cache of `check_step`. It maps the `Face` ids of all replicas, the previous `Past` and the
-    /// changed replica to the next `Past`.
+    /// A cache of `check_step`. It maps the `Face` ids of all replicas, the previous `Past` (the
+    /// history that the invariants read) and the changed replica to the next `Past`.
     checked: HashMap<Vec<u32>, u32, QuickBuilder>,
     matched: HashSet<(u32, u32), QuickBuilder>,
     visited: HashSet<u128, QuickBuilder>,

@@ -27,8 +27,8 @@ pub struct Options {
     /// The longest stall of that process. A stall longer than the suspicion timeout may get it
     /// declared dead.
     pub stall: Duration,
-    /// Fault-free protocol periods before traffic is measured. After as many periods as there are
-    /// members, each member has contacted every other member.
+    /// Fault-free protocol periods before traffic is measured. In a cluster of n members, every
+    /// member has contacted all others after n periods.
     pub warm: usize,
     /// Whether the run ends with a temporary split of the cluster into two halves.
     pub split: bool,
@@ -103,8 +103,7 @@ pub struct Crash {
     pub suspected: f64,
     /// From the crash until the first member declares the crashed member dead.
     pub buried: f64,
-    /// The time from the first member's declaration that the crashed member is dead until the last
-    /// member's declaration.
+    /// From the first to the last member that declares the crashed member dead.
     pub known: f64,
 }
 
@@ -287,8 +286,8 @@ impl Runner<'_> {
         long
     }
 
-    /// Splits the cluster and waits until each half has declared the other half dead. Then keeps
-    /// the split for the same time again, and heals it.
+    /// Splits the cluster and waits until each half has declared the other half dead. Then waits
+    /// equally long again, and heals the split.
     fn split(&mut self) -> (f64, Option<f64>) {
         let begun = self.world.now;
         let half = self.options.members / 2;

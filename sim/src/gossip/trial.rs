@@ -163,7 +163,7 @@ impl Trial {
         self.agree("after healing")
     }
 
-    /// A stopped member is declared dead, returns, and dies when only some members have learned of
+    /// A paused member is declared dead, resumes, and dies when only some members have learned of
     /// its return.
     fn flap(&mut self) -> Result<(), String> {
         let victim = self.world.draw(self.members);
@@ -297,7 +297,7 @@ impl Trial {
         Ok(())
     }
 
-    /// Records the members that every other member considers gone. The view of a stopped process
+    /// Records each member that all other members consider gone. The view of a paused process
     /// counts too.
     fn bury(&mut self) {
         let now = self.world.now;
@@ -313,7 +313,7 @@ impl Trial {
         }
     }
 
-    /// True if no member is stopped or cut off, so that no member has delayed messages to read or
+    /// True if no member is paused or cut off, so that no member has delayed messages to read or
     /// send.
     fn is_calm(&self) -> bool {
         let running = |place| self.world.is_alive(place) == self.world.is_up(place);

@@ -24,7 +24,7 @@ pub struct World {
     pub repeats: u64,
     /// The minimum and maximum latency of a datagram.
     pub delay: (Duration, Duration),
-    /// Members at this position or a later one are cut off from the members at earlier positions.
+    /// If set, members whose place is below this index are cut off from all other members.
     pub split: Option<usize>,
     /// The events that members emitted since the list was last cleared.
     pub events: Vec<(Instant, usize, Event)>,
@@ -60,7 +60,7 @@ struct Host {
     wake: Option<Instant>,
     durable: Incarnation,
     spoken: Incarnation,
-    /// Datagrams queued in the socket of a stopped process.
+    /// Datagrams queued in the socket of a paused process.
     backlog: Vec<(usize, Vec<u8>)>,
 }
 
@@ -133,7 +133,7 @@ impl World {
         &self.hosts[place].machine
     }
 
-    /// True if the process at `place` is running and not stopped.
+    /// True if the process at `place` is running and not paused.
     #[must_use]
     pub fn is_up(&self, place: usize) -> bool {
         self.hosts[place].run == Run::Up
@@ -156,7 +156,7 @@ impl World {
         self.hosts[place].cluster
     }
 
-    /// True if the process at `place` is running or temporarily stopped.
+    /// True if the process at `place` is running or paused.
     #[must_use]
     pub fn is_alive(&self, place: usize) -> bool {
         self.hosts[place].run != Run::Dead
@@ -217,7 +217,7 @@ impl World {
         self.hosts[place].run = Run::Dead;
     }
 
-    /// Stops a process for `time`. Incoming datagrams queue in its socket.
+    /// Pauses a process for `time`. Incoming datagrams queue in its socket.
     pub fn stop(&mut self, place: usize, time: Duration) {
         if self.hosts[place].run == Run::Up {
             let until = self.now + time;
@@ -226,7 +226,7 @@ impl World {
         }
     }
 
-    /// Resumes a stopped process early.
+    /// Resumes a paused process early.
     pub fn wake_up(&mut self, place: usize) {
         if matches!(self.hosts[place].run, Run::Stopped { .. }) {
             self.resume(place);
@@ -297,7 +297,7 @@ impl World {
             Happening::Sync { to, from, bytes } => self.compare(to, from, bytes),
             Happening::Wake(place) => self.wake(place),
             Happening::Resume(place) => {
-                // The process may have been resumed early and stopped again.
+                // The process may have been resumed early and paused again.
                 if self.hosts[place].run == (Run::Stopped { until: now }) {
                     self.resume(place);
                 }
@@ -305,7 +305,7 @@ impl World {
         }
     }
 
-    /// Delivers a view comparison message, unless another member has replaced its receiver.
+    /// Delivers a `Sync` message, unless another member has replaced its receiver.
     fn compare(&mut self, to: MemberId, from: MemberId, bytes: Vec<u8>) {
         let (now, place) = (self.now, place_of(to));
         let Some(host) = self.hosts.get_mut(place).filter(|host| host.id == to) else { return };

@@ -1,9 +1,9 @@
 //! Checks responses against their requests and the committed state (check ANSWER). The reference
 //! model is in `oracle/model/mod.rs`.
 //!
-//! 1. A write reported as successful happened at the reported revision, on the state at that time.
-//!    That revision is newer than any that a client knew when the write was requested. A write
-//!    reported as definitely failed is never committed.
+//! 1. A successful write took effect at the revision in its reply, on the state at that time. That
+//!    revision is newer than any that a client knew when the write was requested. If a reply says
+//!    that a write definitely failed, the write is never committed.
 //! 2. A read returns the state of one moment, and that state is no older than any state that a
 //!    client knew when the read was requested.
 //! 3. A page holds the beginning of its range, in the requested order and within the limit, and
@@ -69,9 +69,9 @@ pub struct Question {
 /// The time of a read's reply, and its staleness bound if it has one.
 pub type Age = (Nanos, Option<Duration>);
 
-/// The tolerance for a reported age is the age divided by the first number, plus the second number.
-/// The quotient covers 1% clock drift on both the replica and the calling node. The second number
-/// covers processing time.
+/// The tolerance for a read's staleness bound `age` is `age / AGE_SLACK.0 + AGE_SLACK.1`. The first
+/// term covers 1% clock drift on both the replica and the calling node. The second term covers
+/// processing time.
 const AGE_SLACK: (u64, Nanos) = (40, 100_000);
 /// How long a node may keep using an expired session, because the notification of the expiry is
 /// still in flight.
@@ -287,8 +287,8 @@ impl Oracle {
     }
 }
 
-/// The time that a read's reported age implies: the read must see every write that was acknowledged
-/// before this time.
+/// Converts a read's staleness bound to a point in time. The read must see every write that was
+/// acknowledged before that time.
 fn fresh_since((now, age): Age) -> Nanos {
     let (part, moment) = AGE_SLACK;
     age.map(nanos).map_or(0, |age| now.saturating_sub(age + age / part + moment))

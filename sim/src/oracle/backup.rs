@@ -55,7 +55,7 @@ impl Oracle {
         self.answers.shards.values().for_each(|shard| reached.add_all(&shard.backups().reached));
     }
 
-    /// Checks the file of backup attempt `id`. `begun` holds the commit indexes from before the
+    /// Checks the file of backup attempt `id`. `begun` lists the commit indexes from before the
     /// attempt's first call.
     pub(crate) fn check_backup(
         &self,
@@ -106,8 +106,8 @@ impl Oracle {
         Ok(legacy)
     }
 
-    /// Returns the model's state after `count` entries, and checks that the shard's pieces (runs of
-    /// backed-up keys) contain exactly that state.
+    /// Returns the model's state after `count` entries, and checks that the shard's pieces
+    /// (consecutive ranges of its keys) contain exactly that state.
     fn check_pieces(&self, group: GroupId, count: usize, pieces: &[Piece]) -> Found<Shard> {
         let entries = self.entries(group).get(..count);
         let entries = entries.ok_or_else(|| format!("{group} i{count} is not committed"))?;
@@ -133,8 +133,9 @@ impl Oracle {
 }
 
 impl Legacy {
-    /// The prepared participants whose transaction has a commit decision. If `are_decided` is
-    /// false, returns the prepared participants without a commit decision instead.
+    /// The prepared participants (each is one shard's part of a transaction) that have a commit
+    /// decision. If `are_decided` is false, returns the prepared participants without a commit
+    /// decision instead.
     pub(crate) fn parts(&self, are_decided: bool) -> BTreeSet<(TxnId, GroupId)> {
         let (decided, shards) = (self.decided(), self.shards.iter());
         let all = shards.flat_map(|(group, its)| its.parts().prepared().map(|txn| (txn, *group)));

@@ -1,13 +1,14 @@
-//! BIRTH: a cluster is bootstrapped once.
+//! Checks that a cluster is bootstrapped once (check BIRTH). A *genesis* is the record that defines
+//! a cluster. One member proposes it, and each initial member stores it.
 //!
-//! 1. The cluster exists only when every initial member holds its genesis (the record that defines
-//!    the cluster) durably, or held the genesis until the member's disk was wiped. Bootstrap never
-//!    completes while an expected member is missing. The initial members are distinct and of the
-//!    expected number.
+//! 1. The cluster exists only once every initial member has stored its genesis durably. A member
+//!    counts even if its disk was wiped later. Bootstrap never completes while an expected member
+//!    is missing. The initial members are distinct and of the expected number.
 //! 2. There is one cluster. No member records that a second cluster exists, and no initial member
 //!    discards the genesis of the existing cluster.
-//! 3. A genesis that a member reports as held, proposed or joined is durable. A member that has
-//!    abandoned its own proposal neither holds nor bootstraps that genesis.
+//! 3. If a member reports that it holds, has proposed or has joined a genesis, that genesis is
+//!    durable. A member that has abandoned its own proposal neither holds nor bootstraps that
+//!    genesis.
 //!
 //! A check at the end of each run verifies that bootstrap completes once the faults have ended.
 
@@ -28,8 +29,8 @@ pub(super) struct Bootstraps {
     expected: Option<usize>,
     /// The bootstrap state in each machine's WAL.
     logs: BTreeMap<usize, Log>,
-    /// The cluster that each member holds durably, including members that have since lost their
-    /// disks.
+    /// For each member, the cluster whose genesis it has stored durably. A member stays listed if
+    /// it loses its disk.
     held: BTreeMap<MemberId, ClusterId>,
     /// Every genesis ever recorded.
     genesis: BTreeMap<ClusterId, Genesis>,

@@ -1,4 +1,5 @@
-//! LEAVE: no member may leave, except by force, if the remaining members would lack a majority.
+//! Checks that no member leaves, except by force, if the remaining members would lack a majority
+//! (check LEAVE).
 //!
 //! If the cluster is so small that every remaining member must hold each shard, a majority of the
 //! remaining members must be available. A lost member is known to be unavailable once no other
@@ -64,7 +65,8 @@ impl Oracle {
         self.leaves.forced.insert(id);
     }
 
-    /// Checks that each member that the table `next` newly marks as leaving is allowed to leave.
+    /// Compares two membership tables, and checks that each newly leaving member is allowed to
+    /// leave.
     pub(super) fn on_departures(&mut self, before: &Table, next: &Table) {
         let leaves = |table: &Table, id: MemberId| {
             table.member(id).is_some_and(|member| member.standing == Standing::Leaving)

@@ -1,9 +1,8 @@
-//! MEMBER: checks the members' views of each other.
+//! Checks the members' views of each other (check MEMBER).
 //!
 //! 1. In a process's view, a member's incarnation never decreases. Each new process of a member
 //!    begins with an incarnation above every incarnation that the member has announced before.
-//! 2. No process knows an incarnation of a member that is higher than the incarnations that the
-//!    member has announced.
+//! 2. No view gives a member a higher incarnation than that member has announced.
 //! 3. In a healthy cluster, no live member is declared dead.
 //!
 //! [`Oracle::views`] checks at the end of a run that the views of a healthy cluster are equal.

@@ -12,10 +12,10 @@
 //!   process).
 //! - LEDGER: the entry applied at an index is the same everywhere, no leader lacks that entry, and
 //!   no replica overwrites it.
-//! - COMMIT: an applied entry is durable on a majority of the group's voters. In addition, there is
-//!   a term during which a majority stored an entry of that term, at the applied entry's index or
-//!   later.
-//! - `PROMISE`: the state that a vote or an acceptance acknowledges is durable on its sender.
+//! - COMMIT: an applied entry is durable on a majority of the group's voters. In addition, in some
+//!   term T a majority stored an entry of term T at the same or a later index.
+//! - `PROMISE`: a replica grants a vote or accepts entries only after that vote or those entries
+//!   are durable.
 //! - READ: a leader's read index covers everything that was applied anywhere when the index was
 //!   requested.
 //! - CONFIG: every majority of a membership intersects every majority of its predecessor in the
@@ -23,8 +23,8 @@
 //! - HASH: states with equal applied index have equal digests.
 //! - ONCE: entries are passed to the store and applied in order, each once, starting from the
 //!   store's position. No entry is applied to a state that a complete snapshot is about to replace.
-//! - ORDER, TABLE, READY, R22: the groups carry out the membership changes that the registry (the
-//!   Raft group that assigns replicas) requests. See `oracle/registry.rs`.
+//! - ORDER, TABLE, READY, R22: the groups carry out the membership changes requested by the
+//!   registry (the Raft group that assigns replicas). See `oracle/registry.rs`.
 //! - `BEAT`: a leader sends heartbeats on every tick, regardless of its disk (checked by the
 //!   process).
 //! - RECOVER: after a crash, the WAL holds a prefix of the written batches that includes all
@@ -37,7 +37,7 @@
 //!   `oracle/streams.rs`.
 //! - WATCH: a watch reports exactly the changes committed in its range, in order and once, or
 //!   reports that it cannot deliver them. See `oracle/watches.rs`.
-//! - LEASE: the leases that nodes believe they hold are compatible, and expire in time. See
+//! - LEASE: nodes never believe that they hold conflicting leases, and leases expire in time. See
 //!   `oracle/semaphore.rs`.
 //! - ATOM, TXN, DOUBT, BANK, SKEW: transactions are atomic and terminate. See
 //!   `oracle/transaction.rs`.
@@ -176,8 +176,8 @@ struct GroupFacts {
     /// By index and term: the memberships that any log holds or held. Index 0 has the membership of
     /// the genesis.
     shapes: BTreeMap<(LogIndex, Term), Membership>,
-    /// For each term and replica, the index of the last entry of that term that the replica stored
-    /// while that term was current. Only these indexes count towards a commit.
+    /// For each term T and each replica: the index of the last entry of term T that the replica
+    /// stored while it was in term T. Only these indexes count towards a commit.
     stored: BTreeMap<Term, BTreeMap<(usize, Option<ReplicaId>), LogIndex>>,
     /// By term and candidate: the term and index of the candidate's last entry when it requested
     /// votes.

@@ -42,8 +42,8 @@ pub(super) struct Registry {
     gone: BTreeSet<(GroupId, ReplicaId)>,
     /// By group: the newest membership that any replica knows to be committed, with its log index.
     committed: BTreeMap<GroupId, (LogIndex, Membership)>,
-    /// For each learner, the group's applied index at the time when the leader of the highest term
-    /// last wrote a membership with that learner.
+    /// For each learner, the group's applied index when a leader last wrote a membership with that
+    /// learner. The leader of the highest term takes precedence.
     learned: BTreeMap<(GroupId, ReplicaId), (Term, LogIndex)>,
     /// The order of the last membership that was applied.
     orders: BTreeMap<GroupId, u64>,
@@ -346,7 +346,7 @@ impl Oracle {
         }
         let applied = self.applied(group);
         for learner in &shape.learners {
-            // Ignore the writes of a deposed leader that has not noticed yet.
+            // Ignore the writes of a deposed leader that still believes it leads.
             let learned = self.directory.learned.entry((group, learner.id)).or_default();
             *learned = (*learned).max((entry.term, applied));
         }
@@ -376,10 +376,10 @@ impl Oracle {
         self.mirror_of(group, voter).is_none_or(|mirror| mirror.last() < least)
     }
 
-    /// Checks that a member that reports having left is in no committed membership. There is one
-    /// exception: if the member was unaware of its registration, a membership may still name a
-    /// learner replica that the member never created. Such a learner counts towards no quorum, and
-    /// the cluster treats the learner as lost.
+    /// Called when a member reports that it has left. Checks that no committed membership names it,
+    /// with one exception. If the member never learned that it was registered, a membership may
+    /// still name a learner replica that the member never created. Such a learner counts towards no
+    /// quorum, and the cluster treats the learner as lost.
     pub fn on_left(&mut self, machine: usize) {
         let id = self.id_of(machine);
         let made = &self.directory.made;
@@ -400,8 +400,8 @@ impl Oracle {
     }
 
     /// Whether a machine's disk may be lost: the remaining replicas must be a quorum of every
-    /// current or ordered membership of every group. An *ordered* membership (one that the registry
-    /// has assigned) counts because a leader may carry out an order before the leader learns of the
+    /// current or ordered membership of every group. A membership is *ordered* once the registry
+    /// has assigned it. It counts because a leader may carry out the order before learning of the
     /// loss. An order does not count if one of its new voters is both lost and lagging, because
     /// that order can never take effect.
     #[must_use]

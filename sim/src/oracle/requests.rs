@@ -1,16 +1,18 @@
 //! Checks that the callers and the handlers of requests agree (check REQUEST).
 //!
-//! 1. A handled request was sent, and is unchanged. The handling member leads the request's
-//!    partition or owns the request's key (checked in `world/requests.rs`). Ownership is determined
-//!    by the simulator's own ring, built from the members that the handling member considers alive.
-//! 2. An at-most-once request and a request with streams are handled at most once. Each attempt of
-//!    any request is also handled at most once. All attempts of a request share one `RequestName`,
+//! 1. Every request that a handler receives was sent by a caller, and is unchanged. The handling
+//!    member leads the request's partition or owns the request's key (checked in
+//!    `world/requests.rs`). Ownership is determined by the simulator's own ring, built from the
+//!    members that the handling member considers alive.
+//! 2. At-most-once requests and requests with streams are handled at most once. Each attempt of any
+//!    request is also handled at most once. All attempts of a request share one `RequestName`,
 //!    which no other request has. A later attempt has a higher number.
 //! 3. If the caller is notified that a request was not handled, the request is never handled.
 //! 4. A caller receives only a response that a handler gave to the same request.
 //! 5. Every request ends once and by its deadline, at both caller and handler (checked in
 //!    `world/requests.rs`).
-//! 6. In a healthy cluster, a request with a prompt handler is answered within half of its timeout.
+//! 6. In a healthy cluster, a request whose handler responds at once is answered within half of its
+//!    timeout.
 
 use std::collections::BTreeMap;
 

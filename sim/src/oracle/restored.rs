@@ -76,8 +76,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// Whether this is the genesis (the record that defines a cluster) that the restore created.
-    /// That genesis has no address, so the initial member adds its own address when reporting it.
+    /// Whether the restore created this genesis (the record that defines a cluster). That genesis
+    /// has no address, so the initial member adds its own address when reporting it.
     pub(super) fn is_restored_genesis(&self, genesis: &Genesis) -> bool {
         let Some(mut told) = self.genesis.clone().filter(|_| !self.former.is_empty()) else {
             return false;
@@ -95,8 +95,9 @@ impl Oracle {
         all.map(|(key, value, revision)| (revision, named(key), parse(value))).collect()
     }
 
-    /// Builds queries that cover all data that either cluster has held, each with the partition or
-    /// name to which it is addressed. The reference model checks the responses.
+    /// Builds queries that cover all data of the old and the restored cluster. Each query comes
+    /// with the partition or name to which it is addressed. The reference model checks the
+    /// responses.
     pub(crate) fn inventory(&self) -> Vec<(Bytes, Action)> {
         let mut all = Vec::new();
         let (none, count) = (Shard::default(), self.answers.count);

@@ -8,8 +8,8 @@
 //! rely only on its clock.
 //!
 //! 1. The claims on a name never exceed its capacity, and an exclusive lock is never shared.
-//! 2. A caller that is granted a lease holds it at that moment, and has a *place* (a position as
-//!    holder or waiter) in the group's state.
+//! 2. When a caller receives a lease, the lease has not expired, and the caller has a *place* (a
+//!    position as holder or waiter) in the Raft group's state.
 //! 3. Fencing tokens increase. A new acquire gets a higher token than any token that was reported
 //!    before the acquire began, and exclusive holders are granted in the order of their tokens.
 //! 4. Every call ends by its deadline.
@@ -47,8 +47,8 @@ pub(super) struct Leases {
     acquires: failures::Acquires,
     /// By machine: the number of times that the node's ephemeral keys may have expired.
     lives: BTreeMap<usize, u64>,
-    /// Waiting calls that were overtaken by a later waiter, each with the time and that waiter's
-    /// claim.
+    /// Waiting calls that a later waiter overtook, each with the time of the overtaking and the
+    /// later waiter's claim.
     overtaken: Vec<((usize, RequestId), Nanos, Claim)>,
     /// A counter that orders calls and replies.
     order: u64,
@@ -134,8 +134,8 @@ struct Timing {
     leads: BTreeMap<usize, Term>,
     term: Term,
     ends: BTreeMap<Thing, Limit>,
-    /// The places whose holder has not yet been notified of the grant, or has abandoned them. Each
-    /// place is stored with the time that it has spent in that state.
+    /// The places that are abandoned, or whose grant has not yet been reported to the holder. Each
+    /// is stored with the time that it has spent in that state.
     odd: BTreeMap<Token, Nanos>,
 }
 
@@ -599,8 +599,8 @@ impl Oracle {
         Some((shard.stamp(), places.chain(keys).chain(backups).collect()))
     }
 
-    /// Checks that, in a healthy cluster, each granted waiter is notified and each abandoned place
-    /// is removed.
+    /// Checks that, in a healthy cluster, each waiter is notified of its grant and each abandoned
+    /// place is removed.
     fn watch_turns(&mut self, group: GroupId, passed: Nanos, is_well: bool) {
         let leases = &mut self.leases;
         let Some(quiet) = leases.quiet_since else { return };

@@ -6,8 +6,8 @@
 //!    beyond that window, so neither end buffers more than one window.
 //! 3. Each end closes once, and has no events afterwards (checked by the simulated process that
 //!    holds the end).
-//! 4. When one end closes, the other closes within bounded time. On *wild* links, which silently
-//!    lose frames within a connection, a direction may stay open until its ends cancel it.
+//! 4. When one end closes, the other closes within bounded time. On links that silently lose frames
+//!    within a connection, a direction may stay open until its ends cancel it.
 //! 5. In a healthy cluster, a direction is read to its end within bounded time if both ends
 //!    *cooperate* (neither stalls nor cancels), regardless of other streams on the same
 //!    connections.
@@ -88,7 +88,7 @@ impl Facts {
         }
     }
 
-    /// When the direction must be done, if both ends cooperate.
+    /// The time by which the direction must be read to its end, if both ends cooperate.
     fn due(&self) -> Option<Nanos> {
         let (writer, reader) = (self.writer?, self.reader?);
         let willing = writer.willing && reader.willing;
@@ -225,7 +225,8 @@ impl Oracle {
         }
     }
 
-    /// Checks, at the end of a run, that every direction that was due has been read to its end.
+    /// Checks, at the end of a run, that no direction is still unfinished past its deadline in a
+    /// healthy cluster.
     pub fn on_streams_over(&mut self, now: Nanos) {
         let open = self.streams.all.iter().find(|(pipe, facts)| {
             !facts.done

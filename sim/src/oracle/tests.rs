@@ -414,7 +414,8 @@ fn log_change(oracle: &mut Oracle, seq: u64, changes: Vec<Entry>) {
     changes.iter().for_each(|entry| oracle.on_shape(0, G, entry));
 }
 
-/// In a direct change from three voters to one, each membership may decide without the other.
+/// In a direct change from three voters to one, the old and the new membership have disjoint
+/// majorities.
 #[test]
 fn config_sees_a_change_without_a_common_majority() {
     let mut oracle = three();

@@ -63,8 +63,7 @@ struct Call {
     begun: BTreeMap<GroupId, u64>,
     /// Operations that were committed when the call began, but still in doubt in their shards.
     unwritten: Vec<(TxnId, GroupId, Op<Bytes>)>,
-    /// Whether the call may need protocol version 6 although the calling node may support only
-    /// version 5.
+    /// Whether the call may be too new for its node, which may support only protocol version 5.
     may_be_too_new: bool,
 }
 
@@ -211,7 +210,7 @@ impl Oracle {
         self.all_topics().flat_map(|topics| topics.now.topics()).cloned().collect()
     }
 
-    /// Describes an open claim of a proc that no caller has received, if there is one.
+    /// Looks for an open claim of this proc that has reached no caller, and describes it.
     pub(crate) fn unreceived_claim(&self, Source { topic, name, .. }: &Source) -> Option<String> {
         let lost = self.topics_of(topic).claims.iter().find(|(key, claim)| {
             claim.name == name && claim.fate == Fate::Open && !self.topics.held.contains_key(key)
@@ -443,8 +442,8 @@ impl Oracle {
             }));
             let parts = self.answers.shard(*group).map(|shard| shard.parts());
             for (key, claim) in &topics.claims {
-                // A prepared move to the dead-letter topic keeps its claim open until the decision.
-                // The check DOUBT bounds that time.
+                // If a prepared transaction moves the record to the dead-letter topic, the claim
+                // stays open until the transaction is decided. The check DOUBT bounds that time.
                 let proc = || (key.0.clone(), claim.name.clone());
                 if claim.fate == Fate::Open
                     && claim.index > *quiet_from

@@ -82,8 +82,8 @@ struct Try {
 type Found<T = ()> = Result<T, String>;
 
 impl Oracle {
-    /// Registers a call that is about to commit, with `timeout`. Marks its participants and returns
-    /// its number.
+    /// Registers a call that is about to commit, with `timeout`. Adds the mark to its participants,
+    /// and returns the call's number.
     pub(crate) fn on_transaction(
         &mut self,
         machine: usize,
@@ -236,7 +236,7 @@ impl Oracle {
         self.transactions.open.first_key_value().map(|(txn, open)| format!("{txn}: {open:?}"))
     }
 
-    /// The operations of committed attempts that their shards have yet to apply.
+    /// The operations that are committed but not yet applied by their shards.
     pub(super) fn unwritten(&self) -> Vec<(TxnId, GroupId, Op<Bytes>)> {
         let mut all = Vec::new();
         for (txn, open) in self.transactions.open.iter().filter(|(_, open)| open.is_committed) {

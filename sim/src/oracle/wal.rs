@@ -182,8 +182,8 @@ impl Oracle {
                     let mirror = facts.durable.get(&group);
                     if let Some((replica, mirror)) = mirror.and_then(|m| Some((m.replica?, m))) {
                         // A replica is dropped a second time if it restarted from an old copy of
-                        // its disk. Keep the first log, because that log contains all entries that
-                        // the replica acknowledged.
+                        // its disk. Keep the log from the first drop, which contains all entries
+                        // that the replica acknowledged.
                         self.buried.entry((group, replica)).or_insert_with(|| mirror.clone());
                         self.directory.on_gone(group, replica);
                     }

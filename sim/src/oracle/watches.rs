@@ -10,9 +10,9 @@
 //!    lie in the watch's range.
 //! 3. All watchers, readers and writers see the same value for a key and revision, and some client
 //!    wrote that value to that key.
-//! 4. Every known change in the range at a covered revision was reported.
-//! 5. Compaction is reported only to a watch that requested compacted changes. In a healthy cluster
-//!    compaction is never reported to a watch that is up to date.
+//! 4. A watch has reported every known change in its range at the revisions that it has covered.
+//! 5. A watch is notified of a compaction only if the changes that it requested were compacted. In
+//!    a healthy cluster compaction is never reported to a watch that is up to date.
 //! 6. In a healthy cluster, every watch covers all known changes within bounded time (checked in
 //!    `swarm/mod.rs`).
 

@@ -65,8 +65,8 @@ impl Birth {
     }
 }
 
-/// Generates the faults during peer discovery. They are short and frequent, and often hit a member
-/// that has proposed a cluster or holds a proposal.
+/// Generates the faults during peer discovery. They are short and frequent. Many hit a member that
+/// has proposed a new cluster or has stored such a proposal.
 pub(super) fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let Some(birth) = &plan.birth else { return Vec::new() };
     let machines = birth.told.len();

@@ -1,9 +1,9 @@
 //! Plans with membership changes. A few members bootstrap the cluster. Others join, leave, are
 //! replaced, or lose their disks and return as new members.
 //!
-//! The placement of replicas at a given time is not known before the run. Whether a disk may be
-//! lost or a member may leave is therefore decided at run time, and a change is skipped if the
-//! design does not tolerate it. The *registry* is the Raft group whose table lists the members and
+//! The placement of replicas at a given time is not known before the run. The simulator therefore
+//! decides at run time whether a disk may be lost or a member may leave, and skips any change that
+//! the design does not tolerate. The *registry* is the Raft group whose table lists the members and
 //! assigns their replicas.
 
 use std::fmt;
@@ -58,7 +58,7 @@ pub enum Name {
     Other,
 }
 
-/// The theme of a run.
+/// The kind of situation on which a run concentrates.
 #[derive(Clone, Copy)]
 enum Theme {
     Any,
@@ -179,8 +179,8 @@ fn restores(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// Destroys the largest minority of the members. Before any destroyed member is declared lost,
-/// another member asks to leave.
+/// Destroys as many members as possible while a majority survives. Before any destroyed member is
+/// declared lost, another member asks to leave.
 fn abandon(plan: &mut Plan, rng: &mut Rng) {
     let lost = match plan.members {
         3 => 1,
@@ -260,8 +260,8 @@ fn faults(plan: &Plan, theme: Theme, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// Generates joins, and another membership change every few seconds, for a short plan that has its
-/// own faults.
+/// Generates joins, plus one other membership change every few seconds. This is for short plans
+/// that have their own faults.
 pub(super) fn changes(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let mut faults = joins(plan, rng);
     let mut at = 4 * SECOND + rng.below(3 * SECOND);

@@ -76,7 +76,7 @@ pub(super) const KINDS: [Kind; 22] = [
     Kind::Reshape,
 ];
 
-/// The theme of a run.
+/// The kind of situation on which a run concentrates.
 #[derive(Clone, Copy)]
 pub(super) enum Theme {
     /// No particular theme.
@@ -154,9 +154,9 @@ pub(super) fn faults(
     let kinds = theme.kinds(rng);
     let mut outages = Outages::new(plan);
     let mut faults = Vec::new();
-    // Plans with `Reshape` and lease plans lose no disks. After `Reshape`, a group's data may be on
-    // a minority of its replicas. In a lease plan, an undetected loss of a member would prevent all
-    // acquires.
+    // No disk is lost in a lease plan or in a plan with `Reshape` (a change of voters). After
+    // `Reshape`, a group's data may be on a minority of its replicas. In a lease plan, an
+    // undetected loss of a member would prevent all acquires.
     if !kinds.contains(&Kind::Reshape) && !matches!(theme, Theme::Leases) {
         lose_disks(plan, rng, &mut faults);
     }

@@ -50,19 +50,17 @@ pub struct Plan {
     #[serde(default)]
     pub spares: usize,
     /// How the initial members discover each other. With `None`, each is configured with the full
-    /// list.
+    /// list of members.
     #[serde(default)]
     pub birth: Option<Birth>,
-    /// The number of further machines, each with a client node.
+    /// The number of machines that run a client node.
     pub clients: usize,
     /// The number of shards.
     pub shards: u32,
-    /// The number of shards of the cluster that is restored from a backup of this cluster. `None`
-    /// means the same number.
+    /// The shard count with which a backup of this cluster is restored. `None` keeps the count.
     #[serde(default)]
     pub restored_shards: Option<u32>,
-    /// The number of shards of the cluster from which this cluster was restored, if that number
-    /// differs from `shards`.
+    /// In a restored cluster, the shard count of the original cluster, if it differs from `shards`.
     #[serde(default)]
     pub former_shards: Option<u32>,
     /// The nodes that speak only protocol version 5.
@@ -149,7 +147,7 @@ pub struct Workload {
     /// All kinds of clients use the same keys and names.
     #[serde(default)]
     pub is_mixed: bool,
-    /// The number from which clients count the values that they write. In a restored cluster it is
+    /// Clients number the values that they write, starting here. In a restored cluster this is
     /// above all inherited values.
     #[serde(default)]
     pub first_value: u64,
@@ -177,11 +175,11 @@ pub enum Who {
     Receiver,
     /// A Raft candidate. The fault waits until a candidate exists.
     Candidate,
-    /// A member that has proposed a cluster and not yet decided. The fault waits until such a
-    /// member exists.
+    /// A member that has proposed to bootstrap a cluster and has not yet decided the outcome. The
+    /// fault waits until such a member exists.
     Proposer,
-    /// A member that holds another member's undecided proposal. The fault waits until such a member
-    /// exists.
+    /// A member that has stored another member's bootstrap proposal and awaits the outcome. The
+    /// fault waits until such a member exists.
     Founder,
     /// A party to a transaction in this phase. The fault waits until such a party exists.
     Party(Party, Phase),
@@ -490,7 +488,7 @@ pub(crate) fn partition_of(number: u64, shards: u32) -> String {
     found.expect("each shard has names")
 }
 
-/// The average number of rounds between two pauses of a watcher.
+/// A watcher pauses once in this number of rounds (fetches of changes), on average.
 pub(crate) const IS_BUSY: u64 = 30;
 
 /// The longest pause of a watcher.

@@ -159,8 +159,8 @@ impl Outages {
         stalled
     }
 
-    /// Whether a group has a voter that is connected to a majority, for any choice of fault targets
-    /// and in each of the group's possible memberships.
+    /// Whether a group has a voter that is connected to a majority. This must hold for every choice
+    /// of fault targets, and in each of the group's possible memberships.
     fn works(&self, group: usize, now: &[&Outage]) -> bool {
         let shapes = now.iter().filter_map(|o| match &o.takes {
             Takes::Shape(id, voters) if len_usize(id.0.into()) == group + 1 => Some(voters),

@@ -22,7 +22,7 @@ pub(super) fn plan(seed: u64) -> Plan {
     plan_about(Theme::draw(&mut Rng::new(seed).fork(9)), seed)
 }
 
-/// The plan of a seed, with the given theme.
+/// The plan of a seed, with the given theme (the kind of situation on which the run concentrates).
 pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
     let root = Rng::new(seed);
     let mut rng = root.fork(1);
@@ -49,8 +49,8 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         // previous process are answered.
         (pace.sync, pace.store) = (100_000, 2 * MS);
     }
-    // A leader's in-flight data to one peer, over all shards, must fit the connection's queue, as
-    // it does with the default limits. An overflowing queue closes the connection.
+    // All data that a member has in flight to one peer must fit into the connection's queue, as it
+    // does with the default limits. An overflowing queue closes the connection.
     let flight = 3 * limits.append_bytes + limits.chunk_bytes;
     let least = flight * len_usize(u64::from(shards)) + (256 << 10);
     pace.queue_bytes = pace.queue_bytes.max(least);
@@ -114,9 +114,9 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
     plan
 }
 
-/// The highest rate, in operations per second, at which a joining replica can still catch up if
-/// each operation is one entry. A follower's throughput is limited by the number of entries sent
-/// per round trip.
+/// The highest rate, in operations per second, at which a joining replica can still catch up. Each
+/// operation is assumed to be one entry. A follower's throughput is limited by the number of
+/// entries sent per round trip.
 fn keeps_up(plan: &Plan) -> u64 {
     let Limits { append_entries, append_bytes, appends_in_flight, .. } = plan.limits;
     let entries = append_entries.min((append_bytes / ENTRY_BYTES).max(1));
@@ -235,8 +235,8 @@ fn remember(limits: &mut Limits, rng: &mut Rng) {
     }
 }
 
-/// Sometimes lowers the response and watch budgets so far that a few responses or changes exhaust
-/// them.
+/// Sometimes lowers the memory budgets for responses and watches so far that a few responses or
+/// changes exhaust them.
 pub(super) fn budget_responses(limits: &mut Limits, rng: &mut Rng) {
     if rng.chance(1, 3) {
         limits.response_bytes = *pick(rng, &[1, 256, 2 << 10]);

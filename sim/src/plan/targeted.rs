@@ -138,9 +138,9 @@ pub(super) fn outlast(plan: &mut Plan, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// Drops all messages to the last client node, while that node can still send. Each outage lasts
-/// until a call has timed out and the first attempts to undo that call have failed. A short plan
-/// gets no such outage.
+/// Drops all messages to the last client node, while that node can still send. Each outage is long
+/// enough for a call to time out, and for the node's first attempts to undo the call to fail. A
+/// short plan gets no such outage.
 pub(super) fn lost_answers(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let members = plan.members + plan.spares;
     let client = members + plan.clients - 1;

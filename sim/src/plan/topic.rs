@@ -50,9 +50,9 @@ pub(super) fn plan(seed: u64) -> Plan {
     plan
 }
 
-/// In two of three plans, replaces most topic users with clients that use the features of protocol
-/// version 6. In some of these plans, the members start at version 5, or the client nodes speak
-/// only version 5.
+/// In two of three plans, replaces most topic clients with clients that use the features of
+/// protocol version 6. In some of these plans, the members start at version 5, or the client nodes
+/// speak only version 5.
 fn add_queues(plan: &mut Plan, rng: &mut Rng) {
     if rng.chance(1, 3) {
         return;

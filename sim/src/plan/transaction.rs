@@ -1,5 +1,5 @@
-//! Plans that test transactions. They are short, have few members, and time their faults to the
-//! phases of two-phase commit.
+//! Plans that test transactions. They are short and have few members. Their faults strike in
+//! specific phases of two-phase commit.
 
 use std::time::Duration;
 
@@ -152,9 +152,9 @@ fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// Generates a fault that hits one party to a transaction. The fault has one of three durations:
-/// brief, about as long as a participant waits before asking for the decision, or long enough for
-/// the participant to count as stuck.
+/// Generates a fault that hits one party to a transaction. The fault is brief, medium or long. A
+/// medium fault ends around the time when a participant asks for the decision. A long fault lasts
+/// until writes to the participant's keys fail instead of waiting.
 pub(super) fn between_steps(rng: &mut Rng) -> Fault {
     use Phase::{Decided, Inquired, Prepared, Resolved};
     let party = *pick(rng, &[Party::Caller, Party::Decider, Party::Participant]);
@@ -169,7 +169,7 @@ pub(super) fn between_steps(rng: &mut Rng) -> Fault {
     }
 }
 
-/// The kinds of fault that are not timed to a phase of a transaction.
+/// The kinds of fault that do not wait for a phase of a transaction.
 pub(super) const KINDS: [Kind; 13] = [
     Kind::Blink,
     Kind::PowerCut,

@@ -28,8 +28,8 @@ pub(super) struct Operators {
 }
 
 impl Operators {
-    /// Starts the operators, which take backups until `end`. One additional operator recovers from
-    /// copies of disks.
+    /// Starts the operators, which take backups until `end`. One additional operator recovers data
+    /// from copies of the members' disks.
     pub(super) fn start(cluster: &Cluster, crowd: &NodeHandle, end: Nanos) -> Self {
         let mut all =
             Self { crowd: crowd.clone(), restore_sources: Arc::default(), tasks: Vec::new() };

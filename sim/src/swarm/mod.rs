@@ -156,9 +156,9 @@ struct Remains {
 const CALLS_MAX: Duration = Duration::from_secs(30);
 /// The time within which the cluster must settle after the faults.
 const SETTLE_MAX: Duration = Duration::from_secs(60);
-/// The time that the members' views may take to agree after the cluster has settled. A member that
-/// was unhealthy for long has reached its longest timeouts: nine periods per probe, and 30 s for an
-/// unconfirmed suspicion.
+/// The time that the members' views may take to agree after the cluster has settled. After a long
+/// fault, a member's failure detector uses its longest timeouts: nine protocol periods per probe,
+/// and 30 s for an unconfirmed suspicion.
 const AGREE_MAX: Duration = Duration::from_secs(150);
 /// The time within which every watcher must have caught up. A watcher pauses occasionally, and may
 /// first have to try members that are gone.
@@ -521,7 +521,8 @@ async fn ended(cluster: &Cluster, long: Duration) -> Result<(), Failure> {
     }
 }
 
-/// A client for the final calls in the healthy cluster, on any node or on the first running one.
+/// A client for the final calls in the healthy cluster. It uses a random running node if `anywhere`
+/// is set, and otherwise the first running node.
 fn last_client(cluster: &mut Cluster, plan: &Plan, anywhere: bool) -> Client {
     let runs = |m: &usize| {
         let state = cluster.sim.machines[*m].state();
@@ -630,8 +631,8 @@ fn stuck(stuck: Stuck) -> Failure {
     Failure { class: Class::Liveness, problem: stuck.0 }
 }
 
-/// Runs many seeds on `jobs` threads, and passes each report to `each` until that returns false. A
-/// run whose simulated time stops advancing counts as a failure, and its thread is leaked.
+/// Runs many seeds on `jobs` threads, and passes each report to `each` until `each` returns false.
+/// A run whose simulated time stops advancing counts as a failure, and its thread is leaked.
 pub fn run_many(
     seeds: Range<u64>,
     jobs: usize,
@@ -722,7 +723,8 @@ impl Report {
 }
 
 impl Failure {
-    /// True when the same check found the same class of failure, ignoring numbers.
+    /// True if both failures have the same class and come from the same check. Numbers in their
+    /// messages are ignored.
     #[must_use]
     pub fn is_like(&self, other: &Self) -> bool {
         (self.class, self.check()) == (other.class, other.check())

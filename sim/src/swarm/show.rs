@@ -52,7 +52,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// Formats two commands, one per line: the first replays the run that `arguments` select, and the
+/// Formats two commands, one per line: the first replays the run given by `arguments`, and the
 /// second draws its timeline.
 #[must_use]
 pub fn commands(arguments: &str, seed: u64) -> String {
@@ -74,7 +74,8 @@ fn flags_of(plan: &Plan) -> Option<String> {
 }
 
 impl Options {
-    /// Formats the options that change a plan as `swarm` flags, with a space before each flag.
+    /// Returns the `swarm` flags for those options that change a plan. Each flag is preceded by a
+    /// space.
     #[must_use]
     pub fn override_flags(&self) -> String {
         let chaos = self.chaos.map(|chaos| format!(" --chaos {}", chaos.as_secs()));

@@ -46,8 +46,8 @@ impl TopicUsers {
         all_ended(cluster, &self.tasks, "topic calls", ENDED_MAX).await
     }
 
-    /// Runs the users once more in the healthy cluster, then drains the pipeline and checks all
-    /// records.
+    /// Runs the users once more in the healthy cluster. Then drains the pipeline (a chain of
+    /// consumers that pass records on), and checks all records.
     pub(super) async fn finish(mut self, cluster: &Cluster) -> Result<(), Failure> {
         if self.tasks.is_empty() {
             return Ok(());
@@ -130,8 +130,7 @@ const QUIET_WORK: Duration = Duration::from_secs(2);
 /// The time after which a session expires. If the call timeout is longer, an additional user
 /// commits continuously.
 const SESSION_MEMORY: Duration = Duration::from_secs(60);
-/// The time at which the user that commits continuously stops. The plan's long outage has begun by
-/// then.
+/// When the continuous commits end. The plan's long outage has begun by then.
 const PRODUCED: Duration = Duration::from_secs(16);
 /// In one of every `LEASES_EVERY` seeds, the run waits for the leases of subscriptions to expire.
 const LEASES_EVERY: u64 = 25;

@@ -127,7 +127,8 @@ pub(super) async fn none_left(
 /// How long calls, prepared participants and stored decisions may last in a cluster that has
 /// settled.
 const ENDED_MAX: Duration = Duration::from_secs(30);
-/// The number of key-value clients that share the transactions' keys in a mixed plan.
+/// The number of key-value clients that share the transactions' keys in a mixed plan (one in which
+/// all workloads interact).
 const CONTENDERS: usize = 4;
 /// How long the transactors work in the healthy cluster.
 const QUIET_WORK: Duration = Duration::from_millis(1_300);

@@ -1,4 +1,5 @@
-//! Operators that take backups, and recover from copies of disks, while a cluster runs.
+//! Simulated operators. While a cluster runs, they take backups and recover data from copies of its
+//! disks.
 //!
 //! | file | what it is |
 //! |---|---|
@@ -24,7 +25,7 @@ use crate::world::clock::Nanos;
 mod recover;
 mod take;
 
-/// A client that takes backups, or recovers from copies of disks, one job at a time.
+/// A client that takes backups, or recovers data from copies of disks, one job at a time.
 pub(crate) struct Operator {
     sim: Arc<Sim>,
     rng: Rng,

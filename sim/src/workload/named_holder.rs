@@ -162,7 +162,8 @@ impl NamedHolder {
         Some(if is_taken { Acquired::Failed } else { Acquired::Unknown })
     }
 
-    /// Creates or destroys `DISPUTED` as a semaphore, whatever its current kind.
+    /// Tries to create or destroy a semaphore named `DISPUTED`, even if a lock or an election uses
+    /// that name.
     async fn redefine(&mut self) {
         let action = match self.rng.below(4) {
             0 => SemaphoreAction::Create { permits: 1 },

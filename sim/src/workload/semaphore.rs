@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(1500);
 /// The interval between checks of the leases.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// A client that acquires leases, through the node on `home` while that node is up.
+/// A client that acquires leases. It uses the node on machine `home` while that node is up.
 pub(crate) struct Holder {
     sim: Arc<Sim>,
     rng: Rng,

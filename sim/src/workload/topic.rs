@@ -80,8 +80,8 @@ pub(crate) struct Scene {
     round_trip: Duration,
     /// Whether some commits are large enough to span several storage blocks.
     has_large_records: bool,
-    /// True in a mixed plan, where other kinds of clients write the same keys and old claims are
-    /// reused.
+    /// True in a *mixed* plan. There, other kinds of clients write the same keys, and old claims
+    /// are reused.
     is_mixed: bool,
     /// The first claims of the run.
     old_claims: Mutex<Vec<Claimed>>,

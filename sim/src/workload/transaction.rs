@@ -187,8 +187,7 @@ impl Transactor {
         self.commit(draft).await
     }
 
-    /// Reads a list and its revision. Unless it is local, the read counts as a transaction of its
-    /// own.
+    /// Reads a list and its revision. A read that is not local counts as a transaction of its own.
     async fn read_list(&mut self, list: u64, local: bool) -> Option<(Vec<u64>, u64)> {
         let number = lock(&self.notes).lists.begin();
         let (text, revision) = self.get(&self.key_of_list(list), local).await?;
@@ -247,8 +246,8 @@ impl Transactor {
         Some(())
     }
 
-    /// Books the room if it is free, and otherwise frees it. Concurrent clients read the same keys
-    /// and write different ones, which tests for write skew.
+    /// Books a shared room if it has no booking, and otherwise cancels the booking. Concurrent
+    /// clients read the same keys and write different ones, which tests for write skew.
     async fn book(&mut self, by_scans: bool) -> Option<()> {
         let (mut draft, mut bookings) = (Draft::default(), Vec::new());
         for partition in 0..DESKS {
@@ -284,8 +283,8 @@ impl Transactor {
     }
 
     /// Releases one or two locks in a transaction with some writes. The shard of one lock decides
-    /// the transaction without a prepare step, so a release is prepared only if there is a second
-    /// lock.
+    /// the transaction and skips the prepare step. Only the release of a second lock can therefore
+    /// be in the prepared state.
     async fn release(&mut self) -> Option<()> {
         let mut held = vec![self.acquire().await?];
         if self.is_mixed || self.rng.chance(1, 2) {

@@ -1,4 +1,4 @@
-//! Logical clients that put expiring keys and read them back, to check that none expires early.
+//! Logical clients that put expiring keys and read them back, to check that no key expires early.
 //! `oracle/semaphore.rs` checks that they expire in time.
 
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub(crate) struct TtlClient {
     client: Client,
     partition: String,
     name: String,
-    /// Changes when a key is abandoned because its state is unknown.
+    /// Part of the key's name. It changes when a key is abandoned because its state is unknown.
     generation: u64,
     values: u64,
 }

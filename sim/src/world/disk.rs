@@ -357,9 +357,9 @@ impl Disk {
 
     /// Simulates a misdirected last write before a power cut: a batch overwrites an earlier batch,
     /// the *victim*, which a later batch declares durable. A victim of equal length is preferred,
-    /// so that the surrounding data still parses. Half of the time, both batches are preferably the
-    /// last ones of their groups, so that no later WAL record reveals the loss. Returns the file
-    /// and the offset, or `None` if there are no such batches.
+    /// so that the surrounding data still parses. Half of the time, it first looks for two batches
+    /// that are the last of their Raft groups, so that no later WAL record reveals the loss.
+    /// Returns the file and the offset, or `None` if there are no such batches.
     pub fn misdirect(&mut self, rng: &mut Rng) -> Option<(String, u64)> {
         let batches = self.old_batches();
         let last: Vec<Placed> = batches.iter().filter(|b| b.is_last_word).cloned().collect();
@@ -403,8 +403,8 @@ impl Disk {
         batches
     }
 
-    /// The durable files, sorted by name. Each comes with the number of leading bytes that later
-    /// writes declare durable.
+    /// The durable files, sorted by name. Each comes with the length of its prefix that is declared
+    /// durable.
     fn old_lens(&self) -> Vec<(String, FileId, u64)> {
         let last = self.last_synced;
         let old_len = |id: &FileId, file: &File| match last {
@@ -587,7 +587,7 @@ fn groups_of(batch: &Batch) -> Vec<GroupId> {
     groups
 }
 
-/// Picks a batch, and an earlier batch of the same length to be overwritten. If no length matches
+/// Picks a batch, and an earlier batch of the same length for it to overwrite. If no length matches
 /// and `longer` is set, picks a longer earlier batch.
 fn misplaced(batches: &[Placed], longer: bool, rng: &mut Rng) -> Option<(Placed, Placed)> {
     let at = |rng: &mut Rng, count: usize| len_usize(rng.below(len_u64(count)));

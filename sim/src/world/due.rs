@@ -18,7 +18,8 @@ pub(crate) enum Due {
     Delivery(Delivery),
     /// A connection with a backlog may have room again.
     Pump(ConnId),
-    /// Checks whether a connection has sent its queued data. The node is waiting for that moment.
+    /// Checks whether a connection has sent its queued data. The node is waiting to be notified of
+    /// that.
     Sent(ConnId),
     /// An operator, or an idle store, asks for a compaction of the WAL.
     CompactWal,

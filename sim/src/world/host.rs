@@ -52,7 +52,7 @@ pub(crate) struct SimWorld {
     /// The store has a pending sync, whose result the store thread will receive.
     pub(crate) syncing: bool,
     pub(crate) promises: BTreeMap<RequestId, ReplySender>,
-    /// The effects that core emitted in this turn for requests between nodes.
+    /// The outputs of this turn that concern requests between nodes.
     pub(crate) effects: Vec<Effect>,
     pub(crate) halted: Option<Halt>,
     /// Members to which the node has a link.
@@ -482,5 +482,5 @@ fn decode_stream(
 /// The delay of a replayed datagram.
 const REPLAY_LATE: Nanos = 200_000;
 
-/// How often a connection with a backlog looks for room.
+/// How often a connection with a backlog checks for room in its window.
 const PUMP_EVERY: Nanos = 2_000_000;

@@ -97,8 +97,8 @@ pub struct MachineState {
     pub lost: bool,
     /// The disk is gone, so no process can start.
     pub gone: bool,
-    /// The process was started on an old copy of the data directory of a member that has left. The
-    /// cluster may refuse the process.
+    /// The member has left, and the process was then started on an old copy of its data directory.
+    /// The cluster may refuse the process.
     pub restored: bool,
     /// The machine is not configured to join a cluster, or its member has left permanently.
     pub idle: bool,

@@ -110,8 +110,8 @@ pub struct Older {
     pub clients: bool,
 }
 
-/// The smallest send queue for large requests. This size equals a connection's request window,
-/// because a full window would overflow a smaller queue and close the connection.
+/// The smallest send queue for large requests. It equals a connection's flow-control window for
+/// requests. With a smaller queue, a full window would overflow and close the connection.
 const WIDE_QUEUE: usize = 4 << 20;
 /// The smallest number of bytes in flight that lets a large body arrive before its deadline.
 const WIDE_WINDOW: usize = 64 << 10;

@@ -334,10 +334,9 @@ impl Net {
     }
 }
 
-/// A guard that counts a connection as stalled, even if its links have healed. A connection is
-/// stalled while a lost packet or dial awaits retransmission, or while one end has closed and the
-/// other end has not noticed. The count also ends when the process dies, because that drops the
-/// guard.
+/// While this value exists, a connection counts as stalled, even if its links have healed. A
+/// connection is stalled while a lost packet or dial awaits retransmission, or while one end has
+/// closed and the other end has not noticed. The value is also dropped when the process dies.
 struct Unwell<'a>(&'a Net);
 
 impl<'a> Unwell<'a> {

@@ -48,16 +48,16 @@ struct Process {
     reads: StoreReads,
     world: SimWorld,
     outbox: Outbox,
-    /// True time of the node's next deadline.
+    /// The node's next deadline, in simulated time without clock drift.
     wake_at: Nanos,
     /// The earliest moment for which a timer is armed.
     armed: Nanos,
     requests: u64,
     traffic: Traffic,
-    /// The time at which the node began to lead some group while connected to another voter of that
-    /// group. `None` while this condition does not hold.
+    /// Since when the node has led some group and been connected to another voter of that group.
+    /// `None` if that is not the case now.
     leads_since: Option<Nanos>,
-    /// The summary of the node's view (see `Viewed`) at the last check of that view.
+    /// A summary of the node's view of the other members, as of the last check.
     viewed: Option<Viewed>,
     /// The version of the set of live members when the hash ring was last checked.
     ring_checked: Option<u64>,
@@ -334,7 +334,7 @@ impl Process {
             self.traffic.on_effect(&sim, self.world.me, &self.node, effect);
         }
         self.plan_request_tasks();
-        // A halted node emits nothing more, and the code that hosts it ends the open requests.
+        // A halted node emits nothing more, and its open requests are ended outside core.
         if self.world.halted.is_none() {
             self.traffic.check(&sim, self.world.me, &self.node, now.instant);
         }

@@ -14,8 +14,8 @@ use crate::world::Sim;
 pub(crate) struct StoreReads {
     applied: BTreeMap<GroupId, LogIndex>,
     open: BTreeMap<ReadId, (GroupId, Query)>,
-    /// For each deferred read, the applied index when the read was last deferred. A count that the
-    /// store computes in several steps reflects that index.
+    /// For each deferred read, the applied index when the read was last deferred. If the store
+    /// counts keys in several steps, the result reflects that index.
     deferred: BTreeMap<ReadId, LogIndex>,
 }
 

@@ -43,8 +43,9 @@ pub(crate) struct Traffic {
     ends: Ends,
     /// The scheduled tasks, each with its delay.
     later: Vec<(Duration, RequestTask)>,
-    /// The requests to a member or a leader for which this node was the right target on arrival.
-    /// The list covers one *turn*: one iteration of the event loop.
+    /// Requests that are addressed to a member or a leader, and for which this node was the right
+    /// target when they arrived. The list is cleared after each *turn* (iteration of the event
+    /// loop).
     responsible: Vec<u64>,
     /// Requests on connections that are not up yet. Once the connection is up, the node checks
     /// whether it is the request's target.
@@ -228,8 +229,8 @@ impl Traffic {
             streams: len_u64(ways.len()),
             at: sim.now(),
             patience: crate::world::net::nanos(patience),
-            // A client node's requests never count as prompt: the client relies on its links, and
-            // may not know of new members yet.
+            // A client node's requests need not be answered promptly: the client knows only the
+            // members to which it is connected, and may not know of new members yet.
             prompt: conduct.is_prompt() && !cancelled && me < sim.members,
             fails: matches!(conduct, Conduct::Fail(_)),
         };
@@ -293,7 +294,8 @@ impl Traffic {
         }
     }
 
-    /// Records whether the node is responsible for an incoming request, before it handles it.
+    /// Records whether the node is the right target of an incoming request, before the node handles
+    /// it.
     pub(crate) fn on_message(&mut self, node: &Node, conn: ConnId, message: &Message) {
         let Message::Request { part: Part::Ask(ask), .. } = message else { return };
         if matches!(ask.target, Target::Key(_)) {
@@ -307,8 +309,8 @@ impl Traffic {
         }
     }
 
-    /// Records which of the requests in `early` the node is responsible for now. Runs before and
-    /// after each input, because any input may change the node's responsibility.
+    /// Records each request in `early` for which the node is now the right target. Runs before and
+    /// after each input, because any input may change the right target.
     pub(crate) fn check_early(&mut self, node: &Node) {
         for (_, ask) in &self.early {
             if is_responsible(node, &ask.target) {
@@ -467,7 +469,7 @@ pub(crate) fn sent(message: &Message) -> Option<(u64, u32)> {
     Some((number_of(&ask.body), ask.attempt))
 }
 
-/// Whether a node, in its own view, is responsible for a request addressed to a member or a leader.
+/// Whether a node considers itself the right target of a request to a member or a leader.
 fn is_responsible(node: &Node, target: &Target) -> bool {
     let view = node.view();
     match target {

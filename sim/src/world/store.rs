@@ -21,7 +21,7 @@ use crate::lock;
 
 type Map = BTreeMap<Bytes, Bytes>;
 
-/// A handle to a member's store; its content outlives the process that holds handles.
+/// A handle to a member's store. The content outlives the process that holds the handle.
 #[derive(Clone, Debug, Default)]
 pub struct SimStore {
     content: Arc<Mutex<Content>>,
@@ -31,7 +31,7 @@ pub struct SimStore {
 #[derive(Clone, Debug)]
 pub struct SimSnapshot {
     map: Arc<Map>,
-    /// Lets the store count its live snapshots through the weak count.
+    /// A weak reference, so that `Arc::weak_count` gives the number of live snapshots.
     _store: Weak<Mutex<Content>>,
 }
 

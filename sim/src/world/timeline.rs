@@ -28,7 +28,7 @@ pub struct Timeline {
     pub(crate) calls: Vec<Call>,
     /// When an oracle first reported a violation.
     pub(crate) violated: Option<Nanos>,
-    /// The history indexes of the invocations that a checker's violation involves.
+    /// If a checker found a violation, the history indexes of the invocations involved.
     pub(crate) involved: Vec<u64>,
     pub(crate) end: Nanos,
     /// The position in `spans` of each span that has not ended.
@@ -123,7 +123,7 @@ impl TimelineRecorder {
         self.set(machine, Aspect::Down, why);
     }
 
-    /// Records all groups that a member believes it leads.
+    /// Records the groups of which a member considers itself the leader.
     pub(crate) fn on_leads(&self, machine: usize, leads: &[(GroupId, Term)]) {
         let aspect =
             |(group, term): &(GroupId, Term)| Aspect::Leader { group: group.0, term: term.0 };

@@ -1,4 +1,4 @@
-//! Replays saved plans as regression tests.
+//! Replays saved plans (configurations and fault schedules) as regression tests.
 
 use std::fs;
 use std::path::{Path, PathBuf};

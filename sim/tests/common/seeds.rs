@@ -34,8 +34,8 @@ pub(crate) fn every_seed_passes(seeds: (&str, u64), options: &Options) {
     assert!(ended > 0 && told > 0, "{ended} streams ended cleanly, {told} changes reported");
 }
 
-/// The minimum percentage of requests with prompt handlers that must be answered, even under
-/// faults.
+/// Of the requests whose handlers respond at once, at least this percentage must be answered, even
+/// under faults.
 const ANSWERED_MIN: u64 = 70;
 
 fn number(variable: &str, default: u64) -> u64 {

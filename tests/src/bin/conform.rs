@@ -206,7 +206,7 @@ struct Open {
     watches: BTreeMap<String, Watch>,
     held: Held,
     transaction: Option<Transaction>,
-    /// The notes that handlers recorded.
+    /// The channel through which handlers report to the driver.
     notes: (mpsc::UnboundedSender<Bytes>, mpsc::UnboundedReceiver<Bytes>),
 }
 

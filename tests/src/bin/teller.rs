@@ -57,5 +57,5 @@ async fn audit(t: &Transaction) -> Result<Vec<i64>, Error> {
 }
 
 const ACCOUNTS: u64 = 6;
-/// Transfers between two audits.
+/// The number of transfers between two reads of all accounts.
 const TRANSFERS: i64 = 5;

@@ -248,8 +248,8 @@ fn no_call_fails_early_without_a_reason() {
 /// minute.
 #[test]
 fn nothing_is_forgotten_early() {
-    // Command 3 is resent after command 6 has confirmed that the caller has received the replies
-    // before `first`.
+    // Command 6 confirms that the caller has received the replies before `first`. Command 3 is then
+    // resent.
     let again = |first: u64, seconds: u64, outcome: ItemOutcome| {
         let mut oracle = committed();
         oracle.apply_to_model(G, &entry(7, 1, vec![item(1, 6, first, &put("d", 6))]));

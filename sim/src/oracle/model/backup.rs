@@ -40,7 +40,7 @@ impl Backups {
         self.pins.get(&id).map(|(at, _)| *at)
     }
 
-    /// Begins an entry with data, and ends the expired holds and snapshots.
+    /// Starts to apply a data entry, and ends the expired holds and snapshots.
     pub(super) fn begin(&mut self, index: u64, stamp: u64) {
         (self.index, self.stamp) = (index, stamp);
         for (id, _) in self.ends().filter(|(_, until)| *until <= stamp).collect::<Vec<_>>() {

@@ -58,8 +58,9 @@ impl Turn<'_> {
         })
     }
 
-    /// A counter may return to an earlier value, so an increment bypasses the check for repeated
-    /// values. If an increment is applied twice, the reported outcomes reveal that.
+    /// A counter may return to an earlier value, so an increment bypasses the check that no key
+    /// gets the same value twice. An increment that is applied twice shows up in the reported
+    /// outcomes instead.
     fn increment(
         &mut self,
         content: &mut Content,

@@ -3,8 +3,8 @@
 //! therefore knows the result of each command, the result of a read at any revision, and when a
 //! session may expire (check `TRUTH`).
 //!
-//! 1. Each item of an entry has the outcome that the rules prescribe. A reply or a session is
-//!    reported as forgotten only after the retention time.
+//! 1. Each item of an entry (such as a client's command) has the same outcome as in the model. A
+//!    reply or a session is reported as forgotten only after the retention time.
 //! 2. A value is set once. All client values are distinct, so a repeated value means that a command
 //!    was applied twice.
 //! 3. A store's reads match the model at the store's applied index.

@@ -30,7 +30,7 @@ impl Shard {
 }
 
 impl Content {
-    /// Copies from an old shard the state of the partitions for which `is_here` holds.
+    /// Copies the partitions that `is_here` selects from an old shard.
     fn adopt(&mut self, from: &Shard, is_here: impl Fn(&[u8]) -> bool) {
         let moved = |time: u64| START + time - from.stamp();
         let Self { partitions, endings, queues, topics, .. } = &from.content;

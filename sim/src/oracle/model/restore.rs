@@ -72,5 +72,5 @@ impl Shard {
     }
 }
 
-/// The gap that a restored cluster adds to its counters if its machine has no clock.
+/// The amount by which a restore raises revisions and fencing tokens if the machine has no clock.
 pub(super) const GAP: u64 = 1 << 40;

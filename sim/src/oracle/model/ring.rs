@@ -214,8 +214,8 @@ impl Member {
             distances[usize::from(slot)] = (((low + between) * slowness) >> 16 << 16) | place;
             low = high;
         }
-        // The bound is 1.10 times the member's share, minus up to one slot. It is at least the
-        // share, rounded up.
+        // The bound is 1.10 times the member's weighted share of the slots, minus up to one slot.
+        // It is never below that share, rounded up.
         let share = u64::from(SLOTS) * u64::from(weight);
         let most = (((share * 11) << 16) / (total * 10) + rounding) >> 16;
         let bound = most.saturating_sub(1).max(share.div_ceil(total));
@@ -234,8 +234,8 @@ mod tests {
 
     use super::*;
 
-    /// Both implementations agree for initial members, members with random ids, and weights at
-    /// which some members reach their bound.
+    /// This ring agrees with core's ring for initial members, for members with random ids, and for
+    /// weights at which some members reach their bound.
     #[test]
     fn both_rings_are_equal() {
         let mut rng = Rng::new(1);

@@ -16,7 +16,7 @@ use ring_core::shard::semaphore::command::{
 /// The time for which a waiter's place lasts without a renewal, in nanoseconds of shard time (the
 /// timestamp in the shard's log entries).
 const PLACE: u64 = 10_000_000_000;
-/// The maximum numbers of holders and of busy names in a response.
+/// The maximum numbers of holders and of contended names in a response.
 const REPORTED_MAX: (usize, usize) = (256, 16);
 /// The maximum number of names in a listing of the names in use.
 const IN_USE_MAX: usize = 64;
@@ -194,7 +194,7 @@ impl Queues {
         }
     }
 
-    /// Makes the oldest waiters holders while there is room.
+    /// Promotes the oldest waiters to holders while there is room.
     fn grant(&mut self, name: &[u8]) {
         loop {
             let first = self.of(name).find(|&place| !self.places[place].stage().is_held());

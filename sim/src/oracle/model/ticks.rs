@@ -2,12 +2,12 @@
 //!
 //! A tick that changes nothing is legitimate about once a second, to advance shard time (the
 //! timestamp in the entries), and once a second for each open transaction. A tick can also change
-//! nothing because a concurrent command has already done its work. Therefore, only a long run of
+//! nothing because a concurrent command has already done its work. Therefore, only a long series of
 //! such ticks at short intervals is a violation.
 
 use super::Found;
 
-/// The current run of needless ticks in a shard.
+/// The current series of needless ticks in a shard.
 #[derive(Debug, Default)]
 pub(super) struct Ticks {
     needless: u32,

@@ -40,7 +40,7 @@ pub(in crate::oracle) struct Parts {
     /// For each key that a blocked participant wants to write, the shard time until which new
     /// readers of that key are refused.
     wanted_keys: BTreeMap<(Bytes, Bytes), u64>,
-    /// Steps that the oracle has yet to see.
+    /// Transaction steps that the oracle has not checked yet.
     pub(super) steps: Vec<Step>,
     pub(in crate::oracle) reached: Reached,
     /// Plain writes that failed because a participant had been prepared for longer than `STUCK`.
@@ -162,9 +162,8 @@ impl Parts {
         oldest.map_or(Passage::Free, |since| self.wait_or_fail(since, stamp))
     }
 
-    /// The prepare time of a participant that may create or destroy a proc of a topic. If prepared
-    /// participants affect several procs of the topic, returns the time for the proc whose name
-    /// sorts first.
+    /// Finds a prepared participant that may create or destroy a proc of the topic, and returns its
+    /// prepare time. If several procs are affected, the one whose name sorts first is used.
     fn changes_procs_since(&self, of: &[u8]) -> Option<u64> {
         let all = self.changes.iter().flat_map(|(txn, ops)| ops.iter().map(move |op| (txn, op)));
         let procs = all.filter_map(|(txn, op)| {
@@ -196,10 +195,9 @@ impl Parts {
         self.prepared.values().flat_map(|(_, ops)| ops).filter_map(released)
     }
 
-    /// Updates `wanted_keys` for the keys that a participant writes. If a lock blocks the
-    /// participant, adds each written key that only readers have locked, so that new readers of the
-    /// key are refused. If no lock blocks the participant, removes its written keys from
-    /// `wanted_keys`.
+    /// Updates `wanted_keys` for the keys that a participant writes. If the participant is blocked,
+    /// each such key that has only read locks is added, so that new readers are refused. If the
+    /// participant is not blocked, its keys are removed.
     fn note_wanted(&mut self, ops: &[Op<Bytes>], stamp: u64) {
         let is_locked = ops.iter().any(|op| self.is_locked(op));
         for (of, key) in ops.iter().filter_map(written) {

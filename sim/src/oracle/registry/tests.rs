@@ -225,8 +225,8 @@ fn order_sees_a_voter_dropped_and_one_that_leaves() {
     assert_eq!(check(&oracle), Some("ORDER"));
 }
 
-/// A member that does not know that it was registered may leave while it is named as a learner,
-/// provided that the member has not created that replica.
+/// A member may leave while a membership names it as a learner, if it never learned that it was
+/// registered and never created the replica.
 #[test]
 fn order_lets_a_named_member_without_replicas_leave() {
     for (made, found) in [(false, None), (true, Some("ORDER"))] {

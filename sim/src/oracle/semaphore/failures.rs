@@ -4,8 +4,8 @@
 //!    on it.
 //! 2. A failed acquire leaves no *place* (a position as holder or waiter) behind. In a healthy
 //!    cluster, if no caller has received a place's token, the place is removed within seconds,
-//!    however long its lease is. This rule applies only while the nodes that accepted the calls are
-//!    alive.
+//!    regardless of the lease's duration. This rule applies only while the nodes that accepted the
+//!    calls are alive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use crate::world::clock::Nanos;
 pub(super) struct Acquires {
     /// The machines to which each holder has submitted an acquire.
     machines: BTreeMap<Seeker, BTreeSet<usize>>,
-    /// The leases granted to the calls of the running processes.
+    /// The lease that each call received. Only the calls of running processes are kept.
     granted: BTreeMap<(usize, RequestId), (String, Token)>,
     /// By name and token: the number of calls that received the token and were not cancelled.
     received: BTreeMap<(String, Token), u64>,

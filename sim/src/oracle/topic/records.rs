@@ -115,8 +115,8 @@ impl Oracle {
         let topics = self.all_topics().flat_map(|topics| &topics.logs);
         for (topic, logs) in topics.filter(|(topic, _)| !is_dead(topic)) {
             // Skip the records that a restored cluster inherited, because no call of this run
-            // appended them. `swarm/restored.rs` reads those records, and the reference model
-            // checks those records against the old cluster's entries.
+            // appended them. `swarm/restored.rs` reads them, and the reference model checks them
+            // against the old cluster's entries.
             let inherited = self.topics_of(topic).at(1).kept(topic).end;
             let own = logs.iter().filter(|it| it.log.id.seq >= inherited && !it.was_scheduled);
             for Record { log, .. } in own {
@@ -218,8 +218,8 @@ impl Oracle {
     }
 }
 
-/// Whether a dead letter has the body and headers of the given record, and whether its origin
-/// headers match that record and the record's claim.
+/// Whether a dead letter has the body and headers of the given record, and correctly names that
+/// record and its claim as the origin.
 fn comes_from(letter: &Record, (topic, claim, record): (&Bytes, &Claim, &Record)) -> bool {
     let attempts = claim.attempts + u32::from(claim.fate == Fate::Moved && !claim.is_dead);
     let has = |name, value: &[u8]| letter.headers.get(name) == Some(value);

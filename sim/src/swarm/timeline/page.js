@@ -42,7 +42,7 @@ const CALL_ROWS_MAX = 6;
 const LEADER_ROWS_MAX = 6;
 /** If a lane has more calls in view than this, they are drawn as a histogram. */
 const CALLS_MAX = 500;
-/** How many involved calls get a row of their own. Any others are only highlighted. */
+/** How many of the failure's calls get their own row. The rest are only highlighted. */
 const MARKED_MAX = 20;
 
 /** @type {(id: string) => any} */

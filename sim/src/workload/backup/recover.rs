@@ -1,4 +1,5 @@
-//! Recovers from copies of some members' disks, as if all members had died at this moment.
+//! Recovers the cluster's data from copies of some members' disks, as if all members had died at
+//! this moment.
 
 use std::collections::BTreeMap;
 

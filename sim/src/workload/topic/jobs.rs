@@ -47,8 +47,8 @@ impl TopicUser {
     }
 
     /// Claims and releases records through the last machine until `until`. The claims never time
-    /// out, so the node itself must release any claim that the node does not deliver to a caller.
-    /// Each process uses a separate proc, because the claims of a dead process stay open.
+    /// out, so the node must release any claim that it fails to deliver to a caller. Each process
+    /// uses a separate proc, because the claims of a dead process stay open.
     pub(crate) async fn hold_and_return(mut self, until: Nanos) {
         self.home = self.sim.machines.len() - 1;
         while self.sim.now() < until {
@@ -70,9 +70,9 @@ impl TopicUser {
         }
     }
 
-    /// Requests claims in an otherwise idle cluster, so that each call has to wait. The check WAKE
-    /// requires that each of these events wakes the waiting call: a scheduled record becomes due, a
-    /// retry becomes due, and an ack brings the proc below `max_pending`.
+    /// Requests claims in an otherwise idle cluster, so that each call has to wait. The oracle's
+    /// WAKE check requires that each of these events wakes the waiting call: a scheduled record
+    /// becomes due, a retry becomes due, and an ack brings the proc below `max_pending`.
     pub(crate) async fn await_events(mut self) -> Option<()> {
         self.roam_members();
         let source = source(&self.scene.idle, format!("idle{}", self.scene.first_value));
@@ -122,8 +122,8 @@ impl TopicUser {
         let (mut source, given) = self.scene.jobs.clone();
         let wait = Duration::from_millis(2_500);
         let action = if self.rng.chance(1, 6) {
-            // Do not create the proc, because this call of protocol version 4 would create a serial
-            // proc.
+            // Do not create the proc, because this call belongs to protocol version 4 and would
+            // create a serial proc.
             source.create = None;
             Call::Claim(wish(vec![source], count, wait))
         } else {

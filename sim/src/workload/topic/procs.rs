@@ -20,7 +20,8 @@ use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 
 impl TopicUser {
-    /// Processes the pipeline's records until `until`. Some records always fail in the first stage.
+    /// Processes the records of the pipeline (a chain of procs, called *stages*) until `until`.
+    /// Some records always fail in the first stage.
     pub(crate) async fn process(mut self, until: Nanos) {
         while self.sim.now() < until {
             self.roam();

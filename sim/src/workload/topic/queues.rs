@@ -232,8 +232,8 @@ impl TopicUser {
             Some(OnMaxReclaims::Continue),
             Some(OnMaxReclaims::DeadLetter(self.scene.dead_letters.clone())),
         ];
-        // A node releases a claim if the claim times out before the node has read the claimed
-        // records. With a claim timeout shorter than `least`, no request for a claim would succeed.
+        // If a claim times out before the node has read its records, the node releases the claim.
+        // With a claim timeout shorter than `least`, no request for a claim would succeed.
         let least = 4 * nanos(self.scene.round_trip);
         // Most calls give the same options, and so need not update the proc.
         let mut usual = self.scene.bursts.fork(u64::MAX - u64::from(is_shared));

@@ -11,9 +11,9 @@ use crate::check::history::{Key, Value};
 use crate::world::call::Ask;
 
 impl Transactor {
-    /// Commits a transaction that reads a key in one shard and writes to another shard. All clients
-    /// that act in the same burst read the same key, so that their locks overlap. Some clients
-    /// first set the key to expire soon.
+    /// Commits a transaction that reads a key in one shard and writes to another shard. Clients act
+    /// in simultaneous bursts. In each burst they all read the same key, so that their locks
+    /// overlap. Some clients first set the key to expire soon.
     pub(super) async fn read_expiring(&mut self, burst: u64) -> Option<()> {
         let partition = burst % PARTITIONS;
         let key = self.key(partition, "k1");

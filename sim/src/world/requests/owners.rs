@@ -14,7 +14,7 @@ use crate::oracle::model::ring::{Ring, Set, slot_of};
 /// A process's knowledge of the owners of keys.
 #[derive(Debug, Default)]
 pub(super) struct Owners {
-    /// The members that callers could not reach and skipped, by request number and attempt.
+    /// The unreachable members that callers skipped, by request number and attempt.
     skipped: BTreeMap<(u64, u32), Vec<MemberId>>,
     /// The live members at the end of the last *turn* (iteration of the event loop).
     living: Set,
@@ -23,8 +23,8 @@ pub(super) struct Owners {
     of: Option<(u64, u64)>,
 }
 
-/// When a node handled a request, it may have known any subset of that turn's membership changes.
-/// All subsets are tried for up to this many changes.
+/// A node that handles a request may already have seen any subset of the current turn's membership
+/// changes. The check tries all subsets if there are at most this many changes.
 const CHANGES_MAX: usize = 5;
 
 impl Owners {

@@ -1,4 +1,5 @@
-//! Work queues: records with options, schedules, shared procs and the deletion of topics.
+//! Work queues: records with options, schedules, shared procs (durable consumers with many workers)
+//! and the deletion of topics.
 
 use std::time::UNIX_EPOCH;
 

@@ -1,4 +1,4 @@
-//! Topics and procs.
+//! Topics and procs (durable consumers).
 
 use std::ops::Bound;
 use std::str::FromStr;

@@ -25,7 +25,7 @@ pub(in crate::oracle) struct Proc {
     pub(in crate::oracle) backoff: Backoff,
     /// The claims and retries, if the proc is shared.
     pub(super) queue: Option<Queue>,
-    /// Claims with a lower number belong to an earlier cluster.
+    /// Claims with a lower number were issued before the cluster was restored.
     pub(super) first_claim: u64,
     /// Records before this `seq` were part of a failed claim.
     pub(super) suspect_until: u64,
@@ -45,8 +45,7 @@ pub(in crate::oracle) struct Claim {
     pub(in crate::oracle) fate: Fate,
     /// The number of earlier failed attempts.
     pub(in crate::oracle) attempts: u32,
-    /// Whether a shared proc granted the claim only so that the claim's holder moves the record to
-    /// the dead-letter topic.
+    /// Whether this claim of a shared proc serves only to move its record to the dead-letter topic.
     pub(in crate::oracle) is_dead: bool,
     /// Whether the serial proc was resumed while this claim was open. Resuming resets the proc's
     /// failure count.
@@ -138,8 +137,8 @@ impl Topics {
         {
             return Ok(open);
         }
-        // A serial proc remembers the outcomes of its last 64 claims. Among older claims, the proc
-        // remembers only the newest claim that was not acked.
+        // A serial proc remembers the outcomes of its last 64 claims. Of the older claims, it
+        // remembers only the last unacked one.
         let forgotten = if proc.is_shared() { 0 } else { next.number.saturating_sub(65) };
         let is_acked =
             |number| claim(number).is_some_and(|it| matches!(it.fate, Fate::Acked | Fate::Buried));

@@ -21,8 +21,8 @@ impl Topics {
         topics.chain(procs.map(|(topic, name)| Item::Proc { name, topic }))
     }
 
-    /// Copies the topics and names for which `is_here` holds. `moved` converts their shard times to
-    /// the new shard's clock.
+    /// Copies the topics and proc names that `is_here` selects. `moved` converts their shard times
+    /// to the new shard's clock.
     pub(in crate::oracle) fn adopt(
         &mut self,
         from: &Self,
@@ -74,8 +74,8 @@ impl Topics {
         let has_schedule = self.now.topics.values().any(|topic| !topic.schedule.is_empty());
         self.reached.add_if(CoveragePoint::HeirSchedule, has_schedule);
         self.scheduled.clear();
-        // Keep the claims of dead-lettered records, because the oracle needs those claims to check
-        // the dead letters.
+        // Keep the claims of dead-lettered records: the oracle needs them to check the dead
+        // letters.
         self.claims.retain(|_, claim| matches!(claim.fate, Fate::Buried | Fate::Moved));
         self.claims.values_mut().for_each(|claim| claim.index = 0);
         self.state().procs.retain(|_, proc| proc.lease_ends.is_none());

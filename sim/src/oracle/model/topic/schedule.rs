@@ -55,8 +55,8 @@ impl Topics {
         self.topic(topic).schedule.remove(&id).is_some()
     }
 
-    /// Publishes records, unless an earlier commit used the same deduplication key and the
-    /// deduplication window of that earlier commit has not ended.
+    /// Publishes records, unless an earlier commit stored the same deduplication key and that key
+    /// has not expired.
     pub(super) fn publish_once(
         &mut self,
         topic: &Bytes,
