@@ -1,18 +1,16 @@
 //! Client permissions, and the permission that each call and each message needs.
 //!
-//! The world (the code that performs I/O) reads a client's permission from the client's
-//! certificate. Two checks apply:
+//! The I/O layer reads a client's permission from the client's certificate. Two checks apply:
 //!
 //! 1. A client checks its own calls ([`Right::of_action`], [`Right::of_route`]), so that a caller
 //!    learns of a refusal immediately.
 //! 2. A member checks incoming messages ([`Right::of_message`]). Only this check protects the data.
 //!
-//! The permission that a call needs must be at least as high as the permission of every message
-//! that the call causes.
+//! A call must require at least as high a permission as any message that it sends.
 //!
-//! A read-only client may propose nothing, not even a transaction without changes. A proposal can
-//! name any session or transaction, so a client that could propose could corrupt the writes of
-//! other clients.
+//! A read-only client may not propose any Raft command, not even a transaction without changes. A
+//! proposal can name any session or transaction, so a client that could propose could corrupt the
+//! writes of other clients.
 
 use core::fmt;
 

@@ -121,8 +121,8 @@ pub struct Raft {
     heard: Option<Instant>,
     /// Election deadline of a follower or candidate; time of a leader's next quorum check.
     deadline: Instant,
-    /// WAL records that are not durable yet. The sequence number is `None` until the node has
-    /// staged the WAL record.
+    /// WAL records that are not durable yet. The sequence number is `None` until the node has added
+    /// the record to a WAL batch.
     unstored: VecDeque<(Option<LogSeq>, Waiting)>,
     receiving: Option<Receiving>,
     installing: Installing,
@@ -147,7 +147,7 @@ struct Leader {
     term_start: LogIndex,
     /// Number of the last heartbeat round.
     round: u64,
-    /// Reads that wait for a round to begin.
+    /// Reads that wait for the next heartbeat round.
     reads_waiting: Vec<ReadFrom>,
     /// Reads whose round is in progress, in order.
     reads_asked: VecDeque<ReadRound>,
@@ -195,8 +195,8 @@ struct Progress {
     /// The heartbeat round that was current when an append or a snapshot chunk was last sent to the
     /// replica.
     sent_round: u64,
-    /// The heartbeat round sent by the last periodic tick. Reads start further rounds between
-    /// ticks.
+    /// The heartbeat round sent by the last periodic tick. Between ticks, further rounds are
+    /// started for reads.
     tick_round: u64,
 }
 
@@ -380,7 +380,7 @@ impl Raft {
         }
     }
 
-    /// Notes that the node has staged the WAL records of the latest effects in batch `seq`.
+    /// Notes that the node has added this replica's latest WAL records to WAL batch `seq`.
     pub fn on_recorded(&mut self, seq: LogSeq) {
         for (staged, _) in self.unstored.iter_mut().rev() {
             if staged.is_some() {
@@ -423,7 +423,7 @@ impl Raft {
         }
     }
 
-    /// Takes up to about `bytes` of committed entries that have not been passed to the store yet.
+    /// Takes the committed entries that have not been passed to the store yet, up to about `bytes`.
     /// Returns none while a snapshot is about to replace the store's state.
     pub fn take_committed(&mut self, bytes: usize) -> Vec<Entry> {
         if self.installing.is_closing() || self.handed >= self.commit {
@@ -605,9 +605,9 @@ impl Raft {
     }
 
     /// Rejects a message with a lower term, and responds so that the sender learns the current
-    /// term. Without the response, this replica could be stuck in its higher term: this replica
-    /// would ignore the leader, and pre-vote would keep this replica from deposing that leader (a
-    /// pitfall known from etcd).
+    /// term. Without the response, this replica could be stuck in its higher term: it would ignore
+    /// the leader, yet pre-vote would stop it from forcing a new election (a pitfall known from
+    /// etcd).
     fn answer_lower_term(&mut self, sender: Replica, message: &Message, fx: &mut Effects) {
         match message.body {
             Body::Append { .. } | Body::Snapshot { .. } | Body::Beat(_) => {

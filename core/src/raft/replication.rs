@@ -150,8 +150,8 @@ impl Raft {
         }
         let last_new = entries.last().map_or(prev_index, |entry| entry.index);
         if prev_index < self.commit {
-            // Entries committed here are in every later leader's log (section 3.6.3), so they need
-            // no comparison.
+            // Entries that this replica has committed are in every later leader's log (section
+            // 3.6.3), so they need no comparison.
             entries.retain(|entry| entry.index > self.commit);
             prev_index = self.commit;
         } else if self.log.term_at(prev_index) != Some(prev_term) {
@@ -239,7 +239,7 @@ impl Raft {
             progress.tick_round > progress.sent_round && answer.round >= progress.tick_round;
         if overdue {
             match &mut progress.mode {
-                // Heartbeats overtake entries, so unacknowledged entries may only be late. Resend
+                // Heartbeats overtake entries, so unacknowledged entries may just be late. Resend
                 // them only after the follower has reported them missing.
                 Mode::Probe { sent: true } => {
                     progress.sent_round = round;

@@ -1,8 +1,8 @@
-//! Snapshots (section 5): sent in chunks from the leader's store to the store of a follower that
-//! needs compacted entries.
+//! Snapshots (section 5). If a follower needs entries that have been compacted, the leader sends it
+//! a snapshot of the store, in chunks.
 //!
-//! One chunk is in flight at a time. The follower requests each following chunk, so a lost chunk is
-//! resent and a transfer resumes after a broken connection. The follower acknowledges the
+//! One chunk is in flight at a time. The follower requests every chunk after the first, so a lost
+//! chunk is resent and a transfer resumes after a broken connection. The follower acknowledges the
 //! snapshot's index only once its store has durably installed the snapshot *and* its WAL has
 //! durably recorded the installation.
 
@@ -186,8 +186,8 @@ impl Raft {
             progress.next = progress.matched.next();
             progress.mode = Mode::Probe { sent: false };
         }
-        // Otherwise the follower lacks the current chunk. The next tick resends the chunk, unless
-        // the chunk that was already sent arrives first.
+        // Otherwise the follower lacks the current chunk. The chunk is resent with the next
+        // periodic heartbeat, unless the first copy arrives before then.
     }
 
     pub(super) fn on_snapshot(
@@ -224,7 +224,7 @@ impl Raft {
         fx.installs.push(install);
     }
 
-    /// Requests chunk `next` after the store has staged a chunk or asked for a different one.
+    /// Requests chunk `next` from the leader, after the store has written or ignored a chunk.
     pub fn on_staged(&mut self, id: SnapshotId, next: u64, fx: &mut Effects) {
         self.installing.end();
         let Some(receiving) = &mut self.receiving else { return };

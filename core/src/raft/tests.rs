@@ -137,7 +137,7 @@ fn store(raft: &mut Raft, now: Instant) -> Effects {
     fx
 }
 
-/// Replica 1 leads term 2 and its no-op is durable here.
+/// Makes replica 1 the leader of term 2, with its no-op durable on its own disk.
 fn leader(membership: Membership, terms: &[u64]) -> Raft {
     let mut raft = with_log(membership, 1, terms);
     let mut fx = Effects::default();
@@ -266,7 +266,7 @@ fn a_candidate_counts_its_own_vote_when_stored() {
     assert!(raft.is_leader());
 }
 
-/// A grant from another pre-vote attempt does not count.
+/// A pre-vote that was granted in another attempt does not count.
 #[test]
 fn grants_of_another_attempt_do_not_count() {
     let mut raft = three(1, &[1]);
@@ -445,8 +445,8 @@ fn a_refusal_moves_the_probe_back() {
     assert_eq!(flush(&mut raft).sends, []);
 }
 
-/// If an append or its response is lost, the leader probes again after the next tick, once per
-/// tick.
+/// If an append or its response is lost, the leader sends one probe per *tick* (heartbeat
+/// interval), starting after the next tick.
 #[test]
 fn an_append_unacknowledged_for_a_tick_triggers_a_probe() {
     let mut raft = leader(membership(&[1, 2], &[]), &[]);
@@ -562,8 +562,8 @@ fn a_change_of_voters_is_joint_and_is_left_when_committed() {
     assert_eq!(raft.commit(), LogIndex(3));
 }
 
-/// Reads wait for a voter that is then removed. The remaining voter is a quorum alone, so the read
-/// rounds complete without a response.
+/// A voter is removed while reads are waiting for its response. The remaining voter is a quorum
+/// alone, so the read rounds complete without a response.
 #[test]
 fn reads_under_way_end_when_their_voters_are_removed() {
     let mut raft = leader(membership(&[1, 2], &[]), &[]);
@@ -619,8 +619,7 @@ fn a_removed_voter_campaigns_until_its_removal_is_committed() {
     raft.on_quorum_check_timeout(at(5000), &mut Effects::default());
     assert!(!raft.is_leader(), "no follower responded");
 
-    // Replica 2 has only the joint membership, so replica 2 needs replica 1's vote, and replica 1
-    // denies that vote.
+    // Replica 2 has only the joint membership, so it needs a vote from replica 1, which refuses.
     let vote = Body::PreVote { last_index: LogIndex(2), last_term: Term(2) };
     let fx = step(&mut raft, at(9000), from(2, 3, vote));
     assert_eq!(fx.sends, [to(2, 2, Body::PreVoteAnswer { granted: false })]);

@@ -11,13 +11,13 @@ use super::table::{Registered, Standing, Table};
 use crate::ids::{GroupId, MemberId, Revision, Term};
 use crate::time::Instant;
 
-/// The registry controller. It issues orders (target memberships of groups) while its node leads
-/// the registry group, and is idle otherwise. An order is *settled* once its group has committed
-/// that membership.
+/// The registry controller. It issues *orders* (target memberships of Raft groups) while its node
+/// leads the registry's own Raft group, and is idle otherwise. An order is *settled* once its group
+/// has committed that membership.
 ///
-/// It reads the table when it becomes leader and after each write with an unknown outcome. It
-/// writes one table at a time, conditional on the revision that it has read, so the write of a
-/// deposed controller fails.
+/// The controller reads the table when its node becomes leader, and after each write with an
+/// unknown outcome. It writes one table at a time, conditional on the revision that it has read, so
+/// the write of a deposed controller fails.
 #[doc(alias = "Controller")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Director {
@@ -51,8 +51,8 @@ pub struct Director {
 #[doc(alias = "ControllerSettings")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Settings {
-    /// Time after which an unreachable member is declared lost, and an unsettled order is no longer
-    /// waited for.
+    /// How long to wait before an unreachable member is declared lost, or an unsettled order is
+    /// considered stalled.
     pub replace_after: Duration,
     /// Time after which a new member may take the name of an unreachable member. This time is
     /// longer than the time needed to reconnect after a broken link.
@@ -73,8 +73,7 @@ enum Stage {
     Ready {
         table: Table,
         revision: Revision,
-        /// Whether planning has nothing to do until a change is queued or a member's status
-        /// changes.
+        /// Whether there is nothing to plan until a change is queued or a member's status changes.
         is_idle: bool,
     },
     /// The controller is replacing the stored table with `next`. The write succeeds only if the
@@ -160,7 +159,7 @@ impl Director {
         }
     }
 
-    /// Requests a new replication factor. Only the request with the highest serial is kept.
+    /// Requests a new replication factor. Only the request with the highest serial number is kept.
     pub(crate) fn request_replication(&mut self, requested: Replication) {
         if self.leads() && self.requested.is_none_or(|kept| kept.serial < requested.serial) {
             self.requested = Some(requested);
@@ -177,8 +176,8 @@ impl Director {
         if !self.leads() {
             return;
         }
-        // Plan again, because the reduction of a shard's replica count may have been waiting for
-        // this member to become reachable.
+        // Plan again: a shard may have been waiting for this member before reducing its replica
+        // count.
         if is_here
             && self.presence.get(&member) != Some(&None)
             && let Stage::Ready { is_idle, .. } = &mut self.stage
@@ -189,10 +188,10 @@ impl Director {
         *since = if is_here { None } else { since.or(Some(now)) };
     }
 
-    /// Notes that this node has seen a table of this version. If that version is newer than the
-    /// table that this controller has read, a write by the previous controller took effect after
-    /// the read. The controller then reads the table again. Without this check, a controller with
-    /// nothing to write would keep its stale table.
+    /// Notes that this node has seen a table of this version. If the controller has read an older
+    /// table, then a write by the previous controller took effect after that read. The controller
+    /// then reads the table again. Without this check, a controller with nothing to write would
+    /// keep its stale table.
     pub fn on_version(&mut self, version: u64) {
         if let Stage::Ready { table, .. } = &self.stage
             && table.version < version
@@ -320,8 +319,8 @@ impl Director {
         }
     }
 
-    /// Queues changes that mark members lost after `replace_after`, and active again when they
-    /// return.
+    /// Queues a change to declare a member lost once it has been unreachable for `replace_after`,
+    /// and a change to reactivate it when it returns.
     fn note_absent_members(&mut self, now: Instant) {
         let Stage::Ready { table, .. } = &self.stage else { return };
         self.presence.retain(|&member, _| table.member(member).is_some());

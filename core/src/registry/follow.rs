@@ -1,5 +1,6 @@
-//! Derives actions from the registry's table: the next step that a group's leader takes for an
-//! *order* (the group's target membership), and the replicas that a member creates or drops.
+//! Derives actions from the registry's *table*, which gives each Raft group an *order* (a target
+//! membership). A group's leader takes the next step towards its order, and each member creates or
+//! drops replicas.
 
 use alloc::vec::Vec;
 
@@ -92,8 +93,8 @@ pub enum Duty {
 
 impl Table {
     /// Whether a replica is permanently removed: its id was assigned before this table was written,
-    /// and the table does not list it. A member started on an old copy of its data directory may
-    /// still act as that replica, although the member lacks the writes that it acknowledged after
+    /// and the table does not list it. A member that starts from an old copy of its data directory
+    /// may still act as that replica, although it has lost the writes that it acknowledged after
     /// the copy was made (mutation test R22).
     #[must_use]
     pub fn is_void(&self, group: GroupId, replica: Replica) -> bool {

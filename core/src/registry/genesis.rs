@@ -55,8 +55,8 @@ impl Genesis {
         core::iter::once(GroupId::DIRECTORY).chain(self.groups())
     }
 
-    /// The initial placement of all groups. This places every shard, so call it once when looking
-    /// up many groups.
+    /// The initial placement of all groups. Each call computes the placement of every shard, so
+    /// reuse the result to look up many groups.
     #[must_use]
     pub fn layout(&self) -> Layout<'_> {
         let set = self.members.iter().map(|founder| (founder.id, 1));
@@ -169,8 +169,8 @@ pub(crate) fn agreement(
     twox_hash::XxHash64::oneshot(0, &text)
 }
 
-/// The agreement hash for peer discovery, which covers the expected number of members instead of
-/// their names. Never 0.
+/// Like `agreement`, but for peer discovery: the hash covers the expected number of members instead
+/// of their names. Never 0.
 pub(crate) fn discovery_agreement(
     cluster: &str,
     expect: usize,

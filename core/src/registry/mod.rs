@@ -26,8 +26,8 @@
 //! 3. **Replica ids are never reused.** The next id is part of the table. A member that has lost
 //!    its data directory gets a new member id, so it never acts as an old replica.
 //! 4. **A voter is removed only when its replacement has caught up.** An unreachable member without
-//!    a replacement remains a voter. The exception is when other members leave too, and the
-//!    remaining members would lack a majority if the unreachable member stayed.
+//!    a replacement remains a voter. The exception is when other members leave too, and keeping the
+//!    unreachable member would leave the group without a reachable majority.
 //! 5. **Messages from a replica that the table no longer lists are ignored** ([`Table::is_void`]).
 //!    By invariant 1, no group needs an unlisted replica. Its messages could do harm: a removed
 //!    member may return on an old copy of its data directory, which lacks the writes that the

@@ -126,7 +126,7 @@ pub trait Placement {
     /// The members that should hold the group.
     fn members_of(&self, group: GroupId) -> Vec<MemberId>;
 
-    /// Maximum number of voters of a shard, including lost members.
+    /// Maximum number of voters of a shard, including *lost* (long unreachable) members.
     fn replicas_max(&self) -> usize {
         usize::MAX
     }
@@ -163,8 +163,8 @@ impl Table {
             }
             Change::Lose(member) => next.declare_lost(*member),
             Change::Return(member) => {
-                // If another member has taken the returning member's name, the returning member
-                // leaves, and helps to move its replicas.
+                // A returning member whose name has been taken must leave, but it helps to move its
+                // replicas first.
                 let is_former = self.member(*member).is_some_and(Registered::is_former);
                 next.set_standing(*member, |standing| match standing {
                     Standing::Lost if is_former => Standing::Leaving,
@@ -204,8 +204,8 @@ impl Table {
             }
             known.address.clone_from(&registration.address);
             known.weight = registration.weight;
-            // Registering reactivates a member, even if it was declared lost, or restarted while
-            // leaving.
+            // Registering reactivates a member, even one that was declared lost or that restarted
+            // while it was leaving.
             known.standing = Standing::Active;
             return Ok(());
         }
@@ -294,8 +294,8 @@ impl Table {
     /// settle first.
     ///
     /// Groups that cannot make progress do not count towards the limit. These are the groups in
-    /// `stalled`, groups whose order waits for an inactive member, and groups without a majority,
-    /// which get no order.
+    /// `stalled`, those whose order waits for an inactive member, and those without a majority. A
+    /// group without a majority gets no order.
     #[must_use]
     pub fn advanced(
         &self,
@@ -413,8 +413,8 @@ impl Table {
     fn wanted_for_registry(&self, assignment: &Assignment) -> Wanted {
         let place = |member: &MemberId| assignment.voters.iter().position(|v| v.member == *member);
         let mut there: Vec<MemberId> = self.active().map(|(member, _)| member).collect();
-        // Current voters stay, in their current order. The sort is stable, so the other members
-        // follow in id order.
+        // Current voters come first and keep their positions. The sort is stable, so the other
+        // members remain sorted by id.
         there.sort_by_key(|member| place(member).unwrap_or(usize::MAX));
         let lost = assignment.voters.iter().map(|r| r.member);
         let lost = lost.filter(|&member| assignment.settled && self.is_lost(member));

@@ -17,7 +17,7 @@ use crate::ids::{GroupId, MemberId, len_usize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Replication {
     /// The sequence number of this setting, from 1. The registry controller accepts only the next
-    /// serial, so a late or duplicate request changes nothing.
+    /// number, so a late or duplicate request changes nothing.
     pub serial: u64,
     /// The number of replicas of each shard.
     pub replicas: u32,
@@ -53,8 +53,8 @@ impl<P: Placement> Placement for Limited<P> {
     }
 }
 
-/// A placement that reduces a shard's replica count only while all members that keep the shard are
-/// reachable.
+/// A placement that reduces a shard's replica count only if all the remaining replicas are on
+/// reachable members.
 ///
 /// Consider a shard with five voters, two of which have just failed. Without this rule, the shard
 /// could shrink to the two failed voters and one live voter, and would lose its majority. The

@@ -1,4 +1,5 @@
-//! The registry's table: one value, replaced as a whole by compare-and-set on its revision.
+//! The registry's table, which lists the members and the replicas assigned to them. It is stored as
+//! one value, and replaced as a whole by compare-and-set on its revision.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -65,7 +66,7 @@ pub enum Standing {
     Lost,
 }
 
-/// The target replicas of a group: an order to the group's leader.
+/// An *order*: the target replicas of a group, which the group's leader must bring into effect.
 ///
 /// A replica that is not in `voters`, `learners` or `retiring` belongs to no current or future Raft
 /// membership, so its member may drop it.
@@ -127,8 +128,8 @@ impl Assignment {
 /// The suffix for a member whose name was taken. A number follows if there are several such
 /// members.
 pub(super) const FORMER: &str = " (lost";
-/// The name prefix for a member whose name was taken and is no longer known. The member's id
-/// follows.
+/// The start of a placeholder name, which the member's id completes. It is used if a member's name
+/// was taken and that name is no longer known.
 const NAMELESS: &str = "(lost, m";
 
 /// Whether the member listed as `listed` has the name `name`, or had it until another member took
@@ -275,8 +276,8 @@ impl Table {
             && self.groups.iter().all(sound)
     }
 
-    /// Whether this table can belong to the cluster with this genesis: it lists exactly the same
-    /// groups, its initial members match, and `next_replica` is above the replica ids that the
+    /// Whether this table can belong to the cluster with this genesis. The two must agree on the
+    /// groups and on the initial members, and `next_replica` must be above the replica ids that the
     /// genesis assigns.
     #[must_use]
     pub fn is_of(&self, genesis: &Genesis) -> bool {

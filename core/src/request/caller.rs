@@ -72,7 +72,7 @@ enum Choice {
 enum At {
     /// The next attempt is due at this time.
     Due(Instant),
-    /// The request waits for room in the connection's window.
+    /// The request waits for room in the connection's flow-control window.
     Queued(Via, MemberId),
     Sent(Via, MemberId),
     /// The response has arrived, and the request's streams are still open.
@@ -113,14 +113,14 @@ impl Callers {
         self.deadlines.first().map(|&(at, _)| at)
     }
 
-    /// Whether a request that is addressed to a key's owner is due by `until`.
+    /// Whether any request to a key's owner is due by `until`.
     pub(super) fn wants_ring(&self, until: Instant) -> bool {
         let mut due = self.due.iter().take_while(|(at, _)| *at <= until);
         due.any(|(_, request)| matches!(self.requests[request].request.target, Target::Key(_)))
     }
 
-    /// Makes all waiting requests due now, in submission order. This includes overdue requests,
-    /// which could otherwise overtake earlier requests because the backoff is random.
+    /// Makes all waiting requests due now, in submission order. Overdue requests are rescheduled
+    /// too. Backoffs are random, so they could otherwise overtake earlier requests.
     pub(super) fn wake(&mut self, now: Instant) {
         for (_, request) in core::mem::take(&mut self.due) {
             let asked = self.requests.get_mut(&request).expect("a due request exists");
@@ -221,7 +221,8 @@ impl OutgoingRequest {
                 self.hint = Some(hint);
                 return Choice::Wait;
             }
-            // The sender of the hint does not know yet that this member is unreachable.
+            // The suggested owner is unreachable, which the member that suggested it does not know
+            // yet.
             self.skip(hint);
             self.waited = Waited::Connection;
         }
@@ -312,8 +313,8 @@ impl Requests {
         callers.deadlines.insert((what.deadline, request));
         callers.due.insert((now, request));
         for (index, &(_, way)) in (0..).zip(&what.streams) {
-            // Streams to the handler start without credit. The handler grants credit when it
-            // accepts the request.
+            // Streams to the handler start without flow-control credit. The handler grants credit
+            // when it accepts the request.
             self.streams.open(Side::Caller(request), index, way, Way::Up, 0);
         }
         let asked = OutgoingRequest {
@@ -423,8 +424,8 @@ impl Requests {
         Some(part)
     }
 
-    /// Sends `Stop` for each incoming stream that the caller cancelled before the request was sent.
-    /// Call this after the request has been sent.
+    /// Sends `Stop` for each incoming stream that the caller cancelled while the request was
+    /// unsent. Call this once the request has been sent.
     fn stop_unread(&mut self, via: Via, request: RequestId) {
         let Some(asked) = self.callers.requests.get(&request) else { return };
         let side = Side::Caller(request);

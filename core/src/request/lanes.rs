@@ -2,10 +2,10 @@
 //!
 //! Each *part* (a message of the request protocol) has a *weight*, its approximate size in bytes,
 //! and an offset: the total weight of the parts sent before it on its connection. The receiver
-//! accepts a part only if its offset is not below the end of the last accepted part. So no part is
-//! accepted twice or out of order, however the connection behaves. The receiver acknowledges the
-//! offset that it has reached, which opens the window. Both sides compute the same weights, so
-//! parts need no separate sequence number.
+//! accepts a part only if it starts at or after the end of the last accepted part. So no part is
+//! accepted twice or out of order, whatever the connection does. The receiver acknowledges the
+//! offset that it has reached, which frees room in the sender's window. Both sides compute the same
+//! weights, so parts need no separate sequence number.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -47,7 +47,7 @@ struct Lane {
     reported: u64,
 }
 
-/// The timers of a full window.
+/// The timers that run while a connection's window is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 struct Full {
     /// When to request an acknowledgement from the peer.
@@ -56,7 +56,7 @@ struct Full {
     until: Option<Instant>,
 }
 
-/// An item that waits for the window.
+/// An item that waits for room in the window.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Waiting {
     /// A request, which may end before it is sent.
@@ -107,8 +107,8 @@ impl Lanes {
         }
     }
 
-    /// Queues a response to the peer, which holds `bytes` until it is sent. If more than `most`
-    /// responses are queued, the peer counts as stuck.
+    /// Queues a response to the peer. The response occupies `bytes` bytes until it is sent. If more
+    /// than `most` responses are queued, the peer counts as stuck.
     pub(super) fn reply(&mut self, conn: ConnId, part: Part, bytes: usize, most: u64) {
         let lane = self.lanes.entry(conn).or_default();
         lane.replies += 1;

@@ -23,14 +23,15 @@
 //!    is tried elsewhere.
 //! 5. *Only the response to the current attempt counts.* An earlier attempt has lost its connection
 //!    or was rejected, so the caller accepts nothing further from it.
-//! 6. *The receiver checks that it is the owner*, using its own ring. The *candidates* for a key
-//!    are the members in the key's preference order, and the receiver must be the first candidate
-//!    that the caller has not skipped. The caller skips members whose connection it has lost, and
-//!    members to which it cannot connect within 500 ms. While two members' rings differ, both may
-//!    handle requests for a key: unlike a partition, the ring provides no mutual exclusion.
+//! 6. *The receiver checks that it is the owner*, using its own view of the hash ring. The
+//!    *candidates* for a key are the members in the key's preference order, and the receiver must
+//!    be the first candidate that the caller has not skipped. The caller skips members whose
+//!    connection it has lost, and members to which it cannot connect within 500 ms. While two
+//!    members' rings differ, both may handle requests for a key: unlike a partition, the ring
+//!    provides no mutual exclusion.
 //! 7. *A stream neither loses nor repeats bytes.* Data carries its offset, and a gap ends the
-//!    stream with an error. The streams of a rejected request never start, because a stream sends
-//!    nothing without credit, and the first credit is granted only when the request is accepted.
+//!    stream with an error. The streams of a rejected request never start: a stream sends nothing
+//!    without flow-control credit, which is first granted when the request is accepted.
 //! 8. *Memory is bounded.* Limits apply to the number and bytes of outgoing requests, and of
 //!    requests being handled. A connection carries at most 4 MiB plus one message without
 //!    acknowledgement ([`WINDOW`]), and each stream holds at most [`STREAM_WINDOW`] unread bytes.
@@ -92,9 +93,9 @@ pub use crate::wire::request as message;
 pub const WINDOW: u64 = 4 << 20;
 /// Maximum number of parts in a window.
 const WINDOW_PARTS: u64 = WINDOW / WEIGHT_MIN;
-/// Maximum number of responses queued for a connection's window, in addition to one per handler. A
-/// correct peer never causes this many. Once the peer's window is full, the peer must wait for an
-/// acknowledgement, and it receives the earlier responses before that acknowledgement.
+/// Maximum number of responses that may be queued on a connection, in addition to one per handler.
+/// A correct peer never causes this many. Once its window is full, it must wait for an
+/// acknowledgement, which arrives only after the earlier responses.
 const REPLIES_MAX: u64 = 4 * WINDOW_PARTS;
 /// Maximum number of bytes by which a stream's writer may be ahead of its reader.
 pub const STREAM_WINDOW: u64 = 512 << 10;
@@ -117,7 +118,7 @@ pub(crate) trait Reach {
     fn leaders(&self, partition: &[u8]) -> Vec<MemberId>;
     /// The leader of a partition's shard, according to this node's replica.
     fn leader_here(&self, partition: &[u8]) -> Option<MemberId>;
-    /// The boot (the identifier of the current run) of the peer on a connection.
+    /// The *boot* of the peer on a connection: an identifier that changes when the peer restarts.
     fn boot(&self, conn: ConnId) -> Boot;
 }
 
@@ -147,14 +148,14 @@ pub struct Request {
     /// Streams to open, by name: at most [`STREAMS_MAX`]. A request with streams is never retried
     /// once it may have been handled.
     pub streams: Vec<(String, Way)>,
-    /// The deadline for the response. Streams that are open by then continue.
+    /// The deadline for the response. Streams that are already open continue past it.
     pub deadline: Instant,
 }
 
 /// A request as its handler sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Handle {
-    /// Identifies the request within this run of this node.
+    /// Identifies the request on this node, until the node restarts.
     pub handle: HandleId,
     /// Identifies the request across all its attempts.
     pub id: RequestName,
@@ -183,8 +184,8 @@ pub struct Handle {
 pub struct RequestName {
     /// The calling node.
     pub caller: MemberId,
-    /// The caller's boot, which identifies its run; 0 for a client, which has a new id at each
-    /// start.
+    /// An identifier that changes when the caller restarts. It is 0 for a client, because a client
+    /// gets a new id at each start.
     pub boot: Boot,
     /// The caller's number for the request.
     pub number: u64,
@@ -214,12 +215,12 @@ pub enum Side {
 pub struct StreamId {
     /// The request and the side that this end belongs to.
     pub side: Side,
-    /// The stream's index. The request's streams are numbered from 0, followed by the streams of
-    /// the response.
+    /// The stream's index. The request's streams are numbered from 0, and the response's streams
+    /// continue that numbering.
     pub index: u16,
 }
 
-/// A direction of a stream, as its end on this node sees it.
+/// A direction of a stream, as seen from this node's end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Half {
     /// The incoming direction.

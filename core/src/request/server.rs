@@ -20,13 +20,14 @@ use crate::wire::request::{Ask, Part, headers_bytes, streams_bytes};
 pub(super) struct Server {
     pub(super) is_serving: bool,
     handled: BTreeMap<HandleId, Handling>,
-    /// The handles, indexed by the path to the caller and the caller's number for the request.
+    /// The id of each request, indexed by the path to its caller and by the number that the caller
+    /// gave it.
     by_number: BTreeMap<(Via, u64), HandleId>,
     deadlines: BTreeSet<(Instant, HandleId)>,
     next: u64,
     /// The number of handlers that have not responded.
     running: usize,
-    /// Bytes in requests being handled and in responses queued for their connection.
+    /// The total size in bytes of the requests being handled and of the queued responses.
     bytes: usize,
 }
 
@@ -230,8 +231,7 @@ impl Requests {
 
     /// Responds to a request that this node is handling. The response is discarded if the caller no
     /// longer waits. A response that exceeds this node's limits is replaced by an error. Returns
-    /// true if a successful response is being sent, in which case the streams that the response
-    /// adds are open.
+    /// true if a successful response is being sent; the response's streams are then open.
     pub(crate) fn respond(&mut self, handle: HandleId, result: Result<Response, Fault>) -> bool {
         let Some(handling) = self.server.handled.get(&handle) else { return false };
         if handling.deadline.is_none() {

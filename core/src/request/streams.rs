@@ -33,7 +33,8 @@ struct Stream {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Writing {
     sent: u64,
-    /// The total number of bytes that the reader allows; 0 until there is a reader.
+    /// The *credit*: the total number of bytes that the reader allows the writer to send; 0 until
+    /// there is a reader.
     credit: u64,
     /// A close or cancellation that is deferred until the reader has granted credit.
     end: Option<End>,
@@ -53,7 +54,7 @@ struct Reading {
     credit: u64,
 }
 
-/// Minimum increase in bytes for which new credit is sent to the writer.
+/// New credit is sent to the writer only once the credit has grown by this number of bytes.
 const REPORT_AFTER_BYTES: u64 = STREAM_WINDOW / 4;
 
 impl Streams {
@@ -182,7 +183,7 @@ impl Requests {
         }
     }
 
-    /// Cancels a direction of a stream for the application.
+    /// Cancels a direction of a stream at the application's request.
     pub(crate) fn stream_give_up(&mut self, stream: StreamId, half: Half) {
         if half == Half::Write
             && let Some(writing) = self.streams.writing(stream)

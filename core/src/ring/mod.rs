@@ -15,12 +15,12 @@
 //! pairs of slot and member are matched in order of distance, and a pair is skipped if its member
 //! is full. Slots and members rank each other by the same distance, so this is the unique stable
 //! matching (Gale and Shapley 1962). The bound, 1.10 times the fair share, follows consistent
-//! hashing with bounded loads (Mirrokni, Thorup and Zadimoghaddam 2016). Apart from the slots that
-//! the new member takes, a join moves only the most distant slots of the members that are full.
+//! hashing with bounded loads (Mirrokni, Thorup and Zadimoghaddam 2016). When a member joins, the
+//! only slots that move are those that it takes and the most distant slots of full members.
 //!
 //! The matching is computed from the members' side: each member proposes to slots in the order of
-//! its own ranking. This takes about 15 proposals per slot for any number of members, whereas
-//! hashing every pair takes one hash per slot and member.
+//! its own ranking. This takes about 15 proposals per slot, however many members there are. Plain
+//! rendezvous hashing would compute a hash for every pair of slot and member.
 //!
 //! The table compares algorithms over 20 member sets of equal weight, with 10, 100 and 1,000
 //! members. "Busiest" is the highest load in any set divided by the fair share. "Leave" is the
@@ -89,8 +89,8 @@ pub(crate) fn home_shard(name: &[u8], shards: u32) -> GroupId {
     }
 }
 
-/// A fingerprint of the placement algorithms, equal on two members that place slots and shards
-/// identically. Compared in the handshake.
+/// A fingerprint of the placement algorithms. Members compare it in the handshake, to check that
+/// they place slots and shards identically.
 #[must_use]
 pub fn parameters() -> u64 {
     XxHash64::oneshot(0, PARAMETERS)

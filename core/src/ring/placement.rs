@@ -200,7 +200,7 @@ impl fmt::Debug for Placement {
 /// matter.
 struct Matching {
     members: Vec<Member>,
-    /// The rank up to which each member has proposed.
+    /// How far each member has got in its ranking of the slots, which lists the nearest slot first.
     proposed: Vec<u32>,
     /// The two nearest proposals that each slot has had.
     nearest: Vec<[Distance; 2]>,
@@ -340,9 +340,9 @@ fn able(set: impl IntoIterator<Item = (MemberId, u16)>) -> Vec<(MemberId, u16)> 
     set
 }
 
-/// The maximum number of `slots` that a member may own: 1.10 times its share, minus up to two slots
-/// depending on `rounding`. The bound is at least the share rounded up, so that there is always
-/// room for all slots.
+/// The maximum number of slots that a member may own, out of `slots`: 1.10 times its share, minus
+/// up to two slots depending on `rounding`. The bound is at least the share rounded up, so that
+/// there is always room for all slots.
 ///
 /// If all members used the same rounding, a single join could lower the bounds of all members by
 /// one, and every full member would lose a slot at once.

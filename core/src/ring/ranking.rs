@@ -22,10 +22,10 @@ use crate::ids::MemberId;
 #[derive(Clone, Debug)]
 pub(super) struct Ranking {
     rounds: [Round; ROUNDS],
-    /// Separates the distances of members that give a slot the same rank.
+    /// A tie-breaker for members that give a slot the same rank.
     phase: u16,
-    /// An offset for rounding the member's *bound* (its maximum number of slots), so that the
-    /// bounds of all members do not change at the same cluster size.
+    /// An offset for rounding the member's *bound* (its maximum number of slots), so that different
+    /// members' bounds change at different cluster sizes.
     pub(super) rounding: u16,
     /// 2^32 divided by the weight.
     slowness: u64,
@@ -96,8 +96,8 @@ impl Ranking {
         })
     }
 
-    /// The distance of the slot with this rank from this member, whose index in id order is
-    /// `member`.
+    /// The distance between this member and `slot`, which has this rank. `member` is the member's
+    /// index in id order.
     #[inline]
     pub(super) fn distance(&self, rank: u16, slot: u16, member: u16) -> Distance {
         let at = usize::from(rank);

@@ -13,14 +13,14 @@ use crate::ids::{GroupId, MemberId, len_u64};
 /// The members that hold each shard's replicas. The first of them is the shard's preferred leader.
 ///
 /// A pure function of the set of members and weights, the number of shards and the replication
-/// factor. A shard's distance from a member is the distance (see `ranking.rs`) of the shard's first
-/// slot on the hash ring.
+/// factor. Shards prefer members at a small *distance*, a hash-based score (see `ranking.rs`). A
+/// shard uses the distances of its first slot on the hash ring.
 ///
 /// 1. Each shard has the requested number of replicas on distinct members, or one replica on each
 ///    member if there are too few members.
 /// 2. Every member holds between 0.90 and 1.10 times its share of the replicas, both rounded down.
 ///    The upper bound is at least the share rounded up. A share is capped at one replica of each
-///    shard, and a heavy member's excess is divided among the others.
+///    shard; any excess is divided among the other members.
 /// 3. Each member leads its share of the shards, rounded down or up, if the placement of the
 ///    replicas allows it.
 /// 4. The second member in a shard's list takes over when the leader fails. For the shards of one
@@ -148,8 +148,8 @@ fn lead(order: &Order<'_>, held: &[Vec<u16>]) -> Vec<u16> {
     seats.fill(&pairs, holders);
     seats.widen();
     seats.fill(&pairs, holders);
-    // No exchange can find a leader for the remaining shards. For each of these shards, choose the
-    // replica holder that is least above its share of leaderships.
+    // The remaining shards cannot get a leader within the shares, even by reassigning other shards.
+    // For each of them, choose the holder that exceeds its share by the least.
     let mut beyond = vec![0_u32; order.members.len()];
     for (shard, holders) in held.iter().enumerate() {
         let least = |&place: &u16| (beyond[usize::from(place)], order.distance(shard, place));
@@ -164,7 +164,7 @@ fn lead(order: &Order<'_>, held: &[Vec<u16>]) -> Vec<u16> {
 }
 
 /// Orders each shard's holders with the leader first. The second position goes to the member that
-/// has so far been second least often in the shards of that leader. Ties are broken by distance.
+/// has held it the fewest times so far among that leader's shards. Ties are broken by distance.
 fn line_up(order: &Order<'_>, held: Vec<Vec<u16>>, leaders: &[u16]) -> Vec<Vec<MemberId>> {
     let mut behind: BTreeMap<(u16, u16), u32> = BTreeMap::new();
     let mut placed = Vec::with_capacity(held.len());
@@ -201,7 +201,7 @@ impl Seats {
         Self { wanted, taken: vec![Vec::new(); shards], room }
     }
 
-    /// Assigns the pairs in order, then uses exchanges until no shard can get another member.
+    /// Assigns the pairs in order, then calls `make_room` until no shard can get another member.
     fn fill(&mut self, pairs: &[(usize, u16)], allowed: impl Fn(usize) -> Vec<u16>) {
         for &(shard, place) in pairs {
             let taken = &self.taken[shard];

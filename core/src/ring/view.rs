@@ -95,8 +95,8 @@ pub enum RingEvent {
         /// The new owner; `None` if there are no members left or the view was closed.
         to: Option<MemberId>,
     },
-    /// The successor (the second member in the preference order) has changed for a name tracked by
-    /// `track_with_replica`.
+    /// A name tracked by `track_with_replica` has a new successor (the second member in its
+    /// preference order).
     NextChanged {
         /// The track.
         track: TrackId,
@@ -189,9 +189,9 @@ impl RingView {
         self.placement.next(slot_of(name), skip)
     }
 
-    /// Sets the members and their weights. Returns the resulting events: moves sorted by new owner,
-    /// steals sorted by previous owner, then track events in the order in which the tracks were
-    /// created.
+    /// Sets the members and their weights. Returns the resulting events: each `Move`, sorted by new
+    /// owner; each `Steal`, sorted by previous owner; then the events of the tracks, oldest track
+    /// first.
     pub fn set_members(
         &mut self,
         set: impl IntoIterator<Item = (MemberId, u16)>,

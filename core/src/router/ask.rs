@@ -24,8 +24,8 @@ pub(super) struct Ask {
     pub(super) what: What,
     pub(super) turn: usize,
     pub(super) target: Option<MemberId>,
-    /// The member to try next, as suggested by the last target. A target suggests itself if it
-    /// still holds the query, and otherwise suggests the leader.
+    /// The member to try next, as suggested by the last member queried. That member suggests itself
+    /// if the query is still pending there, and otherwise suggests the leader.
     pub(super) hint: Option<MemberId>,
     pub(super) begun: Instant,
     pub(super) due: Instant,
@@ -153,8 +153,8 @@ impl Router {
             What::Query { group, query, linearizable } => {
                 let hint = ask.hint.take();
                 if hint.is_some_and(|leader| !reach.is_connected(leader)) {
-                    // The suggested member is not connected. Keep waiting, because the replica that
-                    // suggested it still holds the query.
+                    // The suggested member is not connected. Keep waiting, because the query is
+                    // still pending at the replica that made the suggestion.
                     ask.due = now + wait;
                     self.ask_due.insert((ask.due, id));
                     return;
@@ -237,8 +237,8 @@ impl Router {
         let is_backup = matches!(ask.what, What::Query { query: Query::Backup { .. }, .. });
         let lacks_snapshot = is_backup && matches!(result, Ok(Answer::NoCursor));
         let mut result = if lacks_snapshot { Err(AskError::NotReplica) } else { result };
-        // Each replica has its own history, and a restarted replica may lack changes that another
-        // still has.
+        // Each replica keeps its own history of changes, and a restarted replica may lack changes
+        // that another still has.
         if let (Ok(Answer::Compacted { .. }), What::Query { group, .. }) = (&result, &ask.what) {
             let (replicas, _) = describe(*group);
             ask.compacted += 1;

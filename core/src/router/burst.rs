@@ -1,8 +1,8 @@
 //! Paces large writes.
 //!
 //! Each *route* (one session with a shard's leader) has at most about [`ROUTE_BYTES`] in flight.
-//! Further writes would either wait in the shard's Raft log and delay lease renewals, or be refused
-//! by the leader and have to be sent again.
+//! Further writes would only queue in the shard's Raft log, where they delay lease renewals, or the
+//! leader would refuse them.
 //!
 //! A connection drops large writes once 80 MiB are queued, and the dropped writes must then be
 //! resent. With `limits.calls_bytes` at or below its default of 64 MiB, that cannot happen. With a
@@ -13,8 +13,8 @@ use super::Router;
 use super::route::Lane;
 
 impl Router {
-    /// The number of command bytes that a route may add to its window now. The last command added
-    /// may exceed this number.
+    /// The number of further command bytes that a route may put in flight now. The last command may
+    /// overshoot this number.
     pub(super) fn room_for(&self, lane: Lane) -> usize {
         if self.calls_bytes <= ROUTE_BYTES {
             return usize::MAX;
@@ -42,8 +42,8 @@ impl Router {
     }
 }
 
-/// The bytes in flight at which a route sends no further command. This limit exceeds the default
-/// maximum value size, so that two values of that size can be in flight together.
+/// A route sends no further command while it has this number of bytes in flight. This limit exceeds
+/// the default maximum value size, so that two values of that size can be in flight together.
 const ROUTE_BYTES: usize = 9 << 20;
 const UNPACED_BYTES: usize = 64 << 20;
 const SHARED_BYTES: usize = 16 << 20;

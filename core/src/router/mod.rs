@@ -2,17 +2,17 @@
 //! members if necessary, until it gets a response or reaches its deadline.
 //!
 //! Sessions make writes exactly-once (Lee et al., *Implementing Linearizability at Large Scale and
-//! Low Latency*, SOSP 2015, "RIFL"). This node has one session for each [`Lane`] that it writes to.
-//! Every command has a sequence number in its session, and is resent with that number until it gets
-//! a response. Three rules make this correct:
+//! Low Latency*, SOSP 2015, "RIFL"). This node has one session for each [`Lane`] that it writes to;
+//! a shard has two lanes. Every command has a sequence number in its session, and is resent with
+//! that number until it gets a response. Three rules make this correct:
 //!
 //! 1. A number is never reused, except that a [`Command::Skip`] takes the number of a call that
 //!    timed out. The shard applies either the original command or the skip, whichever comes first
 //!    in the Raft log.
-//! 2. A command that has been sent is never retried in another session. When the group has expired
-//!    a session, every unanswered command sent in it has an unknown outcome. Only unsent commands
+//! 2. A command that has been sent is never retried in another session. When a session expires,
+//!    every unanswered command that was sent in it has an unknown outcome. Only unsent commands
 //!    move to a new session.
-//! 3. Each proposal carries `first`, the session's lowest unanswered number. The group keeps the
+//! 3. Each proposal carries `first`, the session's lowest unanswered number. The shard keeps the
 //!    replies from that number on, because they may still be requested.
 //!
 //! | file | what it is |
@@ -65,8 +65,8 @@ pub(crate) struct Router {
     calls_bytes: usize,
     deadlines: BTreeSet<(Instant, RequestId)>,
     routes: BTreeMap<Lane, Route>,
-    /// The routes that have commands to send or responses to await, each with the time at which the
-    /// route is driven next. Any change to a route sets that time to [`AT_ONCE`].
+    /// The routes that have commands to send or responses to await, each with the time at which to
+    /// process it next. Any change to a route sets that time to [`AT_ONCE`].
     active: BTreeMap<Lane, Instant>,
     asks: BTreeMap<u64, Ask>,
     ask_due: BTreeSet<(Instant, u64)>,
@@ -99,8 +99,8 @@ const AT_ONCE: Instant = Instant(0);
 
 impl Router {
     pub(crate) fn new(timers: Timers, limits: &Limits, mut rng: Rng) -> Self {
-        // The first query id is random, so that a late response to this node's previous run matches
-        // no query of this run.
+        // The first query id is random, so that a late response to a query from before a restart
+        // matches no new query.
         let next_ask = rng.next() >> 2;
         Self {
             timers,

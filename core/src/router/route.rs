@@ -20,9 +20,10 @@ use crate::wire::message::Message;
 
 /// One of the two sessions that a node may have with a group.
 ///
-/// A plain write may wait for a transaction's lock, which blocks its session. Steps of
-/// transactions, leases and claims never wait, and have a separate session. Otherwise the step that
-/// releases a lock could be queued behind a write that waits for that lock.
+/// A plain write may wait for a transaction's lock, which blocks its session. The commands of
+/// transactions, leases and topic consumers never wait for locks, and use a separate session.
+/// Otherwise the command that releases a lock could be queued behind a write that waits for that
+/// lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Lane {
     group: GroupId,
@@ -120,8 +121,8 @@ impl Router {
         let target = route.target.expect("just chosen");
         match route.session {
             Session::Open(session) => {
-                // The group may have expired an idle session. A route with nothing in flight opens
-                // a new session well before that can happen.
+                // An idle session eventually expires. A route with nothing in flight opens a new
+                // session well before that can happen.
                 if route.window.is_empty() && now.since(route.used) > self.timers.session_ttl / 2 {
                     route.session = Session::None;
                     route.open(now, group, target, &self.timers, &mut self.rng, send);
@@ -297,8 +298,8 @@ impl Router {
     /// Backs off because the leader has no room for proposals.
     pub(crate) fn on_busy(&mut self, now: Instant, from: MemberId, group: GroupId) {
         // Retry the `never_waits` lane first. Otherwise a write that waits for a lock could
-        // repeatedly fill the leader's proposal buffer, so that the leader would never accept the
-        // step that releases the lock.
+        // repeatedly fill the leader's proposal buffer, and the command that releases the lock
+        // would never be accepted.
         let mut pause = PAUSE;
         for route in self.routes_to_change(group).rev() {
             if route.target == Some(from) && route.awaits() {
@@ -336,8 +337,8 @@ impl Route {
         self.window.is_empty() && self.queue.is_empty()
     }
 
-    /// The time at which to drive the route again, unless the route changes first. Valid only right
-    /// after the route was driven.
+    /// When to process the route again, unless it changes first. Valid only right after the route
+    /// was processed.
     pub(super) fn due(&self, now: Instant) -> Option<Instant> {
         let due = if now < self.pause_until { self.pause_until } else { self.retry_at };
         (!self.is_idle()).then_some(due)
@@ -349,7 +350,7 @@ impl Route {
             || self.window.values().any(|write| write.sent)
     }
 
-    /// Marks all unanswered commands for resending once the route is not paused.
+    /// Marks all unanswered commands to be resent as soon as any pause has ended.
     fn resend(&mut self) {
         self.retry_at = Instant(0);
         for write in self.window.values_mut() {

@@ -1,5 +1,5 @@
-//! Ephemeral keys are bound to a lease that their node holds in each shard. These are the writes
-//! that wait until this node has that lease.
+//! Writes of ephemeral keys. A node binds such keys to a lease that it holds in their shard, so
+//! each write waits until the node has that lease.
 
 use alloc::vec::Vec;
 
@@ -11,7 +11,7 @@ use crate::shard::transaction::command::Op;
 /// A write with ephemeral keys, which expire when the node that wrote them stops.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Ephemeral {
-    /// A put, in the form that Raft entry formats 2 and later support.
+    /// A put, in the form that is supported since entry version 2.
     Put {
         partition: Bytes,
         key: Bytes,
@@ -21,6 +21,6 @@ pub(crate) enum Ephemeral {
         partition: Bytes,
         command: KeyCommand<Bytes>,
     },
-    /// A transaction. It waits for the lease of each shard in turn.
+    /// A transaction. It waits for the node's lease in each shard, one shard after another.
     Transaction(Vec<Op<Bytes>>),
 }

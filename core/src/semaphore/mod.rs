@@ -3,9 +3,9 @@
 //!
 //! The shard stores one *row* for each holder or waiter. An acquire that finds no free permit takes
 //! a place in the replicated queue, and the shard responds immediately. This state machine then
-//! waits for the grant with a query. It renews queue places and leases with one command per group,
-//! and computes locally how long each lease is guaranteed to last. Crashes and lost messages are
-//! handled as follows:
+//! waits for the grant with a query. It renews its queue places and leases with one command per
+//! shard, and computes locally how long each lease is guaranteed to last. Crashes and lost messages
+//! are handled as follows:
 //!
 //! 1. The duration of a lease is measured from the time at which its last confirmed command was
 //!    sent, never from the arrival of the response ([`countable`]). This node therefore stops using
@@ -56,10 +56,10 @@ pub(crate) struct Leases {
     undoing: BTreeMap<u64, (GroupId, SemaphoreCommand<Bytes>)>,
     /// The `ReleaseAll` call that waits for `undoing` to be empty, and its deadline.
     releasing: Option<(RequestId, Instant)>,
-    /// Release calls whose deadline is less than `RELEASE_MIN` away, by deadline. Such a call times
-    /// out at its deadline, but its command is still retried.
+    /// The calls to `release` whose deadline is less than `RELEASE_MIN` away, sorted by deadline.
+    /// Such a call times out at its deadline, but its command is still retried.
     hurried: BTreeSet<(Instant, RequestId)>,
-    /// The leases that pending transactions release.
+    /// The leases that will be released by pending transactions.
     transacted: BTreeSet<(RequestId, u64)>,
     steps: Vec<Step>,
 }
@@ -114,7 +114,8 @@ struct Lease {
     acquire_request: AcquireRequest,
     /// The call that waits for the lease.
     request: Option<RequestId>,
-    /// The id of the acquire call, by which the lease can be cancelled even after the reply.
+    /// The id of the acquire call. It can be used to cancel the lease even after the call has
+    /// returned.
     origin: Option<RequestId>,
     /// Whether an earlier command of this call may have created a row.
     may_have_row: bool,
@@ -122,7 +123,7 @@ struct Lease {
     until: Instant,
     /// The deadline for the shard's response.
     deadline: Instant,
-    /// The time at which the pending command, or else the last confirmed command, was sent. `at` is
+    /// When the pending command was sent, or the last confirmed command if none is pending. `at` is
     /// the *shard time* (the shard's replicated clock) at which the last confirmed command was
     /// applied.
     sent: Instant,
@@ -376,8 +377,8 @@ impl Leases {
             Err(Failure::Deadline | Failure::OutcomeUnknown) if lease.may_have_row => {
                 self.abort(now, id, Err(Failure::Deadline));
             }
-            // Undo the row that an earlier attempt may have created. A transaction may have locked
-            // that row to release it, but can still abort.
+            // Undo the row that an earlier attempt may have created. A transaction that would
+            // release the row may have locked it, but that transaction can still abort.
             Ok(_) if lease.may_have_row && lease.acquire_request.undo != Undo::LeaveQueue => {
                 self.abort(now, id, result);
             }
@@ -442,8 +443,8 @@ impl Leases {
         }
     }
 
-    /// Merges two calls of this node that hold the same row. The later call takes over the
-    /// guarantees of the earlier call.
+    /// Merges two of this node's acquires that were granted the same row. The later call takes over
+    /// the guarantees of the earlier call.
     fn merge(&mut self, earlier: u64, later: u64) {
         let old = self.remove(earlier).expect("an indexed token has a lease");
         let new = self.all.get_mut(&later).expect("the lease exists");
@@ -477,8 +478,8 @@ impl Leases {
         self.ask(now, id, until.max(deadline));
     }
 
-    /// Whether puts of ephemeral keys wait for this lease. The lease's acquire is retried as long
-    /// as a put waits.
+    /// Whether any put of an ephemeral key is waiting for this lease. If so, the acquire is
+    /// retried.
     fn is_wanted(&self, id: u64) -> bool {
         self.lives.values().any(|lives| lives.lease == id && !lives.early.is_empty())
     }
@@ -588,8 +589,8 @@ impl Leases {
         let keeping = self.keeping.get_mut(&group).expect("a group that is due has a renewal");
         keeping.under_way = Some((now, tokens.clone()));
         let command = Command::Semaphore(SemaphoreCommand::Keep { tokens });
-        // Time out after one renewal interval. By then a new renewal would extend the leases
-        // further than a retry of this renewal would.
+        // Time out after one renewal interval. By then, a fresh renewal extends the leases further
+        // than a retry would.
         let deadline = now + every.max(KEEP_MIN);
         self.steps.push(Step::Write { group, command, deadline, what: CallPurpose::Keep(group) });
     }
@@ -720,7 +721,8 @@ impl Leases {
         }
     }
 
-    /// Asserts the invariants of a sample of the leases, because a turn touches only a few.
+    /// Asserts the invariants of a sample of the leases. One batch of inputs changes only a few of
+    /// them.
     pub(crate) fn check(&self) {
         for (&(group, token), id) in self.tokens.iter().take(CHECKED) {
             let lease = &self.all[id];

@@ -1,5 +1,5 @@
-//! Leases that a transaction releases. They are renewed until the end of the transaction, which may
-//! still abort.
+//! Tracks the leases that a transaction will release. They are renewed until the transaction ends,
+//! because it may still abort.
 
 use alloc::vec::Vec;
 

@@ -27,13 +27,13 @@ use crate::time::{Instant, nanos};
 /// How the effect of an acquire is removed from the shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Undo {
-    /// The shard records this random id of the call, and removes a row once all its calls are
-    /// withdrawn. Needs cluster version 6.
+    /// The field is a random id for the call. The shard records it in the row, and removes the row
+    /// once all such ids are withdrawn. Needs cluster version 6.
     Withdraw(u64),
     /// The holder's name belongs to this call alone, so a release by name is safe.
     Release,
-    /// The fallback: a second acquire, sent without a wait, removes the holder from the queue. A
-    /// grant cannot be removed this way, so the caller gets an unknown outcome.
+    /// The fallback: a second, non-blocking acquire removes the holder from the queue. A grant
+    /// cannot be removed this way, so the caller gets an unknown outcome.
     LeaveQueue,
 }
 
@@ -77,8 +77,7 @@ impl Leases {
         if lease.acquire_request.undo != Undo::LeaveQueue || lease.acquire_request.wait.is_zero() {
             return self.abort(now, id, Ok(Reply::Semaphore(SemaphoreOutcome::Taken)));
         }
-        // The waiter may have been granted the lease meanwhile, and this call must then report the
-        // grant.
+        // The lease may have been granted in the meantime. If so, this call must report the grant.
         lease.acquire_request.wait = Duration::ZERO;
         lease.acquire_request.want = lease.acquire_request.want.without_creating();
         let deadline = lease.deadline;
@@ -170,8 +169,8 @@ fn undo_command(lease: &Lease) -> Option<SemaphoreCommand<Bytes>> {
         Undo::Release => Some(SemaphoreCommand::Release { name, holder, token: None }),
         Undo::LeaveQueue if wait.is_zero() || matches!(lease.stage, Stage::Held(..)) => None,
         Undo::LeaveQueue => {
-            // If the queue place has expired, this acquire may be granted a new lease. Request the
-            // minimum duration, so that such a lease expires almost immediately.
+            // If the waiter's place in the queue has expired, this acquire may be granted a new
+            // lease. Request the minimum duration, so that such a lease expires almost immediately.
             let (want, lease, value) = (want.without_creating(), nanos(LEASE_MIN), Bytes::new());
             let acquire = Acquire { name, holder, want, lease, waits: false, value };
             Some(SemaphoreCommand::Acquire(acquire))

@@ -59,7 +59,7 @@ pub(super) struct Deferred {
     pub(super) is_closed: bool,
 }
 
-/// The size of the responses to one peer that are not confirmed as sent.
+/// The size of one peer's responses that are not yet confirmed as sent.
 #[derive(Clone, Copy, Debug, Default)]
 struct Unsent {
     all: Load,
@@ -126,8 +126,8 @@ impl Admission {
         }
     }
 
-    /// Requests confirmation that responses were sent. Small responses cause a request only once
-    /// they fill half of the budget for small responses.
+    /// Requests confirmation that responses were sent. For small responses, confirmation is
+    /// requested only once they fill half of their budget.
     pub(super) fn await_sent(&mut self, answers: &mut Vec<StoreDone>) {
         for peer in mem::take(&mut self.charged) {
             let Some(unsent) = self.unsent.get_mut(&peer) else { continue };
@@ -227,6 +227,6 @@ const OVERHEAD_BYTES: usize = size_of::<crate::wire::Message>();
 const RUN_BYTES: usize = 4 << 20;
 /// The cost in bytes of resuming a read, counted towards [`RUN_BYTES`].
 const RESUME_COST: usize = 4 << 10;
-/// The number of peers above which the charges of peers without an outstanding `AwaitSent` are
-/// discarded.
+/// If more than this number of peers are tracked, those without an outstanding `AwaitSent` are
+/// forgotten.
 const PEERS_MAX: usize = 16_384;

@@ -3,9 +3,9 @@
 //! a hash of the applied history. Each feature implements its commands in its own file, such as
 //! `partition.rs`.
 //!
-//! The result must be the same on every replica, however the entries are batched, and in every
-//! release that supports the payload's version. Any change of behaviour here therefore needs a new
-//! payload version.
+//! The result must not depend on the replica, on how entries are batched, or on the library
+//! release, as long as that release supports the payload's version. Any change of behaviour here
+//! therefore needs a new payload version.
 
 use alloc::format;
 use alloc::string::String;
@@ -72,10 +72,10 @@ pub(super) struct Applier<'a, V> {
     pub(super) pending: &'a mut Pending,
     /// The leader's wall clock in the current entry, in milliseconds since 1970.
     pub(super) wall_ms: u64,
-    /// Whether expired keys remained when the current entry's commands began. Gets report such keys
-    /// as absent, so commands must treat them as absent too.
+    /// Whether expired keys remained when the current entry's commands began. A `get` reports such
+    /// keys as absent, so commands must treat them as absent too.
     pub(super) has_hidden_keys: bool,
-    /// The current entry's remaining budget for appending scheduled records.
+    /// How many more scheduled records, and bytes, the current entry may append to topics.
     pub(super) budget: Budget,
     /// The outcomes of the current entry.
     outcomes: Vec<ItemOutcome>,
@@ -165,7 +165,8 @@ impl<'a, V: View> Applier<'a, V> {
             self.outcomes.push(outcome);
         }
         self.append_all_due()?;
-        // Expire the keys of leases that this entry released, without waiting for the next entry.
+        // If this entry released any leases, expire their ephemeral keys now instead of in the next
+        // entry.
         self.expire_keys();
         self.state.transactions.on_sessions_gone(&self.gone);
         Ok(())

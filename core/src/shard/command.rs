@@ -24,7 +24,8 @@ use super::ttl::Life;
 use crate::bounded::{self, CHANGES_MAX, PAGE_KEYS_MAX};
 use crate::ids::{CursorId, GroupId, LogIndex, MemberId, Revision, Seq, SessionId, Term};
 
-/// The data of a shard's Raft entry: all items that the leader staged since its previous entry.
+/// The data of a shard's Raft entry: all items that the leader has collected since its previous
+/// entry.
 ///
 /// From version 4 on, the encoded payload may be followed by the leader's wall clock, in
 /// milliseconds since 1970.
@@ -148,7 +149,7 @@ pub enum Command<B> {
     },
     /// A command on a semaphore, a lock or an election. Since version 2.
     Semaphore(SemaphoreCommand<B>),
-    /// Sets a key with a TTL, or an ephemeral key. Since version 2.
+    /// Sets a key that has a TTL or is ephemeral. Since version 2.
     #[doc(alias("PutWithTtl", "PutEphemeral"))]
     PutLiving {
         /// The partition.
@@ -183,8 +184,8 @@ pub enum Command<B> {
         /// The write.
         command: KeyCommand<B>,
     },
-    /// Grants, releases or extends claims of a proc (a durable consumer of a topic). Since version
-    /// 6.
+    /// Grants, releases or extends *claims*: batches of records that a proc (a durable consumer of
+    /// a topic) hands out. Since version 6.
     Proc {
         /// The topic.
         topic: B,
@@ -252,7 +253,7 @@ pub struct Change<B> {
 /// The result of a command. The session keeps it, so that a retried command gets the same result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Outcome {
-    /// A `Skip` was applied, or a write conflicted with the lock of a stuck transaction. The
+    /// A `Skip` was applied, or a write needed a key that a stuck transaction has locked. The
     /// command never applies.
     Skipped,
     /// A put or a batch was applied.
@@ -278,13 +279,13 @@ pub enum Outcome {
     /// The command could not be decoded, or exceeds a limit that all replicas share. Nothing
     /// changed.
     Malformed,
-    /// The result of a semaphore command, or the refusal of a key's expiry.
+    /// The result of a semaphore command, or the reason why a key with an expiry was refused.
     Semaphore(SemaphoreOutcome),
     /// The result of a transaction step.
     Transaction(TransactionOutcome),
     /// The result of a topic write outside a transaction.
     Topic(TopicOutcome),
-    /// A transaction step that appends records succeeded. This outcome replaces `Prepared` or
+    /// The success of a transaction step that appends records. This outcome replaces `Prepared` or
     /// `Committed`.
     Placed {
         /// The leader's wall clock in the step's entry, in milliseconds since 1970.
@@ -312,8 +313,8 @@ pub enum ItemOutcome {
     /// The command was applied, by this item or by an earlier copy of the item.
     Done(Outcome),
     /// The command was not applied because earlier commands are missing; the client must resend
-    /// from `next`. A write that a transaction's lock blocks also gets this outcome, with its own
-    /// sequence number as `next`.
+    /// from `next`. A write that is blocked by a transaction's lock also gets this outcome, with
+    /// its own sequence number as `next`.
     Gap {
         /// The sequence number that the session expects.
         next: Seq,
@@ -380,8 +381,8 @@ pub enum Query {
     Backup {
         /// The backup.
         id: u64,
-        /// The key of the last pair that the caller has received, without the prefix that all store
-        /// keys of the group share. Empty in the first query.
+        /// The last key that the caller has received, without the group's key prefix. Empty in the
+        /// first query.
         after: Bytes,
     },
     /// A query about keys or partitions. Answered with [`Answer::Key`]. Since version 6.

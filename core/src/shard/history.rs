@@ -26,8 +26,8 @@ pub(super) struct History {
     first: Revision,
     /// The revision at which the history began.
     begun: Revision,
-    /// The revision of the newest evicted change, indexed by the hash of the partition name. The
-    /// list is empty until the first eviction.
+    /// The revision of each partition's newest evicted change, indexed by a hash of the partition's
+    /// name. The list is empty until the first eviction.
     forgotten: Vec<Revision>,
     /// The buffer from which short `Past::text` values are allocated. Changes are evicted in order,
     /// so they can share allocations.

@@ -39,8 +39,7 @@ pub(super) const REVISION: usize = 8;
 /// The maximum length of a partition name in bytes. The length is stored in one byte.
 pub(super) const NAME_MAX: usize = 255;
 
-/// This constant and the following constants, up to `DEDUPE`, are the possible first bytes of a
-/// suffix.
+/// The constants from here to `DEDUPE` are the possible first bytes of a suffix.
 pub(super) const META: u8 = 0;
 pub(super) const SESSION: u8 = 1;
 pub(super) const DATA: u8 = 2;
@@ -176,7 +175,7 @@ pub(super) fn semaphore(name: &[u8]) -> Vec<u8> {
     [&[SEMAPHORE], name].concat()
 }
 
-/// The suffix of a holder or a waiter.
+/// The suffix of a semaphore's holder or waiter.
 pub(super) fn holder(token: Token) -> [u8; 9] {
     let mut suffix = [HOLDER; 9];
     suffix[1..].copy_from_slice(&token.0.to_be_bytes());
@@ -221,7 +220,7 @@ pub(super) fn split_generation(suffix: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((topic, rest.get(size_of::<u64>()..)?))
 }
 
-/// The bytes before the name and key in the suffix of an expiry row.
+/// The start of an expiry row's suffix, which precedes the partition name and the key.
 pub(super) fn end_begin(end: End) -> [u8; 9] {
     let (kind, number) = match end {
         End::At(at) => (END, at),

@@ -50,9 +50,9 @@
 //! rejected with the sequence number from which to resend. A command of an unknown session changes
 //! nothing.
 //!
-//! A session expires 60 s of shard time after its last command. A group keeps at most 4096 sessions
-//! and 262,144 replies, and each session keeps at most its last 4096 replies. Shard time is
-//! recorded in the entries, so all replicas expire a session at the same entry.
+//! A session expires after 60 s of shard time without a command. A group keeps at most 4096
+//! sessions and 262,144 replies, and each session keeps at most its last 4096 replies. Shard time
+//! is recorded in the entries, so all replicas expire a session at the same entry.
 //!
 //! # Installing a snapshot
 //!

@@ -1,4 +1,4 @@
-//! The pending write batch, and reads that overlay it on the store.
+//! The pending write batch, and reads that see both the batch and the store.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -29,7 +29,7 @@ impl Pending {
         self.writes.push((Bytes::from(key), value));
     }
 
-    /// Adds a write. The key and the value are each the concatenation of their slices; a value of
+    /// Adds a write. The key and the value are each given as slices to concatenate. A value of
     /// `None` removes the key.
     pub(super) fn put(&mut self, key: &[&[u8]], value: Option<&[&[u8]]>) {
         let len = |parts: &[&[u8]]| parts.iter().map(|part| part.len()).sum::<usize>();
@@ -126,8 +126,7 @@ impl Pending {
         Ok(())
     }
 
-    /// Returns the value of the least key in `from..to` that a pending write sets. Removals are
-    /// skipped.
+    /// Returns the first pending value in `from..to`, in key order. Pending removals are skipped.
     pub(super) fn first_written(&mut self, from: &[u8], to: &[u8]) -> Option<&[u8]> {
         self.index_all();
         let mut within = self.index.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));

@@ -52,7 +52,7 @@ enum Job<V> {
         rest: Range,
         info: PartitionInfo,
     },
-    /// A page of a scan whose steps have found only tombstones so far.
+    /// A scan page that is still empty, because its steps so far have found only tombstones.
     Page {
         id: CursorId,
         cursor: Cursor<V>,
@@ -138,7 +138,7 @@ impl<S: Store> Reader<S> {
                 Break(Answer::Semaphore(Box::new(about_semaphore(state, store, pending, query)?)))
             }
         };
-        // A request for any page of a scan but the first cannot be retried, so its job is never
+        // Only the first page of a scan can be retried, so the job for a later page is never
         // refused. The limit on cursors bounds the number of such jobs.
         let may_refuse = !matches!(read.query, Query::ScanNext { .. });
         Ok(match step {
@@ -151,8 +151,8 @@ impl<S: Store> Reader<S> {
         })
     }
 
-    /// Returns the index of the next job whose response fits the requesting peer's budget for
-    /// unsent responses. The flag passed to `has_room` says whether the response may be large.
+    /// Returns the index of the next job whose peer has room for another unsent response. The flag
+    /// passed to `has_room` says whether the response may be large.
     pub(super) fn next_job(&self, has_room: impl Fn(Peer, bool) -> bool) -> Option<usize> {
         self.jobs
             .iter()
@@ -381,8 +381,8 @@ pub(super) fn value_len(
     Ok(pending.value_len(store, &full)?.saturating_sub(key::REVISION))
 }
 
-/// Returns the store key for a key, unless the name is invalid or the key is hidden because it has
-/// expired.
+/// Returns the store key for a user's key, or `None` if the partition name is invalid or the key is
+/// hidden because it has expired.
 pub(super) fn visible_key(state: &State, partition: &[u8], key: &[u8]) -> Option<Vec<u8>> {
     let full = key::data(&state.prefix, partition, key)?;
     let is_hidden =

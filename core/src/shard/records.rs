@@ -10,8 +10,8 @@ use core::ops::Deref;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// All records of one kind. The suffix of a record's store key is the byte `MACHINE` (which
-/// identifies the state machine), the byte `KIND`, and the postcard-encoded `K`.
+/// All records of one kind. After the group's prefix, a record's store key consists of the byte
+/// `MACHINE` (which identifies the state machine), the byte `KIND`, and the postcard-encoded `K`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Records<const MACHINE: u8, const KIND: u8, K, V> {
     all: BTreeMap<K, V>,
@@ -50,7 +50,8 @@ impl<const MACHINE: u8, const KIND: u8, K: Ord + Clone + Serialize, V: Serialize
         }
     }
 
-    /// Calls `put` with the suffix and value of each record that changed since the last call.
+    /// Calls `put` with the store key (without the group's prefix) and the value of each record
+    /// that changed since the last call.
     pub(super) fn write(&mut self, put: &mut impl FnMut(Vec<u8>, Option<Vec<u8>>)) {
         for key in mem::take(&mut self.changed).into_iter().chain(mem::take(&mut self.added)) {
             let suffix = [&[MACHINE, KIND], &encode(&key)[..]].concat();

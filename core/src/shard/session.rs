@@ -17,8 +17,8 @@ use crate::ids::{Seq, SessionId, len_u64};
 pub(super) struct Rules {
     /// The maximum number of sessions. The longest-idle session is evicted first.
     pub(super) sessions: u32,
-    /// A session expires when it is idle for longer than this, in nanoseconds of *shard time*, the
-    /// shard's replicated clock.
+    /// How long a session may be idle before it expires, in nanoseconds of *shard time* (the
+    /// shard's replicated clock).
     pub(super) session_ttl: u64,
     /// The maximum number of replies kept for one session.
     pub(super) session_replies: u32,
@@ -111,8 +111,8 @@ pub(super) struct Sessions {
     map: BTreeMap<SessionId, Session>,
     /// The total number of replies kept.
     replies: usize,
-    /// A lower bound on the last activity of every session. The bound only serves to avoid scans,
-    /// so it may be stale; 0 is always correct.
+    /// No session was last active before this time. The bound only serves to avoid scans, so it may
+    /// be stale; 0 is always correct.
     idle_since: u64,
     /// Sessions that changed since they were last written to the store.
     touched: Vec<SessionId>,
@@ -199,7 +199,7 @@ impl Sessions {
         session.replies.push_back(outcome);
         session.next = seq.next();
         self.replies += 1;
-        // A command cannot acknowledge its own reply, whatever `first` says.
+        // Keep this command's own reply even if `first` is past it: the client cannot have it yet.
         self.replies -= session.forget_below(first.min(seq));
         let kept = len_u64(session.replies.len());
         if kept > u64::from(rules.session_replies) {

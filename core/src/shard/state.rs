@@ -67,8 +67,8 @@ impl Meta {
         }
     }
 
-    /// Whether all counters are far from overflow. Only a faulty peer can send larger values, and
-    /// the next increment could then panic.
+    /// Whether all counters are far from overflow. Only a faulty peer can send a counter that is
+    /// close to overflow, and incrementing it could panic.
     fn can_go_on(&self) -> bool {
         let counters = [self.index.0, self.term.0, self.revision.0, self.next_session.0];
         counters.iter().all(|counter| *counter < COUNTER_MAX)
@@ -85,7 +85,7 @@ pub(super) struct State {
     pub(super) meta: Meta,
     pub(super) sessions: Sessions,
     pub(super) semaphores: Semaphores,
-    /// The expiry index of keys with a TTL and ephemeral keys.
+    /// The expiry index, which covers ephemeral keys and keys with a TTL.
     pub(super) endings: Endings,
     pub(super) transactions: Transactions,
     pub(super) topics: Topics,

@@ -46,8 +46,8 @@ pub enum StoreTask {
         read: ReadId,
         /// The group.
         group: GroupId,
-        /// The node that sent the read. Each peer has a *response budget*, which limits the
-        /// responses that are not yet sent to it. `None` is the local node, which has no budget.
+        /// The node that sent the read. Each peer has a *response budget*: a limit on the size of
+        /// its unsent responses. `None` is the local node, which has no budget.
         peer: Option<MemberId>,
         /// The query.
         query: Query,
@@ -97,7 +97,7 @@ pub enum StoreTask {
     /// Reads a chunk of a group's state. Answered with [`StoreDone::Loaded`].
     ///
     /// Chunk 0 opens the snapshot `id`, replacing any other snapshot with that id. A later request
-    /// may name the last chunk returned or the chunk after it. If the request names any other
+    /// may ask for the most recent chunk again, or for the next chunk. If it asks for any other
     /// chunk, or the snapshot was closed or evicted, the result is chunk 0 of a new snapshot.
     Load {
         /// The group.
@@ -137,7 +137,7 @@ pub enum StoreTask {
 /// A result from the store thread.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StoreDone {
-    /// A group's state was deleted. No later result belongs to an earlier task of this group.
+    /// A group's state was deleted. The group's earlier tasks produce no further results.
     Dropped {
         /// The group.
         group: GroupId,
@@ -176,8 +176,8 @@ pub enum StoreDone {
         /// The read.
         read: ReadId,
     },
-    /// Requests a [`StoreTask::Sent`] once all responses to a peer so far have been sent or lost.
-    /// At most one is outstanding per peer.
+    /// Asks the node to issue a [`StoreTask::Sent`] once all earlier responses to a peer have been
+    /// sent or lost. At most one such request is outstanding per peer.
     AwaitSent {
         /// The peer.
         peer: MemberId,
@@ -242,8 +242,8 @@ pub enum StoreDone {
     },
 }
 
-/// The effects of an apply that the group's leader acts on. Every replica receives these effects,
-/// so that a newly elected leader already has them.
+/// Information from applying entries, for the group's leader to act on. Every replica receives it,
+/// so that a newly elected leader already has it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub struct News {
     /// The greatest entry version among the group's applied entries.
@@ -253,8 +253,8 @@ pub struct News {
     /// The wall-clock time, in milliseconds since 1970, at which the next scheduled record is due.
     /// The leader must propose an entry then.
     pub schedule_due: Option<u64>,
-    /// Whether expired keys, claims or deduplication keys remain. If so, the next entry should
-    /// follow at once.
+    /// Whether anything has expired but is not yet removed: keys, consumers' claims on records, or
+    /// deduplication keys. If so, the next entry should follow at once.
     pub is_expiring: bool,
     /// The statistics of transactions, and the tasks needed to resolve prepared ones.
     pub transactions: TransactionNews,

@@ -42,7 +42,7 @@ struct Head {
     group: GroupId,
     index: LogIndex,
     digest: u64,
-    /// The hash of all earlier chunks, each seeded with the previous hash; 0 in the first chunk.
+    /// A chained hash of all earlier chunks; 0 in the first chunk.
     chain: u64,
 }
 
@@ -226,8 +226,8 @@ impl Filling {
     }
 }
 
-/// A snapshot installation in progress, which is written under its own *epoch*, a key prefix that
-/// reads do not use yet.
+/// A snapshot that is being installed. It is written under its own *epoch*: a key prefix that is
+/// not yet visible to reads.
 #[derive(Clone, Debug)]
 pub(super) struct Receiving {
     pub(super) id: SnapshotId,
@@ -240,7 +240,7 @@ pub(super) struct Receiving {
     pub(super) endings: Endings,
 }
 
-/// Validates the pairs of a group's state that come from a peer or a file.
+/// Validates a group's key-value pairs as they arrive from a peer or a file.
 #[derive(Clone, Debug)]
 pub(super) struct Checker {
     /// The metadata of the incoming state.
@@ -249,8 +249,8 @@ pub(super) struct Checker {
     pub(super) last: Vec<u8>,
     /// The number of sessions so far.
     sessions: u32,
-    /// The last fencing token that the group issued. The store key of this token sorts before the
-    /// holders' rows, so the token is known when the rows are checked.
+    /// The last fencing token that the group issued. Its store key sorts before those of the
+    /// semaphore holders, so it is known by the time that the holders are checked.
     last_token: Token,
 }
 

@@ -1,10 +1,10 @@
-//! Key expiry: keys with a TTL expire by *shard time*, the shard's replicated clock, and ephemeral
-//! keys expire when their lease ends.
+//! Key expiry. A TTL is measured in *shard time*, the shard's replicated clock. An ephemeral key
+//! expires when its lease ends.
 //!
-//! Such a key has an expiry row in addition to its value. A later write of the key removes the row,
-//! unless the write keeps the expiry. An expired key is deleted like any other key, and the
-//! deletion has its own revision, so that watchers see the deletion. A key is never deleted early.
-//! Its deletion may be delayed until the next entry, or until no transaction has it locked.
+//! A key of either kind has an expiry row in the store, in addition to its value. A later write of
+//! the key removes the row, unless the write keeps the expiry. An expired key is deleted like any
+//! other key, at a revision of its own, so that watchers see the deletion. A key is never deleted
+//! early. Its deletion may be delayed until the next entry, or until no transaction has it locked.
 //!
 //! An entry removes a bounded number of keys. While expired keys remain, the leader keeps proposing
 //! entries, and no read returns those keys. From entry version 6 on, a get reports such a key as
@@ -292,7 +292,7 @@ impl<V: View> Applier<'_, V> {
         if is_full { Err(ExpiryRefusal::Full) } else { Ok(()) }
     }
 
-    /// Removes the expired keys among those that are written with `Expiry::Keep`. A get may have
+    /// Removes each expired key that is about to be written with `Expiry::Keep`. A get may have
     /// reported such a key as absent, so the write must create a new key. Call this before the
     /// write takes its revision.
     pub(super) fn expire_kept<'k>(
@@ -307,7 +307,7 @@ impl<V: View> Applier<'_, V> {
     }
 
     /// Writes a key and sets its expiry. A removal must have `Expiry::Never`. The write cannot
-    /// fail: a key whose lease has ended since its transaction was prepared expires at once.
+    /// fail. If the key's lease ended after the transaction was prepared, the key expires at once.
     pub(super) fn write_expiring(
         &mut self,
         partition: &[u8],
@@ -366,9 +366,9 @@ pub(super) fn is_expiry(expiry: Expiry) -> bool {
 /// The maximum number of expired keys that one call of `expire_keys` removes. An entry makes two
 /// such calls: one before its commands and one after.
 const REMOVED_MAX: usize = 1000;
-/// The maximum number of keys whose memory one step frees.
+/// The maximum number of keys that one call of `discard_some` frees.
 const DISCARDED_MAX: usize = 4096;
-/// The maximum number of keys with a TTL and ephemeral keys in one shard.
+/// The maximum number of expiring keys (ephemeral or with a TTL) in one shard.
 pub const ENDING_MAX: usize = 1 << 24;
 /// The value of `ENDING_MAX` before entry version 6.
 pub const ENDING_MAX_BEFORE_6: usize = 1 << 20;

@@ -1,4 +1,5 @@
-//! Long polls: queries that wait for a semaphore grant, a change of leader or new records.
+//! Long polls: queries that wait for a semaphore grant, a new leader in an application's election,
+//! or new records in a topic.
 //!
 //! A long poll is answered when an applied entry satisfies it. If it times out, it gets the current
 //! state, and the caller polls again. A replica keeps long polls only in memory. Losing a long poll

@@ -3,8 +3,8 @@
 //! A watch is a series of queries, each of which continues after the revision that the previous
 //! query reached. The `after` revision of a watch's last query is the watch's *position*. For each
 //! watched range, a replica keeps a *backlog*: the changes after the lowest position. A watch
-//! therefore depends on the group's [`History`] only for its first query at a replica, and changes
-//! outside its range neither end nor wake the watch.
+//! therefore needs the group's [`History`] only for its first query at a replica. Changes outside
+//! its range cannot end it or wake it.
 //!
 //! Invariants:
 //! 1. A range's backlog has every change of the range after `complete`, in order.
@@ -12,10 +12,10 @@
 //!
 //! # Limits
 //! Watches have no identity. Unless a query is marked as the first query of its watch, the replica
-//! assumes that the query continues an existing watch. The replica picks any watch that has reached
-//! the query's `after` revision and belongs to the querying node. The replica is not notified when
-//! a watch is closed, so the position stays until [`Watches::shed`] or a periodic sweep removes it.
-//! A watch without a position falls back to the history.
+//! assumes that the query continues an existing watch. It picks any of the querying node's watches
+//! that has reached the query's `after` revision. The replica is not notified when a watch is
+//! closed, so the position stays until [`Watches::shed`] or a periodic sweep removes it. A watch
+//! without a position falls back to the history.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -171,8 +171,8 @@ impl Watches {
     }
 
     /// Returns the waiting queries when a snapshot replaces the group's state. Each query's `after`
-    /// is advanced to the last revision before the snapshot, since its range had no change up to
-    /// there.
+    /// is advanced to the last revision of the old state, because its range had no change up to
+    /// that revision.
     pub(super) fn into_waiting(self) -> Vec<Read> {
         let mut reads: Vec<Read> = self.waiting.into_values().collect();
         for read in &mut reads {
@@ -281,7 +281,7 @@ impl Range {
         *key >= self.from[..] && self.to.as_ref().is_none_or(|to| *key < to[..])
     }
 
-    /// Appends a change. Returns the memory that this backlog's reference to the change takes.
+    /// Appends a change. Returns the memory used by this backlog's reference to the change.
     fn push(&mut self, changed: &Arc<Changed>) -> usize {
         if changed.revision <= self.complete {
             return 0; // All watches of this range are ahead of this replica.

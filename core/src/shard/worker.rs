@@ -7,7 +7,7 @@
 //! 3. Sessions and the applied index change with every entry, so they stay in memory. They are
 //!    written only when the store requests a whole batch, or when a sync or a snapshot needs one. A
 //!    batch is *whole* if no group remains touched after it. A crash rolls the store back to a
-//!    whole batch, so an apply survives entirely or not at all.
+//!    whole batch, so an applied entry survives entirely or not at all.
 //! 4. `Persisted` reports the state at the start of its sync, not entries applied since.
 //! 5. An *epoch* is one numbered copy of a group's state, and a *pointer* key names the current
 //!    one. Epochs are never reused: the pointer's `next` is advanced in the first batch that uses
@@ -80,9 +80,8 @@ pub struct Worker<S: Store> {
     garbage: VecDeque<(Vec<u8>, Vec<u8>)>,
     /// The expiry indexes of obsolete states, which are freed in steps.
     discarded: Vec<Endings>,
-    /// The number of keys and bytes written since the last garbage collection step. The limits of
-    /// the next garbage collection step are raised by these amounts, so that deletion keeps up with
-    /// writing.
+    /// The number of keys and bytes written since the last garbage collection step. The next step
+    /// may delete that much more, so that deletion keeps up with writing.
     written: (usize, usize),
     failed: bool,
 }
@@ -111,7 +110,7 @@ struct Closing {
 impl<S: Store> Worker<S> {
     /// Loads the groups in the store and returns their durable states. The store is synced first,
     /// because data written by a killed process is readable but could still be lost in a power cut.
-    /// Of `limits`, only those for reads, watches and snapshot chunks are used.
+    /// The worker uses only the `limits` for reads, watches and snapshot chunks.
     ///
     /// # Errors
     /// The store could not be read or synced, or its contents are damaged.
@@ -440,7 +439,7 @@ impl<S: Store> Worker<S> {
         Ok(())
     }
 
-    /// As `flush`, but also writes the state of one group, as its snapshot requires.
+    /// As `flush`, but also writes the state of one group, so that a snapshot of it can be taken.
     fn flush_group(&mut self, group: GroupId, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
         if let Some(place) = self.touched.iter().position(|&touched| touched == group) {
             self.touched.swap_remove(place);

@@ -2,8 +2,8 @@
 //! their nodes, and a write copies only the path to the changed leaf.
 //!
 //! Memory latency dominates the cost of a lookup, so the layout minimizes pointer chasing. A node
-//! stores inline the common prefix of its keys and, for each key, the next eight bytes (the key's
-//! *head*). Most lookups never read a full key.
+//! stores two things inline: the common prefix of its keys, and the next eight bytes of each key
+//! (the key's *head*). Most lookups never read a full key.
 //!
 //! Invariants, checked by [`Map::check`] in tests:
 //! 1. All leaves have the same depth. Only the root may be empty, and no node holds more than
@@ -580,7 +580,8 @@ mod tests {
                 &end
             ]
             .concat()),
-            // Keys of about the length of a head, including the least and the greatest head.
+            // Keys that are about as long as a head. They include the lowest and highest possible
+            // heads.
             (letters(), proptest::collection::vec(letters(), 0..4)).prop_map(|(letter, end)| [
                 vec![letter; 7],
                 end

@@ -155,12 +155,12 @@ pub struct WriteBatch {
     /// Keys with their new values; `None` removes the key.
     pub writes: Vec<(Bytes, Option<Bytes>)>,
     /// Whether the state after this batch is consistent, so that a crash may leave the store in
-    /// that state. If false, the groups' metadata for the written data is still missing, and a
-    /// crash must roll back to an earlier whole batch.
+    /// that state. If false, some of the data still lacks its metadata, and a crash must roll back
+    /// to an earlier whole batch.
     pub whole: bool,
 }
 
-/// A store failure, with the world's description of the cause and location.
+/// A store failure, with a description of its cause and location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreError(pub String);
 

@@ -47,7 +47,7 @@ fn an_acknowledgement_counts_only_for_its_connection() {
     assert_eq!((raft.commit(), fx.losses), (LogIndex(4), vec![]));
 }
 
-/// Rule 1: earlier acknowledgements reveal the loss, which is reported once.
+/// Rule 1: the leader notices that a follower has lost acknowledged entries, and reports this once.
 #[test]
 fn a_lost_tail_is_reported_and_resent() {
     let mut raft = leader_and_follower();
@@ -71,7 +71,7 @@ fn a_lost_tail_is_reported_and_resent() {
     assert_eq!(step(&mut raft, at(0), from(2, 2, rejected(1))).losses, []);
 }
 
-/// Rule 2: a leader of an earlier release assumes that this replica has entry 5.
+/// Rule 2: a leader that runs an earlier release wrongly assumes that this replica has entry 5.
 #[test]
 fn a_leader_that_counts_lost_entries_gets_no_response_for_a_while() {
     let mut raft = three(2, &[1, 2]);
@@ -214,8 +214,8 @@ fn a_replica_whose_commits_the_group_lost_is_quarantined() {
     assert!(!raft.is_cast_off());
 }
 
-/// A replica that lacks committed entries ignores `TimeoutNow`. A leader of release 0.1.0 can send
-/// this message, wrongly assuming that the replica has the whole log.
+/// A replica that lacks committed entries ignores `TimeoutNow`. A leader that runs release 0.1.0
+/// can send this message, wrongly assuming that the replica has the whole log.
 #[test]
 fn a_replica_that_lacks_committed_entries_refuses_a_transfer() {
     for (commit, stands) in [(3, false), (2, true)] {

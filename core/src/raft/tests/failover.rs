@@ -1,4 +1,5 @@
-//! Tests of fast failover. In this group replica 1 is the second to campaign after leader 2 fails.
+//! Tests of fast failover: when the connection to the leader closes, the followers campaign early,
+//! in a fixed order. In these tests the leader is replica 2, and replica 1 is second in that order.
 
 use super::*;
 
@@ -64,8 +65,7 @@ fn a_vote_has_the_whole_timeout() {
 #[test]
 fn the_later_of_two_simultaneous_candidates_withdraws() {
     let short = Body::PreVote { last_index: LogIndex(0), last_term: Term(0) };
-    // In the campaign order, replica 3 comes before this replica, and replica 0 comes after this
-    // replica.
+    // The campaign order is replica 3, then this replica, then replica 0.
     for (rival, ask, role) in
         [(3, ASK, Role::Follower), (0, ASK, Role::Candidate), (3, short, Role::Candidate)]
     {

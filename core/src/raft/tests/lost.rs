@@ -32,7 +32,7 @@ struct Member {
     stored: u64,
     /// The duration of an fsync, in milliseconds.
     sync: u64,
-    /// A number that identifies the member's current run; 0 while the member is down.
+    /// A number that changes each time the member starts; 0 while the member is down.
     start: u64,
     /// Whether the member behaves like earlier releases, which treat an acknowledgement as
     /// permanent.
@@ -45,7 +45,7 @@ struct Flying {
     due: u64,
     from: usize,
     to: usize,
-    /// The run numbers of the sender and the receiver. The message is lost if either restarts.
+    /// The `start` numbers of the sender and the receiver. The message is lost if either restarts.
     starts: (u64, u64),
     message: Message,
 }
@@ -371,7 +371,7 @@ struct Torn {
     back: u64,
 }
 
-/// Runs up to the moment before the *victim*, the member that loses writes, stops. With
+/// Runs until just before the *victim* stops. The victim is the member that loses writes. With
 /// `of_leader`, the victim may be the leader.
 fn torn(seed: u64, of_leader: bool, third_stops: bool, released: bool) -> Torn {
     let mut cluster = Cluster::new(seed);
@@ -437,8 +437,8 @@ fn leader_and_torn_follower_go_on_without_the_third() {
     assert_eq!(tally(RUNS, run), BTreeMap::from([(Verdict::Fine, RUNS)]));
 }
 
-/// A leader of an earlier release treats acknowledgements as permanent. That leader gets no
-/// response, steps down, and probes again in its next term.
+/// A leader that runs an earlier release treats acknowledgements as permanent. It gets no response,
+/// steps down, and probes again in its next term.
 #[test]
 fn a_released_leader_does_not_stop_the_shard_either() {
     let run = |seed| {
@@ -552,8 +552,8 @@ fn replaced(seed: u64, released: bool) -> Option<([usize; 2], Verdict)> {
     Some(([count(leader), count(victim)], cluster.verdict()))
 }
 
-/// The victim applies no stale entry that the leader does not apply. Both may apply the stale
-/// entries if the victim won an election while it held those entries.
+/// The victim applies a stale entry only if the leader does too. That can happen if the victim won
+/// an election while it held the entry.
 #[test]
 fn replaced_entries_that_come_back_are_never_applied() {
     let run = |seed| match replaced(seed, false) {
@@ -563,8 +563,8 @@ fn replaced_entries_that_come_back_are_never_applied() {
     assert_eq!(tally(RUNS, run), BTreeMap::from([(Verdict::Fine, RUNS)]));
 }
 
-/// Under a leader of an earlier release the victim may lag until the next election, but does not
-/// apply the stale entries either.
+/// If the leader runs an earlier release, the victim may lag until the next election, but it still
+/// does not apply the stale entries.
 #[test]
 fn a_released_leader_commits_no_replaced_entries() {
     for seed in 0..RUNS {

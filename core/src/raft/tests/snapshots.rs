@@ -70,7 +70,7 @@ fn a_repeated_chunk_does_not_end_the_closing() {
     raft.check();
 }
 
-/// Mutation R19: a stale snapshot does not replace newer committed entries.
+/// A stale snapshot does not replace newer committed entries (mutation R19 in `sim/planted`).
 #[test]
 fn a_late_snapshot_is_not_installed() {
     let mut raft = three(2, &[1, 1, 1, 2, 2, 2, 2]);
@@ -157,8 +157,8 @@ fn a_store_ahead_of_the_log_takes_its_place() {
     assert_eq!((raft.log().last_index(), raft.log().last_term()), (LogIndex(2), Term(2)));
 }
 
-/// Appends to a follower were lost and their entries have since been compacted, so it gets a
-/// snapshot.
+/// A follower gets a snapshot if it missed some appends and their entries have since been
+/// compacted.
 #[test]
 fn a_follower_whose_lost_appends_were_compacted_gets_a_snapshot() {
     let mut raft = leader(membership(&[1, 2, 3], &[]), &[]);

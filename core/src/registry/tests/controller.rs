@@ -90,8 +90,8 @@ fn controller() -> Director {
     })
 }
 
-/// A new controller does not know yet which members are reachable. A lost member stays lost until
-/// it is reported reachable.
+/// A new controller does not know yet which members are reachable. A member that was declared lost
+/// stays lost until it is reported reachable.
 #[test]
 fn a_new_controller_assumes_no_member_has_returned() {
     let table = with(&Table::of_genesis(&genesis(3, 4)), &[Change::Lose(MemberId(3))]);
@@ -117,7 +117,7 @@ fn a_new_controller_assumes_no_member_has_returned() {
     assert_eq!(written(true).member(MemberId(3)).unwrap().standing, Standing::Active);
 }
 
-/// The members that remain after a departure have a majority without the lost members.
+/// After a member leaves, the remaining members have a majority without counting the lost ones.
 #[test]
 fn remaining_members_have_a_majority_without_lost_ones() {
     let lost = with(&Table::of_genesis(&genesis(3, 2)), &[Change::Lose(MemberId(3))]);
@@ -155,8 +155,8 @@ fn the_last_member_with_a_weight_stays() {
     assert_eq!(refused, Err(ChangeRefused::LastMember));
 }
 
-/// Requests that member 1 of three leave while the members in `here` are reachable. Returns the
-/// next table or the rejection.
+/// Asks to remove member 1 from a cluster of three, while the members in `here` are reachable.
+/// Returns the next table or the rejection.
 fn leave_of_the_first(here: &[u64], force: bool) -> Result<Table, ChangeRefused> {
     let mut controller = controller();
     controller.on_lead(Some(Term(1)));

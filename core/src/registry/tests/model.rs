@@ -1,5 +1,6 @@
 //! Random schedules of registry controllers, group leaders and members on an abstract cluster. A
-//! group is a chain of memberships, and each actor may use any table that was ever written.
+//! Raft group is modelled as a sequence of memberships. Each actor may use any past version of the
+//! registry's *table*, which assigns replicas to members.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

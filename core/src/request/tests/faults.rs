@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// After a lost connection the request goes to the next candidate, with a higher attempt count.
+/// After a lost connection the request goes to the next member in the preference order, with a
+/// higher attempt count.
 #[test]
 fn a_lost_connection_sends_a_request_to_the_next_in_line() {
     let mut one = One::new(&[A, B]);
@@ -118,7 +119,7 @@ fn a_repeated_message_is_taken_once() {
     assert_eq!(one.sent().len(), 1);
 }
 
-/// A message that was overtaken counts as lost.
+/// A message that was overtaken by a later one counts as lost.
 #[test]
 fn an_overtaken_message_is_not_taken() {
     let mut one = One::new(&[ME, A]);
@@ -131,8 +132,8 @@ fn an_overtaken_message_is_not_taken() {
     assert_eq!(one.handle().id.number, 2);
 }
 
-/// Requests that do not fit in the window wait at the caller. A request that still waits at its
-/// deadline is reported as not handled.
+/// Requests that do not fit in the window wait at the caller. A request that is still waiting at
+/// its deadline is reported as not handled.
 #[test]
 fn a_connection_carries_no_more_than_its_window() {
     let mut one = One::new(&[A]);
@@ -276,7 +277,7 @@ fn a_handler_has_as_long_as_its_caller_waits() {
     }
 }
 
-/// An acknowledgement of data that was never sent opens no window.
+/// An acknowledgement of data that was never sent frees no room in the window.
 #[test]
 fn a_false_acknowledgement_is_harmless() {
     let mut one = One::new(&[ME, A]);

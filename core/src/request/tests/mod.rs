@@ -1,5 +1,5 @@
-//! Tests of the state machine alone. Each test sets up a state, supplies an input, and checks the
-//! exact effects and messages.
+//! Tests of the request state machine alone. Each test sets up a state, supplies an input, and
+//! checks the exact effects and messages.
 
 mod faults;
 mod rules;
@@ -82,8 +82,8 @@ struct One {
     around: Around,
     sent: Vec<(ConnId, Message)>,
     effects: Vec<Effect>,
-    /// The total `Part::weight` that each peer has sent, which is the offset of its next *part*
-    /// (message of the request protocol).
+    /// For each peer, the offset of its next *part* (message of the request protocol): the total
+    /// `Part::weight` that the peer has sent so far.
     places: BTreeMap<ConnId, u64>,
 }
 

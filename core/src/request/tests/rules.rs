@@ -175,7 +175,7 @@ fn requests_that_waited_for_a_connection_leave_in_order() {
     for number in 1..=50 {
         one.ask(number, request(Kind::Once));
     }
-    // The random backoffs of some requests have expired when the connection is established.
+    // By the time the connection is established, the random backoffs of some requests have expired.
     one.now = START + Duration::from_millis(15);
     one.around.conns.insert(A, conn);
     one.machine.on_change();
@@ -208,7 +208,8 @@ fn a_member_that_was_never_connected_is_waited_for() {
     let (to, sent) = one.asked();
     assert_eq!((to, sent.skipped), (B, vec![A]));
 
-    // The same holds if the owner is known only from a hint.
+    // The node also waits if it knows the owner only from a hint, that is, another member's
+    // redirect.
     let mut one = One::new(&[B]);
     one.around.strange = vec![A];
     one.ask(1, request(Kind::Once));

@@ -1,4 +1,4 @@
-//! Tests of streams: credit, ordering and termination.
+//! Tests of streams: flow-control credit, ordering and termination.
 
 use super::*;
 use crate::wire::request::StreamOf;
@@ -302,7 +302,7 @@ fn streams_are_bounded_in_number() {
     assert_eq!(one.sent(), [(ConnId(2), fault(1, Fault::Busy))]);
 }
 
-/// A reader that grants more than a window does not make the writer buffer more.
+/// The writer buffers at most one window, even if the reader grants more credit.
 #[test]
 fn credit_is_bounded_by_the_writer() {
     let (mut one, handle) = handling(&[Way::Down]);

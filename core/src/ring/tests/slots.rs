@@ -10,12 +10,12 @@ fn moved(a: &Placement, b: &Placement) -> usize {
     owners(a).iter().zip(owners(b)).filter(|(a, b)| **a != *b).count()
 }
 
-/// A slow reference implementation of `Placement`. It matches all pairs of slot and member, nearest
-/// first, and then derives each slot's preference order from the definition.
+/// A slow reference implementation of `Placement`, which assigns the slots of the hash ring to
+/// members. It matches all pairs of slot and member by increasing *distance* (a hash-based score),
+/// and then derives each slot's preference order from the definition.
 struct Twin {
     owners: Vec<Option<usize>>,
-    /// For each member, the distance of its furthest slot if the member owns its maximum number of
-    /// slots.
+    /// For each member that owns its maximum number of slots, the distance of the furthest one.
     closed_at: Vec<Distance>,
     members: Vec<Member>,
 }
@@ -246,7 +246,7 @@ proptest! {
     }
 }
 
-/// `is_of` recognizes the placement's set in any equivalent form, and no other set.
+/// `is_of` accepts every equivalent listing of the placement's members, and rejects any other set.
 #[test]
 fn a_placement_knows_its_set() {
     let set = [(MemberId(1), 1), (MemberId(2), 3)];

@@ -180,8 +180,8 @@ fn close_ends_every_track() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// The slots that one member reports as moved to another are exactly the slots that the second
-    /// member reports as stolen from the first.
+    /// The slots that member A reports as moved to B are exactly those that B reports as stolen
+    /// from A.
     #[test]
     fn members_agree_on_what_moves(old in sets(6), new in sets(6)) {
         let everyone: BTreeSet<MemberId> = old.iter().chain(&new).map(|m| m.0).collect();
@@ -218,8 +218,8 @@ proptest! {
     fn tracks_follow_the_owner(history in prop::collection::vec(sets(5), 1..6), seed: u64) {
         let mut view = RingView::new(ME, 1000);
         let mut rng = Rng::new(seed);
-        // For each track: the name, whether the track is from `track_with_replica` (otherwise it is
-        // from `replica`), and the name's current successor.
+        // For each track: the name; true if `track_with_replica` created the track, false if
+        // `replica` did; and the name's current successor.
         let mut expected: BTreeMap<TrackId, (Vec<u8>, bool, Option<MemberId>)> = BTreeMap::new();
         for set in history {
             let mut due = Vec::new();

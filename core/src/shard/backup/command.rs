@@ -13,8 +13,8 @@ pub enum BackupStep {
     /// [`PIN_TIME`].
     Keep,
     /// Begins a *hold*: the shard rejects the `Prepare` and `Decide` steps of transactions for
-    /// [`HOLD_TIME`]. Returns `Locked` if transactions are still prepared; the hold begins in
-    /// either case.
+    /// [`HOLD_TIME`]. Returns `Locked` if transactions are still prepared, but the hold begins
+    /// anyway.
     Hold,
     /// Makes every replica keep a snapshot of the state after this entry. The hold ends when the
     /// entry has been applied. Returns `Aborted` if the hold has already ended or a transaction is
@@ -27,7 +27,7 @@ pub enum BackupStep {
 /// How long a backup may block multi-shard transactions, in *shard time* (the shard's replicated
 /// clock).
 pub const HOLD_TIME: Duration = Duration::from_secs(2);
-/// The shard time after which the snapshot of an inactive backup is dropped.
+/// How long the snapshot of an inactive backup is kept, in shard time.
 pub const PIN_TIME: Duration = Duration::from_secs(300);
 /// The maximum number of concurrent backups in a shard. A new backup beyond this number evicts the
 /// backup that would expire first. Backups that already have a snapshot are evicted before the

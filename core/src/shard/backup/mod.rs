@@ -1,7 +1,8 @@
 //! A shard's side of backups. `docs/internals/backups.md` describes the protocol.
 //!
-//! 1. From a `Hold` until the end of the entry that contains its `Pin`, the shard prepares and
-//!    decides no transaction.
+//! 1. A backup's `Hold` step blocks transactions, and its `Pin` step takes the snapshot. The shard
+//!    neither prepares nor decides any transaction from the `Hold` until the end of the Raft entry
+//!    that contains the `Pin`.
 //! 2. All snapshots of one backup are taken at the same entry, so any replica can continue a read
 //!    that another replica began.
 //! 3. A replica keeps a snapshot only for as long as the shard keeps the backup's record.

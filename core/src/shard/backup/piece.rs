@@ -1,4 +1,4 @@
-//! Reads, validates and interprets a shard's keys outside a cluster.
+//! Reads, validates and interprets a shard's keys without a running cluster.
 //!
 //! The data is a sequence of pairs, as in snapshot chunks. Each pair is a key without its group and
 //! epoch prefix (the *suffix*) and a value. The shard's metadata is the first pair.
@@ -63,7 +63,7 @@ pub enum Found<'a> {
         /// The number of permits.
         permits: u32,
     },
-    /// A topic that has had records.
+    /// A topic to which at least one record was appended.
     Topic {
         /// The name.
         name: Bytes,
@@ -139,7 +139,7 @@ impl Intake {
         Ok(Piece { shard, stamp, pairs })
     }
 
-    /// Returns the suffix of the last pair accepted, or an empty slice before the first.
+    /// Returns the suffix of the last pair accepted, or an empty slice if there is none yet.
     pub(crate) fn last(&self) -> &[u8] {
         self.checker.as_ref().map_or(&[], |checker| &checker.last)
     }

@@ -14,9 +14,9 @@ use crate::time::nanos;
 /// The pinned snapshots, by group and backup id.
 pub(in crate::shard) struct Pinned<V> {
     all: BTreeMap<(GroupId, u64), (V, Epoch)>,
-    /// The groups that have applied an entry since the last *sweep*, which drops the snapshots of
-    /// all groups that are not listed here. The value is the *shard time* (the group's replicated
-    /// clock) of the group's first entry after that sweep.
+    /// The groups that have applied an entry since the last *sweep*. A sweep drops the snapshots of
+    /// all other groups. The value is the *shard time* (the group's replicated clock) of the
+    /// group's first entry after that sweep.
     active: BTreeMap<GroupId, u64>,
     chunk_bytes: usize,
 }
@@ -32,7 +32,7 @@ impl<V: View> Pinned<V> {
         self.all.insert((state.meta.group, id), (snapshot, state.epoch));
     }
 
-    /// Drops a group's snapshots whose backup records no longer exist.
+    /// Drops the snapshots that a group kept for backups that have since ended.
     pub(in crate::shard) fn follow(&mut self, group: GroupId, state: Option<&State>) {
         if self.all.is_empty() {
             return self.active.clear();
@@ -51,8 +51,8 @@ impl<V: View> Pinned<V> {
         }
     }
 
-    /// Begins to read the pairs that follow the suffix `after`. Returns `None` if this replica does
-    /// not have the snapshot.
+    /// Begins to read the key-value pairs that follow the key `after`, given without the group's
+    /// prefix. Returns `None` if this replica does not have the snapshot.
     pub(in crate::shard) fn begin(&self, of: (GroupId, u64), after: &[u8]) -> Option<Filling> {
         let (_, epoch) = self.all.get(&of)?;
         Some(pairs_after((of.0, *epoch), after, self.chunk_bytes))

@@ -49,8 +49,8 @@ struct Placer {
     /// The greatest revision of the old shards so far.
     revision: Revision,
     token: Token,
-    /// The numbers of topics, procs and proc names in each new shard. Each number is limited to
-    /// `RECORDS_MAX`.
+    /// How many topics, procs (durable consumers) and proc names each new shard has. Each count is
+    /// limited to `RECORDS_MAX`.
     counts: BTreeMap<(GroupId, &'static str), usize>,
 }
 
@@ -121,7 +121,8 @@ impl Resharder {
 }
 
 impl Placer {
-    /// Calls `put` with the new shard, suffix and value of each pair that is kept.
+    /// Calls `put` for each key-value pair that is kept. The arguments are the new shard, the key
+    /// without its group's prefix, and the value.
     fn place(
         &mut self,
         piece: &Piece,
@@ -185,8 +186,8 @@ impl Placer {
                 let suffix = [&key::end_begin(end)[..], both].concat();
                 put(shard_of(key::split_name(both)?.0, self.shards), &suffix, value);
             }
-            // No shard has a prepared transaction when its snapshot is taken, so decisions can be
-            // dropped.
+            // No shard has a prepared transaction when its snapshot is taken, so commit decisions
+            // can be dropped.
             [key::TRANSACTION, ..]
                 if !matches!(Record::decode(suffix, value)?, Record::Part(..)) => {}
             [key::SESSION | key::HOLDER | key::BACKUP, ..] => {}
@@ -218,9 +219,9 @@ fn moved_or_nearest(time: u64, stamp: u64) -> u64 {
     moved(time, stamp).unwrap_or(if time < stamp { 0 } else { u64::MAX })
 }
 
-/// The shard time at which all new shards begin. It is about 36 years, so that the timestamp of
-/// even the oldest topic record can shift without underflow. It is a constant because data is
-/// written before the times of all old shards have been read.
+/// The initial *shard time* (replicated clock) of every new shard. It is about 36 years, so that
+/// the timestamp of even the oldest topic record can shift without underflow. It is a constant
+/// because data is written before the times of all old shards have been read.
 const STAMP: u64 = 1 << 60;
 /// The maximum number of bytes of a key that an error message shows.
 const SHOWN_BYTES: usize = 16;

@@ -146,13 +146,13 @@ fn raise(counter: &mut u64, wall_ms: u64) {
 }
 
 /// Returns the initial value of a new counter in a shard at this revision. In a restored shard the
-/// counter starts at the revision, because the old cluster may have created the same counter after
-/// the backup was taken. Clients may then have seen low values of that counter.
+/// counter starts at the revision instead of 0. The old cluster may have created the same counter
+/// after the backup was taken, so clients may already have seen its low values.
 pub(in crate::shard) fn first_number(revision: Revision) -> u64 {
     if revision.0 >= GAP { revision.0 } else { 0 }
 }
 
-/// A value that no counter reaches without a restore. A restore adds it to a counter that is
-/// already ahead of the wall clock in microseconds.
+/// A value that no counter reaches without a restore. If a counter is already ahead of the wall
+/// clock (in microseconds), a restore adds this value to it.
 const GAP: u64 = 1 << 40;
 const BATCH_BYTES: usize = 4 << 20;

@@ -45,8 +45,8 @@ impl<V: View> Applier<'_, V> {
         })
     }
 
-    /// Applies all writes at one revision, or none if the shard refuses an expiry. Each write is a
-    /// key, a value or `None` for a removal, and an expiry.
+    /// Applies all writes at one revision, or none if the shard refuses an expiry. Each write
+    /// consists of a key, a value (`None` for a removal) and an expiry.
     fn write_all<'w, W: IntoIterator<Item = (&'w [u8], Option<&'w [u8]>, Expiry)>>(
         &mut self,
         partition: &'w [u8],

@@ -26,7 +26,7 @@ pub enum Expiry {
     WhileUp,
     /// The key keeps its TTL, or stays ephemeral. A new key does not expire.
     Keep,
-    /// The form in which a node sends `WhileUp` to a shard, with the node's lease in that shard. An
+    /// The internal form of `WhileUp`, which names the node's lease in the key's shard. An
     /// application that passes this variant gets an error.
     #[doc(hidden)]
     Lease(Token),
@@ -150,7 +150,7 @@ pub enum KeyError {
     NotAnInteger,
     /// The result of an increment does not fit in a signed 64-bit integer.
     Overflow,
-    /// The requested values total more than [`MANY_BYTES_MAX`].
+    /// The total size of the requested values exceeds [`MANY_BYTES_MAX`].
     TooLarge,
 }
 

@@ -1,5 +1,5 @@
-//! The key-value operations of entry version 6: writes that take an [`Expiry`](command::Expiry),
-//! increments, and queries for several keys, a key's TTL and the names of partitions.
+//! The key-value operations that version 6 of the Raft entry format added: writes that take an
+//! [`Expiry`](command::Expiry), increments, multi-key reads, TTL queries and partition listings.
 
 pub mod command;
 pub mod query;

@@ -86,7 +86,7 @@ pub enum KeyAnswer {
         #[serde(deserialize_with = "bounded::list::<MANY_KEYS_MAX, _, _>")]
         Vec<Option<(Bytes, Revision)>>,
     ),
-    /// The requested values total more than [`MANY_BYTES_MAX`].
+    /// The total size of the requested values exceeds [`MANY_BYTES_MAX`].
     TooLarge,
     /// One page of keys or partition names. A page may be short or empty even if more pages follow.
     Names {

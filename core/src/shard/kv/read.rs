@@ -16,8 +16,8 @@ use crate::shard::state::State;
 use crate::shard::ttl::End;
 use crate::store::{StoreError, View};
 
-/// Answers a query. A listing does not see `pending`, so the group must have no pending writes. A
-/// listing skips at most `tombstones_max` tombstones in one seek.
+/// Answers a query. A listing of keys or partitions does not see `pending`, so it requires that the
+/// group has no pending writes. A listing skips at most `tombstones_max` tombstones in one seek.
 pub(in crate::shard) fn answer(
     state: &State,
     store: &impl View,

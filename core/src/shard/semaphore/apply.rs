@@ -178,9 +178,9 @@ impl<V: View> Applier<'_, V> {
             return self.gone(name, token);
         };
         row.lease = row.lease.max(lease);
-        // The renewing caller now relies on the lease, so no `Withdraw` may remove the row. That
-        // caller's id may be missing from `calls`, because the caller may have found the token in
-        // the list of holders without acquiring the lease.
+        // The caller that renews the lease now relies on it, so no `Withdraw` may release it.
+        // `calls` might not list this caller, which could have read the token from the list of
+        // holders instead of acquiring the lease.
         row.calls.clear();
         semaphores.touched.insert(token);
         let row = semaphores.renew(token, at).expect("just found");
@@ -217,15 +217,16 @@ impl<V: View> Applier<'_, V> {
         SemaphoreOutcome::Released
     }
 
-    /// Returns the outcome for a token that is not held: `Fenced` if the name has a later holder.
+    /// Returns the outcome for a token whose lease is not held: `Fenced` if the semaphore has a
+    /// later holder.
     fn gone(&self, name: &[u8], token: Token) -> SemaphoreOutcome {
         let queue = self.state.semaphores.queues.get(name);
         let later = queue.and_then(|queue| queue.held.last()).is_some_and(|&last| last > token);
         if later { SemaphoreOutcome::Fenced } else { SemaphoreOutcome::NotHeld }
     }
 
-    /// Whether a prepared transaction releases the holder's lease if it commits. The transaction
-    /// may already have committed, so the lease must not be granted or renewed.
+    /// Whether a prepared transaction contains a release of the holder's lease. The transaction may
+    /// already have committed, so the lease must not be granted or renewed.
     fn is_being_released(&self, name: &[u8], holder: &[u8]) -> bool {
         let (queues, transactions) = (&self.state.semaphores.queues, &self.state.transactions);
         let has = || queues.get(name)?.holders.get(holder);

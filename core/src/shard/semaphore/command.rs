@@ -28,8 +28,8 @@ pub enum SemaphoreCommand<B> {
     },
     /// Requests a lease. Answered with `Held`, `Queued` or `Taken`.
     Acquire(Acquire<B>),
-    /// Extends a lease from now, but never shortens it. Answered with `Held`, or with `Queued` for
-    /// a waiter. A lease that has ended gives `Fenced` or `NotHeld`.
+    /// Renews a lease, counting from now, but never shortens it. Answered with `Held`, or with
+    /// `Queued` for a waiter. A lease that has ended gives `Fenced` or `NotHeld`.
     Renew {
         /// The semaphore.
         name: B,
@@ -172,8 +172,8 @@ pub enum SemaphoreOutcome {
         /// The shard time at which the lease ends.
         ends: u64,
     },
-    /// The holder is a waiter in the queue. The waiter is removed unless it renews its place within
-    /// [`PLACE`].
+    /// The requester has joined the queue as a waiter. It is removed unless it renews its place
+    /// within [`PLACE`].
     Queued {
         /// Identifies the waiter, and becomes its fencing token when the lease is granted.
         token: Token,
@@ -205,7 +205,7 @@ pub enum SemaphoreOutcome {
     OtherKind(Kind),
     /// The holder has a shared lock, and must release it before it can acquire the exclusive lock.
     Upgrade,
-    /// The name or the shard has too many holders and waiters.
+    /// The semaphore or the shard has too many holders and waiters.
     Full,
 }
 
@@ -289,9 +289,8 @@ pub struct Holder {
     pub holder: Bytes,
     /// The fencing token.
     pub token: Token,
-    /// The remaining duration of the lease in nanoseconds, as of the shard's last entry. The value
-    /// does not account for the time since that entry. That time is at most a tenth of the lease or
-    /// 1 s, whichever is greater.
+    /// The remaining duration of the lease in nanoseconds, as of the shard's last entry. The age of
+    /// that entry is at most a tenth of the lease or 1 s, whichever is greater.
     pub left: u64,
     /// The value that the holder published.
     pub value: Bytes,
@@ -315,9 +314,9 @@ pub const IN_USE_MAX: usize = 64;
 /// The assumed bound on clock drift: a clock runs at most 1/`DRIFT` too fast or too slow.
 const DRIFT: u64 = 100;
 
-/// Returns how long a holder may rely on a lease of `lease` nanoseconds, measured on the holder's
-/// clock from when it sent the command. The result allows for the holder's clock running slow and
-/// the shard's clock running fast.
+/// Returns how long a holder may rely on a lease of `lease` nanoseconds. The holder measures this
+/// time on its own clock, starting when it sends the command. The result allows for the holder's
+/// clock running slow and the shard's clock running fast.
 #[must_use]
 pub fn countable(lease: u64) -> Duration {
     Duration::from_nanos(lease / (DRIFT + 1) * (DRIFT - 1))

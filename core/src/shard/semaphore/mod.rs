@@ -1,8 +1,9 @@
 //! The replicated state of semaphores, locks and elections: holders, leases and wait queues.
 //!
-//! One state machine serves all three kinds. A name has *holders* and a queue of *waiters*, each
-//! with a row keyed by its token. Tokens come from one counter per group, so the tokens of a name
-//! keep increasing even if the name is destroyed and recreated.
+//! One state machine serves all three kinds. Each semaphore, lock or election is identified by a
+//! *name*, and has *holders* and a queue of *waiters*. Each holder or waiter is stored as a *row*,
+//! keyed by its fencing token. Tokens come from one counter per group, so the tokens of a name keep
+//! increasing even if the name is destroyed and recreated.
 //!
 //! 1. Only the first waiter is granted a lease, and only if its request is compatible with the
 //!    holders. A stream of readers therefore cannot starve a writer.
@@ -209,8 +210,8 @@ impl Semaphores {
         self.last
     }
 
-    /// Whether this token holds a lease. Ephemeral keys can be bound only to a held lease, because
-    /// the removal of a waiter does not expire any keys.
+    /// Whether this token belongs to a holder. Ephemeral keys cannot be bound to a waiter's token,
+    /// because removing a waiter does not expire any keys.
     pub(super) fn is_held(&self, token: Token) -> bool {
         self.rows.get(&token).is_some_and(|row| row.is_held)
     }

@@ -103,8 +103,8 @@ fn deferred_reads_are_cancelled_on_request_and_with_their_group() {
     assert_eq!(run(worker, [StoreTask::Sent { peer: PEER }]), []);
 }
 
-/// One large change reaches 50 watches, two at a time as the response budget allows. The history
-/// evicts the change long before the last watch is resumed.
+/// One large change reaches 50 watches, two at a time as the response budget allows. The change is
+/// evicted from the shard's history long before the last watch is resumed.
 #[test]
 fn a_change_reaches_many_watches_within_the_budget() {
     let limits = Limits { response_bytes: BUDGET, history_bytes: 0, ..Limits::default() };

@@ -84,8 +84,8 @@ fn is_whole(step: &Step) -> bool {
     matches!(step, Step::Write(WriteBatch { whole: true, .. }))
 }
 
-/// Returns the store as it is when only the first `len` steps survive, rolled back to a whole
-/// batch.
+/// Returns the store after a power cut. Only the first `len` journal steps survive, and the store
+/// is rolled back to a whole batch.
 fn after_power_cut(journal: &[Step], len: usize) -> MemoryStore {
     let mut store = MemoryStore::new();
     let len = journal[..len].iter().rposition(is_whole).map_or(0, |last| last + 1);
@@ -309,8 +309,8 @@ fn many_groups_and_tasks_are_one_batch() {
     let [Step::Sync, Step::Write(batch)] = &journal[..] else {
         panic!("expected one batch");
     };
-    // The batch has two epoch pointers, the put, and one session and one `Meta` for each of the two
-    // groups.
+    // The batch has two epoch pointers and the put. It also has a session and a `Meta` for each of
+    // the two groups.
     assert_eq!(batch.writes.len(), 2 + 1 + 2 * 2);
 }
 
@@ -389,7 +389,7 @@ fn an_installation_completes_concurrently_with_other_work() {
     assert_eq!(get(&mut worker, "k").unwrap().0, bytes("new"));
 }
 
-/// A snapshot whose group is dropped before the sync completes leaves no keys behind.
+/// If a group is dropped while its new snapshot is being synced, no keys are left behind.
 #[test]
 fn a_group_is_dropped_while_its_installation_ends() {
     let mut from = Shard::with_session();

@@ -1,4 +1,5 @@
-//! When more keys expire at once than one entry removes, no read returns any of them.
+//! Tests that no read returns an expired key, even if too many keys expire at once for one Raft
+//! entry to remove.
 
 use alloc::format;
 
@@ -6,11 +7,11 @@ use super::*;
 use crate::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
 use crate::shard::ttl::Life;
 
-/// More keys than two Raft entries can remove. An entry removes 1,000 keys before its commands and
-/// 1,000 after them.
+/// A number of keys that is too large for two Raft entries to remove. An entry removes 1,000 keys
+/// before its commands and 1,000 after them.
 const KEYS: u64 = 5000;
 
-/// Returns a shard that has applied one entry since all its keys expired.
+/// Returns a shard whose keys have all expired, and which has applied one entry after that.
 fn expiring(version: u8) -> Shard {
     let mut shard = Shard { version, ..Shard::with_limits(&Limits::default()) };
     let put = |n| {
@@ -92,8 +93,8 @@ fn scans_and_counts_wait_for_the_removal() {
     assert_eq!((page.items.len(), info.keys), (0, 0));
 }
 
-/// Before entry version 6, a get of an expired key waits for the key's removal. Commands of those
-/// versions treat the key as present, so a get must not report it as absent.
+/// Before entry version 6, a get of an expired key waits for the key's removal. In those versions,
+/// commands treat the key as present, so a get must not report it as absent.
 #[test]
 fn before_format_6_a_get_waits_for_the_removal() {
     let mut shard = expiring(5);

@@ -228,8 +228,8 @@ fn a_later_state_can_be_installed_under_the_same_id() {
     assert_eq!((state.index, state.digest), (LogIndex(11), from.state().digest));
 }
 
-/// Every bit flip and every truncation of every chunk is either refused or yields a harmless
-/// different value. Nothing panics, and the existing state is preserved.
+/// Flips each bit of each chunk, and truncates each chunk at every length. The damaged chunk is
+/// either refused or harmless. Nothing panics, and the existing state is preserved.
 #[test]
 fn hostile_chunks_do_no_harm() {
     let chunks = chunks(&mut sender().worker, 1);

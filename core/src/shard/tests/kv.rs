@@ -1,5 +1,6 @@
 //! Writes with an expiry, increments, and queries about keys and partitions. Each entry is also
-//! applied by a replica freshly built from a snapshot, which must reach the same digest.
+//! applied to a second replica, freshly built from a snapshot. Both replicas must reach the same
+//! digest.
 
 use alloc::format;
 use core::time::Duration;
@@ -60,7 +61,7 @@ impl Bench {
         }
     }
 
-    /// Acquires a lease for ephemeral keys that lasts one second.
+    /// Acquires a one-second lease for ephemeral keys.
     fn lease(&mut self) -> Token {
         let (name, holder, value) = (Bytes::new(), bytes("h"), Bytes::new());
         let acquire = Acquire { name, holder, want: Want::Life, lease: SECOND, waits: true, value };

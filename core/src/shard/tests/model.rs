@@ -131,8 +131,8 @@ impl Twin {
 #[derive(Clone, Debug)]
 enum Op {
     Open,
-    /// A command. The fields are its session, the offset of its `seq` from the expected one, the
-    /// number of earlier replies that the client has not acknowledged, and the command itself.
+    /// A command. The fields are: its session; how far its `seq` is from the expected one; how many
+    /// earlier replies are unacknowledged; and the command itself.
     Command(u64, i64, u64, Command<Bytes>),
     /// Ends the entry, and advances the shard's clock by this amount.
     Cut(u64),

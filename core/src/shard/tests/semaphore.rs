@@ -1,5 +1,5 @@
-//! Semaphores, locks, elections and key expiry: their rules, and a reference model across restarts
-//! and snapshots.
+//! Tests of semaphores, locks, elections and key expiry. They check individual rules, and compare
+//! the shard with a reference model across restarts and snapshots.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -96,7 +96,7 @@ impl Shard {
     }
 
     fn awaited(&mut self, token: u64) -> SemaphoreAnswer {
-        // A query that has to wait is answered only when it is closed.
+        // If the query has to wait, `CloseWatch` forces a response.
         let query = Query::Semaphore(SemaphoreQuery::Await { token: Token(token) });
         let read = ReadId(77);
         let tasks = [
@@ -469,9 +469,9 @@ fn text(number: u8) -> String {
     String::from(char::from(b'a' + number))
 }
 
-/// A holder's row lists the acquire calls that rely on it. Withdrawing the last of them releases
-/// the row, unless the row had more than 16 calls. The shard restarts before each withdrawal, so
-/// the row is read from the store.
+/// A holder's *row* (its stored record) lists the acquire calls that rely on it. Withdrawing the
+/// last of them releases the row, unless the row had more than 16 calls. The shard restarts before
+/// each withdrawal, so the row is read from the store.
 #[test]
 fn a_row_is_withdrawn_with_its_last_call_unless_it_has_too_many() {
     for (calls, is_withdrawn) in [(1, true), (16, true), (17, false)] {

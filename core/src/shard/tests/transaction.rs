@@ -1,5 +1,5 @@
-//! The steps of transactions in one shard. Each entry is also applied by a replica freshly built
-//! from a snapshot, which must give the same results.
+//! The steps of transactions in one shard. Each entry is also applied to a second replica, freshly
+//! built from a snapshot. Both replicas must give the same results.
 
 use super::install::install_all;
 use super::*;
@@ -15,7 +15,7 @@ struct Bench {
     shard: Shard,
     now: u64,
     next: [u64; 2],
-    /// The tasks, such as delivering a commit to other shards, that the last entry requested.
+    /// The tasks that the last entry requested, such as delivering a commit to other shards.
     chores: Vec<Chore>,
     reads: Vec<StoreDone>,
 }
@@ -82,7 +82,7 @@ impl Bench {
     }
 }
 
-/// A transaction that another shard decides.
+/// A transaction whose outcome is decided in another shard.
 fn foreign(number: u64) -> TxnId {
     TxnId { group: GroupId(2), session: SessionId(9), number }
 }

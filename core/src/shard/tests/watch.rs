@@ -171,8 +171,8 @@ fn a_closed_watch_is_forgotten_and_a_waiting_one_is_not() {
     assert_eq!(reported(&done), [(2, changes(&[(2, "k", Some("2"))], 2))]);
 }
 
-/// Neither the first query of a new watch nor a query from another node takes over the position of
-/// a lagging watch.
+/// A lagging watch keeps its unfetched changes when a new watch starts at the same revision, and
+/// when another node queries from that revision.
 #[test]
 fn a_watch_keeps_its_position_when_others_begin_there() {
     for (peer, limit) in [(None, 0), (Some(MemberId(7)), 100)] {

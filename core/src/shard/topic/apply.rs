@@ -162,9 +162,8 @@ impl<V: View> Applier<'_, V> {
         id
     }
 
-    /// Applies the retention policies that are due. Another retention run is scheduled for a topic
-    /// only if a remaining record will become removable by age, so an idle topic causes no further
-    /// entries.
+    /// Applies the retention policies that are due. A policy is scheduled again only if a remaining
+    /// record will become old enough to remove, so an idle topic causes no further Raft entries.
     pub(in crate::shard) fn collect_due(&mut self) -> Result<(), Stop> {
         let now = self.state.meta.stamp;
         for _ in 0..COLLECTIONS_MAX {
@@ -215,8 +214,8 @@ impl<V: View> Applier<'_, V> {
 }
 
 impl Topics {
-    /// Deletes a topic. Its `Head` is kept, so that no record id, schedule id or claim token is
-    /// reused.
+    /// Deletes a topic. Its `Head` (metadata) is kept, so that no record id, schedule id or claim
+    /// token is reused.
     fn delete(&mut self, topic: &[u8]) -> TopicOutcome {
         let head = self.head(topic);
         if self.procs_of(topic).next().is_some() {

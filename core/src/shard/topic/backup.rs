@@ -13,8 +13,10 @@ use crate::shard::key;
 use crate::shard::records::encode;
 
 impl Topics {
-    /// Ends all claims and subscriptions. `raise` moves a counter above every value that callers
-    /// may have seen. The records in the open claims of shared procs become retries, due at `now`.
+    /// Ends all *claims* (batches of records handed out for processing) and *subscriptions*
+    /// (temporary procs). `raise` moves a counter above every value that callers may have seen. If
+    /// a proc is *shared* (allows many open claims), its claimed records become due for redelivery
+    /// at `now`.
     pub(in crate::shard) fn end_claims(&mut self, raise: impl Fn(&mut u64), now: u64) {
         for both in self.procs.keys().cloned().collect::<Vec<Bytes>>() {
             for (number, claim) in self.queues.claims_of(&both, 0).collect::<Vec<_>>() {
@@ -34,8 +36,8 @@ impl Topics {
 }
 
 impl TopicRecord {
-    /// Returns the name that determines the shard of this metadata record. If shards limit the
-    /// number of records of this kind, also returns a label for the kind.
+    /// Returns the name that determines the shard of this metadata record. If there is a per-shard
+    /// limit on records of this kind, also returns a label for the kind.
     pub(in crate::shard) fn home(&self) -> (&[u8], Option<&'static str>) {
         match self {
             Self::Head(topic, _) => (topic, Some("topics")),

@@ -2,9 +2,9 @@
 //! 32 KiB, with one key per block.
 //!
 //! A block is keyed by the sequence number (`seq`) of its last record, so a scan from any `seq`
-//! starts at the block that holds it. The sequence number, the timestamp (`ms`), the shard time
-//! (the shard's replicated clock) and the byte offset are all monotonic within a topic, so one
-//! binary search finds a record by any of these four values.
+//! starts at the block that holds it. Four values are monotonic within a topic: the sequence
+//! number, the timestamp (`ms`), the shard time (the shard's replicated clock) and the byte offset.
+//! A binary search can find a record by any of them.
 //!
 //! A record is stored as its headers followed by its body. If any record of a block has headers,
 //! the block ends with the length of each record's headers. Version 6 introduced such blocks.

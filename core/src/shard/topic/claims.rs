@@ -33,8 +33,8 @@ impl Topics {
         let open: Vec<(u64, Open)> =
             open.take_while(|&(number, _)| is_its && number < end).collect();
         let mut claims = Vec::new();
-        // New records are granted in order, so one scan of the store usually reads the records of
-        // many claims.
+        // Consecutive claims mostly hold consecutive records, so one scan of the store usually
+        // reads the records of many claims.
         for run in open.chunk_by(|(_, before), (_, after)| before.seqs().end == after.first) {
             let (own, all) = (run[0].1.seqs(), run[run.len() - 1].1.seqs().end);
             if !claims.is_empty() && (logs_max == 0 || bytes_max == 0) {

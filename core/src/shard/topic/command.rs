@@ -38,8 +38,8 @@ pub enum TopicCommand<B> {
     Publish {
         /// The records.
         records: Publish<B>,
-        /// If an earlier commit had this deduplication key and the key's window is still open, no
-        /// records are added.
+        /// If an earlier `Publish` had this deduplication key and the key's window is still open,
+        /// no records are added.
         dedupe: Option<Dedupe<B>>,
     },
     /// Removes a scheduled record. Answered with `Cancelled`. Since version 6.
@@ -67,13 +67,13 @@ pub struct Publish<B> {
 /// When a scheduled record is appended, by the wall clock of the shard's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Due {
-    /// This number of milliseconds after the commit; at most [`DELAY_MS_MAX`].
+    /// This number of milliseconds after the record is published; at most [`DELAY_MS_MAX`].
     After(u64),
     /// At this time, in milliseconds since 1970. A record with a time in the past is due at once.
     At(u64),
 }
 
-/// The deduplication key of a commit.
+/// The deduplication key of a `Publish`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Dedupe<B> {
     /// The key: 1 to [`DEDUPE_KEY_BYTES_MAX`] bytes.
@@ -92,8 +92,8 @@ pub struct Receipt {
     pub count: u32,
     /// Whether the records were scheduled.
     pub is_scheduled: bool,
-    /// Whether nothing was added, because an earlier commit had the same deduplication key. The
-    /// other fields then describe that commit.
+    /// Whether nothing was added, because an earlier `Publish` had the same deduplication key. The
+    /// other fields then describe that `Publish`.
     pub is_duplicate: bool,
 }
 
@@ -101,8 +101,8 @@ pub struct Receipt {
 /// does not wait for prepared transactions that ack claims. Since version 6.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ProcStep {
-    /// Grants claims of a shared proc: due retries first, then new records. Answered with
-    /// `Granted`.
+    /// Grants claims of a shared proc. Records that are due for redelivery come first, then new
+    /// records. Answered with `Granted`.
     Take {
         /// A random id that the caller generates for this step, for use in `Release`.
         holder: u64,
@@ -162,7 +162,8 @@ pub enum Ending {
 pub struct Excess {
     /// Removes records of at least this age.
     pub age: Option<u64>,
-    /// Removes the oldest records until the remaining bodies total at most this number of bytes.
+    /// Removes the oldest records until the total size of the remaining bodies is at most this
+    /// number of bytes.
     pub bytes: Option<u64>,
     /// Keeps only this number of the newest records.
     pub count: Option<u64>,
@@ -208,7 +209,8 @@ pub enum TopicOp<B> {
     Publish {
         /// As in `Append`. A delay counts from this time.
         ms: Option<u64>,
-        /// The schedule number of the first record. The shard sets it.
+        /// The first record's sequence number among the topic's scheduled records. The shard sets
+        /// it.
         number: u64,
         /// The records.
         records: Publish<B>,
@@ -244,8 +246,8 @@ pub enum ProcOp<B> {
         count: u32,
         /// A random id that the caller generates, for use in `Return`.
         holder: u64,
-        /// The claim's timeout. The timeout is copied from the offer, because the caller relies on
-        /// the offered value even if the proc's rules have changed since the offer.
+        /// The claim's timeout. It is copied from the offer, because the caller relies on the
+        /// offered value even if the proc's rules have since changed.
         timeout: Option<u64>,
     },
     /// Claims the next record and acks it at once. The same transaction appends the record to the
@@ -349,7 +351,7 @@ pub enum TopicError {
     Full,
     /// Records were removed before the reader reached them.
     Collected,
-    /// The topic was deleted while the reader followed it.
+    /// The topic was deleted while the reader was following it.
     Deleted,
     /// The topic cannot be deleted, because it has procs or subscriptions.
     InUse,

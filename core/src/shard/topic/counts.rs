@@ -18,13 +18,14 @@ pub struct ProcCounts {
     pub procs: u32,
     /// The number of disabled procs.
     pub disabled: u32,
-    /// The number of unfinished records, summed over the procs.
+    /// The *lag*: the number of records that are not fully processed yet, summed over the procs.
     pub lag: u64,
     /// The largest lag of one proc.
     pub lag_max: u64,
-    /// The number of records in open claims.
+    /// The number of records that are currently handed out for processing.
     pub pending: u64,
-    /// The number of records that shared procs will deliver again.
+    /// The number of records that await redelivery by *shared* procs, which serve many workers at
+    /// once.
     pub retries: u64,
     /// The timestamp of the oldest unfinished record, in milliseconds since 1970.
     pub oldest_ms: Option<u64>,
@@ -64,7 +65,7 @@ impl ProcCounts {
 
 impl Topics {
     /// Updates and returns the shard's counts after an apply. It must be called before the worker
-    /// takes `changed`.
+    /// takes `Topics::changed`, the set of changed topics.
     pub(in crate::shard) fn count_procs(
         &mut self,
         prefix: &[u8; key::PREFIX],

@@ -1,7 +1,7 @@
-//! Deduplication keys. A topic ignores a commit that repeats a key within that key's *window* of
-//! time. The store has two rows for each key. The first row is indexed by the key, and holds the
-//! result of the first commit. The second row is indexed by the end of the key's window, and is
-//! used to find expired keys.
+//! Deduplication keys. A topic remembers each key for a *window* of time, and ignores a *commit* (a
+//! request to publish records) that repeats the key within that window. The store has two rows for
+//! each key. The first row is indexed by the key, and holds the result of the first commit. The
+//! second row is indexed by the end of the key's window, and is used to find expired keys.
 //!
 //! A key is ignored once its window has ended, so it does not matter when its rows are removed.
 
@@ -85,8 +85,8 @@ impl<V: View> Applier<'_, V> {
     }
 }
 
-/// Returns the suffix and value of a row with its expiry time mapped through `moved`, or `None` if
-/// the row is damaged.
+/// Applies `moved` to a row's expiry time. Returns the row's new store key (without the group's
+/// prefix) and value, or `None` if the row is damaged.
 pub(in crate::shard) fn moved_dedupe(
     suffix: &[u8],
     value: &[u8],

@@ -58,7 +58,8 @@ pub enum Offset {
     After(Position),
 }
 
-/// Identifies one claim of a proc. It is unique even across later procs of the same name.
+/// Identifies one claim of a proc. It stays unique even if the proc is recreated under the same
+/// name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClaimId {
     /// The sequence number of the proc among all procs created for the topic. The top bit is set
@@ -88,7 +89,7 @@ impl LogId {
 }
 
 impl ScheduleId {
-    /// Returns the id of the record `places` positions later in the same commit.
+    /// Returns the id of the record `places` positions later among those scheduled together.
     #[must_use]
     pub fn plus(self, places: u64) -> Self {
         Self { number: self.number.saturating_add(places), ..self }
@@ -145,14 +146,14 @@ pub fn is_proc(name: &[u8]) -> bool {
     is_name(name) && !name.iter().any(|byte| *byte == b'@' || byte.is_ascii_control())
 }
 
-/// Whether this is the name of a subscription: a proc that has a lease and whose name is not
-/// registered.
+/// Whether this is the name of a *subscription*: a temporary proc that expires with its lease, and
+/// cannot be looked up by name alone.
 #[must_use]
 pub fn is_subscription(name: &[u8]) -> bool {
     name.starts_with(b"~")
 }
 
-/// Outcomes carry the id of a scheduled record in a `LogId`.
+/// A command's outcome carries the id of a scheduled record as a `LogId`.
 impl From<LogId> for ScheduleId {
     fn from(LogId { ms, seq }: LogId) -> Self {
         Self { due_ms: ms, number: seq }

@@ -7,8 +7,8 @@
 //! 1. The store has every record of a topic from `Head::first` up to, but excluding, `Head::next`.
 //!    Earlier records are garbage that awaits deletion.
 //! 2. Every unfinished record of a proc has a `seq` of at least its topic's `first`.
-//! 3. A serial proc's `next` advances only on an ack, on a seek, or past records that its offset
-//!    excludes.
+//! 3. A serial proc's `next` advances only on an ack, on a seek, or to skip records that precede
+//!    its starting offset.
 //! 4. A claim does not time out while a prepared transaction has it locked.
 //! 5. Only record ids, due times and informational timestamps use the wall clock. All ages use
 //!    shard time.
@@ -75,13 +75,13 @@ use super::state::COUNTER_MAX;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Topics {
     heads: Records<TOPIC, HEAD, Bytes, Head>,
-    /// The procs, keyed by topic name and proc name, joined by [`key::name`]. Variables call such a
-    /// key `both`.
+    /// The procs. Each key is a topic name and a proc name, joined by [`key::name`]. Variables that
+    /// hold such a key are named `both`.
     procs: Records<TOPIC, PROC, Bytes, Proc>,
     /// The topic of each registered proc name.
     names: Records<TOPIC, NAME, Bytes, Bytes>,
-    /// The topics, ordered by their next retention run. `procs_due` likewise orders the procs by
-    /// their next timeout.
+    /// The topics, ordered by when their retention policy is next applied. `procs_due` likewise
+    /// orders the procs by their next timeout.
     heads_due: BTreeSet<(u64, Bytes)>,
     procs_due: BTreeSet<(u64, Bytes)>,
     /// The topics, ordered by the next removal of deduplication keys. `schedules_due` orders them
@@ -95,8 +95,9 @@ pub(super) struct Topics {
     /// The worker takes both collections after an apply.
     pub(super) changed: BTreeSet<Bytes>,
     pub(super) garbage: Vec<(Bytes, Range<u64>)>,
-    /// Deleted topics, each with its current generation. The worker deletes the schedules and
-    /// deduplication keys of all earlier generations.
+    /// Deleted topics, each with its current *generation* (the number of times that it was
+    /// deleted). The worker deletes the schedules and deduplication keys of all earlier
+    /// generations.
     pub(super) deleted: Vec<(Bytes, u64)>,
     /// A topic whose `ms` is ahead of the leader's wall clock, and the difference in milliseconds.
     /// The worker takes this value after an apply.
@@ -181,8 +182,8 @@ impl Topics {
         }
     }
 
-    /// Calls `put` with the suffix and value of each metadata record that changed since the last
-    /// call.
+    /// Calls `put` with the store key (without the group's prefix) and the value of each metadata
+    /// record that changed since the last call.
     pub(super) fn write(&mut self, mut put: impl FnMut(Vec<u8>, Option<Vec<u8>>)) {
         self.heads.write(&mut put);
         self.procs.write(&mut put);

@@ -20,10 +20,9 @@ use crate::shard::transaction::command::Op;
 use crate::shard::ttl::LIFE_MAX;
 use crate::store::View;
 
-/// Returns the name of the lock that an operation takes. The name starts with a zero byte (an empty
-/// partition name), so it differs from the lock name of every key. It also differs from the lock
-/// name of every lease, because its second byte is a letter, whereas a lease's second byte is the
-/// top byte of its token.
+/// Returns the name of the lock that an operation takes. The name cannot collide with the lock name
+/// of a key, because its first byte is zero (an empty partition name). Nor can it collide with that
+/// of a lease: its second byte is a letter, where a lease has the top byte of its token.
 pub(in crate::shard) fn lock_of(topic: &[u8], op: &TopicOp<&[u8]>) -> Vec<u8> {
     match op {
         TopicOp::Append { .. } | TopicOp::Publish { .. } | TopicOp::ReadEnd => end_lock(topic),
@@ -43,9 +42,10 @@ pub(super) fn proc_lock(topic: &[u8], name: &[u8]) -> Vec<u8> {
     [b"\0p", name, b"@", topic].concat()
 }
 
-/// The lock on all claims of a proc. An operation that ends a claim of a shared proc takes a read
-/// lock. `Seek` and `Destroy` take a write lock. Other changes to the proc do not take this lock,
-/// so prepared acks never block those changes.
+/// The lock on all of a proc's *claims* (batches of records handed out for processing). A *shared*
+/// proc can have many open claims, and an operation that ends one of them takes a read lock. `Seek`
+/// and `Destroy` take a write lock. Other changes to the proc do not take this lock, so prepared
+/// acks never block those changes.
 pub(in crate::shard) fn claims_lock(topic: &[u8], name: &[u8]) -> Vec<u8> {
     [b"\0s", name, b"@", topic].concat()
 }
@@ -104,9 +104,9 @@ impl Topics {
         })
     }
 
-    /// Sets the timestamp of each `Append` and `Publish` to `wall_ms`, unless the operation already
-    /// has a timestamp, and assigns numbers to scheduled records. Returns the id that the first
-    /// record of each such operation will have. `revision` is the shard's current revision.
+    /// Gives each `Append` and `Publish` the timestamp `wall_ms` if it has none, and numbers the
+    /// scheduled records. Returns the id that each such operation will give its first record.
+    /// `revision` is the shard's current revision.
     pub(in crate::shard) fn place(
         &self,
         ops: &mut [Op<&[u8]>],
@@ -203,7 +203,7 @@ impl<V: View> Applier<'_, V> {
         Ok(())
     }
 
-    /// Ends the claims and subscriptions that have timed out.
+    /// Ends the claims and subscriptions (temporary procs) that have timed out.
     pub(in crate::shard) fn expire_procs(&mut self) {
         let now = self.state.meta.stamp;
         let due = self.state.topics.procs_due.iter().take_while(|&&(at, _)| at <= now);

@@ -16,7 +16,7 @@ pub struct GivenOptions {
     pub offset: Option<Offset>,
     /// As in [`ProcRules`].
     pub max_reclaims: Option<u32>,
-    /// As in [`ProcRules`]. A shared proc must have a timeout.
+    /// As in [`ProcRules`]. A shared proc (see `shared` below) must have a timeout.
     pub reclaim_timeout: Option<Option<u64>>,
     /// As in [`ProcRules`]. A shared proc cannot be disabled by failures, and defaults to the
     /// dead-letter topic `{topic}-dead`.
@@ -24,7 +24,7 @@ pub struct GivenOptions {
     /// Whether the proc delivers different records to many workers at once, in any order. This
     /// option is fixed when the proc is created. Default: false.
     pub shared: Option<bool>,
-    /// The maximum number of records in the open claims of a shared proc: 1 to
+    /// The maximum number of records that a shared proc has handed out at one time: 1 to
     /// [`UNFINISHED_MAX`]. Default: 10,000.
     pub max_pending: Option<u32>,
     /// The delay before failed records are delivered again. Default: [`Backoff::SHARED`] for a
@@ -64,7 +64,7 @@ impl GivenOptions {
         *self == Self::default()
     }
 
-    /// Whether any given option has no equivalent in [`ProcRules`]. Such options need entry
+    /// Whether an option is set that has no equivalent in [`ProcRules`]. Such options need entry
     /// version 6.
     #[must_use]
     pub fn exceeds_rules(&self) -> bool {
@@ -177,6 +177,6 @@ impl Backoff {
 const DEAD: &[u8] = b"-dead";
 /// The default of `max_pending`.
 pub(super) const PENDING_DEFAULT: u32 = 10_000;
-/// A shared proc delivers no new records while its open claims and retries together hold this
-/// number of records.
+/// A shared proc delivers no new records while this number of its records are being processed or
+/// await redelivery.
 pub const UNFINISHED_MAX: u32 = 100_000;

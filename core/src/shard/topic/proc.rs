@@ -1,4 +1,5 @@
-//! The state of one proc and its transitions. The claims of a shared proc are in `queue.rs`.
+//! The state of one *proc* (a durable consumer of a topic) and its transitions. The claims of a
+//! shared proc are in `queue.rs`.
 //!
 //! A *claim* is a batch of records that a proc has handed out for processing. A *serial* proc has
 //! one open claim at a time, and a *shared* proc can have many. A *subscription* is a proc that
@@ -32,9 +33,9 @@ pub(in crate::shard) struct Proc {
     claims: u64,
     /// Bit n is set if claim `claims - n` was acked.
     acked: u64,
-    /// The number of the newest unacked claim among the claims that are too old for the 64 bits of
-    /// `acked`. For a shared proc, this field is the *floor*: the proc may have forgotten the
-    /// outcome of any claim up to this number.
+    /// The number of the newest unacked claim that is too old for the 64 bits of `acked`. For a
+    /// shared proc, this field is the *floor*: the proc may have forgotten the outcome of any claim
+    /// up to this number.
     unacked: u64,
     claim: Option<Claim>,
     pub(super) reclaims: u32,
@@ -81,7 +82,7 @@ impl Proc {
         Self { number, offset, lease, created_ms: now.wall_ms, ..Self::default() }
     }
 
-    /// Gives a new proc the kind that `options` specify, and the defaults of that kind.
+    /// Makes a new proc serial or shared, as `options` specify, and applies the matching defaults.
     pub(super) fn with_defaults(mut self, topic: &[u8], options: &GivenOptions) -> Self {
         self.rules = options.default_rules(topic);
         if options.shared == Some(true) {
@@ -210,8 +211,8 @@ impl Proc {
                 self.extras.backoff = options.backoff.unwrap_or(self.extras.backoff);
             }
             ProcOp::Seek(_) => {
-                // Use up a claim number. Otherwise an offer from before the seek could still be
-                // claimed, and its ack would skip records that were never delivered.
+                // Use up a claim number. Otherwise records that were offered before the seek could
+                // still be claimed, and their ack would skip records that were never delivered.
                 if !self.is_shared() {
                     self.next_number();
                 }
@@ -252,7 +253,8 @@ impl Proc {
         }
     }
 
-    /// Fences all earlier claims, without counting a failure. Returns `None` for a subscription.
+    /// Invalidates all earlier claims, without counting a failure. Returns `None` for a
+    /// subscription.
     pub(super) fn end_claims(mut self, raise: impl Fn(&mut u64)) -> Option<Self> {
         raise(&mut self.claims);
         (self.claim, self.acked, self.unacked) = (None, 0, self.claims);

@@ -33,8 +33,8 @@ pub enum TopicQuery {
         /// The maximum number of records on the page. A replica may return fewer.
         limit: u32,
     },
-    /// Reads records starting at `from`. Waits until that record is appended, even if the topic
-    /// does not exist yet. Answered with `Logs`.
+    /// Reads records starting at `from`. Waits until the first of them is appended, even if the
+    /// topic does not exist yet. Answered with `Logs`.
     Tail {
         /// The `seq` of the first record to return.
         from: u64,
@@ -49,8 +49,8 @@ pub enum TopicQuery {
         name: Bytes,
         /// The maximum number of records.
         count: u32,
-        /// If set, the query is a long poll. It waits for as long as the proc is idle for this
-        /// reason.
+        /// If set, the query is a long poll. It waits while the proc's `Idle` state equals this
+        /// value.
         known: Option<Idle>,
     },
     /// The state of a proc. Answered with `Proc`.
@@ -60,7 +60,7 @@ pub enum TopicQuery {
         /// Whether the query waits until [`ProcInfo::is_done`].
         waits: bool,
     },
-    /// Finds the topic of a proc, whose name is passed in place of the topic. Answered with
+    /// Finds the topic of a proc. The query's `topic` field holds the proc's name. Answered with
     /// `Found`.
     Find,
     /// Lists the shard's topics whose names sort after the topic named in the query. An empty name
@@ -99,7 +99,7 @@ pub enum TopicQuery {
         name: Bytes,
         /// The maximum number of records.
         count: u32,
-        /// If set, the query waits for as long as the proc is idle for this reason.
+        /// If set, the query waits while the proc's `Idle` state equals this value.
         known: Option<Idle>,
     },
     /// As `Proc`, without waiting. Answered with `Status`.
@@ -308,7 +308,7 @@ pub struct TopicInfo {
 pub struct ProcInfo {
     /// The topic that the proc consumes.
     pub topic: Bytes,
-    /// The proc's name. A subscription's name begins with `~`.
+    /// The proc's name. The name of a subscription (a temporary proc) begins with `~`.
     pub name: Bytes,
     /// The starting position.
     pub offset: Offset,
@@ -320,7 +320,7 @@ pub struct ProcInfo {
     pub next: u64,
     /// The number of unfinished records, including those in open claims and retries.
     pub lag: u64,
-    /// The open claim of a serial proc and its number of records, which start at `next`.
+    /// The open claim of a serial proc, and the number of claimed records. They start at `next`.
     pub claim: Option<(ClaimId, u32)>,
     /// The number of consecutive failed claims.
     pub reclaims: u32,

@@ -57,7 +57,7 @@ pub(in crate::shard) struct Open {
     /// the dead-letter topic.
     pub(super) is_dead: bool,
     pub(super) holder: u64,
-    /// The shard time at which the claim times out.
+    /// The *shard time* (the shard's replicated clock) at which the claim times out.
     pub(super) ends: u64,
 }
 
@@ -115,7 +115,8 @@ impl Queues {
         }
     }
 
-    /// Calls `put` with the suffix and value of each row that changed since the last call.
+    /// Calls `put` with the store key (without the group's prefix) and the value of each row that
+    /// changed since the last call.
     pub(super) fn write(&mut self, put: &mut impl FnMut(Vec<u8>, Option<Vec<u8>>)) {
         self.claims.write(put);
         self.retries.write(put);

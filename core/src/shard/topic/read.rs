@@ -154,9 +154,9 @@ pub(in crate::shard) fn locks_of(state: &State, topic: &[u8], query: &TopicQuery
         | TopicQuery::Page { .. }
         | TopicQuery::Info
         | TopicQuery::Schedule => Vec::from([end_lock(topic)]),
-        // A poll waits for a prepared ack only if the ack would make room for further claims. It
-        // always waits for a prepared `Destroy`, because the `Destroy` would block the `Take` that
-        // follows the poll.
+        // A poll waits for an ack in a prepared transaction only if that ack would let the proc
+        // hand out more records. It always waits for a prepared `Destroy`, which would block the
+        // `Take` that follows the poll.
         TopicQuery::Poll { name, .. } if let Some((both, proc)) = shared => {
             let claims = claims_lock(topic, name);
             match topics.shared_idle(both, proc, end, state.meta.stamp) {
@@ -182,7 +182,7 @@ pub(in crate::shard) fn locks_of(state: &State, topic: &[u8], query: &TopicQuery
 }
 
 impl Topics {
-    /// Whether a long poll has nothing to report at the shard time `now`.
+    /// Whether a long poll has nothing to report at `now`, by the shard's replicated clock.
     pub(in crate::shard) fn must_wait(&self, topic: &[u8], query: &TopicQuery, now: u64) -> bool {
         let head = self.head(topic);
         let end = head.next;
@@ -203,7 +203,7 @@ impl Topics {
         }
     }
 
-    /// Returns why a serial or shared proc has no records to deliver, or `None` if it has records.
+    /// Returns why a proc has no records to deliver, or `None` if it has records.
     fn idle(&self, both: &[u8], proc: &Proc, end: u64, now: u64) -> Option<Idle> {
         if proc.is_shared() { self.shared_idle(both, proc, end, now) } else { proc.idle(end) }
     }
@@ -277,7 +277,8 @@ fn page(
     Ok((page, if reverse { start..end - count } else { start + count..end }))
 }
 
-/// Reads the next records of a serial proc that is not idle.
+/// Reads the next records of a *serial* proc (one that hands out one batch at a time). The proc
+/// must not be idle.
 fn offer(
     blocks: &mut Blocks<'_, impl View>,
     proc: &Proc,

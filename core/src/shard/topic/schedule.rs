@@ -62,8 +62,8 @@ impl Head {
 
 impl State {
     /// The wall-clock time at which the next scheduled record can be appended. A topic is ignored
-    /// while a transaction locks the topic's end. The `Resolve` that releases the lock appends that
-    /// topic's due records.
+    /// while a prepared transaction has locked it against appends. Its due records are appended
+    /// when `Resolve` releases that lock.
     pub(in crate::shard) fn schedule_due(&self) -> Option<u64> {
         self.unlocked_schedules().next().map(|&(due, _)| due)
     }
@@ -140,9 +140,9 @@ impl<V: View> Applier<'_, V> {
         Ok(())
     }
 
-    /// Appends the due records of one topic, unless a transaction locks the topic's end. Uses at
-    /// most `1 / shares` of the entry's remaining budget, but always appends at least one due
-    /// record.
+    /// Appends the due records of one topic, unless a transaction has locked it against appends.
+    /// Uses at most `1 / shares` of the entry's remaining budget, but always appends at least one
+    /// due record.
     pub(in crate::shard) fn append_due(&mut self, topic: &[u8], shares: usize) -> Result<(), Stop> {
         let (mut head, wall_ms) = (self.state.topics.head(topic), self.wall_ms);
         let first = head.extras.first_scheduled.filter(|first| first.due_ms <= wall_ms);

@@ -1,7 +1,8 @@
-//! Applies the claims of shared procs: grants, extensions, acks, failures and timeouts. `queue.rs`
-//! holds their rows.
+//! Applies changes to the claims of shared procs: grants, extensions, acks, failures and timeouts.
+//! `queue.rs` stores the claims.
 //!
 //! A *shared proc* is a durable consumer that hands out many *claims* (batches of records) at once.
+//! A *retry* is a batch that waits to be delivered again.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -198,7 +199,8 @@ impl<V: View> Applier<'_, V> {
         }
     }
 
-    /// Grants up to `claims` claims of up to `count` records each: due retries, then new records.
+    /// Grants up to `claims` claims of up to `count` records each. Retries that are due come first,
+    /// then new records.
     fn take(
         &mut self,
         both: &Bytes,
@@ -265,8 +267,8 @@ impl<V: View> Applier<'_, V> {
         if after <= limit {
             return Ok(seqs);
         }
-        // Find the first record that begins beyond the limit. The record before it is the record
-        // that crosses the limit.
+        // Find the first record that begins beyond the limit. The record before it crosses the
+        // limit.
         let beyond = blocks.search(seqs.clone(), |mark| mark.before > limit)?;
         let crossing = beyond.map_or(seqs.end, |mark| mark.id.seq) - 1;
         Ok(seqs.start..crossing.max(seqs.start + 1))

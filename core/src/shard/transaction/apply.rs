@@ -65,7 +65,8 @@ fn fit(ops: &[Op<&[u8]>]) -> bool {
         let rest_fits = match op {
             Op::ExpectRange { to, keys, .. } => {
                 range_keys += u64::from(*keys);
-                // An exclusive end just after the longest key is one byte longer than that key.
+                // The end of a range is exclusive, so it may be one byte longer than the longest
+                // key.
                 range_keys <= len_u64(RANGE_KEYS_MAX)
                     && to.is_none_or(|to| to.len() <= KEY_BYTES_MAX + 1)
             }
@@ -226,9 +227,9 @@ impl<V: View> Applier<'_, V> {
     ) -> Result<TransactionOutcome, Stop> {
         let transactions = &self.state.transactions;
         let is_barred = transactions.aborted.get(&session).is_some_and(|&upto| txn.number <= upto);
-        // A `Decide` must arrive in the session that its id names. If that session has expired, an
-        // inquiry reports an abort without recording it. A `Decide` in another session could then
-        // commit a transaction that was reported as aborted.
+        // A `Decide` must arrive in the session that its id names. Once that session has expired,
+        // `Inquire` reports the transaction as aborted without recording this. A `Decide` in
+        // another session could then commit a transaction that was reported as aborted.
         if is_barred || txn.session != session || txn.group != self.state.meta.group {
             return Ok(TransactionOutcome::Aborted);
         }
@@ -275,9 +276,9 @@ impl<V: View> Applier<'_, V> {
         Ok(())
     }
 
-    /// Whether a read lock is requested on an expired key that cannot be removed until its locks
-    /// are released. Such a request is rejected, because overlapping readers could otherwise keep
-    /// the key alive forever.
+    /// Whether this is a request for a read lock on an expired key. Such a request is rejected: a
+    /// key cannot be removed while it is locked, so overlapping readers could keep it alive
+    /// forever.
     fn reads_ended_key(&self, claim: &Claim) -> bool {
         let names = match claim {
             Claim::Write(_) => return false,
@@ -367,8 +368,8 @@ impl<V: View> Applier<'_, V> {
 }
 
 impl Transactions {
-    /// Checks whether a command may be applied now. A blocked write reserves the locked keys,
-    /// because otherwise each retry could be blocked by the lock of yet another transaction.
+    /// Checks whether a command may be applied now. If a write is blocked, it reserves the locked
+    /// keys. Otherwise each retry could be blocked by the lock of yet another transaction.
     pub(in crate::shard) fn pass(&mut self, command: &Command<&[u8]>, now: u64) -> LockCheck {
         if self.parts.is_empty() && self.reserved_keys.is_empty() {
             return LockCheck::Free;
@@ -403,9 +404,9 @@ impl Transactions {
         lock_check
     }
 
-    /// Returns the lock and the id of a participant that creates or destroys a proc (durable
-    /// consumer) of a topic. Deleting the topic must wait for that participant, which may have
-    /// committed already.
+    /// Finds a participant that creates or destroys a proc (durable consumer) of a topic, and
+    /// returns its lock name and id. Deleting the topic must wait for that participant, which may
+    /// have committed already.
     fn changes_procs_of(&self, topic: &[u8]) -> Option<(Name, TxnId)> {
         let changes = |op: &Op<&[u8]>| {
             matches!(op, Op::Topic { topic: its, op: TopicOp::Proc { op, .. } }
@@ -417,9 +418,9 @@ impl Transactions {
         Some((name.clone(), txn))
     }
 
-    /// Whether an existing lock conflicts with any of the locks in `claims`. If only read locks
-    /// block a write, the key is added to `wanted_keys`, and new read locks on it are rejected for
-    /// a while. Overlapping readers could otherwise starve the writer.
+    /// Whether an existing lock conflicts with any of the locks in `claims`. If a write is blocked
+    /// by read locks alone, the key is added to `wanted_keys`, and new read locks on it are
+    /// rejected for a while. Overlapping readers could otherwise starve the writer.
     fn meet_locks(&mut self, claims: &[Claim], now: u64) -> bool {
         let is_locked = claims.iter().any(|claim| self.meets_lock(claim));
         if !is_locked && self.wanted_keys.is_empty() {
@@ -495,7 +496,7 @@ fn expiries<'a>(ops: &[Op<&'a [u8]>]) -> impl Iterator<Item = (&'a [u8], &'a [u8
     })
 }
 
-/// Truncates a key's name to the prefix under which it is reserved.
+/// Truncates a key's lock name to the prefix that its reservation uses.
 fn cut(name: &[u8]) -> &[u8] {
     name.get(..RESERVED_BYTES).unwrap_or(name)
 }
@@ -505,7 +506,8 @@ fn cut(name: &[u8]) -> &[u8] {
 const WANTED: u64 = 250_000_000;
 /// The maximum number of prepared participants in a group. The same limit applies to decisions.
 const OPEN_MAX: usize = 65_536;
-/// A group rejects prepares while its prepared participants total at least this number of bytes.
+/// A group rejects a `Prepare` while the total size of its prepared participants is at least this
+/// number of bytes.
 const PARTS_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of reserved keys in a group. The same limit applies to reserved partitions.
 const RESERVATIONS_MAX: usize = 4096;

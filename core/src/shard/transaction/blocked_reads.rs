@@ -1,15 +1,15 @@
-//! Holds the reads that wait because a prepared participant (one shard's part of a transaction)
-//! writes their keys. The transaction may already have committed, so the value in the store may be
+//! Holds the reads that wait for a write lock of a prepared *participant* (one shard's part of a
+//! transaction). The transaction may already have committed, so the value in the store may be
 //! stale.
 //!
-//! 1. A get waits only for the participant that first blocked it. If another participant has locked
-//!    the key since, it was prepared after the get began. The stored value was therefore current at
-//!    some point during the get.
-//! 2. A scan waits until its whole range is free of write locks. Keys read at different times could
-//!    show the writes of one transaction and miss the writes of an earlier transaction. A get of
-//!    many keys waits in the same way.
-//! 3. Queries about topics and procs (durable consumers), and listings of partitions, wait for the
-//!    participants that were prepared before the query arrived.
+//! 1. A get waits only for the participant that first blocked it. Any participant that has locked
+//!    the key since then was prepared after the get began. The stored value was therefore current
+//!    at some point during the get.
+//! 2. A scan waits until its whole range is free of write locks. If its keys were read at different
+//!    times, they could show the writes of one transaction and miss the writes of an earlier
+//!    transaction. A get of many keys waits in the same way.
+//! 3. A listing of partitions, or a query about a topic or a proc (durable consumer), waits for the
+//!    participants that were prepared before it arrived.
 //!
 //! Reads also wait here if they would return expired keys that are not yet removed.
 
@@ -84,8 +84,8 @@ impl LockedReads {
                     KeyQuery::Ttl { .. } => txn != locked.txn,
                     KeyQuery::Partitions { .. } => state.transactions.since(txn) > locked.since,
                     KeyQuery::Many { .. } | KeyQuery::Keys { .. } => {
-                        // `txn` is the oldest participant that blocks the read. If `txn` is not
-                        // stuck, none of the other blocking participants is stuck.
+                        // `txn` is the oldest participant that blocks the read. If it is not stuck
+                        // (prepared for at least `STUCK`), then neither are the others.
                         let waited = now.saturating_sub(locked.since);
                         if waited >= SCAN_PATIENCE && !state.transactions.is_stuck(txn, now) {
                             state.transactions.want_reserved(partition, waited);
@@ -133,8 +133,8 @@ impl Locked {
 
 /// Whether a query could return an expired key that is not yet removed. A scan or a count reads a
 /// snapshot, which does not mark expired keys. While any expired key remains, such a query
-/// therefore waits if its range has a key with a TTL or an ephemeral key. A get waits only before
-/// entry version 6; from that version on it reports an expired key as absent.
+/// therefore waits if any key in its range is ephemeral or has a TTL. A get waits only before entry
+/// version 6; from that version on it reports an expired key as absent.
 fn may_show_expired(query: &Query, state: &State) -> bool {
     if !state.is_expiring() {
         return false;
@@ -187,8 +187,8 @@ fn writer(query: &Query, state: &State) -> Option<TxnId> {
     locks.writers(&span(scan)?).next().map(|(_, txn)| txn)
 }
 
-/// Whether a participant that has been prepared for at least `STUCK` blocks a scan. A reservation
-/// would then delay other callers without helping the scan.
+/// Whether a scan is blocked by a participant that has been prepared for at least `STUCK`. A
+/// reservation would then delay other callers without helping the scan.
 fn is_stuck(scan: &Scan, state: &State) -> bool {
     let (transactions, now) = (&state.transactions, state.meta.stamp);
     span(scan).is_some_and(|span| {

@@ -133,10 +133,9 @@ impl<B: AsRef<[u8]>> Op<B> {
         }
     }
 
-    /// Returns the operation's target as a pair. The pair is the partition and the key for an
-    /// operation on a key, the partition and the first key for a range, and the semaphore and the
-    /// holder for a release. For a topic operation, both values are the name that determines the
-    /// operation's shard.
+    /// Returns the operation's target as a pair. For a key, the pair is (partition, key). For a
+    /// range, it is (partition, first key). For a release, it is (semaphore, holder). For a topic
+    /// operation, both values are the name that determines the operation's shard.
     #[must_use]
     pub fn subject(&self) -> (&B, &B) {
         match self {
@@ -244,15 +243,15 @@ pub enum TransactionCommand<B> {
         /// The transaction.
         txn: TxnId,
     },
-    /// Removes decisions that every participant of the transaction has applied. Answered with
-    /// `Done`.
+    /// Removes the decisions of transactions whose participants have all been resolved. Answered
+    /// with `Done`.
     Forget {
         /// The transactions.
         #[serde(deserialize_with = "bounded::list::<OPS_MAX, _, _>")]
         txns: Vec<TxnId>,
     },
-    /// Lets a blocked scan proceed by temporarily rejecting prepares that write to the partition.
-    /// Answered with `Done`.
+    /// Lets a blocked scan proceed by temporarily rejecting each `Prepare` that writes to the
+    /// partition. Answered with `Done`.
     Reserve {
         /// The partition.
         partition: B,
@@ -301,7 +300,8 @@ pub struct OpenTransactions {
     pub shard: GroupId,
     /// The number of participants that wait for their decision.
     pub prepared: u32,
-    /// The number of decisions that the shard keeps for other shards.
+    /// The number of commit decisions that the shard keeps until the other shards have applied
+    /// them.
     pub decided: u32,
     /// The oldest prepared participants, oldest first.
     #[serde(deserialize_with = "bounded::list::<SHOWN_MAX, _, _>")]

@@ -86,8 +86,8 @@ impl Locks {
 }
 
 impl Span {
-    /// Creates a range of a partition, whose name must pass [`is_name`]. The range is empty if it
-    /// ends before it begins.
+    /// Creates a key range in a partition. The partition's name must pass [`is_name`]. The range is
+    /// empty if it ends before it begins.
     pub(in crate::shard) fn new(partition: &[u8], from: &[u8], to: Option<&[u8]>) -> Self {
         let to = match to {
             Some(to) => key::name(partition, to.max(from)),
@@ -115,8 +115,8 @@ impl Claim {
         ops.iter().map(Self::of).chain(ops.iter().filter_map(Self::on_claims))
     }
 
-    /// Returns the lock on all claims of a proc (a durable consumer of a topic), if the operation
-    /// needs that lock.
+    /// Returns the lock on all records that a proc (a durable consumer of a topic) has handed out,
+    /// if the operation needs that lock.
     fn on_claims(op: &Op<&[u8]>) -> Option<Self> {
         let Op::Topic { topic, op: TopicOp::Proc { name, op } } = op else { return None };
         if matches!(op, ProcOp::End { id, .. } if id.is_shared()) {

@@ -10,8 +10,8 @@
 //!    not committed.
 //! 4. After such an inquiry the transaction can never commit. Either the inquiry records the
 //!    transaction's number as aborted, or the transaction's session has already expired.
-//! 5. Outcomes depend only on stored records. The counters and `reminders`, the schedule of
-//!    background tasks such as inquiries, are local to each replica.
+//! 5. Outcomes depend only on stored records. Each replica has its own counters, and its own
+//!    schedule of background tasks such as inquiries (`reminders`).
 
 pub(super) mod blocked_reads;
 pub mod command;
@@ -48,10 +48,10 @@ pub(super) struct Transactions {
     /// that number can commit.
     aborted: Records<ABORTED, SessionId, u64>,
     /// The keys that a plain (non-transactional) write waits for. The value is the time until which
-    /// prepares of the key are rejected.
+    /// no `Prepare` may lock the key.
     reserved_keys: Records<RESERVED_KEY, Name, u64>,
-    /// The partitions that a scan waits for. The value is the time until which prepares that write
-    /// to the partition are rejected.
+    /// The partitions that a scan waits for. The value is the time until which no `Prepare` may
+    /// write to the partition.
     reserved_partitions: Records<RESERVED_PARTITION, Vec<u8>, u64>,
     /// The keys whose read locks have blocked a writing transaction. The value is the time until
     /// which new read locks on the key are rejected.
@@ -61,8 +61,8 @@ pub(super) struct Transactions {
     bytes: usize,
     /// The participants, ordered by the time at which they were prepared.
     ages: BTreeSet<(u64, TxnId)>,
-    /// When the next resolver task is due for each participant and decision. `due` holds the same
-    /// pairs ordered by time.
+    /// When the next resolver task (see `Chore`) is due for each participant and decision. `due`
+    /// holds the same pairs ordered by time.
     pub(super) reminders: BTreeMap<TxnId, u64>,
     due: BTreeSet<(u64, TxnId)>,
     /// The number of commands that each participant has blocked, by key.
@@ -75,7 +75,7 @@ pub(super) struct Transactions {
 pub struct TransactionNews {
     /// The resolver tasks that are due.
     pub chores: Vec<Chore>,
-    /// Whether a participant that had blocked a command released its locks.
+    /// Whether any released lock belonged to a participant that had blocked a command.
     pub freed: bool,
     /// Statistics for metrics.
     pub counts: TransactionCounts,
@@ -115,7 +115,7 @@ pub enum Chore {
         /// may be unable to reach the deciding shard.
         is_late: bool,
     },
-    /// A replica reserves the partition because locks have starved one of its scans. The
+    /// A replica reserves the partition because one of its scans keeps being blocked by locks. The
     /// reservation keeps new writers out.
     Reserve {
         /// The partition.
@@ -145,7 +145,8 @@ impl Transactions {
         }
     }
 
-    /// Calls `put` with the suffix and value of each record that changed since the last call.
+    /// Calls `put` with the store key (without the group's prefix) and the value of each record
+    /// that changed since the last call.
     pub(super) fn write(&mut self, mut put: impl FnMut(Vec<u8>, Option<Vec<u8>>)) {
         self.parts.write(&mut put);
         self.decisions.write(&mut put);
@@ -155,7 +156,7 @@ impl Transactions {
         self.reserved_partitions.write(&mut put);
     }
 
-    /// The shard time of the next resolver task.
+    /// When the next resolver task is due, by the shard's replicated clock.
     pub(super) fn due(&self) -> Option<u64> {
         self.due.first().map(|&(at, _)| at)
     }

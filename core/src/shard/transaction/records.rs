@@ -20,7 +20,7 @@ pub(super) type Records<const KIND: u8, K, V> = records::Records<{ key::TRANSACT
 /// A prepared participant: the part of a transaction that falls in this shard.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(in crate::shard) struct Part {
-    /// The shard time at which the participant was prepared.
+    /// When the participant was prepared, by the shard's replicated clock.
     pub(super) since: u64,
     /// The participant's `Prepare` command, encoded as in the Raft log.
     pub(super) command: Bytes,
@@ -87,6 +87,6 @@ pub(super) const ABORTED: u8 = 2;
 pub(super) const RESERVED_KEY: u8 = 3;
 pub(super) const RESERVED_PARTITION: u8 = 4;
 pub(super) const WANTED_KEY: u8 = 5;
-/// The length of the name prefix under which a key is reserved. Keys with the same prefix share the
-/// reservation.
+/// A blocked write *reserves* its key to keep new locks off it. The key's name is truncated to this
+/// length in bytes. Longer names with the same prefix share a reservation.
 pub(super) const RESERVED_BYTES: usize = 1024;

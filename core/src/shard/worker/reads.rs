@@ -239,8 +239,8 @@ impl<S: Store> Worker<S> {
     }
 
     /// Trims a group's history. The newest revision is kept even if it exceeds the size limit, so
-    /// that a watch can start just before it. This exception applies to at most `OVERSIZED_MAX`
-    /// groups, namely the groups that most recently applied an oversized revision.
+    /// that a watch can start just before it. This exception is limited to the last `OVERSIZED_MAX`
+    /// groups that applied an oversized revision.
     fn bound_history(&mut self, group: GroupId) {
         let state = state_of(&mut self.groups, group);
         state.history.forget(&self.memory, state.meta.stamp, Some(state.meta.revision));

@@ -30,10 +30,10 @@ impl<S: Store> Worker<S> {
         Ok(())
     }
 
-    /// Marks a block of records as garbage once its last record has been removed. The block is
-    /// deleted in a later batch than the batch that applies the removal, and a crash rolls back to
-    /// a batch that left the store consistent. A topic's metadata therefore never refers to a
-    /// deleted block.
+    /// Marks a block of records as garbage once its last record has been removed. The removal is
+    /// written first, and the block is deleted in a later write batch. A crash rolls back to a
+    /// batch that left the store consistent. A topic's metadata therefore never refers to a deleted
+    /// block.
     pub(super) fn take_removed_logs(&mut self, group: GroupId) {
         let state = state_of(&mut self.groups, group);
         for (topic, seqs) in state.topics.garbage.drain(..) {

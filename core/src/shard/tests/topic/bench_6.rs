@@ -115,7 +115,7 @@ pub(super) fn later(bodies: &[&str], due: Due) -> TopicCommand<Bytes> {
     TopicCommand::Publish { records: records(bodies, Some(due)), dedupe: None }
 }
 
-/// A commit with a deduplication window of 1 s.
+/// A `Publish` command with a deduplication window of 1 s.
 pub(super) fn once(key: &str, records: Publish<Bytes>) -> TopicCommand<Bytes> {
     TopicCommand::Publish { records, dedupe: Some(Dedupe { key: bytes(key), window: SECOND }) }
 }

@@ -1,4 +1,5 @@
-//! Golden bytes of version 4, in the Raft log and in the store. The wire tests cover the queries.
+//! Golden bytes of the topic encodings of entry version 4, in the Raft log and in the store. The
+//! wire tests cover the queries.
 
 use super::*;
 use crate::shard::command::version_of;

@@ -1,4 +1,4 @@
-//! Golden bytes of version 6, in the Raft log and in the store.
+//! Golden bytes of the topic encodings of entry version 6, in the Raft log and in the store.
 
 use super::*;
 use crate::shard::command::version_of;

@@ -7,9 +7,9 @@ use crate::shard::topic::command::ProcOp::*;
 const PREPARED: Outcome = Outcome::Transaction(TransactionOutcome::Prepared);
 const LOCKED: Outcome = Outcome::Transaction(TransactionOutcome::Locked);
 
-/// A claim with a prepared ack cannot end until the transaction is resolved. The transaction may
-/// already have committed its output, and a second consumer of the same records would commit that
-/// output again.
+/// If a prepared transaction acks a claim, the claim cannot end until the transaction is resolved.
+/// The transaction may already have committed its output, and a second consumer of the same records
+/// would commit that output again.
 #[test]
 fn a_prepared_ack_pins_its_claim_until_the_decision() {
     for (commits, body, reclaims) in [(true, "b", 0), (false, "a", 1)] {

@@ -35,8 +35,8 @@ struct Bench {
     version: u8,
     now: u64,
     wall_ms: u64,
-    /// Whether each entry is also applied to a copy built from a snapshot, which must reach the
-    /// same digest.
+    /// Whether each entry is also applied to a copy of the shard, built from a snapshot. Both must
+    /// reach the same digest.
     has_twin: bool,
     /// The `News` that the last entry produced.
     news: News,
@@ -180,7 +180,7 @@ fn standing(worker: &Worker<MemoryStore>) -> (u64, Option<u64>) {
     (worker.states()[0].digest, worker.state(GROUP).unwrap().due())
 }
 
-/// All stored pairs of one kind, with keys that start at the kind byte.
+/// All stored key-value pairs of one kind. Each key is returned without the group's prefix.
 fn stored(worker: &Worker<MemoryStore>, kind: u8) -> Vec<(Vec<u8>, Vec<u8>)> {
     let from = key::join(&worker.state(GROUP).unwrap().prefix, &[kind]);
     let mut pairs = Vec::new();
@@ -316,5 +316,5 @@ const PAGE_LOGS: usize = 7;
 const PAGE_BYTES: usize = 36_000;
 const HOLDER: u64 = 7;
 const NOTHING: TopicAnswer = TopicAnswer::Idle(Idle::Nothing);
-/// A transaction that another shard decides.
+/// A transaction whose outcome is decided in another shard.
 const FOREIGN: TxnId = TxnId { group: GroupId(2), session: SessionId(9), number: 1 };

@@ -14,14 +14,14 @@ use super::*;
 enum Act {
     /// Appends records whose bodies have these lengths.
     Commit(Vec<usize>),
-    /// Advances shard time (the shard's own clock) by a number of seconds, and sets the wall clock
-    /// to a number of milliseconds.
+    /// Advances shard time (the shard's own clock) by the first field, in seconds. Sets the wall
+    /// clock to the second field, in milliseconds.
     Clocks(u64, u64),
     Collect(Excess),
     Range(Bounds, bool, u32),
     Create(&'static str, Offset),
-    /// Claims up to this number of records from the named proc (durable consumer). The claim is
-    /// acked if the flag is set, and times out otherwise.
+    /// Claims up to this number of records from the named proc (durable consumer). The records are
+    /// acked if the flag is set, and their claim times out otherwise.
     Consume(&'static str, u32, bool),
     Destroy(&'static str),
     /// Appends a record to a second topic, and gives that topic a retention policy with this
@@ -34,7 +34,7 @@ struct Model {
     /// All records, including removed ones, each with its shard time.
     logs: Vec<(Log, u64)>,
     first: usize,
-    /// For each proc, the first record that it can still receive, and its offset.
+    /// For each proc, the first record that it can still receive, and the proc's starting offset.
     procs: BTreeMap<&'static str, (usize, Offset)>,
 }
 

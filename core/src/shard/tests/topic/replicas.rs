@@ -45,8 +45,8 @@ fn any_command() -> impl Strategy<Value = Command<Bytes>> {
         1 => Just(step("p", ProcStep::Release { holder: HOLDER, from: 0 })),
         3 => ops.clone().prop_map(transact),
         // After `patience`, a shard asks for a prepared transaction's outcome. The test must end
-        // before then, because each replica keeps its own timer for this request, and the replicas
-        // could differ.
+        // before then: each replica keeps its own timer for this, so the replicas' states could
+        // differ afterwards.
         1 => ops.prop_map(|ops| {
             let patience = PATIENCE_MAX;
             Command::Transaction(TransactionCommand::Prepare { txn: FOREIGN, patience, ops })

@@ -1,5 +1,5 @@
-//! Tests of *shared* procs (durable consumers with many open claims), and of the options that
-//! version 6 adds to all procs.
+//! Tests of *shared* procs (durable consumers that hand out many *claims*, or batches of records,
+//! at once), and of the options that version 6 adds to all procs.
 
 use super::*;
 use crate::shard::topic::command::ProcOp::*;
@@ -295,8 +295,8 @@ fn one_entry_fails_at_most_1000_claims() {
     }
 }
 
-/// The shard remembers the last 65,536 claims that ended without an ack. An older unacked claim is
-/// still never reported as acked.
+/// The shard remembers the last 65,536 claims that ended without an ack. It forgets older ones, but
+/// still never reports them as acked.
 #[test]
 fn forgotten_claims_are_fenced_below_the_floor() {
     let mut bench = with_many(1000, &["p"], 1000);

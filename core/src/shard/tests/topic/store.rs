@@ -16,7 +16,7 @@ struct Disk {
     batches_max: Option<usize>,
     /// Whether the store requests a whole batch only for every third batch.
     is_lazy: bool,
-    /// The number of gets, scans and scanned keys.
+    /// The total count of gets, scans and scanned keys.
     reads: Cell<usize>,
 }
 
@@ -166,8 +166,8 @@ fn a_missing_block_halts_the_member_and_is_never_skipped() {
     assert!(problem.contains("missing or damaged"), "{problem}");
 }
 
-/// Every bit flip and every truncation of the topic data in a snapshot is either refused or yields
-/// a state that can be loaded. That state may halt its member later, but nothing panics.
+/// Damages the topic data in a snapshot by every possible bit flip and truncation. The snapshot is
+/// either refused or can be loaded. If it is loaded, the member may halt later, but nothing panics.
 #[test]
 fn a_damaged_snapshot_is_refused_or_harmless() {
     let mut bench = Bench::with_proc(rules(OnMaxReclaims::DeadLetter(bytes("dead"))));
