@@ -24,8 +24,8 @@ use crate::output::{self, events};
 pub(crate) struct Leave {
     /// Name of the member
     pub(crate) name: String,
-    /// Leave even if too many other members are down: they are removed at once, and their data and
-    /// this member's stay on the remaining members, at worst on a single one
+    /// Leave even if too many other members are down, and remove those members too. All data is
+    /// then kept on the remaining members, possibly as a single copy
     #[arg(long)]
     pub(crate) force: bool,
 }

@@ -53,7 +53,8 @@ pub(crate) struct Serve {
     /// Address to listen on [default: this member's address in the member list]
     #[arg(long, value_name = "ADDR")]
     pub(crate) listen: Option<String>,
-    /// Address on which to serve Prometheus metrics (`GET /metrics` over HTTP)
+    /// Address on which to serve Prometheus metrics and health checks over HTTP: `/metrics`,
+    /// `/readyz` and `/livez`
     #[arg(long, value_name = "ADDR")]
     pub(crate) metrics: Option<String>,
     /// Metadata about this member that other members can read; may be given several times
@@ -90,7 +91,7 @@ pub(crate) struct Serve {
 /// Timing of the gossip failure detector.
 #[derive(Debug, Args)]
 pub(crate) struct DetectorArgs {
-    /// Gossip: interval between probes, each of one other member [default: 1s]
+    /// Gossip: interval between probes; each probe checks one member [default: 1s]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) probe_interval: Option<Duration>,
     /// Gossip: time after which an unanswered probe makes its target a suspect [default: three

@@ -39,8 +39,8 @@ pub(super) struct ProcFlags {
     /// Maximum number of records in the open claims of a shared proc [new proc: 10000]
     #[arg(long, value_name = "N")]
     max_pending: Option<u32>,
-    /// Delay after a failure, which doubles from MIN to MAX; or one time, or "none" [new proc:
-    /// none; if shared, 1s..10m]
+    /// Delay after a failure, which doubles from MIN to MAX. Give a single duration for a constant
+    /// delay, or "none" [new proc: none; if shared, 1s..10m]
     #[arg(long, value_name = "MIN..MAX", value_parser = parse_backoff)]
     backoff: Option<Backoff>,
 }
