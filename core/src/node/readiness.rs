@@ -75,9 +75,9 @@ pub enum Unready {
 pub(crate) struct CatchUp {
     /// When the replica rejoined its group, and when it last heard from a leader.
     contact: Option<(Instant, Instant)>,
-    /// Every write that was acknowledged before this moment has been applied.
-    applied: Option<Instant>,
-    /// The next value of `applied`, and the index that the store must reach first.
+    /// Until this moment, the replica is known to be less than [`LAG_MAX`] behind.
+    current_until: Instant,
+    /// The next value of `current_until`, and the index that the store must reach first.
     applying: Option<(Instant, LogIndex)>,
 }
 
@@ -134,11 +134,11 @@ impl Node {
         if self.has_been_ready && !group.raft.is_voter() {
             // The leader promotes only a learner that has caught up.
             let contact = Some((now, now));
-            group.catch_up = CatchUp { contact, applied: Some(now), applying: None };
+            group.catch_up = CatchUp { contact, current_until: now + LAG_MAX, applying: None };
             return Ok(());
         }
         let rejoined = group.note_contact(now, patience).ok_or(Unready::NoLeader { group: id })?;
-        let is_current = group.note_applied(rejoined).is_some_and(|at| now.since(at) < LAG_MAX);
+        let is_current = now < group.note_applied(rejoined);
         if is_current && now >= group.raft.quiet_until() {
             return Ok(());
         }
@@ -189,16 +189,20 @@ impl Group {
         state.contact.map(|(rejoined, _)| rejoined)
     }
 
-    /// Updates and returns `applied`: the store has applied every write that was acknowledged
-    /// before that time. `None` if no such time is known at or after `rejoined`.
-    fn note_applied(&mut self, rejoined: Instant) -> Option<Instant> {
+    /// Updates and returns `current_until`. Only a read index that was requested at or after
+    /// `rejoined` counts.
+    fn note_applied(&mut self, rejoined: Instant) -> Instant {
         let state = &mut self.catch_up;
-        let known = self.freshness.known().filter(|&at| at >= rejoined && Some(at) > state.applied);
-        state.applying = state.applying.or(known.map(|at| (at, self.raft.handed())));
-        if let Some((at, _)) = state.applying.take_if(|(_, index)| *index <= self.applied) {
-            state.applied = Some(at);
+        if let Some(known) = self.freshness.known().filter(|&at| at >= rejoined) {
+            let until = known + LAG_MAX;
+            if until > state.current_until && state.applying.is_none() {
+                state.applying = Some((until, self.raft.handed()));
+            }
         }
-        state.applied
+        if let Some((until, _)) = state.applying.take_if(|(_, index)| *index <= self.applied) {
+            state.current_until = until;
+        }
+        state.current_until
     }
 }
 
