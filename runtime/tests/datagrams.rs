@@ -41,7 +41,21 @@ impl Pair {
         let nodes = open_all(&options).await;
         let pair = Self { nodes, tap, _proxy: proxy };
         pair.hears(MemberState::Alive).await;
+        timeout(LIMIT, pair.probe_succeeded()).await.expect("a probe succeeds");
         pair
+    }
+
+    /// Waits until the second member has had a fresh response from the first. Datagrams that were
+    /// sent before that response may count as replays.
+    async fn probe_succeeded(&self) {
+        loop {
+            let gossip = self.metrics().await.gossip.unwrap();
+            // The last probe may still be in flight.
+            if gossip.probes > gossip.probes_failed + 1 {
+                return;
+            }
+            sleep(Duration::from_millis(5)).await;
+        }
     }
 
     async fn metrics(&self) -> Metrics {
@@ -104,8 +118,7 @@ async fn what_is_sent_again_changes_nothing(authority: Option<Authority>) {
     let mut pair = Pair::open(authority.as_ref()).await;
     drop(pair.tap.take());
     let (first, sealed) = (pair.datagrams().await, authority.is_some());
-    // The count may be above zero already: a datagram also counts as a replay if it arrives before
-    // the receiver has seen a fresh response from its sender.
+    // The count may be above zero already: see `probe_succeeded`.
     let late = pair.replayed(sealed).await;
     let recorded = async {
         while pair.tap.kept() < MANY {

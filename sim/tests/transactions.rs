@@ -48,9 +48,9 @@ fn transactions_meet_locks_and_faults() {
 #[test]
 fn every_seed_with_backups_passes() {
     let mut table = Table::default();
-    // With seed 13, the restored cluster drops a prepared participant. With seed 22, the restored
+    // With seed 18, the restored cluster drops a prepared participant. With seed 22, the restored
     // cluster has scheduled records.
-    for seeds in [0..7, 8..10, 13..14, 22..23] {
+    for seeds in [0..7, 8..10, 18..19, 22..23] {
         run_many(seeds, 2, &Options { suite: Suite::Backups, ..Options::default() }, |report| {
             assert!(report.passed() && report.unchecked.is_empty(), "{report}");
             table.add(&report.reached);
