@@ -111,7 +111,7 @@ async function aFailoverIsShown(page) {
 
 /** A cross-origin page changes nothing, even with the token. @param {Page} page */
 async function anotherOriginIsRefused(page, url = '') {
-  const server = createServer((_, response) => response.end('another site'));
+  const server = createServer((_, response) => response.setHeader('site', 'other').end('hello'));
   await once(server.listen(0, '127.0.0.1'), 'listening');
   try {
     const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
@@ -121,7 +121,10 @@ async function anotherOriginIsRefused(page, url = '') {
     await session.send('Network.enable');
     // The browser hides a cross-origin response from the page, but not from its developer tools.
     const status = new Promise((resolve) => {
-      session.on('Network.responseReceivedExtraInfo', ({ statusCode }) => resolve(statusCode));
+      session.on('Network.responseReceivedExtraInfo', ({ statusCode, headers }) => {
+        // The browser also requests the other site's icon.
+        if (headers.site !== 'other') resolve(statusCode);
+      });
     });
     const outcome = await page.evaluate(([base, token]) => {
       const headers = { authorization: `Bearer ${token}` };
