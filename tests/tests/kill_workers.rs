@@ -16,7 +16,7 @@ use tests::program::Program;
 #[tokio::test(flavor = "multi_thread")]
 async fn each_job_takes_effect_once_while_workers_and_members_are_killed() {
     let cycles = env::var("RING_CYCLES").map_or(3, |text| text.parse().expect("a number"));
-    let mut queue = Queue::start().await;
+    let mut queue = Queue::start(cycles).await;
     let mut workers = [(); 3].map(|()| queue.worker());
     for cycle in 0..cycles {
         queue.kill_once(cycle, &mut workers[cycle % 3]).await;
@@ -43,12 +43,16 @@ struct Queue {
     /// Two members that form a majority in the dead-letter topic's shard, but not in the shards
     /// that hold the jobs and their effects.
     majority: [usize; 2],
+    /// The maximum number of attempts per job.
+    attempts: u32,
     /// The names of all committed jobs.
     sent: Vec<String>,
 }
 
 impl Queue {
-    async fn start() -> Self {
+    async fn start(cycles: usize) -> Self {
+        // Each of the two kills of a cycle can cost a job one attempt.
+        let attempts = SPARE_ATTEMPTS + 2 * u32::try_from(cycles).expect("few cycles");
         let mut members = Members::new(4, 8);
         members.start_all();
         let client = members.client().await;
@@ -73,10 +77,10 @@ impl Queue {
             .shared()
             .reclaim_timeout(Duration::from_secs(1))
             .backoff(Duration::from_millis(5), Duration::from_millis(50))
-            .max_reclaims(ATTEMPTS)
+            .max_reclaims(attempts)
             .on_max_reclaims(OnMaxReclaims::DeadLetter(dead.clone().into()));
         client.topic("jobs").proc_with("work", settings).create().await.expect("all run");
-        Self { members, client, effects, dead, majority: [a, b], sent: Vec::new() }
+        Self { members, client, effects, dead, majority: [a, b], attempts, sent: Vec::new() }
     }
 
     fn worker(&self) -> Program {
@@ -133,7 +137,7 @@ impl Queue {
         let effects = self.client.partition(&self.effects);
         let mut changes = effects.watch(Range::prefix("plain/outage")).await.expect("a majority");
         self.send("poison/outage").await;
-        let last = format!("started poison/outage after {} failures", ATTEMPTS - 1);
+        let last = format!("started poison/outage after {} failures", self.attempts - 1);
         let _: String = worker.wait_line(&last);
         self.send("plain/outage").await;
         let changed = tokio::time::timeout(PATIENCE, changes.next()).await;
@@ -175,7 +179,7 @@ impl Queue {
         for (job, headers) in records(&self.client.topic(&self.dead)).await {
             let attempts = headers.get(Headers::DEAD_ATTEMPTS).map(text);
             let attempts: u32 = attempts.expect("an origin").parse().expect("a number");
-            assert!(attempts >= ATTEMPTS, "{job} is dead after {attempts} attempts");
+            assert!(attempts >= self.attempts, "{job} is dead after {attempts} attempts");
             outcomes.entry(job).or_default().push('d');
         }
         assert!(outcomes.keys().eq(&self.sent), "{} of {} jobs", outcomes.len(), self.sent.len());
@@ -225,5 +229,5 @@ const KINDS: [&str; 10] = [
     "plain",
     "plain",
 ];
-/// The maximum number of attempts per job. Kills also use up attempts, but never all of them.
-const ATTEMPTS: u32 = 20;
+/// The attempts that a job has in addition to those that kills can use up.
+const SPARE_ATTEMPTS: u32 = 20;
