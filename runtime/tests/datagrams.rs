@@ -41,21 +41,19 @@ impl Pair {
         let nodes = open_all(&options).await;
         let pair = Self { nodes, tap, _proxy: proxy };
         pair.hears(MemberState::Alive).await;
-        timeout(LIMIT, pair.probe_succeeded()).await.expect("a probe succeeds");
+        pair.probe_succeeded().await;
         pair
     }
 
     /// Waits until the second member has had a fresh response from the first. Datagrams that were
     /// sent before that response may count as replays.
     async fn probe_succeeded(&self) {
-        loop {
+        // The last probe may still be in flight.
+        let succeeded = async || {
             let gossip = self.metrics().await.gossip.unwrap();
-            // The last probe may still be in flight.
-            if gossip.probes > gossip.probes_failed + 1 {
-                return;
-            }
-            sleep(Duration::from_millis(5)).await;
-        }
+            gossip.probes > gossip.probes_failed + 1
+        };
+        until("a probe succeeds", succeeded).await;
     }
 
     async fn metrics(&self) -> Metrics {
@@ -82,23 +80,24 @@ impl Pair {
     }
 
     async fn hears(&self, state: MemberState) {
-        let thinks = async {
-            while self.thinks().await != state {
-                sleep(Duration::from_millis(5)).await;
-            }
-        };
-        timeout(LIMIT, thinks).await.unwrap_or_else(|_| panic!("never {state:?}"));
+        until(&format!("the member is {state:?}"), async || self.thinks().await == state).await;
     }
 
     /// Waits until the second member has received `more` datagrams since `before`.
     async fn receives(&self, before: DatagramCounts, more: usize) {
-        let received = async {
-            while self.datagrams().await.received < before.received + u64::try_from(more).unwrap() {
-                sleep(Duration::from_millis(5)).await;
-            }
-        };
-        timeout(LIMIT, received).await.expect("datagrams arrive");
+        let total = before.received + u64::try_from(more).unwrap();
+        until("datagrams arrive", async || self.datagrams().await.received >= total).await;
     }
+}
+
+/// Polls a condition that no event reports, for at most `LIMIT`.
+async fn until(what: &str, holds: impl AsyncFn() -> bool) {
+    let polling = async {
+        while !holds().await {
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(LIMIT, polling).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
 }
 
 /// Asserts that the node has emitted none of the events that a datagram could cause.
@@ -120,12 +119,7 @@ async fn what_is_sent_again_changes_nothing(authority: Option<Authority>) {
     let (first, sealed) = (pair.datagrams().await, authority.is_some());
     // The count may be above zero already: see `probe_succeeded`.
     let late = pair.replayed(sealed).await;
-    let recorded = async {
-        while pair.tap.kept() < MANY {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(LIMIT, recorded).await.expect("datagrams go through the tap");
+    until("datagrams go through the tap", async || pair.tap.kept() >= MANY).await;
     pair.receives(first, MANY).await;
     let before = pair.datagrams().await;
     assert_eq!(before.refused, first.refused, "each datagram is accepted once");
