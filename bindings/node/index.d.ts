@@ -70,6 +70,8 @@ export interface Options {
    * Until `serve()` is called, a request that has no handler is rejected with a retryable error.
    */
   holdRequests?: boolean | undefined;
+  /** With `client`: connects to only one member, which forwards messages to the other members. */
+  singleConnection?: boolean | undefined;
   /** Number of shards. Default: 0, which means the cluster's number, or 16 for a new cluster. */
   shards?: number | undefined;
   /** Replicas of each shard of a new cluster. Default: 3. */

@@ -58,7 +58,7 @@ id! {
     /// A segment file of the member's WAL.
     SegmentId(u64), "seg";
     /// A connection. The *world* (the I/O layer) assigns the id, and never reuses it in one run of
-    /// a member.
+    /// a member. Ids with the highest bit set are reserved for tunnels, which core numbers itself.
     ConnId(u64), "c";
     /// An application's call. The world assigns the id, and never reuses it in one run of a member.
     RequestId(u64), "q";
@@ -183,6 +183,19 @@ impl MemberId {
     #[must_use]
     pub fn is_client(self) -> bool {
         self.0 & Self::CLIENT_BIT != 0
+    }
+}
+
+impl ConnId {
+    const TUNNEL_BIT: u64 = 1 << 63;
+
+    /// The id of a tunnel. It is greater than the id of any real connection.
+    pub(crate) fn of_tunnel(number: u64) -> Self {
+        Self(number | Self::TUNNEL_BIT)
+    }
+
+    pub(crate) fn is_tunnel(self) -> bool {
+        self.0 & Self::TUNNEL_BIT != 0
     }
 }
 

@@ -5,6 +5,7 @@
 //! 1. A client checks its own calls ([`Right::of_action`], [`Right::of_route`]), so that a caller
 //!    learns of a refusal immediately.
 //! 2. A member checks incoming messages ([`Right::of_message`]). Only this check protects the data.
+//!    A message in a tunnel is checked by the gateway, which has the client's certificate.
 //!
 //! A call must require at least as high a permission as any message that it sends.
 //!
@@ -14,11 +15,14 @@
 
 use core::fmt;
 
+use twox_hash::XxHash64;
+
 use crate::call::{Action, KeyAction, SemaphoreAction, TopicAction, TransactionAction};
 use crate::ids::GroupId;
 use crate::shard::command::Query;
 use crate::wire::message::{Leave, Message};
 use crate::wire::request::Part;
+use crate::wire::tunnel::Tunneled;
 
 /// A client's permission level. Each level includes the preceding ones.
 #[doc(alias = "Permission")]
@@ -40,6 +44,31 @@ pub struct Denied {
     pub has: Right,
     /// The permission that the call needs.
     pub needs: Right,
+}
+
+/// A summary of a client's certificate: its permission in the two highest bits, and a hash of its
+/// subject in the others. A world that checks certificates writes it into each `Hello` of a client
+/// (as `Identity::birth`), so that it also reaches the members behind a gateway.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Credential(pub u64);
+
+impl Credential {
+    /// Summarizes a certificate.
+    #[must_use]
+    pub fn new(subject: &str, right: Right) -> Self {
+        let level: u64 = match right {
+            Right::Read => 1,
+            Right::Write => 2,
+            Right::Admin => 3,
+        };
+        Self(level << 62 | XxHash64::oneshot(0, subject.as_bytes()) >> 2)
+    }
+
+    /// Whether a new connection may take a client id from the connection that has `holder`. That
+    /// requires the same subject or a higher permission.
+    pub(crate) fn may_replace(self, holder: Self) -> bool {
+        self.0 << 2 == holder.0 << 2 || self.0 >> 62 > holder.0 >> 62
+    }
 }
 
 impl Right {
@@ -150,6 +179,8 @@ impl Right {
             | Message::RequestsTaken { .. }
             | Message::RequestsSent { .. }
             | Message::StreamCredit { .. } => Self::Read,
+            Message::Tunnel { item: Tunneled::Data(message), .. } => Self::of_message(message),
+            Message::Tunnel { .. } => Self::Read,
             Message::Ask { query, .. } => Self::of_query(query),
             Message::Request { part, .. } => Self::of_part(part),
             Message::AskStatus { leave: Leave::Drained | Leave::Forced, .. }

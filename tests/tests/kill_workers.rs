@@ -12,7 +12,7 @@ use tests::program::Program;
 
 /// Kills one of three workers and one of four members with SIGKILL, `RING_CYCLES` times (3 by
 /// default). Then a worker is suspended until its claim on a job has timed out, and the shard of
-/// the dead-letter topic loses its majority.
+/// the dead-letter topic loses its majority. Every second worker uses a single connection.
 #[tokio::test(flavor = "multi_thread")]
 async fn each_job_takes_effect_once_while_workers_and_members_are_killed() {
     let cycles = env::var("RING_CYCLES").map_or(3, |text| text.parse().expect("a number"));
@@ -47,6 +47,8 @@ struct Queue {
     attempts: u32,
     /// The names of all committed jobs.
     sent: Vec<String>,
+    /// The number of workers that have been started.
+    workers: usize,
 }
 
 impl Queue {
@@ -80,12 +82,23 @@ impl Queue {
             .max_reclaims(attempts)
             .on_max_reclaims(OnMaxReclaims::DeadLetter(dead.clone().into()));
         client.topic("jobs").proc_with("work", settings).create().await.expect("all run");
-        Self { members, client, effects, dead, majority: [a, b], attempts, sent: Vec::new() }
+        Self {
+            members,
+            client,
+            effects,
+            dead,
+            majority: [a, b],
+            attempts,
+            sent: Vec::new(),
+            workers: 0,
+        }
     }
 
-    fn worker(&self) -> Program {
+    fn worker(&mut self) -> Program {
+        self.workers += 1;
+        let mode = if self.workers.is_multiple_of(2) { "single" } else { "direct" };
         let mut command = Command::new(env!("CARGO_BIN_EXE_worker"));
-        command.args([&self.members.addresses(), &self.effects]);
+        command.args([&self.members.addresses(), &self.effects, mode]);
         let worker = Program::spawn(command);
         let _: String = worker.wait_line("ready");
         worker
@@ -97,7 +110,9 @@ impl Queue {
         let (began, mut batch) = (Instant::now(), 0);
         let mut feed = || {
             batch += 1;
-            let jobs = KINDS.iter().enumerate();
+            // A poison job uses all its attempts, so such jobs in every cycle would dominate the load.
+            let is_wanted = |kind: &&&str| **kind != "poison" || cycle.is_multiple_of(5);
+            let jobs = KINDS.iter().filter(is_wanted).enumerate();
             let jobs: Vec<_> =
                 jobs.map(|(n, kind)| format!("{kind}/{cycle}/{batch}.{n}")).collect();
             self.sent.extend(jobs.clone());

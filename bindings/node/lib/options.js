@@ -8,6 +8,7 @@ const limits = require('./limits.js');
 const { checkTransport } = require('./transport.js');
 
 const { RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD } = addon.constants;
+const { RING_SINGLE_CONNECTION } = addon.constants;
 
 /** Log levels. A level's number is its index plus 1. */
 const LEVELS = ['error', 'warn', 'info', 'debug', 'trace'];
@@ -92,6 +93,7 @@ const FLAGS = {
   insecure: [true, RING_INSECURE],
   gossip: [false, RING_NO_GOSSIP],
   holdRequests: [true, RING_HOLD],
+  singleConnection: [true, RING_SINGLE_CONNECTION],
 };
 
 const OTHERS = ['members', 'join', 'tags', 'limits', 'log', 'signal', 'onGathering', 'transport'];

@@ -399,7 +399,8 @@ const MEMBERS: &str = "members";
 const TAGS: &str = "tags";
 
 /// Flags that do not configure a member, and so are not keys.
-const NO_WORDS: [&str; 5] = ["config", "help", "version", "connect", "timeout"];
+const NO_WORDS: [&str; 6] =
+    ["config", "help", "version", "connect", "single_connection", "timeout"];
 
 /// An example of each key.
 const EXAMPLES: [(&str, &str); 27] = [

@@ -17,6 +17,7 @@ use crate::process::read_keys;
 #[derive(Debug)]
 pub(crate) struct Target {
     pub(crate) addresses: Vec<String>,
+    pub(crate) single_connection: bool,
     pub(crate) cluster: String,
     /// The directory of this client's keys.
     pub(crate) keys: Option<PathBuf>,
@@ -44,6 +45,7 @@ impl Target {
             name: this_process(),
             cluster: self.cluster.clone(),
             client: true,
+            single_connection: self.single_connection,
             join: self.addresses.clone(),
             keys: self.keys.as_deref().map(read_keys).transpose()?,
             secret: self.secret.clone(),
@@ -67,6 +69,7 @@ impl Target {
             let addresses = common.connect.iter().map(|text| parse_address(text));
             return Ok(Self {
                 addresses: addresses.collect::<Result<_, _>>().map_err(wrong)?,
+                single_connection: common.single_connection,
                 cluster: named.unwrap_or_else(|| Options::default().cluster),
                 keys: common.keys.clone(),
                 secret: secret::read(common)?,
@@ -79,6 +82,7 @@ impl Target {
         match dev_state::find(&path) {
             Found::Running(state) => Ok(Self {
                 addresses: state.addresses,
+                single_connection: common.single_connection,
                 cluster: named.unwrap_or(state.cluster),
                 keys: common.keys.clone().or(state.keys.filter(|_| common.secret_file.is_none())),
                 // Ignore `RING_SECRET` unless the dev cluster uses a secret: the variable may be

@@ -37,6 +37,10 @@ pub(crate) struct Common {
         value_delimiter = ','
     )]
     pub(crate) connect: Vec<String>,
+    /// Reach all members through one connection, as behind a load balancer or a port forward
+    #[arg(long, global = true, env = "RING_SINGLE_CONNECTION")]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new())]
+    pub(crate) single_connection: bool,
     /// Name of the cluster [default: ring, or that of the running `ring dev`]
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) cluster: Option<String>,

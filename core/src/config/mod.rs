@@ -30,6 +30,8 @@ pub struct Config {
     /// Whether this node is a client. A client connects, routes and makes calls, but owns no keys
     /// and stores no data.
     pub client: bool,
+    /// Whether this client connects to only one member, which forwards its messages to the others.
+    pub single_connection: bool,
     /// The name and address of every initial member, including this one. All members need the same
     /// list, in any order. A client uses the addresses as seeds and ignores the names. On a member,
     /// an empty list means a single-member cluster.
@@ -382,6 +384,7 @@ impl Default for Config {
             cluster: String::from("ring"),
             name: String::from("one"),
             client: false,
+            single_connection: false,
             members: Vec::new(),
             join: Vec::new(),
             expect: None,

@@ -34,6 +34,10 @@ pub(crate) fn validate(config: &Config) -> Result<(), ConfigError> {
         }
         return Ok(());
     }
+    if config.single_connection {
+        let problem = "only for clients: a member connects to all other members";
+        return wrong("single_connection", String::from(problem));
+    }
     if !config.join.is_empty() {
         if !config.members.is_empty() {
             let problem =

@@ -14,7 +14,14 @@ use crate::wire::message::{AskError, BeatOf, Leave, Message};
 impl Node {
     pub(super) fn on_message(&mut self, now: Instant, conn: ConnId, message: Message) {
         self.links.on_heard(now, conn, &message);
-        match self.links.member_of(conn) {
+        let peer = self.links.member_of(conn);
+        match peer {
+            _ if (peer.is_some() || self.links.is_pending(conn))
+                && !conn.is_tunnel()
+                && let Message::Tunnel { channel, item } = message =>
+            {
+                self.on_tunnel_message(now, conn, channel, item);
+            }
             // The accepting side considers the handshake complete when it sends `Welcome`. The
             // dialling side validates its peer only on receiving that `Welcome`, and may then still
             // send a `Refuse`.
@@ -102,9 +109,10 @@ impl Node {
             // A handshake message is a duplicate or late here, because the handshake is complete.
             // `on_heard` has already counted a `Pong`.
             Message::Hello(_) | Message::Welcome(_) | Message::Refuse(_) | Message::Pong => {}
-            // `on_request_message` handles these messages, because their handling depends on the
-            // connection that they arrived on.
-            Message::Request { .. }
+            // `on_message` handles these messages, because their handling depends on the connection
+            // that they arrived on.
+            Message::Tunnel { .. }
+            | Message::Request { .. }
             | Message::RequestsTaken { .. }
             | Message::RequestsSent { .. }
             | Message::StreamCredit { .. } => {}
@@ -146,8 +154,11 @@ impl Node {
             Message::NotLeader { group, hint } => {
                 // Ignore the hint if this node has no link to the leader that the hint names.
                 // Following such a hint would cause a retry loop.
-                let hint = hint.filter(|&hint| self.links.conn_of(hint).is_some());
-                self.router.on_not_leader(now, from, group, hint);
+                let linked = hint.filter(|&hint| self.links.conn_of(hint).is_some());
+                if let (Some(leader), None) = (hint, linked) {
+                    self.links.miss_leader(now, leader);
+                }
+                self.router.on_not_leader(now, from, group, linked);
             }
             Message::Busy { group } => self.router.on_busy(now, from, group),
             Message::Ask { call, group, query, linearizable } => {

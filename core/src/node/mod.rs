@@ -18,6 +18,7 @@
 //! | `mod.rs` | the node's state, inputs and next deadline |
 //! | `start.rs` | builds a node from its configuration and durable state |
 //! | `peers.rs` | admits and rejects peers; runs the bootstrap from a fixed list |
+//! | `tunnel.rs` | connections between clients and members that run through a gateway |
 //! | `dispatch.rs` | routes each received message to its handler |
 //! | `bootstrap.rs` | runs the bootstrap by peer discovery |
 //! | `names.rs` | maps host names in `join` to members |
@@ -78,6 +79,7 @@ mod tests;
 mod topic;
 mod transaction;
 mod transfer;
+mod tunnel;
 mod turn;
 mod version;
 mod view;
@@ -125,6 +127,7 @@ use responses::Responses;
 use rounds::Rounds;
 use stopping::Stopping;
 use transfer::Transfers;
+use tunnel::Tunnels;
 use version::Versions;
 
 pub(crate) use readiness::CatchUp;
@@ -175,6 +178,7 @@ pub struct Node {
     /// durable.
     awake_at: Option<LogSeq>,
     links: Links,
+    tunnels: Tunnels,
     router: Router,
     groups: BTreeMap<GroupId, Group>,
     /// The state of each group in the store at startup.
@@ -417,6 +421,7 @@ impl Node {
             }
         }
         self.links.check();
+        self.tunnels.check();
         self.router.check();
         self.alive.check();
         self.leases.check();

@@ -38,6 +38,7 @@ impl Node {
     }
 
     pub(super) fn on_disconnected(&mut self, now: Instant, conn: ConnId) {
+        self.close_tunnels_on(now, conn);
         self.requests.on_conn_lost(now, conn);
         if let Some(member) = self.links.drop_conn(now, conn) {
             self.router.on_disconnected(now, member);
@@ -271,6 +272,7 @@ impl Node {
                     .push(Output::Send { conn, message: Message::Welcome(Box::new(welcome)) });
             }
             if let Some(surplus) = surplus {
+                self.close_tunnels_on(now, surplus);
                 self.requests.on_conn_lost(now, surplus);
                 self.links.drop_conn(now, surplus);
                 self.outputs.0.push(Output::Disconnect { conn: surplus });
@@ -278,6 +280,7 @@ impl Node {
             if surplus == Some(conn) {
                 continue;
             }
+            self.links.adopt_gateway(now, conn);
             // Only a connection that this node dialled proves that the peer has admitted this node.
             if is_taken {
                 self.losses.rejected_by.remove(&member);
@@ -553,7 +556,8 @@ impl Node {
     }
 
     pub(super) fn connected_members(&self) -> Vec<MemberId> {
-        self.links.connected().filter(|member| !member.is_client()).collect()
+        // Clients have the highest ids.
+        self.links.connected().take_while(|member| !member.is_client()).collect()
     }
 
     pub(super) fn on_bootstrap_report(

@@ -15,6 +15,7 @@ use super::replication::Replicating;
 use super::responses::Responses;
 use super::rounds::Rounds;
 use super::transfer::Transfers;
+use super::tunnel::Tunnels;
 use super::version::Versions;
 use super::{Departure, Node, OwnCalls, Pending, Persist, groups, registry, shards};
 use crate::bootstrap::discovery::Discovery;
@@ -117,7 +118,8 @@ impl Node {
             genesis,
             log: Log::new(&recovered.tail, config.limits.segment_bytes),
             awake_at: None,
-            links: links(&config),
+            links: links(&config, me),
+            tunnels: Tunnels::default(),
             router,
             groups: BTreeMap::new(),
             store: store.iter().map(|state| (state.group, state.clone())).collect(),
@@ -250,9 +252,13 @@ impl Node {
     }
 }
 
-fn links(config: &Config) -> Links {
+fn links(config: &Config, me: MemberId) -> Links {
     let clients = if config.client { 0 } else { config.limits.clients };
-    Links::new(config.timers.clone(), config.limits.strangers, clients)
+    let mut links = Links::new(config.timers.clone(), config.limits.strangers, clients);
+    if config.single_connection {
+        links.use_gateway(me.0);
+    }
+    links
 }
 
 /// Validates a configuration. The error names the invalid field.

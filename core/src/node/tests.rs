@@ -27,6 +27,7 @@ mod stale_reads;
 mod stopping;
 mod topic;
 mod transaction;
+mod tunnel;
 mod version;
 mod watch;
 
@@ -91,6 +92,8 @@ struct Net {
     aside: BTreeSet<usize>,
     /// Members that cannot connect, but whose datagrams are delivered.
     unlinked: BTreeSet<usize>,
+    /// Pairs of members that cannot connect to each other.
+    severed: BTreeSet<(usize, usize)>,
     /// Whether all datagrams are dropped. Connections still work.
     no_datagrams: bool,
     /// Members that claim to run an older release.
@@ -113,7 +116,9 @@ impl Net {
     }
 
     fn links(&self, from: usize, to: usize) -> bool {
-        self.carries(from, to) && !self.unlinked.contains(&from) && !self.unlinked.contains(&to)
+        let is_unlinked = self.unlinked.contains(&from) || self.unlinked.contains(&to);
+        let is_severed = self.severed.contains(&(from.min(to), from.max(to)));
+        self.carries(from, to) && !is_unlinked && !is_severed
     }
 }
 

@@ -86,6 +86,7 @@ impl Node {
             self.seal();
             self.send_heartbeats();
         }
+        self.tunnels.wrap(&mut self.outputs.0);
         if out.outputs.is_empty() {
             core::mem::swap(&mut out.outputs, &mut self.outputs.0);
         } else {
@@ -94,7 +95,9 @@ impl Node {
     }
 
     fn on_timers(&mut self, now: Instant) {
-        self.links.drive(now, &mut self.outputs.0);
+        for dial in self.links.drive(now, &mut self.outputs.0) {
+            self.open_tunnel(now, dial);
+        }
         while let Some(&(at, id)) = self.deadlines.first() {
             if at > now {
                 break;
@@ -107,6 +110,7 @@ impl Node {
         self.keep_alive(now);
         if self.config.client {
             self.next_heartbeat = now + self.config.timers.election_max / 2;
+            self.check_gateway(now);
             if now >= self.next_hand_over {
                 self.next_hand_over = now + self.config.timers.election_max * 2;
                 self.compare_tables();
@@ -142,6 +146,7 @@ impl Node {
         if now >= self.next_hand_over {
             self.next_hand_over = now + self.config.timers.election_max * 2;
             self.hand_over(now);
+            self.tunnels.repeat_flushes(&mut self.outputs.0);
             self.compare_tables();
         }
     }

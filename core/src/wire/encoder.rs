@@ -9,6 +9,7 @@ use super::frame::{
     self, BODY_BYTES_MAX, Chunk, FRAME_MESSAGES_MAX, Kind, Lane, MESSAGE_BYTES_MAX, WireError,
 };
 use super::message::Message;
+use super::tunnel::Tunneled;
 use crate::ids::len_usize;
 use crate::raft::message::Body;
 
@@ -221,6 +222,11 @@ impl Message {
             | Self::StreamCredit { .. }
             | Self::Ping
             | Self::Pong => true,
+            Self::Tunnel { item, .. } => match item {
+                Tunneled::Data(message) => message.urgent(),
+                Tunneled::Open { .. } | Tunneled::Flushed(_) | Tunneled::Unsupported => true,
+                Tunneled::Flush(_) | Tunneled::Close | Tunneled::Overflow => false,
+            },
             Self::Raft(message) => match &message.body {
                 Body::PreVote { .. }
                 | Body::PreVoteAnswer { .. }

@@ -1,4 +1,5 @@
-//! The messages between nodes. No type is recursive, and every list is bounded when decoded.
+//! The messages between nodes. Every list is bounded when decoded. Only a tunnel nests one message
+//! in another, and only once.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -15,6 +16,7 @@ use crate::registry::genesis::Genesis;
 use crate::registry::{ChangeRefused, Replication, Table};
 use crate::shard::command::{Answer, ItemOutcome, Query};
 use crate::wire::request::{Part, StreamOf};
+use crate::wire::tunnel::Tunneled;
 
 // This re-export keeps a public path of releases 0.1.0 and 0.2.0 working.
 #[doc(hidden)]
@@ -209,6 +211,15 @@ pub enum Message {
     SetReplication(Replication),
     /// The replication factor in the sender's copy of the registry. Since version 5.
     Replication(Replication),
+    /// A message of a tunnel between a client and a member. Since version 6.
+    Tunnel {
+        /// Identifies the tunnel on this connection. Its width is fixed, so that a message that
+        /// fits on the way to the gateway also fits on the way onward.
+        #[serde(with = "postcard::fixint::le")]
+        channel: u64,
+        /// The contents.
+        item: Tunneled,
+    },
 }
 
 const _: () = assert!(size_of::<Message>() <= 128, "box large, infrequent variants");
@@ -254,6 +265,8 @@ pub struct Identity {
     #[serde(deserialize_with = "bounded::list::<{ Boot::EARLIER_MAX }, _, _>")]
     pub earlier: Vec<u32>,
     /// The random number generated when the node's data directory was created (its *birth number*).
+    /// A client sends 0, which the receiving world may replace with a
+    /// [`Credential`](crate::rights::Credential).
     pub birth: u64,
     /// A hash of the settings that all initial members must share: the members or their expected
     /// number, the shard count and the replication factor. 0 for clients and joining members.

@@ -3,6 +3,7 @@
 //! | module | what it is |
 //! |---|---|
 //! | [`request`] | the messages of requests and their streams |
+//! | [`tunnel`] | the messages of connections that run through a gateway |
 //! | [`message`] | all messages between nodes |
 //! | [`frame`] | the frame format, its limits, and decoding errors |
 //! | [`Assembler`] | reassembles messages that arrive in chunks |
@@ -43,8 +44,8 @@
 //! 2. Exhaust memory through decoding. A list element takes at most 256 bytes in memory, and at
 //!    most 32 times its encoded size. A list has at most as many elements as [`bounded`] allows. A
 //!    message of *n* bytes therefore decodes to at most about 32·*n* bytes (twice that while a list
-//!    grows). A decoded list is at most 8 MiB larger than its encoding. No message type is
-//!    recursive.
+//!    grows). A decoded list is at most 8 MiB larger than its encoding. Messages nest at most
+//!    one level deep.
 //! 3. Make the receiver use more than a few kilobytes of memory before the handshake has identified
 //!    the sender; see [`Decoder::accepted`].
 //!
@@ -56,6 +57,7 @@
 pub mod frame;
 pub mod message;
 pub mod request;
+pub mod tunnel;
 
 mod assembler;
 mod decoder;

@@ -15,8 +15,9 @@ use super::cq::{self, lend, ring_cq_t};
 use crate::error::Fault;
 use crate::header::status::{self, ring_status_t};
 use crate::header::types::{
-    RING_CLIENT, RING_DOWN, RING_HOLD, RING_INSECURE, RING_MEMORY, RING_NO_GOSSIP, RING_UP,
-    ring_bytes_t, ring_error_t, ring_event_t, ring_id_t, ring_op_t, ring_options_t, ring_pair_t,
+    RING_CLIENT, RING_DOWN, RING_HOLD, RING_INSECURE, RING_MEMORY, RING_NO_GOSSIP,
+    RING_SINGLE_CONNECTION, RING_UP, ring_bytes_t, ring_error_t, ring_event_t, ring_id_t,
+    ring_op_t, ring_options_t, ring_pair_t,
 };
 use crate::node::Handle;
 use crate::node::logger::{Free, Log, LogFn};
@@ -479,8 +480,8 @@ pub unsafe extern "C" fn ring_stream_reset(
 /// # Safety
 /// Every view in `o` meets the requirements of [`raw::bytes`].
 unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), Fault> {
-    let unknown =
-        o.flags & !(RING_CLIENT | RING_MEMORY | RING_INSECURE | RING_NO_GOSSIP | RING_HOLD);
+    let known = RING_CLIENT | RING_MEMORY | RING_INSECURE | RING_NO_GOSSIP | RING_HOLD;
+    let unknown = o.flags & !(known | RING_SINGLE_CONNECTION);
     if unknown != 0 {
         return Err(Fault::invalid(format!("ring_options_t: unknown flags {unknown:#x}")));
     }
@@ -540,6 +541,7 @@ unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), 
         expect: Some(expect).filter(|expect| *expect != 0),
         metrics: given(text(o.metrics, "metrics")?),
         gossip: o.flags & RING_NO_GOSSIP == 0,
+        single_connection: o.flags & RING_SINGLE_CONNECTION != 0,
         hold_requests: o.flags & RING_HOLD != 0,
         transport: None,
         // `ring_node_open` sets the logger afterwards.

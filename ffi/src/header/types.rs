@@ -249,7 +249,7 @@ pub const RING_MEMBER_UPDATED: u64 = 6;
 pub struct ring_options_t {
     /// sizeof(ring_options_t), set by ring_options_init().
     pub size: u32,
-    /// RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD.
+    /// RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD, RING_SINGLE_CONNECTION.
     pub flags: u32,
     /// This member's own name, one of `members`; empty: "one".
     pub name: ring_bytes_t,
@@ -384,6 +384,9 @@ pub const RING_NO_GOSSIP: u32 = 8;
 /// overloaded. Callers then retry at this member or at the next member in line for the key. This
 /// helps after a restart, when requests can arrive before the host has submitted RING_OP_HANDLE.
 pub const RING_HOLD: u32 = 16;
+/// With RING_CLIENT: the client connects to only one member, which forwards its messages to the
+/// other members. The client moves to another member if that one fails or is slow.
+pub const RING_SINGLE_CONNECTION: u32 = 32;
 
 /// One change of a batch.
 #[repr(C)]

@@ -2,7 +2,7 @@
 //!
 //! Messages keep their order within a [`Flow`]. A small message overtakes the backlog if no message
 //! of its flow is in the backlog. A lease renewal or a small response therefore does not wait for
-//! large values.
+//! large values. Each tunnel on the connection has its own flows.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -23,7 +23,7 @@ pub(super) struct Backlog {
     /// The sequence number of the newest message.
     newest: usize,
     /// The sequence number of the newest message of each flow.
-    flows: BTreeMap<Flow, usize>,
+    flows: BTreeMap<(Option<u64>, Flow), usize>,
     /// The sequence number of the newest message whose flow is unknown.
     unknown: usize,
 }
@@ -65,10 +65,16 @@ impl Backlog {
     pub(super) fn may_pass(&self, message: &Message, encoder: &Encoder) -> bool {
         // If a scan's query is sent twice, the second response can be `NoCursor`. It must not
         // overtake the page in the first response, because it would end the scan.
-        let ends_scan = matches!(message, Message::Answer { result: Ok(Answer::NoCursor), .. });
+        let ends_scan =
+            matches!(message.inner(), Message::Answer { result: Ok(Answer::NoCursor), .. });
+        // A tunnel's `Flush` and `Close` refer to all of its earlier messages.
+        let ends_tunnel = matches!(message.inner(), Message::Tunnel { .. });
         let before = flow(message)
             .map_or(0, |flow| self.flows.get(&flow).copied().unwrap_or_default().max(self.unknown));
-        size(message) <= PASSING_BYTES_MAX && before <= self.framed(encoder) && !ends_scan
+        size(message) <= PASSING_BYTES_MAX
+            && before <= self.framed(encoder)
+            && !ends_scan
+            && !ends_tunnel
     }
 
     pub(super) fn push(&mut self, message: Message, encoder: &Encoder) {
@@ -93,10 +99,12 @@ impl Backlog {
     }
 }
 
-/// Returns the flow of a message. Queries and their responses belong to no flow, because their
-/// order does not matter.
-fn flow(message: &Message) -> Option<Flow> {
-    if let Message::Propose { group, session, .. } = message {
+/// Returns the tunnel and the flow of a message. Queries and their responses belong to no flow,
+/// because their order does not matter.
+fn flow(message: &Message) -> Option<(Option<u64>, Flow)> {
+    let tunnel = if let Message::Tunnel { channel, .. } = message { Some(*channel) } else { None };
+    let message = message.inner();
+    let flow = if let Message::Propose { group, session, .. } = message {
         Some(Flow::Proposals(*group, *session))
     } else if let Message::Raft(message) = message {
         Some(Flow::Raft(message.group))
@@ -108,7 +116,8 @@ fn flow(message: &Message) -> Option<Flow> {
             Message::Ask { .. } | Message::Answer { .. } | Message::LocalAnswer { .. }
         );
         (!is_read).then_some(Flow::Other)
-    }
+    };
+    Some((tunnel, flow?))
 }
 
 /// The size of the largest message that may overtake others: a small response with its envelope.

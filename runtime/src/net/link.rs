@@ -10,6 +10,7 @@ use std::time::Duration;
 use ring_core::ids::ConnId;
 use ring_core::raft::message::Body;
 use ring_core::wire::message::Identity;
+use ring_core::wire::tunnel::Tunneled;
 use ring_core::wire::{MESSAGE_BYTES_MAX, Message, WireError};
 use tokio::io::AsyncWrite;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
@@ -154,17 +155,33 @@ impl Link {
     /// queue. Large writes have no such limit. They are dropped if they would use the queue's
     /// reserve, and their senders retransmit them. Only a peer that sends requests without reading
     /// can overflow the queue. An overflow empties the queue and closes the connection.
-    pub(crate) fn put(&self, message: Message) -> Result<bool, Overflow> {
+    ///
+    /// The messages of tunnels have a lower limit, so that clients cannot overflow a link between
+    /// members. A message that exceeds it is dropped if it will be repeated, and otherwise closes
+    /// only its tunnel.
+    pub(crate) fn put(&self, mut message: Message) -> Result<bool, Overflow> {
         if matches!(message, Message::Welcome(_)) {
             self.shake_hands();
         }
-        let bytes = size(&message);
+        let mut bytes = size(&message);
         let most = self.most.load(Ordering::Relaxed);
         let mut queue = self.queue.lock();
         if queue.phase != Phase::Open {
             return Ok(false);
         }
-        let total = queue.bytes + self.backlog.load(Ordering::Relaxed) + bytes;
+        let queued = queue.bytes + self.backlog.load(Ordering::Relaxed);
+        if let Message::Tunnel { channel, item: Tunneled::Data(inner) } = &message
+            && queued > if bytes > PASSING_BYTES_MAX { TUNNEL_BYTES } else { SMALL_TUNNEL_BYTES }
+        {
+            let is_response =
+                matches!(**inner, Message::Answer { .. } | Message::LocalAnswer { .. });
+            if is_response || is_retransmitted(inner) {
+                return Ok(false);
+            }
+            message = Message::Tunnel { channel: *channel, item: Tunneled::Overflow };
+            bytes = size(&message);
+        }
+        let total = queued + bytes;
         if bytes > PASSING_BYTES_MAX
             && total > self.room_for_writes(most)
             && is_retransmitted(&message)
@@ -341,6 +358,13 @@ impl Link {
             self.shake_hands();
             &welcome.who
         } else {
+            // A client with tunnels receives the responses of all members on this connection.
+            if matches!(message, Message::Tunnel { item: Tunneled::Open { .. }, .. })
+                && self.is_welcome()
+            {
+                let most = MEMBER_QUEUE_BYTES.saturating_add(self.reserve());
+                self.most.store(most, Ordering::Relaxed);
+            }
             return;
         };
         if let Some(proof) = proof.filter(|_| !who.member.is_client()) {
@@ -374,6 +398,10 @@ const STRANGER_QUEUE_BYTES: usize = 2 << 20;
 /// The queue limits of connections to clients and to members, in addition to the reserve.
 const CLIENT_QUEUE_BYTES: usize = 16 << 20;
 const MEMBER_QUEUE_BYTES: usize = 80 << 20;
+/// A tunnel's message is queued only while the queue holds at most this number of bytes. Small
+/// messages have the higher limit, which is above what large writes may queue.
+const TUNNEL_BYTES: usize = 48 << 20;
+const SMALL_TUNNEL_BYTES: usize = MEMBER_QUEUE_BYTES + (8 << 20);
 /// The thread that runs core sends up to this number of bytes directly, without the writer. Sending
 /// that many bytes costs about as much as waking the writer.
 const HERE_BYTES: usize = 16 << 10;

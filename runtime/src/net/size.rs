@@ -10,12 +10,16 @@ use ring_core::shard::command::{ItemOutcome, Outcome, Query};
 use ring_core::shard::semaphore::command::SemaphoreQuery;
 use ring_core::wire::Message;
 use ring_core::wire::message::{Identity, MemberStatus, Refusal};
+use ring_core::wire::tunnel::Tunneled;
 
 /// The approximate size of a queued message in bytes, computed without reading its payload.
 pub(super) fn size(message: &Message) -> usize {
     size_of::<Message>()
         + match message {
-            Message::Hello(hello) => identity(&hello.who),
+            Message::Tunnel { item: Tunneled::Data(inner), .. } => size(inner),
+            Message::Hello(hello) | Message::Tunnel { item: Tunneled::Open { hello, .. }, .. } => {
+                identity(&hello.who)
+            }
             Message::Welcome(welcome) => {
                 identity(&welcome.who) + welcome.genesis.as_ref().map_or(0, genesis)
             }
@@ -88,6 +92,7 @@ pub(super) fn size(message: &Message) -> usize {
             | Message::RequestsSent { .. }
             | Message::StreamCredit { .. }
             | Message::Version(_)
+            | Message::Tunnel { .. }
             | Message::Ping
             | Message::Pong => 0,
         }

@@ -24,16 +24,20 @@ impl Shared {
             return true;
         };
         let Err(denied) = proof.right.check(Right::of_message(message)) else { return true };
-        if let &Message::Propose { group, session, ref commands, .. } = message
+        if let &Message::Propose { group, session, ref commands, .. } = message.inner()
             && link.is_welcome()
         {
             // A client retries a command until it gets a response. `Expired` ends its session, and
             // so stops the retries.
             let outcomes = commands.iter().map(|&(seq, _)| (seq, ItemOutcome::Expired)).collect();
+            let mut response = Message::Proposed { group, session, outcomes };
+            if let Message::Tunnel { channel, .. } = message {
+                response = response.through(*channel);
+            }
             // An overflow needs no handling here: it closes the connection.
-            let _: Result<(), Overflow> = link.send(Message::Proposed { group, session, outcomes });
+            let _: Result<(), Overflow> = link.send(response);
         }
-        let is_write = matches!(message, Message::Open { .. } | Message::Propose { .. });
+        let is_write = matches!(message.inner(), Message::Open { .. } | Message::Propose { .. });
         let what = if is_write {
             "sent a write that its certificate does not allow"
         } else {

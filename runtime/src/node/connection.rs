@@ -451,7 +451,7 @@ async fn read(
             }
             match decoder.next() {
                 Ok(Some(message)) if !shared.admits(link, peer, &message) => {}
-                Ok(Some(message)) => {
+                Ok(Some(mut message)) => {
                     if let Err(fault) = peer.check_identity(&message, shared.events.genesis()) {
                         shared.unsecured(&fault, peer);
                         return refuse(link, Refusal::Certificate).await;
@@ -463,6 +463,7 @@ async fn read(
                     if !binding.admits(peer, &message) {
                         return refuse(link, Refusal::Certificate).await;
                     }
+                    binding.stamp(peer, &mut message);
                     if let Message::Refuse(reason) = &message
                         && peer.dialled
                     {

@@ -28,6 +28,11 @@ pub struct Options {
     /// Whether this node is a client. A client joins the cluster and routes its own calls, but owns
     /// no keys, stores no data and does not listen.
     pub client: bool,
+    /// Whether this client connects to only one member, its *gateway*, which forwards its messages
+    /// to the other members. The client moves to another member if the gateway fails or is slow.
+    /// Use this behind a load balancer or a port forward, or with thousands of clients. Default:
+    /// false, so the client connects to every member, which has lower latency.
+    pub single_connection: bool,
     /// The name and address of every member, including this one. The list must be the same on all
     /// members. If a member's list is empty, the member forms a cluster of one.
     ///
@@ -132,6 +137,7 @@ impl Default for Options {
             name: config.name,
             cluster: config.cluster,
             client: false,
+            single_connection: false,
             members: Vec::new(),
             join: Vec::new(),
             expect: None,
@@ -177,6 +183,7 @@ impl Options {
             cluster: self.cluster.clone(),
             name: self.name.clone(),
             client: self.client,
+            single_connection: self.single_connection,
             members,
             join,
             expect: self.expect.filter(|_| !self.client),

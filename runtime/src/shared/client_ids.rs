@@ -7,12 +7,17 @@
 //! A certificate with a higher permission may take over a bound id. Otherwise a read-only client
 //! that connects first, for example after the member has restarted, could lock out a client with
 //! write permission.
+//!
+//! The certificate of a client behind a gateway is known only to that gateway. Each `Hello` of a
+//! client is therefore stamped with a [`Credential`], by which core applies the same rules.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use ring_core::ids::{ConnId, MemberId};
+use ring_core::rights::Credential;
 use ring_core::wire::Message;
+use ring_core::wire::tunnel::Tunneled;
 
 use super::Shared;
 use crate::net::stream::Peer;
@@ -50,6 +55,17 @@ impl<'a> Binding<'a> {
             self.shared.events.report(peer.fault(what));
         }
         false
+    }
+
+    /// Writes the client's credential into a `Hello` that it sends to this member or into a tunnel.
+    /// Call this after [`Binding::admits`].
+    pub(crate) fn stamp(&self, peer: &Peer, message: &mut Message) {
+        if let Message::Hello(hello) | Message::Tunnel { item: Tunneled::Open { hello, .. }, .. } =
+            message
+            && let (Some(_), Some(proof)) = (self.id, &peer.proof)
+        {
+            hello.who.birth = Credential::new(&proof.subject.to_string(), proof.right).0;
+        }
     }
 
     fn bind(&mut self, id: MemberId, subject: &Subject, right: Right) -> bool {

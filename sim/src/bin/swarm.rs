@@ -57,6 +57,9 @@ struct Args {
     /// Inject no faults
     #[arg(long)]
     calm: bool,
+    /// Give every plan a client node, and let each client node connect to only one member
+    #[arg(long)]
+    single_connection: bool,
     /// Make members join and leave in every plan (by default, in one plan of three)
     #[arg(long, conflicts_with = "steady")]
     churn: bool,
@@ -103,6 +106,7 @@ fn main() -> io::Result<ExitCode> {
     let options = Options {
         aloud: args.aloud,
         calm: args.calm,
+        single_connection: args.single_connection,
         suite: match (args.churn, args.steady, args.torn, args.leases) {
             _ if args.replicas => Suite::Replicas,
             _ if args.transactions => Suite::Transactions,

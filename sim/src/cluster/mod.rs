@@ -654,6 +654,7 @@ fn machine(plan: &Plan, m: usize) -> Machine {
         cluster: String::from("sim"),
         name: format!("n{}", m + 1),
         client,
+        single_connection: client && plan.single_connection,
         members: founders(if client { members } else { plan.members }),
         shards: plan.shards,
         replication: plan.replication,

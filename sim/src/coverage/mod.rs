@@ -239,6 +239,7 @@ impl CoverageTracker {
             | Message::RequestsTaken { .. }
             | Message::RequestsSent { .. }
             | Message::StreamCredit { .. }
+            | Message::Tunnel { .. }
             | Message::Ping
             | Message::Pong => {}
         }

@@ -52,6 +52,7 @@ impl Oracle {
             | Message::RequestsTaken { .. }
             | Message::RequestsSent { .. }
             | Message::StreamCredit { .. }
+            | Message::Tunnel { .. }
             | Message::Ping
             | Message::Pong => false,
         }

@@ -55,6 +55,9 @@ pub struct Plan {
     pub birth: Option<Birth>,
     /// The number of machines that run a client node.
     pub clients: usize,
+    /// Whether each client node connects to only one member, its gateway.
+    #[serde(default)]
+    pub single_connection: bool,
     /// The number of shards.
     pub shards: u32,
     /// The shard count with which a backup of this cluster is restored. `None` keeps the count.

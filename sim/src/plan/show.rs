@@ -25,6 +25,9 @@ impl fmt::Display for Plan {
             Duration::from_nanos(self.pace.sync),
             Duration::from_nanos(self.pace.store),
         )?;
+        if self.single_connection {
+            writeln!(f, "  each client node has a single connection")?;
+        }
         if let Some(shards) = self.restored_shards {
             writeln!(f, "  a backup is restored with {shards} shards")?;
         }

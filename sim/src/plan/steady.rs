@@ -63,6 +63,7 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         shards,
         restored_shards: None,
         former_shards: None,
+        single_connection: false,
         older: crate::world::Older::default(),
         replication,
         timers,

@@ -67,6 +67,8 @@ pub struct Options {
     pub aloud: bool,
     /// No faults.
     pub calm: bool,
+    /// Every plan has a client node, and each client node connects to only one member.
+    pub single_connection: bool,
     /// The kind of plan to generate from each seed.
     pub suite: Suite,
     /// Overrides the duration of the plan's fault phase.
@@ -186,6 +188,10 @@ impl Options {
     pub fn applied_to(&self, mut plan: Plan) -> Plan {
         if self.calm {
             plan = plan.calm();
+        }
+        if self.single_connection {
+            (plan.single_connection, plan.clients) = (true, plan.clients.max(1));
+            plan.clocks.resize(plan.members + plan.spares + plan.clients, (0, 0));
         }
         if let Some(chaos) = self.chaos {
             plan.chaos = chaos;

@@ -65,7 +65,9 @@ fn flags_of(plan: &Plan) -> Option<String> {
     let chaos = Some(Duration::from_secs(plan.chaos.as_secs()));
     let changes = [(false, None), (true, None), (false, chaos), (true, chaos)];
     changes.into_iter().find_map(|(calm, chaos)| {
-        let options = |suite: Suite| Options { calm, chaos, suite, ..Options::default() };
+        let single_connection = plan.single_connection;
+        let options =
+            |suite: Suite| Options { calm, single_connection, chaos, suite, ..Options::default() };
         let mut suites = Suite::FLAGS.into_iter();
         let (suite, flag) =
             suites.find(|(suite, _)| options(*suite).plan_of(plan.seed) == *plan)?;
@@ -79,6 +81,8 @@ impl Options {
     #[must_use]
     pub fn override_flags(&self) -> String {
         let chaos = self.chaos.map(|chaos| format!(" --chaos {}", chaos.as_secs()));
-        format!("{}{}", if self.calm { " --calm" } else { "" }, chaos.unwrap_or_default())
+        let calm = if self.calm { " --calm" } else { "" };
+        let single = if self.single_connection { " --single-connection" } else { "" };
+        format!("{calm}{single}{}", chaos.unwrap_or_default())
     }
 }

@@ -258,7 +258,9 @@ impl World for SimWorld {
         if matches!(message, Message::Beats(_)) {
             self.heartbeat_at = now;
         }
-        if let Some((number, attempt)) = requests::sent(&message) {
+        // A gateway only forwards the requests in tunnels, so they count when the client sends them.
+        let own = if self.is_member() { &message } else { message.inner() };
+        if let Some((number, attempt)) = requests::sent(own) {
             self.sim.oracle(|oracle| oracle.on_request_sent(number, attempt));
         }
         let promise = self.is_member() && self.sim.oracle(|oracle| oracle.on_send(me, &message));

@@ -291,7 +291,7 @@ impl Process {
             let end = self.end_behind_snapshot(&input);
             self.traffic.check_early(&self.node);
             if let Input::Message { conn, message } = &input {
-                self.traffic.on_message(&self.node, *conn, message);
+                self.traffic.on_message(&self.node, *conn, message.inner());
             }
             self.node.handle(now, input);
             self.watch_end(end);
@@ -598,7 +598,7 @@ impl Process {
                 let whole = self.world.receive(conn, &parcel, &mut messages);
                 if lock(&self.machine().state).uninformed {
                     messages.retain(|message| {
-                        !matches!(message, Message::Table(_) | Message::TableVersion(_))
+                        !matches!(message.inner(), Message::Table(_) | Message::TableVersion(_))
                     });
                 }
                 messages.iter_mut().for_each(|message| self.lower_version(message));

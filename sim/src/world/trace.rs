@@ -11,6 +11,7 @@ use ring_core::ids::{ConnId, GroupId, LogIndex, Term};
 use ring_core::membership::SyncMessage;
 use ring_core::raft::message::Body;
 use ring_core::wire::Message;
+use ring_core::wire::tunnel::Tunneled;
 
 use crate::world::clock::Nanos;
 
@@ -190,6 +191,15 @@ impl Brief {
             Message::LocalAnswer { call, .. } => plain("local answer", none, *call, 1),
             Message::AskStatus { call, .. } => plain("ask status", none, *call, 0),
             Message::Status { call, .. } => plain("status", none, *call, 0),
+            Message::Tunnel { channel, item } => match item {
+                Tunneled::Data(message) => Self::of(message),
+                Tunneled::Open { to, .. } => plain("open tunnel", none, *channel, to.0),
+                Tunneled::Flush(number) => plain("flush tunnel", none, *channel, *number),
+                Tunneled::Flushed(number) => plain("tunnel flushed", none, *channel, *number),
+                Tunneled::Close | Tunneled::Overflow | Tunneled::Unsupported => {
+                    plain("close tunnel", none, *channel, 0)
+                }
+            },
             Message::Ping => plain("ping", none, 0, 0),
             Message::Pong => plain("pong", none, 0, 0),
             Message::Table(table) => plain("table", none, table.version, table.moving()),

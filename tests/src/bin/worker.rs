@@ -2,7 +2,9 @@
 //! Each job has a key of the same name in PARTITION, and appends an `x` to that key's value. The
 //! write and the ack are one transaction.
 //!
-//! `worker ADDRESSES PARTITION`
+//! `worker ADDRESSES PARTITION single|direct`
+//!
+//! With `single`, the worker connects to only one member.
 //!
 //! | a job whose name begins with | behaviour |
 //! |---|---|
@@ -14,20 +16,27 @@
 use std::io::Write;
 
 use libring::{
-    Bytes, Claim, Error, HandlerError, Node, Options, ProcessorSettings, Range, TopicError,
+    Bytes, Claim, Error, Failure, HandlerError, Node, Options, ProcessorSettings, Range, TopicError,
 };
 
 #[tokio::main]
 async fn main() {
-    let [_, addresses, partition] = Vec::from_iter(std::env::args()).try_into().expect("2 words");
+    let words = Vec::from_iter(std::env::args());
+    let [_, addresses, partition, mode] = words.try_into().expect("3 words");
     let join = addresses.split(',').map(String::from).collect();
     let name = format!("worker-{}", std::process::id());
-    let options = Options { name, client: true, join, ..Options::default() };
+    let single_connection = mode == "single";
+    let options = Options { name, client: true, single_connection, join, ..Options::default() };
     let node = Node::open(options).await.expect("the members are running");
     let (own, settings) = (node.clone(), ProcessorSettings::new(&["jobs"]).shared());
     let handler = move |claim| handle(own.clone(), partition.clone(), claim);
-    let processor = node.processor_with("work", settings, handler).await;
-    let mut processor = processor.expect("a majority is running");
+    // A shard's new leader may itself have just restarted, and still be replaying its WAL.
+    let mut processor = loop {
+        match node.processor_with("work", settings.clone(), handler.clone()).await {
+            Err(Error::Failed(Failure::Deadline | Failure::OutcomeUnknown)) => say("no leader yet"),
+            started => break started.expect("the proc's options are valid"),
+        }
+    };
     say("ready");
     panic!("the processor has ended: {}", processor.ended().await);
 }

@@ -37,6 +37,7 @@ const options: Required<Omit<Options, 'signal' | 'log'>> & Pick<Options, 'signal
   secret: new Uint8Array(32),
   insecure: false,
   holdRequests: true,
+  singleConnection: false,
   shards: 64,
   replication: 3,
   maxInflight: 1000,

@@ -62,6 +62,8 @@ class Options(TypedDict, total=False):
     """Allows listening on a non-local address without keys or a secret."""
     hold_requests: bool
     """Until `serve()`, rejects requests that have no handler, so callers try the next member."""
+    single_connection: bool
+    """With `client`: connects to only one member, which forwards messages to the other members."""
     shards: int
     """Number of shards. Default: 0, which means the cluster's number, or 16 for a new cluster."""
     replication: int
@@ -250,6 +252,7 @@ FLAGS: Final = {
     "insecure": lib.RING_INSECURE,
     "gossip": lib.RING_NO_GOSSIP,
     "hold_requests": lib.RING_HOLD,
+    "single_connection": lib.RING_SINGLE_CONNECTION,
 }
 COUNTS: Final = {
     "expect": 2**16 - 1,

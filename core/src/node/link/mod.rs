@@ -1,7 +1,8 @@
 //! Connections and the handshake, which decides whether a peer is admitted and which connection is
 //! its link.
 //!
-//! In each pair of members, the member with the lower id dials first. A client dials every member.
+//! In each pair of members, the member with the lower id dials first. A client dials every member,
+//! either directly or through its gateway (`gateway.rs`).
 //! The dialler sends `Hello`, and the other side responds with `Welcome` or `Refuse`. A link is up
 //! only once the peer's start counter, which numbers the peer's *starts* (process runs), is durable
 //! on this member. Otherwise, after a crash, this member could admit a peer whose disk was rolled
@@ -14,6 +15,7 @@
 
 mod admission;
 mod duplicate;
+mod gateway;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -27,11 +29,14 @@ use crate::event::Event;
 use crate::ids::{Boot, ConnId, LogSeq, MemberId};
 use crate::io::{Dial, Output};
 use crate::request::WINDOW;
+use crate::rights::Credential;
 use crate::time::Instant;
 use crate::wire::message::{Hello, Identity, Message, Refusal, VERSION_MAX, VERSION_MIN, Welcome};
 use crate::wire::request::Part;
 pub(crate) use admission::Admission;
 pub(crate) use duplicate::DuplicateCheck;
+use gateway::Gateway;
+pub(crate) use gateway::GatewayCheck;
 
 /// All connections of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -42,6 +47,8 @@ pub(crate) struct Links {
     /// Maximum number of connected members that are not registered. Equal to `strangers_max`.
     unregistered_max: usize,
     conns: BTreeMap<ConnId, Conn>,
+    /// The connections that are not up yet. Each turn visits only these.
+    unsettled: BTreeSet<ConnId>,
     up: BTreeMap<MemberId, ConnId>,
     /// Members that have been connected at least once.
     reached: BTreeSet<MemberId>,
@@ -49,7 +56,10 @@ pub(crate) struct Links {
     targets: BTreeMap<u64, Target>,
     next_target: u64,
     next_dial: u64,
+    /// The number of clients with a real connection, as opposed to a tunnel.
     clients: usize,
+    /// Set on a client that uses a gateway.
+    gateway: Option<Gateway>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -68,6 +78,8 @@ struct Conn {
     pongs: u64,
     /// The peer's start, once the handshake has identified it.
     boot: Boot,
+    /// The certificate of the peer, if that is a client.
+    credential: Credential,
     /// The negotiated protocol version, or 0 before the handshake.
     version: u16,
     /// The messages (*parts*) of the request protocol that arrived before the link was up on this
@@ -112,6 +124,8 @@ struct Target {
     was_lost: bool,
     /// Whether the process at the address has refused this node with [`Refusal::Agreement`].
     has_disagreed: bool,
+    /// Whether the next dial must not use a tunnel.
+    is_direct: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -173,12 +187,14 @@ impl Links {
             clients_max,
             unregistered_max: strangers_max,
             conns: BTreeMap::new(),
+            unsettled: BTreeSet::new(),
             up: BTreeMap::new(),
             reached: BTreeSet::new(),
             targets: BTreeMap::new(),
             next_target: 0,
             next_dial: 1,
             clients: 0,
+            gateway: None,
         }
     }
 
@@ -225,6 +241,7 @@ impl Links {
             fruitless: 0,
             was_lost: false,
             has_disagreed: false,
+            is_direct: false,
         };
         self.targets.insert(self.next_target, target);
         self.next_target += 1;
@@ -237,6 +254,9 @@ impl Links {
         if is_up(target.member) || is_up(target.found) {
             return true;
         }
+        if self.gateway().is_some() {
+            return target.member.is_none();
+        }
         let idle = |other: &Target| matches!(other.state, TargetState::Idle { .. });
         let others = || self.targets.iter().filter(|(other, _)| **other != number);
         let is_served = |other: &Target| {
@@ -245,7 +265,7 @@ impl Links {
         if others().any(|(_, other)| is_served(other)) {
             return true;
         }
-        if target.member.is_some() {
+        if target.member.is_some() || self.gateway.is_some() {
             return false;
         }
         // Skip a seed that is a registered address, or that leads to the same member as another
@@ -266,15 +286,21 @@ impl Links {
     }
 
     /// Dials the targets that are due, and closes connections whose handshake has timed out.
-    pub(crate) fn drive(&mut self, now: Instant, out: &mut Vec<Output>) {
+    /// Returns the dials for which the node must open a tunnel.
+    pub(crate) fn drive(&mut self, now: Instant, out: &mut Vec<Output>) -> Vec<(Dial, MemberId)> {
         let is_due = |target: &Target| matches!(target.state, TargetState::Idle { dial_at } if dial_at <= now);
         let due = self.targets.iter().filter(|(_, target)| is_due(target));
-        let due: Vec<u64> = due.map(|(&number, _)| number).collect();
+        let mut due: Vec<u64> = due.map(|(&number, _)| number).collect();
+        self.sort_for_search(&mut due);
+        let (mut tunnels, has_gateway) = (Vec::new(), self.gateway().is_some());
         for number in due {
-            let is_needless = self.is_needless(number, &self.targets[&number]);
+            let later = match self.is_needless(number, &self.targets[&number]) {
+                true => Some(now + self.timers.redial_max),
+                false => self.stagger(now),
+            };
             let Some(target) = self.targets.get_mut(&number) else { continue };
-            if is_needless {
-                target.state = TargetState::Idle { dial_at: now + self.timers.redial_max };
+            if let Some(dial_at) = later {
+                target.state = TargetState::Idle { dial_at };
                 continue;
             }
             let dial = self.next_dial;
@@ -286,18 +312,28 @@ impl Links {
                 let address = target.address.clone();
                 out.push(Output::Event(Event::PeerReconnecting { member, address }));
             }
-            out.push(Output::Connect { dial: Dial(dial), address: target.address.clone() });
+            let is_direct = mem::take(&mut target.is_direct);
+            match target.member.filter(|_| has_gateway && !is_direct) {
+                Some(member) => tunnels.push((Dial(dial), member)),
+                None => {
+                    out.push(Output::Connect { dial: Dial(dial), address: target.address.clone() });
+                }
+            }
         }
         let late: Vec<ConnId> = self
-            .conns
-            .iter()
+            .unsettled()
             .filter(|(_, conn)| matches!(conn.stage, Stage::Handshake { until } if until <= now))
-            .map(|(&id, _)| id)
+            .map(|(id, _)| id)
             .collect();
         for conn in late {
             self.drop_conn(now, conn);
             out.push(Output::Disconnect { conn });
         }
+        tunnels
+    }
+
+    fn unsettled(&self) -> impl Iterator<Item = (ConnId, &Conn)> {
+        self.unsettled.iter().map(|id| (*id, &self.conns[id]))
     }
 
     /// Records that a message arrived on a connection.
@@ -322,10 +358,12 @@ impl Links {
     }
 
     /// The links that have been silent for at least `idle`. A link's flag is true if it has been
-    /// silent for `SILENCE` such periods, and thus counts as broken.
+    /// silent for `SILENCE` such periods, and thus counts as broken. Tunnels and the gateway's link
+    /// are checked in other ways.
     pub(crate) fn idle(&self, now: Instant, idle: Duration) -> Vec<(ConnId, bool)> {
-        let up = self.conns.iter().filter(|(_, conn)| matches!(conn.stage, Stage::Up(_)));
-        up.filter(|(_, conn)| now.since(conn.heard) >= idle)
+        let real = self.conns.range(..ConnId::of_tunnel(0));
+        let up = real.filter(|(_, conn)| matches!(conn.stage, Stage::Up(_)));
+        up.filter(|(id, conn)| now.since(conn.heard) >= idle && self.gateway() != Some(**id))
             .map(|(&id, conn)| (id, now.since(conn.heard) >= idle * SILENCE))
             .collect()
     }
@@ -335,7 +373,7 @@ impl Links {
             TargetState::Idle { dial_at } => Some(dial_at),
             TargetState::Dialling(_) | TargetState::Connected(_) => None,
         });
-        let handshakes = self.conns.values().filter_map(|conn| match conn.stage {
+        let handshakes = self.unsettled().filter_map(|(_, conn)| match conn.stage {
             Stage::Handshake { until } => Some(until),
             Stage::Pending { .. } | Stage::Up(_) => None,
         });
@@ -362,12 +400,13 @@ impl Links {
             }
         };
         let strangers =
-            self.conns.values().filter(|c| matches!(c.stage, Stage::Handshake { .. })).count();
+            self.unsettled().filter(|(_, c)| matches!(c.stage, Stage::Handshake { .. })).count();
         if target.is_none() && strangers >= self.strangers_max {
             out.push(Output::Disconnect { conn });
             return;
         }
         let until = now + self.timers.handshake;
+        self.unsettled.insert(conn);
         self.conns.insert(
             conn,
             Conn {
@@ -378,6 +417,7 @@ impl Links {
                 pings: 0,
                 pongs: 0,
                 boot: Boot(0),
+                credential: Credential::default(),
                 version: 0,
                 early: Vec::new(),
                 early_weight: 0,
@@ -439,9 +479,18 @@ impl Links {
             let reason = Refusal::Version { min, max: VERSION_MAX };
             return Some(Handshake::Refused { peer: Some(peer.member), reason });
         }
-        let is_full = accepted && self.is_full_for(peer.member, admission);
+        let is_full = accepted && !conn.is_tunnel() && self.is_full_for(peer.member, admission);
         if let Err(reason) = admission.check(peer, is_full) {
             return Some(Handshake::Refused { peer: Some(peer.member), reason });
+        }
+        if peer.member.is_client() {
+            let credential = Credential(peer.birth);
+            let holder = self.conn_of(peer.member).map(|link| self.conns[&link].credential);
+            if holder.is_some_and(|holder| !credential.may_replace(holder)) {
+                let reason = Refusal::Certificate;
+                return Some(Handshake::Refused { peer: Some(peer.member), reason });
+            }
+            self.conns.get_mut(&conn)?.credential = credential;
         }
         let seen = admission.boots.get(&peer.member).copied().unwrap_or_default();
         let founded = admission.members.get(&peer.member).is_some_and(|(_, birth)| birth.is_some());
@@ -569,7 +618,7 @@ impl Links {
     /// The pending connections whose WAL batch is now durable.
     pub(crate) fn ready(&mut self, stored: LogSeq) -> Vec<(ConnId, MemberId, Option<Welcome>)> {
         let mut ready = Vec::new();
-        for (&id, conn) in &self.conns {
+        for (id, conn) in self.unsettled() {
             if let Stage::Pending { peer, seq, welcome } = &conn.stage
                 && *seq <= stored
             {
@@ -590,16 +639,17 @@ impl Links {
         let before = self.up.get(&peer).and_then(|before| self.conns.get(before));
         let this = self.conns.get(&conn).expect("a ready connection exists");
         let is_better = before.is_some_and(|b| dialled(b) < dialled(this));
-        if is_better || self.has_rival(conn, peer) {
+        if is_better || self.has_rival(conn, peer) || self.is_second_gateway(conn, peer) {
             return Some(conn);
         }
         let state = self.conns.get_mut(&conn).expect("a ready connection exists");
         state.stage = Stage::Up(peer);
+        self.unsettled.remove(&conn);
         if let Some(target) = state.target.and_then(|number| self.targets.get_mut(&number)) {
             target.backoff = self.timers.redial_min;
             (target.failures, target.fruitless) = (0, 0);
         }
-        if peer.is_client() {
+        if peer.is_client() && !conn.is_tunnel() {
             self.clients += 1;
         }
         if !peer.is_client() {
@@ -611,6 +661,8 @@ impl Links {
     /// Removes a connection. Returns the peer if the connection was its link.
     pub(crate) fn drop_conn(&mut self, now: Instant, conn: ConnId) -> Option<MemberId> {
         let state = self.conns.remove(&conn)?;
+        self.unsettled.remove(&conn);
+        self.lose_gateway(now, conn);
         if let Some(target) = state.target.and_then(|number| self.targets.get_mut(&number))
             && target.state == TargetState::Connected(conn)
         {
@@ -628,7 +680,7 @@ impl Links {
             }
         }
         let Stage::Up(peer) = state.stage else { return None };
-        if peer.is_client() {
+        if peer.is_client() && !conn.is_tunnel() {
             self.clients -= 1;
         }
         // The link is lost only if no newer connection of the peer has replaced this one.

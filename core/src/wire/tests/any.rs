@@ -526,7 +526,10 @@ fn requests() -> BoxedStrategy<Message> {
 
 /// Any small message.
 pub(super) fn message() -> impl Strategy<Value = Message> {
-    prop_oneof![handshake(), raft(), sessions(), questions(), comparisons(), requests()]
+    let plain =
+        prop_oneof![handshake(), raft(), sessions(), questions(), comparisons(), requests()];
+    (plain, option::weighted(0.2, number()))
+        .prop_map(|(message, channel)| channel.into_iter().fold(message, Message::through))
 }
 
 /// Any message, occasionally one large enough to be chunked.

@@ -5,6 +5,7 @@ mod requests;
 mod semaphore;
 mod topic;
 mod transaction;
+mod tunnel;
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -542,6 +543,7 @@ fn all() -> Vec<Golden> {
         backup::backups(),
         topic::questions(),
         topic::answers(),
+        tunnel::tunnels(),
     ];
     [handshakes(), raft_logs(), raft_rest(), sessions(), questions()]
         .concat()
@@ -574,8 +576,8 @@ fn every_variant_has_golden_bytes() {
     }
     tags.sort_unstable();
     tags.dedup();
-    assert_eq!(tags, (0..=34).collect::<Vec<u8>>());
-    assert_eq!(postcard::from_bytes::<Message>(&[35]), unknown);
+    assert_eq!(tags, (0..=35).collect::<Vec<u8>>());
+    assert_eq!(postcard::from_bytes::<Message>(&[36]), unknown);
     assert_eq!(raft_tags, (0..=13).collect::<Vec<u8>>());
     assert_eq!(postcard::from_bytes::<Message>(&[4, 1, 1, 1, 1, 14]), unknown);
 }
