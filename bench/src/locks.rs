@@ -148,7 +148,9 @@ fn run_round(
             }
             #[cfg(not(feature = "peers"))]
             System::Etcd => unreachable!("left out by `available`"),
-            System::Redis | System::JetStream => unreachable!("this system has no lock benchmark"),
+            System::Gateway | System::Redis | System::JetStream => {
+                unreachable!("this system has no lock benchmark")
+            }
         }
     })
 }

@@ -126,6 +126,9 @@ enum What {
     /// Run as a client process of `cluster`.
     #[command(name = cluster::clients::COMMAND, hide = true)]
     RunClient { system: System, addresses: Vec<String> },
+    /// Run as a client process of `scale crowd`.
+    #[command(name = scale::crowd::COMMAND, hide = true)]
+    RunCrowd { clients: u64, addresses: Vec<String> },
     /// Answer requests, as a server of `requests`.
     #[command(name = requests::COMMAND, hide = true)]
     AnswerRequests { kind: String, port: u16 },
@@ -164,7 +167,7 @@ struct ClusterArguments {
     /// Also measure `spread` with these numbers of shards.
     #[arg(long, value_delimiter = ',')]
     shards: Vec<u32>,
-    #[arg(long, value_delimiter = ',', default_values = ["ring", "spread", "etcd", "redis"])]
+    #[arg(long, value_delimiter = ',', default_values = ["ring", "spread", "gateway", "etcd", "redis"])]
     systems: Vec<System>,
     /// What to call.
     #[arg(long, value_delimiter = ',', default_values = ["put", "get"])]
@@ -222,6 +225,7 @@ fn main() -> ExitCode {
     let result = match &arguments.what {
         What::RunServer { words } => process::run_server(words),
         What::RunClient { system, addresses } => cluster::clients::serve(*system, addresses),
+        What::RunCrowd { clients, addresses } => scale::crowd::serve(*clients, addresses),
         What::AnswerRequests { kind, port } => requests::serve(kind, *port),
         What::RecoveryStep { step, place } => {
             recovery::step(*step, place).map(|told| print(&told.to_string()))
@@ -299,6 +303,7 @@ fn run(arguments: &Arguments) -> Result<(), String> {
         | What::Report { .. }
         | What::RunServer { .. }
         | What::RunClient { .. }
+        | What::RunCrowd { .. }
         | What::AnswerRequests { .. }
         | What::RecoveryStep { .. } => Vec::new(),
     };
@@ -385,6 +390,7 @@ impl Common {
             | What::Report { .. }
             | What::RunServer { .. }
             | What::RunClient { .. }
+            | What::RunCrowd { .. }
             | What::AnswerRequests { .. }
             | What::RecoveryStep { .. } => {
                 return Ok(None);

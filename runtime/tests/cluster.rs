@@ -7,6 +7,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use common::proxy::Proxy;
 use common::{client, members, open_all};
 use libring::{Event, MemberId, Node, Options, Partition, Range, Refusal, Role};
 
@@ -226,4 +227,50 @@ async fn unknown_peers_on_the_port_do_no_harm() {
     assert!(counted.garbage >= 2, "{counted:?}");
     put(&nodes[1].partition("p"), "k", "w").await;
     close(nodes).await;
+}
+
+/// The proxy stands for a port forward or a load balancer.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_with_a_single_connection_reaches_all_members_through_one_address() {
+    let options = members(3, None);
+    let nodes = open_all(&options).await;
+    let address = common::free_addresses(1).remove(0);
+    let proxy = Proxy::new(&address, options[0].members[0].1.clone()).await;
+    let (join, timers) = (vec![address], libring::Timers::default());
+    let single = Options { single_connection: true, join, timers, ..client(&options) };
+    let client = Node::open(single).await.unwrap();
+    for (n, node) in nodes.iter().enumerate() {
+        node.handle("who", move |_| async move { Ok(n.to_string()) }).unwrap();
+        let response = client.request_to(node.whoami(), libring::Request::new("who")).await;
+        assert_eq!(response.unwrap().body, n.to_string());
+    }
+    let mut connections = 0;
+    for node in &nodes {
+        connections += client.status(node.whoami()).await.unwrap().clients;
+    }
+    assert_eq!(connections, 1);
+
+    // Together these responses exceed the budgets of the members that send them.
+    let (value, mut gets) = (libring::Bytes::from(vec![7; 1 << 20]), tokio::task::JoinSet::new());
+    for name in ["a", "b", "c", "d"] {
+        let partition = client.partition(name).with_deadline(Duration::from_secs(120));
+        partition.put("k", value.clone()).await.unwrap();
+        for partition in vec![partition; 12] {
+            gets.spawn(async move { partition.get("k").await.unwrap().unwrap().value.len() });
+        }
+    }
+    assert_eq!(gets.join_all().await, [value.len(); 48]);
+
+    proxy.cut();
+    nodes[0].clone().close().await.unwrap();
+    for name in ["a", "b", "c", "d"] {
+        put(&client.partition(name), "k", "after the move").await;
+    }
+}
+
+#[tokio::test]
+async fn a_member_cannot_use_a_single_connection() {
+    let options = Options { single_connection: true, ..members(1, None).remove(0) };
+    let error = Node::open(options).await.unwrap_err().to_string();
+    assert!(error.contains("single_connection") && error.contains("only for clients"), "{error}");
 }

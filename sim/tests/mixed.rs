@@ -34,3 +34,15 @@ fn every_seed_passes() {
     ];
     assert!(table.missed().all(|rare| !wanted.contains(&rare)), "{table}");
 }
+
+/// Clients with a single connection lose their gateway, and no guarantee depends on it.
+#[test]
+fn clients_with_a_single_connection_pass() {
+    let (options, mut moves) = (Options { single_connection: true, ..Options::default() }, 0);
+    run_many(0..6, 2, &options, |report| {
+        assert!(report.passed() && report.unchecked.is_empty(), "{report}");
+        moves += report.reached.count(CoveragePoint::GatewayChanged);
+        true
+    });
+    assert!(moves > 0, "no client lost its gateway");
+}

@@ -14,7 +14,8 @@
 //! redis is one server without replicas, and its reads are plain reads. It shows the limit of one
 //! disk and offers weaker guarantees. etcd has one Raft group. The system `libring` uses one
 //! partition, and so one Raft group too. The system `libring, spread` uses 64 partitions, whose
-//! leaders are spread over all three members.
+//! leaders are spread over all three members. `libring, gateway` is the same with clients that
+//! use a single connection.
 
 pub(crate) mod clients;
 #[cfg(feature = "peers")]
@@ -45,6 +46,8 @@ pub(crate) enum System {
     Ring,
     /// Keys spread over 64 partitions.
     Spread,
+    /// As `spread`, and each client process connects to only one member.
+    Gateway,
     Etcd,
     Redis,
     /// Used only in the benchmarks `topics` and `queues`.
@@ -92,6 +95,7 @@ impl System {
         match self {
             Self::Ring => "libring",
             Self::Spread => "libring, spread",
+            Self::Gateway => "libring, gateway",
             Self::Etcd => "etcd",
             Self::Redis => "redis",
             Self::JetStream => "JetStream",
@@ -102,7 +106,7 @@ impl System {
     /// `flags`.
     fn start(self, ring: &Path, flags: &[String], dir: &Path) -> Result<Servers, String> {
         match self {
-            Self::Ring | Self::Spread => ring::start_with(ring, flags, dir),
+            Self::Ring | Self::Spread | Self::Gateway => ring::start_with(ring, flags, dir),
             #[cfg(feature = "peers")]
             Self::Etcd => etcd::start(dir),
             #[cfg(feature = "peers")]
@@ -116,7 +120,7 @@ impl System {
     /// The reason why the system cannot be measured here, if any.
     fn missing(self) -> Option<String> {
         let program = match self {
-            Self::Ring | Self::Spread => return None,
+            Self::Ring | Self::Spread | Self::Gateway => return None,
             Self::Etcd => "etcd",
             Self::Redis => "redis-server",
             Self::JetStream => return crate::topics::peer_missing(),
@@ -170,10 +174,10 @@ fn use_client<U: Use>(system: System, servers: &mut Servers, task: U) -> Result<
     let addresses = servers.addresses.clone();
     runtime.block_on(async {
         match system {
-            System::Ring | System::Spread => {
+            System::Ring | System::Spread | System::Gateway => {
                 let partitions = if system == System::Ring { 1 } else { SPREAD };
-                let client =
-                    connect(servers, || ring::Ring::connect(&addresses, partitions)).await?;
+                let open = || ring::Ring::open(&addresses, partitions, system == System::Gateway);
+                let client = connect(servers, open).await?;
                 let output = task.call(&client, servers).await?;
                 client.close().await.map(|()| output)
             }

@@ -58,7 +58,7 @@ pub(super) fn start_with(ring: &Path, flags: &[String], dir: &Path) -> Result<Se
     Ok(Servers { servers, addresses })
 }
 
-/// A client node, with one connection per member.
+/// A client node.
 #[derive(Clone, Debug)]
 pub(crate) struct Ring {
     node: Node,
@@ -67,10 +67,20 @@ pub(crate) struct Ring {
 }
 
 impl Ring {
+    /// Opens a client that connects to every member.
     pub(crate) async fn connect(addresses: &[String], partitions: u64) -> Result<Self, String> {
+        Self::open(addresses, partitions, false).await
+    }
+
+    pub(super) async fn open(
+        addresses: &[String],
+        partitions: u64,
+        single_connection: bool,
+    ) -> Result<Self, String> {
         let options = Options {
             name: String::from("bench"),
             client: true,
+            single_connection,
             join: addresses.to_vec(),
             deadline: Duration::from_secs(10),
             ..Options::default()

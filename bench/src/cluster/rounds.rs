@@ -148,7 +148,7 @@ impl Contender {
     }
 
     fn is_peer(&self) -> bool {
-        !matches!(self.system, System::Ring | System::Spread)
+        !matches!(self.system, System::Ring | System::Spread | System::Gateway)
     }
 }
 
@@ -184,7 +184,7 @@ fn section(plan: &Plan, all: &[Contender], results: &Results, notes: Vec<String>
             format!(
                 "{} keys of 20 bytes, values of {} bytes; every write is synced before its \
                  response. The callers are divided among the client processes, each of which has \
-                 one connection per server. `client` is the CPU time of all client processes.",
+                 one connection per server, or one in total for `gateway`. `client` is the CPU time of all client processes.",
                 plan.keys, plan.value_bytes
             ),
             format!(
@@ -201,7 +201,7 @@ fn section(plan: &Plan, all: &[Contender], results: &Results, notes: Vec<String>
 }
 
 /// Compares each libring contender with etcd and redis, and with the later contenders of the same
-/// `System`.
+/// `System`. Also compares clients that use a gateway with those that do not.
 fn ratios(all: &[Contender], results: &Results) -> Columns {
     let figures =
         ["relative to", "calls/s", "min", "max", "p50", "p99", "CPU/call", "servers", "client"];
@@ -209,7 +209,9 @@ fn ratios(all: &[Contender], results: &Results) -> Columns {
     for (&(row, number), ours) in results {
         let one = &all[number];
         for (k, other) in all.iter().enumerate() {
-            if !one.is_peer() && (other.is_peer() || (other.system == one.system && k > number)) {
+            let is_base = (other.system == one.system && k > number)
+                || (one.system, other.system) == (System::Gateway, System::Spread);
+            if !one.is_peer() && (other.is_peer() || is_base) {
                 let mut cells = vec![String::from(row.call.name())];
                 cells.extend([row.callers, row.clients].map(|count| count.to_string()));
                 cells.extend([one.name.clone(), other.name.clone()]);

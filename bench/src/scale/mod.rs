@@ -5,9 +5,10 @@
 //! the number of keys, whose cost is measured at a usual size and at ten times that size. A failed
 //! measurement is reported as a row, and the other measurements still run.
 //!
-//! Not measured: replication, except in `members`; a cold page cache; TLS.
+//! Not measured: replication, except in `members` and `crowd`; a cold page cache; TLS.
 
 mod bounds;
+pub(crate) mod crowd;
 mod data;
 mod rig;
 mod waiters;
@@ -71,6 +72,7 @@ const BOUNDS: &[Part<Verdict>] = parts! {
     "queue", [500_000, 1000], bounds::queue, "first key after 500,000 deleted keys";
     "watches", [2000, 40], bounds::watches, "2,000 idle watches";
     "expiry", [1_000_000, 100], bounds::expiry, "a million keys that expire together";
+    "crowd", [5000, 8], crowd::crowd, "5,000 clients with a single connection, on five members";
 };
 
 const DIMENSIONS: &[Part<Figures>] = parts! {

@@ -34,7 +34,7 @@ pub(super) struct Rig {
 impl Rig {
     pub(super) async fn start(ring: &Path, dir: &Path, quick: bool) -> Outcome<Self> {
         let address = format!("127.0.0.1:{}", free_ports(1)?[0]);
-        let launcher = Launcher { ring: ring.into(), dir: dir.into(), address };
+        let launcher = Launcher { ring: ring.into(), dir: dir.into(), address, limits: None };
         let mut server = launcher.first(false)?;
         let node = launcher.connect(&mut server).await?;
         let rig = Self { node, servers: vec![server], launcher, quick };
@@ -49,6 +49,12 @@ impl Rig {
         self.servers.push(self.launcher.first(in_memory)?);
         self.node = self.launcher.connect(&mut self.servers[0]).await?;
         self.warm_up().await
+    }
+
+    /// Restarts the member with these `--limits`, which members that are added later get too.
+    pub(super) async fn set_limits(&mut self, limits: String) -> Outcome<()> {
+        self.launcher.limits = Some(limits);
+        self.restart(false).await
     }
 
     /// Adds members until the cluster has `count`.
@@ -162,6 +168,7 @@ struct Launcher {
     dir: PathBuf,
     /// The address of the first member.
     address: String,
+    limits: Option<String>,
 }
 
 impl Launcher {
@@ -175,7 +182,8 @@ impl Launcher {
 
     fn spawn(&self, name: &str, flags: &[&str]) -> Result<Server, String> {
         let ring = self.ring.display().to_string();
-        let words = [&[&ring, "serve", "--log", "warn", "--name", name], flags].concat();
+        let mut words = [&[&ring, "serve", "--log", "warn", "--name", name], flags].concat();
+        words.extend(self.limits.iter().flat_map(|limits| ["--limits", limits]));
         Server::spawn(name, &words.into_iter().map(String::from).collect::<Vec<_>>(), &self.dir)
     }
 

@@ -9,8 +9,10 @@ use rcgen::{
     RevokedCertParams, SanType,
 };
 use ring_core::ids::{Boot, GroupId, MemberId, Seq, SessionId};
+use ring_core::rights::Credential;
 use ring_core::shard::command::ItemOutcome;
 use ring_core::wire::message::{Hello, Identity, VERSION_MAX, VERSION_MIN};
+use ring_core::wire::tunnel::Tunneled;
 use ring_core::wire::{Decoder, Encoder, Message};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -156,6 +158,11 @@ impl Wire {
         let socket = TcpStream::connect(to.address().unwrap()).await.unwrap();
         let secured = keys.dial(socket).await.map_err(|failed| failed.error).unwrap();
         let mut wire = Self { secured, encoder: Encoder::new(), decoder: Decoder::dialled() };
+        wire.send(&Message::Hello(Self::hello(keys, member))).await;
+        wire
+    }
+
+    fn hello(keys: &Keys, member: MemberId) -> Box<Hello> {
         let who = Identity {
             cluster_name: "ring".into(),
             cluster: None,
@@ -167,9 +174,7 @@ impl Wire {
             agreement: 1,
             ring: ring_core::ring::parameters(),
         };
-        let hello = Hello { version_min: VERSION_MIN, version_max: VERSION_MAX, who };
-        wire.send(&Message::Hello(Box::new(hello))).await;
-        wire
+        Box::new(Hello { version_min: VERSION_MIN, version_max: VERSION_MAX, who })
     }
 
     async fn send(&mut self, message: &Message) {
@@ -184,6 +189,14 @@ impl Wire {
         let mut rest = Vec::new();
         // The member closes without a TLS `close_notify`, which is an error here.
         let _: std::io::Result<usize> = self.secured.stream.read_to_end(&mut rest).await;
+    }
+
+    async fn next_in_tunnel(&mut self) -> Message {
+        loop {
+            if let Message::Tunnel { item: Tunneled::Data(message), .. } = self.next().await {
+                return *message;
+            }
+        }
     }
 
     async fn next(&mut self) -> Message {
@@ -454,6 +467,47 @@ async fn an_id_is_free_after_its_connection_and_no_reader_keeps_it_from_a_writer
     reader.until_closed().await;
     let mut again = Wire::say_hello(&member, &keys, id).await;
     assert_eq!(again.next().await, Message::Refuse(crate::Refusal::Certificate));
+}
+
+#[tokio::test]
+async fn a_gateway_enforces_the_certificate_of_its_client() {
+    let authority = Authority::new();
+    let gateway = authority.member().await;
+    let (keys, listen) = (Some(authority.keys("member/b")), Some("127.0.0.1:0".into()));
+    let (name, join) = ("b".into(), vec![gateway.address().unwrap().to_string()]);
+    let options = Options { name, data: Data::Memory, keys, listen, join, ..Options::default() };
+    let far = Node::open(options).await.unwrap();
+    let (writer, reader) = (authority.keys("client/x/write"), authority.keys("client/y/read"));
+    let open = |id| {
+        let mut hello = Wire::hello(&reader, id);
+        hello.who.birth = Credential::new(&writer.subject().to_string(), Right::Write).0;
+        Message::Tunnel { channel: 2, item: Tunneled::Open { to: far.whoami(), hello } }
+    };
+
+    // The reader has the id of a writer, and claims that writer's credential.
+    let id = MemberId::client(5);
+    let _victim = Wire::greet(&far, &writer, id).await;
+    let mut wire = Wire::greet(&gateway, &reader, id).await;
+    wire.send(&open(id)).await;
+    let refusal = Message::Refuse(crate::Refusal::Certificate);
+    assert_eq!(wire.next_in_tunnel().await, refusal);
+
+    let id = MemberId::client(6);
+    let mut wire = Wire::greet(&gateway, &reader, id).await;
+    wire.send(&open(id)).await;
+    assert!(matches!(wire.next_in_tunnel().await, Message::Welcome(_)));
+    let (group, session, first) = (GroupId(1), SessionId(1), Seq(1));
+    let commands = vec![(first, vec![0].into())];
+    wire.send(&Message::Propose { group, session, first, commands }.through(2)).await;
+    let outcomes = vec![(first, ItemOutcome::Expired)];
+    let rejection = Message::Proposed { group, session, outcomes };
+    loop {
+        let message = wire.next_in_tunnel().await;
+        assert!(!matches!(message, Message::NotLeader { .. }), "the write reached the far member");
+        if message == rejection {
+            break;
+        }
+    }
 }
 
 #[tokio::test]

@@ -185,6 +185,7 @@ coverage_points! {
     HeirDropped: "new cluster: a prepared participant was dropped",
     HeirClaims: "new cluster: open claims of a shared proc became retries",
     HeirSchedule: "new cluster: scheduled records were restored",
+    GatewayChanged: "gateway: a client lost its gateway and opened tunnels through a new one",
     RingSwapped: "ring: one member was added and another removed at the same moment",
     RingChangedTwice: "ring: two members were added or removed in one turn",
     VotersChangedTwice: "membership: two changes of a group reached a replica in one turn",

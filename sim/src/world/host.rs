@@ -57,6 +57,8 @@ pub(crate) struct SimWorld {
     pub(crate) halted: Option<Halt>,
     /// Members to which the node has a link.
     pub(crate) linked: BTreeSet<MemberId>,
+    /// On a client, the connection on which it last used a tunnel.
+    gateway: Option<ConnId>,
     /// When this process last sent a heartbeat as the leader of a group.
     pub(crate) heartbeat_at: Nanos,
     /// The hash ring that the node last emitted, if the node is configured to report ring changes.
@@ -83,6 +85,7 @@ impl SimWorld {
             effects: Vec::new(),
             halted: None,
             linked: BTreeSet::new(),
+            gateway: None,
             heartbeat_at: 0,
             placement: None,
         }
@@ -257,6 +260,12 @@ impl World for SimWorld {
         let (me, now) = (self.me, self.now);
         if matches!(message, Message::Beats(_)) {
             self.heartbeat_at = now;
+        }
+        if matches!(message, Message::Tunnel { .. })
+            && !self.is_member()
+            && self.gateway.replace(conn).is_some_and(|before| before != conn)
+        {
+            self.sim.tracker(|tracker| tracker.reach(CoveragePoint::GatewayChanged));
         }
         // A gateway only forwards the requests in tunnels, so they count when the client sends them.
         let own = if self.is_member() { &message } else { message.inner() };

@@ -6,6 +6,8 @@ use ring_core::ids::{Boot, GroupId, MemberId, Revision, Seq, SessionId};
 use ring_core::shard::command::Answer;
 use ring_core::wire::Encoder;
 use ring_core::wire::message::{Hello, Identity, VERSION_MAX, VERSION_MIN, Welcome};
+use ring_core::wire::request::{Part, StreamOf};
+use ring_core::wire::tunnel::Tunneled;
 use tokio::io::DuplexStream;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -381,6 +383,40 @@ fn large_writes_beyond_the_queue_are_dropped_and_the_connection_stays() {
     let mut queued = Vec::new();
     link.take(&mut queued);
     assert_eq!((queued.len(), queued.last()), (10, Some(&bulk(1))));
+}
+
+/// The clients behind a gateway cannot overflow its link to another member.
+#[test]
+fn a_full_queue_drops_the_responses_of_tunnels_and_closes_their_streams() {
+    let (link, _far) = open_link();
+    let large = response(1, 8 << 20);
+    for channel in 0..100 {
+        link.send(large.clone().through(channel)).unwrap();
+    }
+    let (of, data) = (StreamOf { by_caller: true, number: 1, index: 0 }, vec![7; 64 << 10].into());
+    let part = Part::Data { of, offset: 0, data, last: false };
+    link.send(Message::Request { at: 0, part }.through(1)).unwrap();
+    let small = [response(2, 1).through(2), bulk(8 << 20)];
+    small.iter().for_each(|message| link.send(message.clone()).unwrap());
+    let mut queued = Vec::new();
+    link.take(&mut queued);
+    assert_eq!(queued[6], Message::Tunnel { channel: 1, item: Tunneled::Overflow });
+    assert!(queued[7..] == small, "small messages and the member's own writes still fit");
+}
+
+#[tokio::test]
+async fn each_tunnel_keeps_its_own_order_and_its_flush_passes_nothing() {
+    let (link, far) = open_link();
+    let messages = [
+        bulk(1 << 20).through(1),
+        bulk(1).through(1),
+        Message::Tunnel { channel: 1, item: Tunneled::Flush(1) },
+        bulk(1).through(2),
+        response(2, 1).through(1),
+    ];
+    messages.iter().for_each(|message| link.send(message.clone()).unwrap());
+    let place = |message| messages.iter().position(|sent| sent == message).unwrap();
+    assert_eq!(received(&link, far).await.iter().map(place).collect::<Vec<_>>(), [3, 4, 0, 1, 2]);
 }
 
 /// When the queue holds more than one socket write can send, bulk messages keep their order

@@ -1,0 +1,137 @@
+//! Thousands of clients at once, each with a single connection, in a few processes.
+
+use std::io::{self, BufRead, BufReader, Write};
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use libring::{Node, Options};
+use tokio::runtime::Runtime;
+use tokio::task::block_in_place;
+
+use super::bounds::Verdict;
+use super::rig::{Outcome, Rig, each};
+use crate::report::{float, show};
+
+/// The hidden command by which this program becomes a process of clients.
+pub(crate) const COMMAND: &str = "run-crowd";
+
+/// Connects `clients` clients to five members, and then lets all of them write and read at once.
+pub(super) async fn crowd(rig: &mut Rig, clients: u64) -> Outcome<Verdict> {
+    // Each member may have twice its share, plus the rig's own client.
+    rig.set_limits(format!("clients={}", 2 * clients / MEMBERS + 1)).await?;
+    rig.grow(MEMBERS.try_into()?).await?;
+    let addresses: Vec<String> =
+        rig.node.members().into_iter().map(|member| member.address).collect();
+    let mut processes = Vec::new();
+    for _ in 0..PROCESSES {
+        processes.push(block_in_place(|| Process::start(clients / PROCESSES, &addresses))?);
+    }
+    let idle = rig.busy(rig.seconds(5)).await;
+
+    let began = Instant::now();
+    processes.iter_mut().try_for_each(Process::begin)?;
+    let failed: u64 =
+        block_in_place(|| processes.iter_mut().map(Process::read).sum::<Outcome<_>>())?;
+    let rate = float(clients * ROUNDS * 2) / began.elapsed().as_secs_f64();
+    let mut connections = Vec::new();
+    for member in rig.node.members() {
+        // The rig's own client is connected to every member.
+        connections.push(rig.node.status(member.id).await?.clients.saturating_sub(1));
+    }
+    Ok(Verdict {
+        bound: "all calls succeed, and each client has one connection",
+        measured: format!(
+            "{failed} calls fail, {} per second; connections {connections:?}; a member has {} MiB, \
+             and uses {} % of a core while the clients are idle",
+            show(rate),
+            show(rig.rss()),
+            show(idle),
+        ),
+        holds: failed == 0 && connections.iter().sum::<u64>() == clients,
+    })
+}
+
+/// A process of clients. Dropping this value kills it.
+struct Process {
+    child: Child,
+    output: BufReader<ChildStdout>,
+}
+
+impl Process {
+    /// Starts a process, and waits until all its clients are connected.
+    fn start(clients: u64, addresses: &[String]) -> Outcome<Self> {
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args([COMMAND, &clients.to_string()]).args(addresses);
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let output = BufReader::new(child.stdout.take().expect("piped"));
+        let mut process = Self { child, output };
+        process.read().map(|_| process)
+    }
+
+    fn begin(&mut self) -> io::Result<()> {
+        writeln!(self.child.stdin.as_mut().expect("piped"))
+    }
+
+    /// Reads the next number that the process prints.
+    fn read(&mut self) -> Outcome<u64> {
+        Ok((&mut self.output).lines().next().ok_or("a client process has ended")??.parse()?)
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // The process may have exited already.
+        drop(self.child.kill());
+        drop(self.child.wait());
+    }
+}
+
+/// The main function of a [`Process`]. It prints the number of its clients once they are connected.
+/// After a line of input it makes the calls, and prints the number that failed.
+pub(crate) fn serve(clients: u64, join: &[String]) -> Result<(), String> {
+    let open = |_| {
+        let (join, deadline) = (join.to_vec(), DEADLINE);
+        Node::open(Options {
+            client: true,
+            single_connection: true,
+            join,
+            deadline,
+            ..Options::default()
+        })
+    };
+    let run = async {
+        let nodes = each(clients, OPENING, open).await?;
+        writeln!(io::stdout(), "{}", nodes.len())?;
+        let mut input = io::stdin().lines();
+        input.next().ok_or("the benchmark has ended")??;
+        let calls = |n| make_calls(nodes[ring_core::ids::len_usize(n)].clone(), n);
+        let failed: u64 = each(clients, nodes.len(), calls).await?.into_iter().sum();
+        writeln!(io::stdout(), "{failed}")?;
+        // Keep the clients connected until they have been counted.
+        input.for_each(drop);
+        Outcome::Ok(())
+    };
+    let runtime = Runtime::new().map_err(|e| format!("cannot start worker threads: {e}"))?;
+    runtime.block_on(run).map_err(|e| e.to_string())
+}
+
+/// Writes keys in several partitions and reads them back. Returns the number of failed calls.
+async fn make_calls(node: Node, n: u64) -> Outcome<u64> {
+    let (key, mut failed) = (node.whoami().to_string(), 0);
+    for round in 0..ROUNDS {
+        let (partition, value) =
+            (node.partition(&format!("p{}", (n + round) % 64)), round.to_string());
+        failed += u64::from(partition.put(key.clone(), value.clone()).await.is_err());
+        let found = partition.get(key.clone()).await;
+        failed += u64::from(!found.is_ok_and(|found| found.is_some_and(|it| it.value == value)));
+    }
+    Ok(failed)
+}
+
+const MEMBERS: u64 = 5;
+const PROCESSES: u64 = 4;
+/// The number of puts, and of gets, that each client makes.
+const ROUNDS: u64 = 5;
+/// The number of clients that one process opens at a time.
+const OPENING: usize = 16;
+const DEADLINE: Duration = Duration::from_secs(30);
