@@ -93,6 +93,42 @@ async def test_a_handler_that_never_responds_ends_with_its_request() -> None:
         await node.close()
 
 
+async def test_a_request_times_out_after_its_handler_was_removed() -> None:
+    async with one() as node:
+        came: asyncio.Queue[Request] = asyncio.Queue()
+
+        @node.handle("never")
+        async def never(request: Request) -> None:
+            came.put_nowait(request)
+            node.unhandle("never")
+            await asyncio.Event().wait()
+
+        while came.empty():  # a busy node may drop the request before it is delivered
+            with pytest.raises((RingTimeout, libring.OutcomeUnknown)):
+                await node.request("k", "never", timeout=0.2)
+        request = came.get_nowait()
+        await node.close()
+        assert request.is_cancelled and request.task and request.task.cancelled()
+
+
+async def test_a_handler_is_notified_of_a_cancellation_while_its_node_closes() -> None:
+    async with member_and_client() as (member, client):
+        began = asyncio.Event()
+
+        @member.handle("wait")
+        async def wait(request: Request) -> None:
+            began.set()
+            await request.cancelled()
+
+        pending = client.start_request("k", "wait", timeout=3600)
+        await began.wait()
+        closing = asyncio.create_task(member.close())
+        await until(lambda: not member.readiness())
+        await member.status()  # completes after the handler's removal
+        pending.cancel()
+        await closing
+
+
 async def test_a_second_response_is_rejected() -> None:
     async with one() as node:
         refused: asyncio.Future[Exception] = asyncio.get_running_loop().create_future()

@@ -287,6 +287,11 @@ class Core:
             stream = self.streams.get(told.id)
             if stream is not None:
                 stream.on_event(told)
+        elif told.kind == lib.RING_EV_GONE:
+            # Dispatch by id: the tag is that of the handler, which may already be removed.
+            request = self.requests.get(told.id)
+            if request is not None:
+                request.on_gone(is_over=told.a == 1)
         elif told.kind == lib.RING_EV_CLOSED:
             closing = self.futures.pop(tag, None)
             if closing is not None and not closing.done():

@@ -105,16 +105,6 @@ class Handlers:
             request = Request(core, told.id, told.b, told.head, told.data)
             core.requests[told.id] = request
             self._run(self._find(request), request)
-        elif told.kind == lib.RING_EV_GONE:
-            gone = core.requests.get(told.id)
-            if gone is None:
-                return
-            gone.on_gone()
-            if told.a:  # the request timed out, so no response is needed
-                del core.requests[told.id]
-                gone.give_up()
-                if gone.task is not None:
-                    gone.task.cancel()
 
     def _run(self, handler: Handler, request: Request) -> None:
         try:

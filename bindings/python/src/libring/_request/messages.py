@@ -157,9 +157,15 @@ class Request(Message):
                 self._gone = self._core.new_future()
             await asyncio.shield(self._gone)  # shared by all waiters
 
-    def on_gone(self) -> None:
+    def on_gone(self, is_over: bool) -> None:
+        """Notes that the caller no longer waits. If `is_over`, no response is needed."""
         self.is_cancelled = True
         wake(self._gone)
+        if is_over:
+            del self._core.requests[self._request]
+            self.give_up()
+            if self.task is not None:
+                self.task.cancel()
 
     async def respond(
         self,
