@@ -110,7 +110,7 @@ impl Queue {
         let (began, mut batch) = (Instant::now(), 0);
         let mut feed = || {
             batch += 1;
-            // A poison job uses all its attempts, so such jobs in every cycle would dominate the load.
+            // A poison job uses all its attempts. In every cycle, these would dominate the load.
             let is_wanted = |kind: &&&str| **kind != "poison" || cycle.is_multiple_of(5);
             let jobs = KINDS.iter().filter(is_wanted).enumerate();
             let jobs: Vec<_> =

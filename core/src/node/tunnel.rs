@@ -256,8 +256,8 @@ impl Tunnels {
         out.extend(self.ends.values().filter_map(repeat));
     }
 
-    /// Returns a new channel on `conn`. Both members of a link open channels on it, so the node with
-    /// the lower id uses the odd numbers. A client has a higher id than any member.
+    /// Returns a new channel on `conn`. Both members of a link open channels on it, so the node
+    /// with the lower id uses the odd numbers. A client has a higher id than any member.
     fn new_leg(&mut self, conn: ConnId, has_lower_id: bool) -> Leg {
         self.counter += 1;
         Leg { conn, channel: 2 * self.counter + u64::from(has_lower_id) }

@@ -267,7 +267,7 @@ impl World for SimWorld {
         {
             self.sim.tracker(|tracker| tracker.reach(CoveragePoint::GatewayChanged));
         }
-        // A gateway only forwards the requests in tunnels, so they count when the client sends them.
+        // A request in a tunnel counts when the client sends it, not when the gateway forwards it.
         let own = if self.is_member() { &message } else { message.inner() };
         if let Some((number, attempt)) = requests::sent(own) {
             self.sim.oracle(|oracle| oracle.on_request_sent(number, attempt));
