@@ -38,8 +38,7 @@ pub(crate) struct Common {
     )]
     pub(crate) connect: Vec<String>,
     /// Reach all members through one connection, as behind a load balancer or a port forward
-    #[arg(long, global = true, env = "RING_SINGLE_CONNECTION")]
-    #[arg(value_parser = clap::builder::BoolishValueParser::new())]
+    #[arg(long, global = true, env = "RING_SINGLE_CONNECTION", value_parser = parse_switch)]
     pub(crate) single_connection: bool,
     /// Name of the cluster [default: ring, or that of the running `ring dev`]
     #[arg(long, global = true, value_name = "NAME")]
@@ -62,6 +61,15 @@ pub(crate) struct Common {
     /// Print JSON, for programs
     #[arg(long, global = true)]
     pub(crate) json: bool,
+}
+
+/// Parses the environment variable of a boolean flag. An empty variable counts as unset.
+fn parse_switch(text: &str) -> Result<bool, &'static str> {
+    match text {
+        "true" | "1" => Ok(true),
+        "false" | "0" | "" => Ok(false),
+        _ => Err("expected true, false, 1 or 0"),
+    }
 }
 
 impl Common {
