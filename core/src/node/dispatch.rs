@@ -151,15 +151,7 @@ impl Node {
             Message::Proposed { group, session, outcomes } => {
                 self.router.on_proposed(now, group, session, outcomes, &mut self.outputs.0);
             }
-            Message::NotLeader { group, hint } => {
-                // Ignore the hint if this node has no link to the leader that the hint names.
-                // Following such a hint would cause a retry loop.
-                let linked = hint.filter(|&hint| self.links.conn_of(hint).is_some());
-                if let (Some(leader), None) = (hint, linked) {
-                    self.links.miss_leader(now, leader);
-                }
-                self.router.on_not_leader(now, from, group, linked);
-            }
+            Message::NotLeader { group, hint } => self.on_not_leader(now, from, group, hint),
             Message::Busy { group } => self.router.on_busy(now, from, group),
             Message::Ask { call, group, query, linearizable } => {
                 self.transfers.on_call(now);
@@ -190,6 +182,22 @@ impl Node {
             | Message::Settled { .. }
             | Message::ChangeRefused(_) => self.on_registry_message(now, from, message),
         }
+    }
+
+    fn on_not_leader(
+        &mut self,
+        now: Instant,
+        from: MemberId,
+        group: GroupId,
+        hint: Option<MemberId>,
+    ) {
+        // Ignore the hint if this node has no link to the leader that the hint names. Following
+        // such a hint would cause a retry loop.
+        let linked = hint.filter(|&hint| self.links.conn_of(hint).is_some());
+        if let (Some(leader), None) = (hint, linked) {
+            self.links.miss_leader(now, leader);
+        }
+        self.router.on_not_leader(now, from, group, linked);
     }
 
     fn on_heartbeat<T>(
