@@ -40,29 +40,7 @@ pub(super) fn size(message: &Message) -> usize {
                 commands.iter().map(|(seq, c)| size_of_val(seq) + bytes(c)).sum()
             }
             Message::Proposed { outcomes, .. } => outcomes.iter().map(outcome).sum(),
-            Message::Ask { query, .. } => match query {
-                Query::Get { partition, key } => partition.len() + key.len(),
-                Query::Scan(scan) => {
-                    scan.partition.len() + scan.from.len() + scan.to.as_ref().map_or(0, Bytes::len)
-                }
-                Query::Watch(watch) => {
-                    let to = watch.to.as_ref().map_or(0, Bytes::len);
-                    watch.partition.len() + watch.from.len() + to
-                }
-                Query::Topic { topic, query } => topic.len() + query.proc().len(),
-                Query::Key { partition, query } => partition.len() + query.weight(),
-                Query::Backup { after, .. } => after.len(),
-                Query::Info { partition } => partition.len(),
-                Query::Semaphore(
-                    SemaphoreQuery::Read { name }
-                    | SemaphoreQuery::Leader { name, .. }
-                    | SemaphoreQuery::InUse { from: name },
-                ) => name.len(),
-                Query::ScanNext { .. }
-                | Query::ScanClose { .. }
-                | Query::Semaphore(_)
-                | Query::Transactions => 0,
-            },
+            Message::Ask { query, .. } => self::query(query),
             Message::Answer { result: Ok(found), .. }
             | Message::LocalAnswer { answer: found, .. } => found.size(),
             Message::Table(table) => {
@@ -96,6 +74,32 @@ pub(super) fn size(message: &Message) -> usize {
             | Message::Ping
             | Message::Pong => 0,
         }
+}
+
+fn query(query: &Query) -> usize {
+    match query {
+        Query::Get { partition, key } => partition.len() + key.len(),
+        Query::Scan(scan) => {
+            scan.partition.len() + scan.from.len() + scan.to.as_ref().map_or(0, Bytes::len)
+        }
+        Query::Watch(watch) => {
+            let to = watch.to.as_ref().map_or(0, Bytes::len);
+            watch.partition.len() + watch.from.len() + to
+        }
+        Query::Topic { topic, query } => topic.len() + query.proc().len(),
+        Query::Key { partition, query } => partition.len() + query.weight(),
+        Query::Backup { after, .. } => after.len(),
+        Query::Info { partition } => partition.len(),
+        Query::Semaphore(
+            SemaphoreQuery::Read { name }
+            | SemaphoreQuery::Leader { name, .. }
+            | SemaphoreQuery::InUse { from: name },
+        ) => name.len(),
+        Query::ScanNext { .. }
+        | Query::ScanClose { .. }
+        | Query::Semaphore(_)
+        | Query::Transactions => 0,
+    }
 }
 
 fn outcome(item: &(Seq, ItemOutcome)) -> usize {
