@@ -66,8 +66,6 @@ enum Suite {
     Backups,
     /// Seeds in which all workloads share keys and names.
     Mixed,
-    /// The default seeds, with clients that use a single connection.
-    Gateway,
     /// Random trials of small clusters of failure detectors.
     Gossip,
     /// Core's unit tests, for behaviour that the simulator does not reach.
@@ -130,7 +128,6 @@ fn main() -> Result<ExitCode, Error> {
             | Suite::Transactions
             | Suite::Topics
             | Suite::Backups
-            | Suite::Gateway
             | Suite::Mixed => Some(bed.build("swarm")?),
             Suite::Gossip => Some(bed.build("gossip")?),
             Suite::Core => None,
@@ -164,7 +161,6 @@ fn row(patch: &Patch, finding: &Finding, cpu: u64) -> String {
         | Suite::Topics
         | Suite::Backups
         | Suite::Mixed
-        | Suite::Gateway
         | Suite::Gossip => {
             format!("{seeds} seeds")
         }
@@ -232,9 +228,6 @@ fn seeds(suite: Suite, first: u64, count: u64) -> Vec<String> {
             format!("--jobs 1 --failures 1 --backups --first {first} --seeds {count}")
         }
         Suite::Mixed => format!("--jobs 1 --failures 1 --mixed --first {first} --seeds {count}"),
-        Suite::Gateway => {
-            format!("--jobs 1 --failures 1 --single-connection --first {first} --seeds {count}")
-        }
         Suite::Swarm | Suite::Core => {
             format!("--jobs 1 --failures 1 --steady --first {first} --seeds {count}")
         }
@@ -307,7 +300,6 @@ impl Bed {
                 Some("transactions") => Suite::Transactions,
                 Some("topics") => Suite::Topics,
                 Some("backups") => Suite::Backups,
-                Some("gateway") => Suite::Gateway,
                 Some("mixed") => Suite::Mixed,
                 Some(_) | None => Suite::Swarm,
             };

@@ -186,8 +186,11 @@ fn large_responses_wait_until_the_client_confirms_the_earlier_ones() {
     cluster.submit(client, &name, Action::Put { key: Bytes::from("large"), value });
     cluster.run(SECOND);
 
-    cluster.net.loses =
-        Some(|message| matches!(message, Message::Tunnel { item: Tunneled::Flushed(_), .. }));
+    // Lose only the client's own confirmations. Its channels are even, and the gateway's are odd.
+    cluster.net.loses = Some(|message| {
+        let Message::Tunnel { channel, item: Tunneled::Flushed(_) } = message else { return false };
+        channel.is_multiple_of(2)
+    });
     let gets: Vec<_> = (0..20).map(|_| cluster.submit(client, &name, get("large"))).collect();
     let answered = |cluster: &Cluster| {
         let replies = &cluster.members[client].replies;
