@@ -15,8 +15,8 @@ use clap::{Arg, ArgMatches, Command};
 use super::config_file::{LIMITS, check, exclude};
 use crate::exit::{Code, Stop};
 use crate::flags::limits::Setting;
-use crate::flags::secret;
 use crate::flags::suggest::nearest;
+use crate::flags::{parse_switch, secret};
 
 /// The settings that come from variables.
 #[derive(Debug, Default)]
@@ -61,7 +61,8 @@ impl Variables {
             }
             let wrong = |problem: String| Stop::new(Code::Usage, format!("{name}: {problem}"));
             let value = value.to_str().ok_or_else(|| wrong(String::from("this is not UTF-8")))?;
-            let is_off = matches!(arg.get_action(), ArgAction::SetTrue) && OFF.contains(&value);
+            let is_off =
+                matches!(arg.get_action(), ArgAction::SetTrue) && parse_switch(value) == Ok(false);
             if !is_off {
                 if let Some(other) = active.iter().find(|other| conflicts(other)) {
                     return Err(wrong(format!("conflicts with {}: set only one", name_of(other))));
@@ -84,9 +85,7 @@ impl Variables {
     fn add(&mut self, arg: &Arg, text: &str) -> Result<(), String> {
         let (id, long) = (arg.get_id().as_str(), arg.get_long().unwrap_or_default());
         if matches!(arg.get_action(), ArgAction::SetTrue) {
-            if !ON.contains(&text) {
-                return Err(format!("{text:?}: expected true, false, 1 or 0"));
-            }
+            parse_switch(text).map_err(|why| format!("{text:?}: {why}"))?;
             self.words.push(format!("--{long}").into());
             return Ok(());
         }
@@ -136,9 +135,6 @@ fn name_of_long(long: &str) -> String {
 }
 
 const PREFIX: &str = "RING_";
-/// The variable values that switch a boolean flag on or off.
-const ON: [&str; 2] = ["true", "1"];
-const OFF: [&str; 2] = ["false", "0"];
 
 #[cfg(test)]
 mod tests {

@@ -64,7 +64,7 @@ pub(crate) struct Common {
 }
 
 /// Parses the environment variable of a boolean flag. An empty variable counts as unset.
-fn parse_switch(text: &str) -> Result<bool, &'static str> {
+pub(crate) fn parse_switch(text: &str) -> Result<bool, &'static str> {
     match text {
         "true" | "1" => Ok(true),
         "false" | "0" | "" => Ok(false),
