@@ -167,7 +167,8 @@ struct ClusterArguments {
     /// Also measure `spread` with these numbers of shards.
     #[arg(long, value_delimiter = ',')]
     shards: Vec<u32>,
-    #[arg(long, value_delimiter = ',', default_values = ["ring", "spread", "gateway", "etcd", "redis"])]
+    #[arg(long, value_delimiter = ',')]
+    #[arg(default_values = ["ring", "spread", "gateway", "etcd", "redis"])]
     systems: Vec<System>,
     /// What to call.
     #[arg(long, value_delimiter = ',', default_values = ["put", "get"])]

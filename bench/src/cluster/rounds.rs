@@ -184,7 +184,8 @@ fn section(plan: &Plan, all: &[Contender], results: &Results, notes: Vec<String>
             format!(
                 "{} keys of 20 bytes, values of {} bytes; every write is synced before its \
                  response. The callers are divided among the client processes, each of which has \
-                 one connection per server, or one in total for `gateway`. `client` is the CPU time of all client processes.",
+                 one connection per server, or one in total for `gateway`. `client` is the CPU \
+                 time of all client processes.",
                 plan.keys, plan.value_bytes
             ),
             format!(
