@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use ring_core::ids::len_u64;
 
-use super::locks::{Condvar, Mutex};
+use super::locks::{Condvar, Mutex, MutexGuard};
 
 /// The queue. The consumer swaps out the whole vector, so it takes the lock only once per batch.
 #[derive(Debug)]
@@ -18,6 +18,8 @@ struct State<T> {
     items: Vec<T>,
     bytes: usize,
     nudged: bool,
+    /// Whether the consumer waits and no producer has woken it yet.
+    is_asleep: bool,
     closed: bool,
 }
 
@@ -48,7 +50,8 @@ pub(crate) enum Taken {
 
 impl<T> Mailbox<T> {
     pub(crate) fn new() -> Self {
-        let state = State { items: Vec::new(), bytes: 0, nudged: false, closed: false };
+        let state =
+            State { items: Vec::new(), bytes: 0, nudged: false, is_asleep: false, closed: false };
         Self { state: Mutex::new(state), ready: Condvar::new() }
     }
 
@@ -60,8 +63,7 @@ impl<T> Mailbox<T> {
         }
         state.items.push(item);
         state.bytes += bytes;
-        drop(state);
-        self.ready.notify_one();
+        self.unlock_and_wake(state);
         Ok(())
     }
 
@@ -111,19 +113,19 @@ impl<T> Mailbox<T> {
         } else {
             state.items.append(items);
         }
-        drop(state);
-        self.ready.notify_one();
+        self.unlock_and_wake(state);
     }
 
     /// Wakes the consumer after a quiet push.
     pub(crate) fn wake(&self) {
-        self.ready.notify_one();
+        self.unlock_and_wake(self.state.lock());
     }
 
     /// Makes the consumer's wait return even if the mailbox is empty.
     pub(crate) fn nudge(&self) {
-        self.state.lock().nudged = true;
-        self.ready.notify_one();
+        let mut state = self.state.lock();
+        state.nudged = true;
+        self.unlock_and_wake(state);
     }
 
     /// The total size of the queued items.
@@ -142,7 +144,7 @@ impl<T> Mailbox<T> {
                 (Taken::Items(_) | Taken::Closed, _) => return taken,
                 (Taken::Late, _) if nudged => return Taken::Items(0),
                 (Taken::Late, Some(until)) if Instant::now() >= until => return Taken::Late,
-                (Taken::Late, _) => state = self.ready.wait(state, until),
+                (Taken::Late, _) => state = self.sleep(state, until),
             }
         }
     }
@@ -159,7 +161,7 @@ impl<T> Mailbox<T> {
             if until.is_some_and(|until| Instant::now() >= until) {
                 return;
             }
-            state = self.ready.wait(state, until);
+            state = self.sleep(state, until);
         }
     }
 
@@ -175,6 +177,27 @@ impl<T> Mailbox<T> {
     pub(crate) fn close(&self) {
         self.state.lock().closed = true;
         self.ready.notify_all();
+    }
+
+    fn sleep<'a>(
+        &self,
+        mut state: MutexGuard<'a, State<T>>,
+        until: Option<Instant>,
+    ) -> MutexGuard<'a, State<T>> {
+        state.is_asleep = true;
+        state = self.ready.wait(state, until);
+        state.is_asleep = false;
+        state
+    }
+
+    /// Notifies the consumer once per sleep. Many items may arrive before a woken consumer runs,
+    /// and a notification can cost a system call.
+    fn unlock_and_wake(&self, mut state: MutexGuard<'_, State<T>>) {
+        let was_asleep = std::mem::take(&mut state.is_asleep);
+        drop(state);
+        if was_asleep {
+            self.ready.notify_one();
+        }
     }
 }
 
