@@ -1,6 +1,8 @@
 //! Requests between nodes in one process, over real sockets.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
+#[path = "requests/batches.rs"]
+mod batches;
 mod common;
 
 use std::sync::Arc;

@@ -512,6 +512,7 @@ impl Host {
     }
 
     fn end_turn(&mut self) {
+        self.request_host.end_turn();
         if let Log::Disk(log) = &self.log {
             log.push_all(&mut self.appends);
         }

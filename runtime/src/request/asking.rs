@@ -12,7 +12,7 @@ use super::Response;
 use crate::error::Error;
 use crate::sys::locks::Mutex;
 
-type Answer = Result<Response, Error>;
+pub(super) type Answer = Result<Response, Error>;
 
 /// All outstanding requests of this node, including those that core (the protocol state machine)
 /// has not yet received.
@@ -52,12 +52,20 @@ impl PendingRequests {
         self.0.lock().remove(&request).map(|waiting| waiting.answer)
     }
 
-    /// Completes a request, unless it has already ended.
-    pub(super) fn answer(&self, request: RequestId, result: Answer) {
-        // Send without the lock held, because a waker may run arbitrary code. If the receiver is
-        // gone, its caller has already cancelled the request in core.
-        if let Some(answer) = self.end(request) {
-            let _: Result<(), Answer> = answer.send(result);
+    /// Completes the requests that have not already ended, and leaves `answers` empty.
+    pub(super) fn answer(&self, answers: &mut Vec<(RequestId, Answer)>) {
+        if answers.is_empty() {
+            return;
+        }
+        let mut table = self.0.lock();
+        let callers: Vec<Option<Waiting>> =
+            answers.iter().map(|(request, _)| table.remove(request)).collect();
+        drop(table); // A waker may run arbitrary code.
+        for (caller, (_, result)) in callers.into_iter().zip(answers.drain(..)) {
+            // If the receiver is gone, its caller has already cancelled the request in core.
+            if let Some(caller) = caller {
+                let _: Result<(), Answer> = caller.answer.send(result);
+            }
         }
     }
 
@@ -97,8 +105,7 @@ mod tests {
         assert!(first.try_recv().is_err(), "the guard time has not passed");
         table.fail_overdue(deadline + GUARD + Duration::from_nanos(1));
         assert_eq!(first.try_recv().unwrap().unwrap_err(), Failure::OutcomeUnknown.into());
-        table.answer(RequestId(1), Ok(Response::default()));
-        table.answer(RequestId(2), Ok(Response::default()));
+        table.answer(&mut [1, 2].map(|id| (RequestId(id), Ok(Response::default()))).into());
         assert!(second.try_recv().unwrap().is_ok());
         let (mut left, _) = table.begin(RequestId(3), deadline);
         table.clear();

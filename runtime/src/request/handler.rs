@@ -3,11 +3,12 @@
 use std::any::Any;
 use std::collections::HashMap;
 use std::fmt;
-use std::future::ready;
+use std::future::{poll_fn, ready};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -90,7 +91,7 @@ impl std::error::Error for HandleError {}
 
 /// An incoming request, as passed to its handler.
 pub struct Incoming {
-    handle: core::Handle,
+    handle: Box<core::Handle>,
     streams: Open,
     pub(super) requests: Arc<Requests>,
     given: Arc<HandlerState>,
@@ -101,7 +102,10 @@ pub struct Incoming {
 pub(super) struct HandlerState {
     /// Whether the caller has stopped waiting for the response.
     gone: AtomicBool,
-    gone_notify: Notify,
+    /// Whether the handler must be dropped.
+    aborted: AtomicBool,
+    /// Notified when one of these flags is set.
+    changed: Notify,
     /// Streams that the handler has added to its response.
     added: Mutex<Vec<(String, Way, Ends)>>,
     on_answered: Mutex<Option<OnAnswered>>,
@@ -112,7 +116,7 @@ type OnAnswered = Box<dyn FnOnce(bool) + Send>;
 
 impl Incoming {
     pub(super) fn new(
-        handle: core::Handle,
+        handle: Box<core::Handle>,
         streams: Open,
         requests: Arc<Requests>,
         given: Arc<HandlerState>,
@@ -240,7 +244,7 @@ impl Incoming {
     /// Resolves when the caller has cancelled the request or is gone. The handler may keep running
     /// until the caller's deadline.
     pub async fn cancelled(&self) {
-        self.given.cancelled().await;
+        self.given.until(&self.given.gone).await;
     }
 
     /// Whether the caller has stopped waiting for the response.
@@ -302,16 +306,27 @@ impl fmt::Debug for Incoming {
 impl HandlerState {
     pub(super) fn notify_gone(&self) {
         self.gone.store(true, Ordering::Release);
-        self.gone_notify.notify_waiters();
+        self.changed.notify_waiters();
     }
 
-    async fn cancelled(&self) {
+    /// Makes the executor drop the handler instead of polling it again.
+    pub(super) fn abort(&self) {
+        self.aborted.store(true, Ordering::Release);
+        self.notify_gone();
+    }
+
+    fn is_aborted(&self) -> bool {
+        self.aborted.load(Ordering::Acquire)
+    }
+
+    /// Waits until one of this state's flags is set.
+    async fn until(&self, flag: &AtomicBool) {
         loop {
-            let notified = self.gone_notify.notified();
+            let notified = self.changed.notified();
             tokio::pin!(notified);
             // Register before checking the flag, so that no notification is lost in between.
             notified.as_mut().enable();
-            if self.gone.load(Ordering::Acquire) {
+            if flag.load(Ordering::Acquire) {
                 return;
             }
             notified.await;
@@ -320,14 +335,15 @@ impl HandlerState {
 }
 
 type Answering = Pin<Box<dyn Future<Output = Result<Response, HandlerError>> + Send>>;
+type Act = Arc<dyn Fn(Incoming) -> Answering + Send + Sync>;
 
 /// A handler and its executor.
 #[derive(Clone)]
 pub(crate) struct Handler {
-    act: Arc<dyn Fn(Incoming) -> Answering + Send + Sync>,
+    act: Act,
     executor: Option<runtime::Handle>,
     /// Whether `act` is called as each request arrives, on the thread that runs core. Otherwise it
-    /// is called from a spawned task, and such tasks start in no particular order.
+    /// is called on the executor, in no particular order.
     in_order: bool,
 }
 
@@ -351,50 +367,89 @@ impl Handler {
         Self { in_order: true, ..self }
     }
 
-    /// Runs the handler and sends its response to core. Returns `None` if there is no executor.
-    pub(super) fn spawn(self, incoming: Incoming) -> Option<tokio::task::AbortHandle> {
+    /// Returns the job that handles a request, and the executor for it, if there is an executor.
+    pub(super) fn job(self, incoming: Incoming) -> Option<(runtime::Handle, Job)> {
         let executor = self.executor?;
         let owed = Owed {
             inbox: Arc::clone(&incoming.requests.shared.inbox),
             handle: incoming.handle.handle,
             given: Arc::clone(&incoming.given),
-            answer: None,
+            is_sent: false,
         };
-        let act = self.act;
-        let answering: Answering = if self.in_order {
+        let work = if self.in_order {
             let _context = executor.enter();
-            let begun = catch_unwind(AssertUnwindSafe(|| act(incoming)));
-            begun.unwrap_or_else(|panic| Box::pin(ready(Err(panicked(&*panic)))))
+            Work::Begun(begin(&self.act, incoming))
         } else {
-            Box::pin(async move { act(incoming).await })
+            Work::Waiting(self.act, incoming)
         };
-        let task = async move {
-            let mut owed = owed;
-            let answer = catch(answering).await;
-            owed.answer = Some(answer.unwrap_or_else(|panic| Err(panicked(&*panic))));
-        };
-        Some(executor.spawn(task).abort_handle())
+        Some((executor, Job { work, owed }))
     }
+}
+
+/// A request with its handler. If it is dropped before it has run to its end, the response is
+/// [`HandlerError::DROPPED`].
+pub(super) struct Job {
+    work: Work,
+    owed: Owed,
+}
+
+enum Work {
+    Waiting(Act, Incoming),
+    Begun(Answering),
+}
+
+impl Job {
+    /// Runs the handler until it ends or is aborted, and sends its response to core.
+    pub(super) async fn run(self) {
+        let Self { mut owed, work } = self;
+        if let Some(answer) = work.run(&owed.given).await {
+            owed.send(answer);
+        }
+    }
+}
+
+impl Work {
+    /// Returns the handler's result, or `None` if the handler is aborted first.
+    async fn run(self, given: &HandlerState) -> Option<Result<Response, HandlerError>> {
+        let answering = match self {
+            Self::Waiting(..) if given.is_aborted() => return None,
+            Self::Waiting(act, incoming) => begin(&act, incoming),
+            Self::Begun(answering) => answering,
+        };
+        let (mut answer, mut aborted) = (pin!(catch(answering)), pin!(given.until(&given.aborted)));
+        poll_fn(|cx| {
+            if !given.is_aborted()
+                && let Poll::Ready(answer) = answer.as_mut().poll(cx)
+            {
+                return Poll::Ready(Some(answer.unwrap_or_else(|panic| Err(panicked(&*panic)))));
+            }
+            aborted.as_mut().poll(cx).map(|()| None)
+        })
+        .await
+    }
+}
+
+/// Calls a handler. If the call panics, the returned future reports that.
+fn begin(act: &Act, incoming: Incoming) -> Answering {
+    let begun = catch_unwind(AssertUnwindSafe(|| act(incoming)));
+    begun.unwrap_or_else(|panic| Box::pin(ready(Err(panicked(&*panic)))))
 }
 
 fn panicked(panic: &(dyn Any + Send)) -> HandlerError {
     HandlerError::new(HandlerError::PANICKED, format!("it panicked: {}", panic_text(panic)))
 }
 
-/// A guard that sends the response when dropped, regardless of how the handler ended.
+/// A guard that ensures one response, regardless of how the handler ended.
 struct Owed {
     inbox: Arc<Inbox>,
     handle: HandleId,
     given: Arc<HandlerState>,
-    answer: Option<Result<Response, HandlerError>>,
+    is_sent: bool,
 }
 
-impl Drop for Owed {
-    fn drop(&mut self) {
-        let dropped = || {
-            HandlerError::new(HandlerError::DROPPED, "the handler was dropped before it responded")
-        };
-        let answer = self.answer.take().unwrap_or_else(|| Err(dropped()));
+impl Owed {
+    fn send(&mut self, answer: Result<Response, HandlerError>) {
+        self.is_sent = true;
         let added = std::mem::take(&mut *self.given.added.lock());
         let result = match answer {
             Ok(Response { headers, body, streams: _ }) => {
@@ -408,6 +463,15 @@ impl Drop for Owed {
         let callback = self.given.on_answered.lock().take();
         if let Some(callback) = callback {
             callback(put.is_ok());
+        }
+    }
+}
+
+impl Drop for Owed {
+    fn drop(&mut self) {
+        if !self.is_sent {
+            let text = "the handler was dropped before it responded";
+            self.send(Err(HandlerError::new(HandlerError::DROPPED, text)));
         }
     }
 }

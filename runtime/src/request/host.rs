@@ -12,9 +12,11 @@ use ring_core::request::{
 use ring_core::rights::Right;
 use ring_core::time::Now;
 use ring_core::wire::request::Fault;
-use tokio::task::AbortHandle;
+use tokio::runtime;
 
-use super::handler::HandlerState;
+use super::asking::Answer;
+use super::handler::{HandlerState, Job};
+use super::launch::launch;
 use super::stream::Open;
 use super::{Incoming, Requests, Response};
 use crate::error::Error;
@@ -28,11 +30,14 @@ pub(crate) struct RequestHost {
     asked: BTreeMap<RequestId, u16>,
     handled: BTreeMap<HandleId, Handled>,
     ends: BTreeMap<StreamId, Ends>,
+    /// Handlers to start and results for callers. They are collected during a turn, and handed over
+    /// together at its end.
+    jobs: Vec<(runtime::Handle, Job)>,
+    answers: Vec<(RequestId, Answer)>,
 }
 
 struct Handled {
     given: Arc<HandlerState>,
-    running: Option<AbortHandle>,
     streams: u16,
     /// A command to close a response's stream can arrive before the response itself. Such commands
     /// wait here until core has the response.
@@ -41,7 +46,14 @@ struct Handled {
 
 impl RequestHost {
     pub(crate) fn new(requests: Arc<Requests>) -> Self {
-        Self { requests, asked: BTreeMap::new(), handled: BTreeMap::new(), ends: BTreeMap::new() }
+        Self {
+            requests,
+            asked: BTreeMap::new(),
+            handled: BTreeMap::new(),
+            ends: BTreeMap::new(),
+            jobs: Vec::new(),
+            answers: Vec::new(),
+        }
     }
 
     /// Passes a command from the application to core.
@@ -54,7 +66,6 @@ impl RequestHost {
                 for early in self.respond(node, handle, result, ends) {
                     self.on_command(node, now, early);
                 }
-                self.report_load();
             }
             RequestCommand::Write { stream, data, last } => {
                 let written = node.stream_write(stream, data, last);
@@ -89,11 +100,6 @@ impl RequestHost {
         }
     }
 
-    /// Reports the number of requests in flight to the inbox.
-    fn report_load(&self) {
-        self.requests.shared.inbox.set_load(self.asked.len(), self.handled.len());
-    }
-
     fn ask(&mut self, node: &mut Node, now: Now, asking: OutgoingRequest) {
         let OutgoingRequest { request, what, ends } = asking;
         let allowed = self.requests.shared.check_right(Right::of_route(&what.route));
@@ -101,13 +107,12 @@ impl RequestHost {
             for (_, ends) in ends {
                 ends.break_both(Broken::Request);
             }
-            self.requests.asking.answer(request, Err(error));
+            self.answers.push((request, Err(error)));
             return;
         }
         let streams = count(ends.len());
         self.ends.extend(ends);
         self.asked.insert(request, streams);
-        self.report_load();
     }
 
     /// Sends the response, and returns the deferred commands for its streams.
@@ -135,7 +140,7 @@ impl RequestHost {
     /// Carries out an effect from core.
     pub(crate) fn carry_out(&mut self, effect: Effect) {
         match effect {
-            Effect::Handle(handle) => self.handle(*handle),
+            Effect::Handle(handle) => self.handle(handle),
             Effect::Gone { handle, why } => self.gone(handle, why),
             Effect::Answered { request, result } => self.answered(request, result),
             Effect::Data { stream, data, last } => {
@@ -160,7 +165,14 @@ impl RequestHost {
         }
     }
 
-    fn handle(&mut self, handle: core::Handle) {
+    /// Reports the load to the inbox, starts this turn's handlers, and completes its requests.
+    pub(crate) fn end_turn(&mut self) {
+        self.requests.shared.inbox.set_load(self.asked.len(), self.handled.len());
+        launch(&mut self.jobs);
+        self.requests.asking.answer(&mut self.answers);
+    }
+
+    fn handle(&mut self, handle: Box<core::Handle>) {
         if let Target::Key(key) = &handle.target {
             self.requests.trace.note(key);
         }
@@ -187,9 +199,8 @@ impl RequestHost {
         let streams = count(handle.streams.len());
         let given = Arc::<HandlerState>::default();
         let incoming = Incoming::new(handle, open, Arc::clone(&self.requests), Arc::clone(&given));
-        let running = handler.spawn(incoming);
-        self.handled.insert(id, Handled { given, running, streams, early: Vec::new() });
-        self.report_load();
+        self.jobs.extend(handler.job(incoming));
+        self.handled.insert(id, Handled { given, streams, early: Vec::new() });
     }
 
     fn gone(&mut self, handle: HandleId, why: Gone) {
@@ -200,19 +211,15 @@ impl RequestHost {
                 }
             }
             Gone::Late => {
-                let Some(handled) = self.handled.remove(&handle) else { return };
-                handled.given.notify_gone();
-                if let Some(running) = handled.running {
-                    running.abort();
+                if let Some(handled) = self.handled.remove(&handle) {
+                    handled.given.abort();
                 }
-                self.report_load();
             }
         }
     }
 
     fn answered(&mut self, request: RequestId, result: Result<core::Response, Failure>) {
         let Some(streams) = self.asked.remove(&request) else { return };
-        self.report_load();
         let result = result.map(|response| {
             let core::Response { headers, body, streams: added } = response;
             let mut open = Open::default();
@@ -223,8 +230,7 @@ impl RequestHost {
             }
             Response { headers, body, streams: open }
         });
-        let result = result.map_err(Error::Request);
-        self.requests.asking.answer(request, result);
+        self.answers.push((request, result.map_err(Error::Request)));
     }
 
     fn forget(&mut self, stream: StreamId, half: Half) {
@@ -245,15 +251,13 @@ impl RequestHost {
             ends.break_both(Broken::Closed);
         }
         for (request, _) in std::mem::take(&mut self.asked) {
-            self.requests.asking.answer(request, Err(Failure::Closed { maybe: true }.into()));
+            self.answers.push((request, Err(Failure::Closed { maybe: true }.into())));
         }
-        self.requests.asking.clear();
         for (_, handled) in std::mem::take(&mut self.handled) {
-            handled.given.notify_gone();
-            if let Some(running) = handled.running {
-                running.abort();
-            }
+            handled.given.abort();
         }
+        self.end_turn();
+        self.requests.asking.clear();
     }
 
     /// Drops all handlers and their captured state.

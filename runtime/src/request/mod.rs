@@ -4,6 +4,7 @@
 mod asking;
 mod handler;
 mod host;
+mod launch;
 mod monitoring;
 mod stream;
 
