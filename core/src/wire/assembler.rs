@@ -24,6 +24,8 @@ struct Partial {
     /// dropped.
     open: Option<Open>,
     data: Vec<u8>,
+    /// The length of the longest message that was completed.
+    longest: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -115,6 +117,7 @@ impl Assembler {
             return Ok(Accepted::More);
         }
         partial.open = None;
+        partial.longest = partial.longest.max(total);
         Ok(Accepted::Whole(mem::take(&mut partial.data)))
     }
 }
@@ -141,10 +144,11 @@ impl Partial {
     }
 
     /// Appends data. The buffer doubles when it is full, but never exceeds the message's length.
+    /// Growing copies the data, so the buffer starts at a length that the peer has already sent.
     fn add(&mut self, data: &[u8], total: usize) {
         let need = self.data.len() + data.len();
         if need > self.data.capacity() {
-            let capacity = need.max(2 * self.data.capacity()).min(total);
+            let capacity = need.max(2 * self.data.capacity()).max(self.longest).min(total);
             self.data.reserve_exact(capacity - self.data.len());
         }
         self.data.extend_from_slice(data);
@@ -260,6 +264,16 @@ mod tests {
             let chunk = later(1, number, &[7; 1000]);
             a.accept(Lane::Bulk, &chunk, false, 16 << 20).unwrap();
             assert!(a.held_bytes() <= 2 * 1000 * (usize::try_from(number).unwrap() + 1));
+        }
+    }
+
+    #[test]
+    fn a_buffer_starts_at_the_length_of_the_longest_completed_message() {
+        let mut a = Assembler::new();
+        assert_eq!(a.bulk(&first(1, 4, b"abcd"), true).unwrap(), whole(b"abcd"));
+        for (stream, total, held) in [(2, LIMIT, 4), (3, LIMIT, 4), (4, 3, 3)] {
+            assert_eq!(a.bulk(&first(stream, total, b"a"), false).unwrap(), Accepted::More);
+            assert_eq!(a.held_bytes(), held);
         }
     }
 }

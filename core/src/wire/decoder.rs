@@ -2,12 +2,15 @@
 
 use alloc::vec::Vec;
 
+use bytes::Bytes;
+
 use super::assembler::{Accepted, Assembler};
 use super::frame::{
     Chunk, FRAME_BYTES_MAX, FRAME_MESSAGES_MAX, HEADER_BYTES, Header, Kind, Lane,
     MESSAGE_BYTES_MAX, STRANGER_BYTES_MAX, WELCOME_BYTES_MAX, WireError,
 };
 use super::message::Message;
+use super::payloads::decode_sharing;
 
 /// Turns the bytes of one connection into messages.
 ///
@@ -216,7 +219,7 @@ fn take_chunk(
     let lost = assembler.lost();
     let message = match assembler.accept(lane, chunk, last, limit)? {
         Accepted::More => None,
-        Accepted::Whole(bytes) => Some(decode_whole(&bytes)?),
+        Accepted::Whole(bytes) => Some(decode_whole(bytes)?),
         Accepted::Stale | Accepted::Gap => return Err(order),
     };
     if assembler.lost() > lost {
@@ -254,7 +257,7 @@ pub fn decode_frame(
         Kind::Chunk { lane, last } => {
             let chunk = Chunk::decode(body)?;
             match assembler.accept(lane, &chunk, last, MESSAGE_BYTES_MAX)? {
-                Accepted::Whole(bytes) => out.push(decode_whole(&bytes)?),
+                Accepted::Whole(bytes) => out.push(decode_whole(bytes)?),
                 Accepted::More | Accepted::Stale | Accepted::Gap => {}
             }
             Ok(())
@@ -277,8 +280,12 @@ fn decode_all(mut body: &[u8], out: &mut Vec<Message>) -> Result<(), WireError> 
     Err(WireError::TooManyMessages)
 }
 
-fn decode_whole(bytes: &[u8]) -> Result<Message, WireError> {
-    let (message, rest) = decode(bytes)?;
+fn decode_whole(bytes: Vec<u8>) -> Result<Message, WireError> {
+    let bytes = Bytes::from(bytes);
+    if let Some(message) = decode_sharing(&bytes) {
+        return Ok(message);
+    }
+    let (message, rest) = decode(&bytes)?;
     if rest.is_empty() { Ok(message) } else { Err(WireError::Trailing { bytes: rest.len() }) }
 }
 

@@ -3,18 +3,22 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
+use bytes::{Buf, Bytes};
 use postcard::ser_flavors::Flavor;
 
 use super::frame::{
-    self, BODY_BYTES_MAX, Chunk, FRAME_MESSAGES_MAX, Kind, Lane, MESSAGE_BYTES_MAX, WireError,
+    self, BODY_BYTES_MAX, Chunk, FRAME_MESSAGES_MAX, HEADER_BYTES, Kind, Lane, MESSAGE_BYTES_MAX,
+    WireError,
 };
 use super::message::Message;
+use super::payloads::{LONG_BYTES, long_payloads};
 use super::tunnel::Tunneled;
 use crate::ids::len_usize;
 use crate::raft::message::Body;
 
 /// Turns messages into frames for one connection. A message is encoded once, into the buffer of its
-/// priority lane (urgent or bulk), when it is pushed. Frames are built from that buffer.
+/// priority lane (urgent or bulk), when it is pushed. Frames are built from that buffer. Long
+/// payloads bypass the buffer: they are copied only into their frames.
 ///
 /// The queue is unbounded. The caller must monitor [`Encoder::queued_bytes`] and close the
 /// connection of a peer that does not read.
@@ -29,9 +33,14 @@ pub struct Encoder {
 /// The encoded messages of one lane that are not sent yet.
 #[derive(Clone, Debug, Default)]
 struct Queue {
-    /// The encoded messages. The bytes before `sent` are already framed.
+    /// The encoded messages without their long payloads. The bytes before `sent` are already
+    /// framed.
     bytes: Vec<u8>,
     sent: usize,
+    /// The unframed parts of the long payloads, each with the offset in `bytes` where it belongs.
+    shared: VecDeque<(usize, Bytes)>,
+    /// The total length of the payloads in `shared`.
+    shared_bytes: usize,
     /// The length of each queued message. For the first message, the chunks that are already framed
     /// do not count.
     lens: VecDeque<u32>,
@@ -83,7 +92,8 @@ impl Encoder {
         }
         let at = frame::begin(out);
         let end = out.len() + BODY_BYTES_MAX;
-        if postcard::serialize_with_flavor(message, Tail { bytes: out, end }).is_err() {
+        let tail = Tail { bytes: out, end, omitted: &[], offsets: Vec::new() };
+        if postcard::serialize_with_flavor(message, tail).is_err() {
             out.truncate(at);
             return false;
         }
@@ -113,20 +123,25 @@ impl Encoder {
 
 impl Queue {
     fn len(&self) -> usize {
-        self.bytes.len() - self.sent
+        self.bytes.len() - self.sent + self.shared_bytes
     }
 
     fn push(&mut self, message: &Message) -> Result<(), WireError> {
         self.make_room();
-        let start = self.bytes.len();
-        let tail = Tail { bytes: &mut self.bytes, end: start + MESSAGE_BYTES_MAX };
-        if postcard::serialize_with_flavor(message, tail).is_err() {
+        let (start, queued) = (self.bytes.len(), self.len());
+        let (end, omitted) = (start + MESSAGE_BYTES_MAX, &long_payloads(message));
+        let tail = Tail { bytes: &mut self.bytes, end, omitted, offsets: Vec::new() };
+        let Ok(offsets) = postcard::serialize_with_flavor(message, tail) else {
             // Serialization can fail only on length: every list has a known length, and no custom
             // serializer returns an error.
             self.bytes.truncate(start);
             return Err(WireError::MessageTooLong { limit: MESSAGE_BYTES_MAX });
+        };
+        for (offset, &payload) in offsets.into_iter().zip(omitted) {
+            self.shared_bytes += payload.len();
+            self.shared.push_back((offset, payload.clone()));
         }
-        let len = u32::try_from(self.bytes.len() - start).expect("at most MESSAGE_BYTES_MAX");
+        let len = u32::try_from(self.len() - queued).expect("at most MESSAGE_BYTES_MAX");
         self.lens.push_back(len);
         Ok(())
     }
@@ -145,58 +160,77 @@ impl Queue {
 
     /// Appends a frame with as many whole messages as fit.
     fn messages(&mut self, out: &mut Vec<u8>) {
-        let mut end = self.sent;
+        let mut body = 0;
         let mut count = 0;
         for &len in &self.lens {
-            let with = end + usize_of(len);
-            if with - self.sent > BODY_BYTES_MAX || count == FRAME_MESSAGES_MAX {
+            let with = body + usize_of(len);
+            if with > BODY_BYTES_MAX || count == FRAME_MESSAGES_MAX {
                 break;
             }
-            end = with;
+            body = with;
             count += 1;
         }
         self.lens.drain(..count);
-        frame::write(Kind::Messages, &[], &self.bytes[self.sent..end], out);
-        self.sent = end;
+        out.reserve(HEADER_BYTES + body);
+        let at = frame::begin(out);
+        self.take(body, out);
+        frame::finish(Kind::Messages, at, out);
     }
 
     /// Appends the next chunk of the first message.
     fn chunk(&mut self, lane: Lane, next_stream: &mut u32, out: &mut Vec<u8>) {
-        let left = self.lens.front_mut().expect("a message is queued");
-        let rest = usize_of(*left);
-        let (stream, number) = self.chunking.unwrap_or_else(|| {
+        let left = self.lens.pop_front().expect("a message is queued");
+        let (stream, number) = self.chunking.take().unwrap_or_else(|| {
             let stream = *next_stream;
             *next_stream = stream.wrapping_add(1);
             (stream, 0)
         });
-        let part = rest.min(Chunk::room(number));
-        let chunk = Chunk {
-            stream,
-            number,
-            total: (number == 0).then_some(rest),
-            data: &self.bytes[self.sent..self.sent + part],
-        };
-        let last = part == rest;
-        chunk.write(lane, last, out);
-
-        self.sent += part;
-        if last {
-            self.lens.pop_front();
-            self.chunking = None;
-        } else {
-            *left -= u32::try_from(part).expect("less than a u32 length");
+        let part = usize_of(left).min(Chunk::room(number));
+        let last = part == usize_of(left);
+        let at = frame::begin(out);
+        Chunk::begin(stream, number, (number == 0).then_some(left), out);
+        self.take(part, out);
+        frame::finish(Kind::Chunk { lane, last }, at, out);
+        if !last {
+            self.lens.push_front(left - u32::try_from(part).expect("less than a u32 length"));
             self.chunking = Some((stream, number + 1));
+        }
+    }
+
+    /// Moves the next `len` queued bytes to the end of `out`.
+    fn take(&mut self, len: usize, out: &mut Vec<u8>) {
+        out.reserve(len);
+        let end = out.len() + len;
+        while out.len() < end {
+            let room = end - out.len();
+            match self.shared.front_mut() {
+                Some((offset, payload)) if *offset == self.sent => {
+                    let part = room.min(payload.len());
+                    out.extend_from_slice(&payload[..part]);
+                    payload.advance(part);
+                    self.shared_bytes -= part;
+                    if payload.is_empty() {
+                        self.shared.pop_front();
+                    }
+                }
+                next => {
+                    let part = next.map_or(room, |(offset, _)| room.min(*offset - self.sent));
+                    out.extend_from_slice(&self.bytes[self.sent..self.sent + part]);
+                    self.sent += part;
+                }
+            }
         }
     }
 
     /// Discards sent bytes, at amortized constant cost per byte.
     fn make_room(&mut self) {
-        if self.sent == self.bytes.len() {
+        if self.len() == 0 {
             self.bytes.clear();
             self.bytes.shrink_to(SPARE_BYTES);
             self.sent = 0;
-        } else if self.sent >= SPARE_BYTES && self.sent >= self.len() {
+        } else if self.sent >= SPARE_BYTES && self.sent >= self.bytes.len() / 2 {
             self.bytes.drain(..self.sent);
+            self.shared.iter_mut().for_each(|(offset, _)| *offset -= self.sent);
             self.sent = 0;
         }
     }
@@ -271,17 +305,27 @@ impl Message {
 struct Tail<'a> {
     bytes: &'a mut Vec<u8>,
     end: usize,
+    /// The payloads that are not written, in order. They count towards the limit.
+    omitted: &'a [&'a Bytes],
+    /// The offset in `bytes` at which each payload so far was omitted.
+    offsets: Vec<usize>,
 }
 
 impl Flavor for Tail<'_> {
-    type Output = ();
+    type Output = Vec<usize>;
 
     #[inline]
     fn try_extend(&mut self, data: &[u8]) -> postcard::Result<()> {
         if data.len() > self.end - self.bytes.len() {
             return Err(postcard::Error::SerializeBufferFull);
         }
-        self.bytes.extend_from_slice(data);
+        let is_data = |payload: &&Bytes| core::ptr::eq(&payload[..], data);
+        if data.len() >= LONG_BYTES && self.omitted.get(self.offsets.len()).is_some_and(is_data) {
+            self.end -= data.len();
+            self.offsets.push(self.bytes.len());
+        } else {
+            self.bytes.extend_from_slice(data);
+        }
         Ok(())
     }
 
@@ -290,8 +334,8 @@ impl Flavor for Tail<'_> {
         self.try_extend(&[byte])
     }
 
-    fn finalize(self) -> postcard::Result<()> {
-        Ok(())
+    fn finalize(self) -> postcard::Result<Vec<usize>> {
+        Ok(self.offsets)
     }
 }
 

@@ -100,15 +100,6 @@ impl Header {
     }
 }
 
-/// Appends a frame whose body is `head` followed by `rest`.
-pub(super) fn write(kind: Kind, head: &[u8], rest: &[u8], out: &mut Vec<u8>) {
-    out.reserve(HEADER_BYTES + head.len() + rest.len());
-    let at = begin(out);
-    out.extend_from_slice(head);
-    out.extend_from_slice(rest);
-    finish(kind, at, out);
-}
-
 /// Starts a frame at the end of `out`, and returns its offset. Append the body, then call
 /// [`finish`].
 pub(super) fn begin(out: &mut Vec<u8>) -> usize {
@@ -177,20 +168,11 @@ impl<'a> Chunk<'a> {
         Ok(Self { stream, number, total, data })
     }
 
-    /// Appends a frame with this chunk to `out`.
-    pub(super) fn write(&self, lane: Lane, last: bool, out: &mut Vec<u8>) {
-        let mut head = [0; Self::FIRST_HEAD_BYTES];
-        head[..4].copy_from_slice(&self.stream.to_le_bytes());
-        head[4..8].copy_from_slice(&self.number.to_le_bytes());
-        let head = match self.total {
-            Some(total) => {
-                let total = u32::try_from(total).expect("messages are shorter than 4 GiB");
-                head[8..].copy_from_slice(&total.to_le_bytes());
-                &head[..]
-            }
-            None => &head[..Self::HEAD_BYTES],
-        };
-        write(Kind::Chunk { lane, last }, head, self.data, out);
+    /// Appends the header of a chunk to `out`. Append the chunk's data next.
+    pub(super) fn begin(stream: u32, number: u32, total: Option<u32>, out: &mut Vec<u8>) {
+        for word in [stream, number].into_iter().chain(total) {
+            out.extend_from_slice(&word.to_le_bytes());
+        }
     }
 }
 

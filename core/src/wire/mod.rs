@@ -9,6 +9,7 @@
 //! | [`Assembler`] | reassembles messages that arrive in chunks |
 //! | [`Encoder`] | one connection's sending side: two lanes, coalescing, chunks |
 //! | [`Decoder`] | one connection's receiving side, over a stream of bytes |
+//! | `payloads` | long byte strings, which are shared instead of copied |
 //!
 //! # A frame
 //!
@@ -39,8 +40,8 @@
 //! # What a sender cannot do
 //!
 //! 1. Make the receiver hold more bytes than were sent. Buffers grow with the bytes received,
-//!    regardless of declared lengths. A [`Decoder`] holds at most one incomplete frame, and one
-//!    incomplete message per lane.
+//!    regardless of declared lengths, or start at the length of an earlier message. A [`Decoder`]
+//!    holds at most one incomplete frame, and one incomplete message per lane.
 //! 2. Exhaust memory through decoding. A list element takes at most 256 bytes in memory, and at
 //!    most 32 times its encoded size. A list has at most as many elements as [`bounded`] allows. A
 //!    message of *n* bytes therefore decodes to at most about 32·*n* bytes (twice that while a list
@@ -62,6 +63,7 @@ pub mod tunnel;
 mod assembler;
 mod decoder;
 mod encoder;
+mod payloads;
 #[cfg(test)]
 mod tests;
 

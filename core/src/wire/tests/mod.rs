@@ -4,6 +4,7 @@ mod any;
 mod golden;
 mod hostile;
 mod lanes;
+mod payloads;
 mod round_trip;
 
 use alloc::vec;
