@@ -95,9 +95,14 @@ impl Blocks {
         Ok(())
     }
 
+    /// Whether large writes have allocated memory that [`Blocks::shrink`] would free.
+    pub(super) fn is_large(&self) -> bool {
+        self.buffer.capacity() > BUFFER_KEPT
+    }
+
     /// Frees the memory that large writes allocated.
     pub(super) fn shrink(&mut self) {
-        if self.buffer.capacity() > BUFFER_KEPT {
+        if self.is_large() {
             self.reallocate(self.held());
         }
     }

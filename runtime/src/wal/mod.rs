@@ -23,6 +23,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use ring_core::ids::{LogSeq, SegmentId};
 use ring_core::io::Input;
@@ -56,7 +57,8 @@ pub(crate) fn run(
 ) -> bool {
     let worked = catch_unwind(AssertUnwindSafe(|| {
         let mut taken = Vec::new();
-        while tasks.take(&mut taken, None) != Taken::Closed {
+        let mut keep_until = None;
+        while tasks.take(&mut taken, keep_until) != Taken::Closed {
             if shared.is_sealed() {
                 return Ok(false);
             }
@@ -66,6 +68,7 @@ pub(crate) fn run(
                 // The node may have stopped in the meantime.
                 let _: Result<(), Closed> = shared.inbox.put_here(Item::Stored { upto }, 0);
             }
+            keep_until = writer.keep_buffer(keep_until);
         }
         if !shared.is_sealed() {
             writer.close_segment()?;
@@ -142,10 +145,19 @@ impl<D: Disk> Writer<D> {
         if last.is_some() {
             self.settle(false)?;
         }
-        if let Some(segment) = &mut self.open {
-            segment.blocks.shrink();
-        }
         Ok(last)
+    }
+
+    /// Frees a large buffer once `until` has passed. Returns the time until which the buffer is
+    /// kept, if it is large.
+    fn keep_buffer(&mut self, until: Option<Instant>) -> Option<Instant> {
+        let blocks = &mut self.open.as_mut().filter(|open| open.blocks.is_large())?.blocks;
+        let now = Instant::now();
+        if until.is_some_and(|until| until <= now) {
+            blocks.shrink();
+            return None;
+        }
+        until.or(Some(now + BUFFER_TIME))
     }
 
     fn append(&mut self, batch: &Batch) -> Result<(), String> {
@@ -302,6 +314,8 @@ impl Disk for Files {
 
 /// The buffer is written out once it holds more than this number of encoded bytes.
 const BUFFER_MOST: usize = 4 << 20;
+/// How long a large buffer is reused. Growing a new one costs copies and page faults.
+const BUFFER_TIME: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests;

@@ -296,3 +296,19 @@ fn a_power_cut_in_prepared_blocks_is_distinguished_from_damage() {
         assert!(matches!(damage, Some(wal::RecoveryError::Damaged { .. })), "{at}: {damage:?}");
     }
 }
+
+#[test]
+fn a_large_buffer_is_kept_until_its_time_has_passed() {
+    let mut writer = Writer::new(Paper::default());
+    writer.work_off(&mut appends(&batches(&[true]))).unwrap();
+    assert_eq!(writer.keep_buffer(None), None, "a small buffer needs no timer");
+
+    let blocks = &mut writer.open.as_mut().unwrap().blocks;
+    blocks.push(1 << 20, |out| out.extend_from_slice(&vec![1; 1 << 20]));
+    writer.write().unwrap();
+    let later = Some(Instant::now() + Duration::from_secs(3600));
+    assert_eq!(writer.keep_buffer(later), later);
+    assert!(writer.keep_buffer(None).is_some());
+    assert_eq!(writer.keep_buffer(Some(Instant::now())), None);
+    assert_eq!(writer.keep_buffer(later), None, "the buffer is freed");
+}
