@@ -145,7 +145,7 @@ impl<'a> Output<'a> {
             entry = self.separate(entry)?;
         }
         self.take_room(&entry)?;
-        let needs_own_block = entry.value.len() >= OWN_BLOCK_BYTES;
+        let needs_own_block = is_large(&entry);
         match self.last.replace(entry) {
             Some(last) => self.write(last, needs_own_block),
             None => Ok(()),
@@ -301,11 +301,10 @@ pub(super) fn file_bytes(table: &Table) -> u64 {
     *table.regions.metadata.offset() + u64::from(table.regions.metadata.size())
 }
 
-/// A value of this length or more is separated from its key.
-pub(super) const LARGE_BYTES: usize = 64 << 10;
-/// A value of this length or more gets its own block, so that reads of neighbouring keys do not
-/// load the value.
-const OWN_BLOCK_BYTES: usize = 16 << 10;
+/// A value of this length or more is separated from its key. Where that is not allowed, it gets its
+/// own block, so that reads of neighbouring keys do not load the value. The length is half of a
+/// topic's largest block of records, so that merges do not rewrite full blocks.
+pub(super) const LARGE_BYTES: usize = 16 << 10;
 /// The size of a data block, which is the default of `lsm-tree`.
 const BLOCK_BYTES: u32 = 4096;
 /// The overhead of an entry in a table, including its share of the filter.

@@ -159,7 +159,7 @@ fn keys(numbers: Range<u64>) -> Vec<Bytes> {
 
 #[test]
 fn deleted_data_leaves_the_disk_while_its_tombstones_are_still_in_memory() {
-    for (count, len) in [(2000, 1000), (30, LARGE_BYTES)] {
+    for (count, len) in [(2000, 1000), (120, LARGE_BYTES)] {
         let mut bench = Bench::new();
         bench.tables().allow_separation();
         bench.flush(writes(0..count, Some(len)));
@@ -378,7 +378,8 @@ fn merges_keep_all_data_in_levels_that_the_crate_reads_and_write_a_bounded_multi
 fn a_large_value_shares_no_block_and_is_not_separated_until_that_is_allowed() {
     let (dir, tables) = tables();
     let marker = || fs::read_to_string(dir.path().join(MARKER)).unwrap();
-    add(&tables, [writes([1, 3], Some(5)), writes([2], Some(LARGE_BYTES))].concat());
+    // The value is long enough to be worth a sweep.
+    add(&tables, [writes([1, 3], Some(5)), writes([2], Some(4 * LARGE_BYTES))].concat());
     let blocks = blocks(tables.present().tables().next().unwrap()).unwrap();
     let is_large: Vec<bool> = blocks.iter().map(|block| block.size() > 1000).collect();
     assert_eq!((is_large, &*marker()), (vec![false, true, false], MARKER_TEXT));
