@@ -10,7 +10,8 @@
 //! - *nats*: one nats-server relays between a caller and a responder process, over its text
 //!   protocol with one connection each. Responses are matched by inbox.
 //!
-//! The benchmark then measures a stream of 1 GiB in each direction.
+//! The benchmark then measures a stream of 1 GiB in each direction, and the same bytes on a bare
+//! TCP connection.
 //!
 //! Not measured: two machines, a network, TLS, handlers that do work.
 
@@ -112,6 +113,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
             for (name, way) in [("to the handler", Way::Up), ("from the handler", Way::Down)] {
                 streamed.entry(name).or_default().push(stream(&runtime, plan, way)?);
             }
+            streamed.entry("bare TCP").or_default().push(bare_stream(&runtime, plan)?);
         }
     }
     Ok(section(plan, &results, &streamed, notes))
@@ -193,12 +195,7 @@ fn measure(
     let dir = Directory::new(&plan.data, "requests")?;
     let port = free_ports(1)?[0];
     let mut servers = Vec::new();
-    let serve = |kind: &str| -> Result<Server, String> {
-        let own = std::env::current_exe().map_err(|e| e.to_string())?;
-        let words = [own.display().to_string(), String::from(COMMAND), String::from(kind)];
-        let words = [&words[..], &[port.to_string()]].concat();
-        Server::spawn(kind, &words, dir.path())
-    };
+    let serve = |kind: &str| spawn_responder(kind, port, &dir);
     match system {
         System::Remote => {
             servers.push(serve("ring")?);
@@ -225,6 +222,13 @@ fn measure(
             load(runtime, plan, &servers, nats, bytes, in_flight)
         }
     }
+}
+
+/// Starts a process that runs [`serve`].
+fn spawn_responder(kind: &str, port: u16, dir: &Directory) -> Result<Server, String> {
+    let own = std::env::current_exe().map_err(|e| e.to_string())?;
+    let words = [&own.display().to_string(), COMMAND, kind, &port.to_string()].map(String::from);
+    Server::spawn(kind, &words, dir.path())
 }
 
 /// Keeps `in_flight` requests in flight until the measurement window ends.
@@ -285,9 +289,7 @@ fn load(
 fn stream(runtime: &Runtime, plan: &Plan, way: Way) -> Result<f64, String> {
     let dir = Directory::new(&plan.data, "requests")?;
     let port = free_ports(1)?[0];
-    let own = std::env::current_exe().map_err(|e| e.to_string())?;
-    let words = [&own.display().to_string(), COMMAND, "ring", &port.to_string()].map(String::from);
-    let _server = Server::spawn("ring", &words, dir.path())?;
+    let _server = spawn_responder("ring", port, &dir)?;
     runtime.block_on(async {
         let client = client(port).await?;
         let began = Instant::now();
@@ -302,6 +304,24 @@ fn stream(runtime: &Runtime, plan: &Plan, way: Way) -> Result<f64, String> {
         client.close().await.map_err(|e| e.to_string())?;
         Ok(float(plan.stream_bytes >> 20) / took)
     })
+}
+
+/// MiB/s of one bare TCP connection to a process that discards the bytes.
+fn bare_stream(runtime: &Runtime, plan: &Plan) -> Result<f64, String> {
+    let dir = Directory::new(&plan.data, "requests")?;
+    let port = free_ports(1)?[0];
+    let _server = spawn_responder("sink", port, &dir)?;
+    let mut stream = runtime.block_on(retry(|| TcpStream::connect(("127.0.0.1", port))))?;
+    let (chunk, began) = (vec![7; CHUNK], Instant::now());
+    let sent = runtime.block_on(async {
+        for _ in (0..plan.stream_bytes).step_by(CHUNK) {
+            stream.write_all(&chunk).await?;
+        }
+        stream.shutdown().await?;
+        stream.read_to_end(&mut Vec::new()).await
+    });
+    sent.map_err(|e| e.to_string())?;
+    Ok(float(plan.stream_bytes >> 20) / began.elapsed().as_secs_f64())
 }
 
 /// Writes or reads the stream of a request.
@@ -446,6 +466,7 @@ pub(crate) fn serve(kind: &str, port: u16) -> Result<(), String> {
                 Ok(())
             }
             "nats" => nats::answer(port).await,
+            "sink" => serve_sink(port).await.map_err(|e| e.to_string()),
             _ => serve_tcp(port).await,
         }
     })
@@ -464,6 +485,15 @@ async fn serve_tcp(port: u16) -> Result<(), String> {
                 }
             }
         });
+    }
+}
+
+async fn serve_sink(port: u16) -> std::io::Result<()> {
+    let listener = TcpListener::bind(("127.0.0.1", port)).await?;
+    let mut buffer = vec![0; CHUNK];
+    loop {
+        let (mut stream, _) = listener.accept().await?;
+        while stream.read(&mut buffer).await? > 0 {}
     }
 }
 
