@@ -45,7 +45,8 @@ fn answer(header: usize, body: usize) -> Message {
 
 #[test]
 fn long_payloads_are_slices_of_the_received_message() {
-    for (message, long) in [(propose(&LENS), 3), (append(&LENS), 3), (answer(1, LONG_BYTES), 1)] {
+    let direct = [(propose(&LENS), 3), (append(&LENS), 3), (answer(1, LONG_BYTES), 1)];
+    for (message, long) in direct.into_iter().chain([(propose(&LENS).through(2), 3)]) {
         let bytes = Bytes::from(postcard::to_allocvec(&message).unwrap());
         let decoded = decode_sharing(&bytes).unwrap();
         assert_eq!(decoded, message);
