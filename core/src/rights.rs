@@ -66,7 +66,8 @@ impl Credential {
 
     /// Whether a new connection may take a client id from the connection that has `holder`. That
     /// requires the same subject or a higher permission.
-    pub(crate) fn may_replace(self, holder: Self) -> bool {
+    #[must_use]
+    pub fn may_replace(self, holder: Self) -> bool {
         self.0 << 2 == holder.0 << 2 || self.0 >> 62 > holder.0 >> 62
     }
 }

@@ -35,7 +35,7 @@ pub(crate) fn validate(config: &Config) -> Result<(), ConfigError> {
         return Ok(());
     }
     if config.single_connection {
-        let problem = "only for clients: a member connects to all other members";
+        let problem = "only for clients: set `client` too";
         return wrong("single_connection", String::from(problem));
     }
     if !config.join.is_empty() {

@@ -19,9 +19,6 @@ pub(crate) fn check_options(options: &Options) -> Result<(), OpenError> {
     if options.client && options.join.is_empty() {
         return wrong("join", "a client needs at least one address of a member");
     }
-    if options.single_connection && !options.client {
-        return wrong("single_connection", "only for clients: set `client` too");
-    }
     if options.client && options.listen.is_some() {
         return wrong("listen", "a client does not listen");
     }

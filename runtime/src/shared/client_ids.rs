@@ -21,12 +21,12 @@ use ring_core::wire::tunnel::Tunneled;
 
 use super::Shared;
 use crate::net::stream::Peer;
-use crate::security::{Right, Subject};
+use crate::security::Proof;
 use crate::sys::locks::Mutex;
 
-/// The subject and permission in the certificate of each client connection.
+/// The credential of each client connection.
 #[derive(Debug, Default)]
-pub(crate) struct ClientIds(Mutex<BTreeMap<(MemberId, ConnId), (Subject, Right)>>);
+pub(crate) struct ClientIds(Mutex<BTreeMap<(MemberId, ConnId), Credential>>);
 
 /// Binds the client id of one connection until this value is dropped.
 pub(crate) struct Binding<'a> {
@@ -45,7 +45,7 @@ impl<'a> Binding<'a> {
     pub(crate) fn admits(&mut self, peer: &Peer, message: &Message) -> bool {
         let (Message::Hello(hello), Some(proof)) = (message, &peer.proof) else { return true };
         let id = hello.who.member;
-        if !id.is_client() || self.bind(id, &proof.subject, proof.right) {
+        if !id.is_client() || self.bind(id, credential(proof)) {
             return true;
         }
         self.shared.counters.refused.fetch_add(1, Ordering::Relaxed);
@@ -64,23 +64,27 @@ impl<'a> Binding<'a> {
             message
             && let (Some(_), Some(proof)) = (self.id, &peer.proof)
         {
-            hello.who.birth = Credential::new(&proof.subject.to_string(), proof.right).0;
+            hello.who.birth = credential(proof).0;
         }
     }
 
-    fn bind(&mut self, id: MemberId, subject: &Subject, right: Right) -> bool {
+    fn bind(&mut self, id: MemberId, credential: Credential) -> bool {
         if let Some(bound) = self.id {
             return bound == id;
         }
         let mut ids = self.shared.client_ids.0.lock();
         let mut others = ids.range((id, ConnId(0))..=(id, ConnId(u64::MAX)));
-        if others.any(|(_, (other, has))| other != subject && *has >= right) {
+        if others.any(|(_, &holder)| !credential.may_replace(holder)) {
             return false;
         }
-        ids.insert((id, self.conn), (subject.clone(), right));
+        ids.insert((id, self.conn), credential);
         self.id = Some(id);
         true
     }
+}
+
+fn credential(proof: &Proof) -> Credential {
+    Credential::new(&proof.subject.to_string(), proof.right)
 }
 
 impl Drop for Binding<'_> {
