@@ -266,7 +266,7 @@ impl Node {
         }
         for member in effects.asks {
             if let Some(conn) = self.links.conn_of(member) {
-                self.ping(conn);
+                self.ping(now, conn);
                 self.alive.asked = Some((member, now));
             }
         }

@@ -121,14 +121,14 @@ impl Node {
                 self.on_disconnected(now, conn);
                 self.outputs.0.push(Output::Disconnect { conn });
             } else {
-                self.ping(conn);
+                self.ping(now, conn);
             }
         }
     }
 
     /// Sends a ping on a connection.
-    pub(super) fn ping(&mut self, conn: ConnId) {
-        self.links.on_pinged(conn);
+    pub(super) fn ping(&mut self, now: Instant, conn: ConnId) {
+        self.links.on_pinged(now, conn);
         self.outputs.0.push(Output::Send { conn, message: Message::Ping });
     }
 
@@ -248,7 +248,7 @@ impl Node {
             DuplicateCheck::Lost => self.on_refused(now, conn, Some(peer), Refusal::Twin, true),
             DuplicateCheck::Open(asked) => {
                 if let Some(asked) = asked {
-                    self.ping(asked);
+                    self.ping(now, asked);
                 }
                 self.on_disconnected(now, conn);
                 self.outputs.0.push(Output::Disconnect { conn });

@@ -90,7 +90,7 @@ impl Node {
     /// On each tick of a client, pings its gateway, or leaves a gateway that is slow or isolated.
     pub(super) fn check_gateway(&mut self, now: Instant) {
         match self.links.check_gateway(now, self.is_ready) {
-            Some(GatewayCheck::Ping(conn)) => self.ping(conn),
+            Some(GatewayCheck::Ping(conn)) => self.ping(now, conn),
             Some(GatewayCheck::Leave(conn)) => {
                 let member = self.links.member_of(conn).expect("the gateway's link is up");
                 self.on_disconnected(now, conn);

@@ -109,7 +109,9 @@ impl Node {
         }
         self.keep_alive(now);
         if self.config.client {
-            self.next_heartbeat = now + self.config.timers.election_max / 2;
+            // An idle client's CPU time is spent on wake-ups. With a gateway it needs one per ping.
+            let ticks = if self.links.gateway().is_some() { 1 } else { 2 };
+            self.next_heartbeat = now + self.config.timers.election_max / ticks;
             self.check_gateway(now);
             if now >= self.next_hand_over {
                 self.next_hand_over = now + self.config.timers.election_max * 2;

@@ -16,7 +16,7 @@
 
 use core::time::Duration;
 
-use super::{Conn, Links, Stage, Target, TargetState};
+use super::{Links, Target, TargetState};
 use crate::ids::{ConnId, MemberId};
 use crate::node::tunnel::TUNNELS_SINCE;
 use crate::rng::Rng;
@@ -31,8 +31,6 @@ pub(super) struct Gateway {
     order: u64,
     /// The earliest time of the next dial while another dial is in progress.
     next_dial: Instant,
-    /// When the gateway was last pinged.
-    pinged: Instant,
     /// The last unreachable member that was reported as a leader, and the time of that report.
     missed: Option<(MemberId, Instant)>,
     /// Since when the gateway has been isolated.
@@ -98,14 +96,11 @@ impl Links {
     pub(crate) fn adopt_gateway(&mut self, now: Instant, conn: ConnId) {
         let qualifies = self.could_be_gateway(conn);
         let Some(gateway) = self.gateway.as_mut().filter(|_| qualifies) else { return };
-        (gateway.conn, gateway.pinged) = (Some(conn), now);
+        gateway.conn = Some(conn);
         (gateway.missed, gateway.isolated_since) = (None, None);
-        let is_up = |conn| matches!(self.conns.get(&conn), Some(Conn { stage: Stage::Up(_), .. }));
-        for target in self.targets.values_mut() {
-            if !matches!(target.state, TargetState::Connected(conn) if is_up(conn)) {
-                target.state = TargetState::Idle { dial_at: now };
-                target.backoff = self.timers.redial_min;
-            }
+        for target in self.targets.values_mut().filter(|target| !target.has_link(&self.conns)) {
+            target.state = TargetState::Idle { dial_at: now };
+            target.backoff = self.timers.redial_min;
         }
     }
 
@@ -144,7 +139,8 @@ impl Links {
         }
     }
 
-    /// Rules 2 and 3. `has_majority` is whether the client has links to a majority of the members.
+    /// Rules 2 and 3, checked once per election timeout. `has_majority` is whether the client has
+    /// links to a majority of the members.
     pub(crate) fn check_gateway(
         &mut self,
         now: Instant,
@@ -162,14 +158,11 @@ impl Links {
             gateway.moves = gateway.moves.saturating_add(1);
             return Some(GatewayCheck::Leave(conn));
         }
-        let (state, waited) = (&self.conns[&conn], now.since(gateway.pinged));
+        let state = &self.conns[&conn];
+        let waited = now.since(state.pinged);
         if state.pongs < state.pings {
             return (waited >= period * 2).then_some(GatewayCheck::Leave(conn));
         }
-        if waited < period {
-            return None;
-        }
-        gateway.pinged = now;
         Some(GatewayCheck::Ping(conn))
     }
 }

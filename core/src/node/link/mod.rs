@@ -2,11 +2,10 @@
 //! its link.
 //!
 //! In each pair of members, the member with the lower id dials first. A client dials every member,
-//! either directly or through its gateway (`gateway.rs`).
-//! The dialler sends `Hello`, and the other side responds with `Welcome` or `Refuse`. A link is up
-//! only once the peer's start counter, which numbers the peer's *starts* (process runs), is durable
-//! on this member. Otherwise, after a crash, this member could admit a peer whose disk was rolled
-//! back.
+//! either directly or through its gateway (`gateway.rs`). The dialler sends `Hello`, and the other
+//! side responds with `Welcome` or `Refuse`. A link is up only once the peer's start counter, which
+//! numbers the peer's *starts* (process runs), is durable on this member. Otherwise, after a crash,
+//! this member could admit a peer whose disk was rolled back.
 //!
 //! Each registered member is a *target*, which is dialled at its registered address. A configured
 //! address is a *seed*. A seed is dialled only while it may lead to a disconnected member that has
@@ -70,6 +69,8 @@ struct Conn {
     stage: Stage,
     /// When the last message arrived.
     heard: Instant,
+    /// When the last ping was sent, or else when the connection was opened.
+    pinged: Instant,
     /// The pending liveness check, which begins when another start of the peer connects. Holds the
     /// time of the ping, and the value of `pings` just after that ping was sent.
     asked: Option<(Instant, u64)>,
@@ -139,6 +140,12 @@ impl Target {
     /// The member at this address, if known.
     fn peer(&self) -> Option<MemberId> {
         self.member.or(self.found)
+    }
+
+    /// Whether a dial of this target has become a link.
+    fn has_link(&self, conns: &BTreeMap<ConnId, Conn>) -> bool {
+        let TargetState::Connected(conn) = self.state else { return false };
+        matches!(conns.get(&conn), Some(Conn { stage: Stage::Up(_), .. }))
     }
 
     /// Schedules the next dial after the current backoff, and doubles the backoff.
@@ -211,8 +218,7 @@ impl Links {
         target.address.clone_from(address);
         target.backoff = self.timers.redial_min;
         // Abandon any dial or handshake at the old address.
-        let is_up = |conn| matches!(self.conns.get(&conn), Some(Conn { stage: Stage::Up(_), .. }));
-        if !matches!(target.state, TargetState::Connected(conn) if is_up(conn)) {
+        if !target.has_link(&self.conns) {
             target.state = TargetState::Idle { dial_at: now };
         }
         // The member may no longer be at the other addresses where it was found.
@@ -345,9 +351,9 @@ impl Links {
     }
 
     /// Records that a ping was sent on a connection.
-    pub(crate) fn on_pinged(&mut self, conn: ConnId) {
+    pub(crate) fn on_pinged(&mut self, now: Instant, conn: ConnId) {
         if let Some(conn) = self.conns.get_mut(&conn) {
-            conn.pings += 1;
+            (conn.pinged, conn.pings) = (now, conn.pings + 1);
         }
     }
 
@@ -359,18 +365,26 @@ impl Links {
 
     /// The links that have been silent for at least `idle`. A link's flag is true if it has been
     /// silent for `SILENCE` such periods, and thus counts as broken. Tunnels and the gateway's link
-    /// are checked in other ways.
+    /// are checked in other ways. A client is pinged only once per period, because more pings would
+    /// add to the load of thousands of slow clients.
     pub(crate) fn idle(&self, now: Instant, idle: Duration) -> Vec<(ConnId, bool)> {
         let real = self.conns.range(..ConnId::of_tunnel(0));
-        let up = real.filter(|(_, conn)| matches!(conn.stage, Stage::Up(_)));
-        up.filter(|(id, conn)| now.since(conn.heard) >= idle && self.gateway() != Some(**id))
-            .map(|(&id, conn)| (id, now.since(conn.heard) >= idle * SILENCE))
-            .collect()
+        real.filter_map(|(&id, conn)| {
+            let Stage::Up(peer) = conn.stage else { return None };
+            let silence = now.since(conn.heard);
+            let is_broken = silence >= idle * SILENCE;
+            let is_due = silence >= idle && (!peer.is_client() || now.since(conn.pinged) >= idle);
+            ((is_due || is_broken) && self.gateway() != Some(id)).then_some((id, is_broken))
+        })
+        .collect()
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        let dials = self.targets.values().filter_map(|target| match target.state {
-            TargetState::Idle { dial_at } => Some(dial_at),
+        let dials = self.targets.iter().filter_map(|(&number, target)| match target.state {
+            // A client with a gateway wakes up only for a dial that would begin.
+            TargetState::Idle { dial_at } => {
+                (self.gateway().is_none() || !self.is_needless(number, target)).then_some(dial_at)
+            }
             TargetState::Dialling(_) | TargetState::Connected(_) => None,
         });
         let handshakes = self.unsettled().filter_map(|(_, conn)| match conn.stage {
@@ -413,6 +427,7 @@ impl Links {
                 target,
                 stage: Stage::Handshake { until },
                 heard: now,
+                pinged: now,
                 asked: None,
                 pings: 0,
                 pongs: 0,

@@ -78,6 +78,29 @@ fn a_client_reaches_every_leader_over_one_connection() {
 }
 
 #[test]
+fn an_idle_client_wakes_up_once_per_second() {
+    let (mut cluster, client) = start();
+    let mut wakeups = BTreeSet::new();
+    for _ in 0..100 {
+        wakeups.extend(cluster.members[client].node.wakeup().map(|wakeup| wakeup.at));
+        cluster.run(SECOND / 10);
+    }
+    assert!(wakeups.len() <= 11, "{wakeups:?}");
+}
+
+#[test]
+fn a_member_pings_a_silent_client_once_per_second() {
+    let (mut cluster, client) = start();
+    cluster.net.isolated.insert(client);
+    cluster.run(SECOND * 2);
+    let (links, now) = (&mut cluster.members[0].node.links, cluster.now.instant);
+    let conn = links.conn_of(links.connected().last().unwrap()).unwrap();
+    links.on_pinged(now, conn);
+    assert!(!links.idle(now + SECOND / 2, SECOND).contains(&(conn, false)));
+    assert!(links.idle(now + SECOND, SECOND).iter().any(|(idle, _)| *idle == conn));
+}
+
+#[test]
 fn the_tunnels_of_a_lost_client_are_closed_everywhere() {
     let (mut cluster, client) = start();
     cluster.cut_off(client);
