@@ -441,16 +441,24 @@ fn runtime(name: &str, threads: usize, logger: &Logger) -> Result<Runtime, OpenE
         .map_err(OpenError::System)
 }
 
-/// A watchdog that fails overdue calls and requests if the core thread is stuck.
+/// A watchdog that fails overdue calls and requests if the core thread is stuck. It needs no timer
+/// while none is in flight.
 async fn watch_core(shared: Weak<Shared>, requests: Weak<Requests>) {
-    let mut ticks = tokio::time::interval(Duration::from_secs(1));
+    let Some(began) = shared.upgrade().map(|shared| Arc::clone(&shared.calls.began)) else {
+        return;
+    };
+    let mut is_idle = true;
     loop {
-        ticks.tick().await;
+        if is_idle {
+            began.notified().await;
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
         let (Some(shared), Some(requests)) = (shared.upgrade(), requests.upgrade()) else {
             return;
         };
         shared.calls.fail_overdue();
         requests.fail_overdue();
+        is_idle = shared.calls.is_empty() && requests.is_empty();
     }
 }
 

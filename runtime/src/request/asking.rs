@@ -69,6 +69,10 @@ impl PendingRequests {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+
     /// Fails overdue requests with an unknown outcome.
     pub(crate) fn fail_overdue(&self, now: Instant) {
         let late: Vec<(RequestId, Waiting)> =

@@ -430,6 +430,11 @@ impl Requests {
         Some(Node { inner: self.inner.get()?.upgrade()? })
     }
 
+    /// Whether no outgoing request is in flight.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.asking.is_empty()
+    }
+
     /// Fails the requests that core has not ended in time. See [`PendingRequests`].
     pub(crate) fn fail_overdue(&self) {
         self.asking.fail_overdue(self.shared.clock.instant());
@@ -451,6 +456,9 @@ impl Requests {
         let deadline =
             self.shared.clock.instant() + deadline.unwrap_or(self.shared.options.deadline);
         let (receiver, is_alone) = self.asking.begin(number, deadline);
+        if is_alone {
+            self.shared.calls.began.notify_one();
+        }
         let what = core::Request { target, kind, route, headers, body, streams, deadline };
         let asking = OutgoingRequest { request: number, what, ends };
         let item = Item::RequestCommand(RequestCommand::Ask(Box::new(asking)));

@@ -16,7 +16,7 @@ use ring_core::shard::kv::command::KeyCommand;
 use ring_core::shard::topic::command::{ProcOp, TopicOutcome};
 use ring_core::shard::topic::id::ClaimToken;
 use ring_core::time::Instant;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use super::inbox::{Inbox, Item};
 use super::meters::Histogram;
@@ -42,6 +42,8 @@ pub(crate) struct Calls {
     /// The number of turns in which a call completed. In a *turn*, core processes one batch of
     /// inputs. This counter is written under the lock of `table`.
     rounds: AtomicU64,
+    /// Wakes the watchdog when the first call or request begins.
+    pub(crate) began: Arc<Notify>,
 }
 
 /// The result of a call.
@@ -121,6 +123,7 @@ impl Calls {
             table: Mutex::default(),
             holds: AtomicBool::new(false),
             rounds: AtomicU64::new(0),
+            began: Arc::default(),
         }
     }
 
@@ -252,6 +255,9 @@ impl Calls {
         let waiting = Waiting { answer, operation, write, cancel, quick, bytes, began, guard };
         table.waiting.insert(request, waiting);
         drop(table);
+        if matches!(concurrency, Concurrency::None) {
+            self.began.notify_one();
+        }
         let call = Call { deadline, partition: partition.to_owned(), action };
         Ok((request, Item::Call { request, call }, concurrency))
     }
@@ -361,6 +367,11 @@ impl Calls {
     pub(crate) fn latencies(&self) -> (Histogram, Histogram) {
         let table = self.table.lock();
         (table.reads, table.writes)
+    }
+
+    /// Whether no call is in flight.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.table.lock().waiting.is_empty()
     }
 
     /// Fails overdue calls. A call is overdue only if the core thread is stuck.
