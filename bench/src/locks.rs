@@ -148,7 +148,7 @@ fn run_round(
             }
             #[cfg(not(feature = "peers"))]
             System::Etcd => unreachable!("left out by `available`"),
-            System::Gateway | System::Redis | System::JetStream => {
+            System::Gateway | System::Embedded | System::Redis | System::JetStream => {
                 unreachable!("this system has no lock benchmark")
             }
         }

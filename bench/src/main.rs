@@ -9,6 +9,7 @@ mod log;
 mod machine;
 mod membership;
 mod moving;
+mod piped;
 mod process;
 mod queues;
 mod raft;
@@ -125,7 +126,13 @@ enum What {
     },
     /// Run as a client process of `cluster`.
     #[command(name = cluster::clients::COMMAND, hide = true)]
-    RunClient { system: System, addresses: Vec<String> },
+    RunClient {
+        system: System,
+        addresses: Vec<String>,
+        /// Be a member, with this data directory.
+        #[arg(long)]
+        member: Option<PathBuf>,
+    },
     /// Run as a client process of `scale crowd`.
     #[command(name = scale::crowd::COMMAND, hide = true)]
     RunCrowd { clients: u64, addresses: Vec<String> },
@@ -168,7 +175,7 @@ struct ClusterArguments {
     #[arg(long, value_delimiter = ',')]
     shards: Vec<u32>,
     #[arg(long, value_delimiter = ',')]
-    #[arg(default_values = ["ring", "spread", "gateway", "etcd", "redis"])]
+    #[arg(default_values = ["ring", "spread", "gateway", "embedded", "etcd", "redis"])]
     systems: Vec<System>,
     /// What to call.
     #[arg(long, value_delimiter = ',', default_values = ["put", "get"])]
@@ -225,7 +232,9 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let result = match &arguments.what {
         What::RunServer { words } => process::run_server(words),
-        What::RunClient { system, addresses } => cluster::clients::serve(*system, addresses),
+        What::RunClient { system, addresses, member } => {
+            cluster::clients::serve(*system, addresses, member.as_deref())
+        }
         What::RunCrowd { clients, addresses } => scale::crowd::serve(*clients, addresses),
         What::AnswerRequests { kind, port } => requests::serve(kind, *port),
         What::RecoveryStep { step, place } => {

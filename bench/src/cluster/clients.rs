@@ -1,25 +1,19 @@
 //! Client processes: copies of this program. Each receives a workload, runs it and returns the
-//! results. Messages are JSON lines on pipes.
+//! results.
 
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, BufReader};
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::load::{self, Client, Load, Outcome, Span};
+use super::ring::{NAMES, Ring};
 use super::{Measured, Servers, System, Use, use_client};
+use crate::piped::{Process, receive, send};
 use crate::process::own_cpu;
-
-/// A client process. Dropping this value kills it. It also exits when its input pipe closes.
-pub(super) struct Process {
-    child: Child,
-    orders: ChildStdin,
-    answers: BufReader<ChildStdout>,
-}
 
 /// One process's part of a measurement.
 #[derive(Serialize, Deserialize)]
@@ -41,34 +35,31 @@ struct Answer {
     cpu: Vec<Duration>,
 }
 
-impl Process {
-    /// Starts `bench` as a client, and waits until the servers have answered it.
-    pub(super) fn start(bench: &Path, system: System, servers: &Servers) -> Result<Self, String> {
-        let system = system.to_possible_value().expect("it came from the command line");
-        let mut child = Command::new(bench)
-            .args([COMMAND, system.get_name()])
-            .args(&servers.addresses)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .map_err(|e| format!("cannot start {}: {e}", bench.display()))?;
-        let orders = child.stdin.take().expect("piped");
-        let answers = BufReader::new(child.stdout.take().expect("piped"));
-        let mut process = Self { child, orders, answers };
-        process.answer().map(|()| process)
+/// Starts `count` copies of `bench` as clients, and waits until the servers have answered them. For
+/// [`System::Embedded`], starts the three members instead, with their data in `dir`.
+pub(super) fn start(
+    bench: &Path,
+    system: System,
+    count: usize,
+    servers: &Servers,
+    dir: &Path,
+) -> Result<Vec<Process>, String> {
+    let name = system.to_possible_value().expect("it came from the command line");
+    let members = match system == System::Embedded {
+        true => NAMES.map(Some).into(),
+        false => vec![None; count],
+    };
+    let mut processes = Vec::new();
+    for member in members {
+        let mut command = Command::new(bench);
+        command.args([COMMAND, name.get_name()]).args(&servers.addresses);
+        if let Some(member) = member {
+            command.arg("--member").arg(dir.join(member));
+        }
+        processes.push(Process::start(&mut command)?);
     }
-
-    fn answer<T: DeserializeOwned>(&mut self) -> Result<T, String> {
-        receive(&mut self.answers)?.ok_or_else(|| String::from("a client process has ended"))
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        drop(self.child.kill());
-        drop(self.child.wait());
-    }
+    processes.iter_mut().try_for_each(Process::receive::<()>)?;
+    Ok(processes)
 }
 
 /// Divides a workload among client processes, and measures those processes and the servers in one
@@ -82,13 +73,14 @@ pub(super) fn measure(
 ) -> Result<Measured, String> {
     let (from, processes) = (SystemTime::now() + warmup, clients.len());
     for (place, client) in clients.iter_mut().enumerate() {
-        send(&mut client.orders, &Order { load, place, processes, from, window })?;
+        client.send(&Order { load, place, processes, from, window })?;
     }
     let mut times = [from, from + window].map(|edge| {
         std::thread::sleep(until(edge));
         servers.cpu()
     });
-    let answers: Vec<Answer> = clients.iter_mut().map(Process::answer).collect::<Result<_, _>>()?;
+    let answers: Vec<Answer> =
+        clients.iter_mut().map(Process::receive).collect::<Result<_, _>>()?;
     for (edge, used) in times.iter_mut().enumerate() {
         used.push(answers.iter().map(|answer| answer.cpu[edge]).sum());
     }
@@ -96,10 +88,18 @@ pub(super) fn measure(
     Ok(Measured::new(round, window, outcome, &times))
 }
 
-/// The main loop of a client process that [`Process::start`] has started.
-pub(crate) fn serve(system: System, addresses: &[String]) -> Result<(), String> {
+/// The main function of a process that [`start`] has started. `member` is the data directory of an
+/// embedded member.
+pub(crate) fn serve(
+    system: System,
+    addresses: &[String],
+    member: Option<&Path>,
+) -> Result<(), String> {
     let mut servers = Servers { servers: Vec::new(), addresses: addresses.to_vec() };
-    use_client(system, &mut servers, FollowOrders)
+    let Some(data) = member else { return use_client(system, &mut servers, FollowOrders) };
+    let runtime = tokio::runtime::Runtime::new().map_err(|e| format!("no runtime: {e}"))?;
+    runtime
+        .block_on(async { FollowOrders.call(&Ring::embed(addresses, data).await?, &servers).await })
 }
 
 struct FollowOrders;
@@ -123,21 +123,6 @@ impl Use for FollowOrders {
 
 fn until(time: SystemTime) -> Duration {
     time.duration_since(SystemTime::now()).unwrap_or_default()
-}
-
-fn send(pipe: &mut impl Write, message: &impl Serialize) -> Result<(), String> {
-    let line = serde_json::to_string(message).expect("plain data") + "\n";
-    pipe.write_all(line.as_bytes()).and_then(|()| pipe.flush()).map_err(broken)
-}
-
-/// The next message, or none if the other process has ended.
-fn receive<T: DeserializeOwned>(pipe: &mut impl BufRead) -> Result<Option<T>, String> {
-    let line = pipe.lines().next().transpose().map_err(broken)?;
-    line.map(|line| serde_json::from_str(&line).map_err(broken)).transpose()
-}
-
-fn broken(error: impl std::error::Error) -> String {
-    format!("the pipe of a client process: {error}")
 }
 
 /// The hidden command by which this program becomes a client process.

@@ -15,7 +15,7 @@
 //! disk and offers weaker guarantees. etcd has one Raft group. The system `libring` uses one
 //! partition, and so one Raft group too. The system `libring, spread` uses 64 partitions, whose
 //! leaders are spread over all three members. `libring, gateway` is the same with clients that
-//! use a single connection.
+//! use a single connection. In `libring, embedded`, the members themselves make the calls.
 
 pub(crate) mod clients;
 #[cfg(feature = "peers")]
@@ -48,6 +48,8 @@ pub(crate) enum System {
     Spread,
     /// As `spread`, and each client process connects to only one member.
     Gateway,
+    /// As `spread`, and the callers run inside the three members.
+    Embedded,
     Etcd,
     Redis,
     /// Used only in the benchmarks `topics` and `queues`.
@@ -96,6 +98,7 @@ impl System {
             Self::Ring => "libring",
             Self::Spread => "libring, spread",
             Self::Gateway => "libring, gateway",
+            Self::Embedded => "libring, embedded",
             Self::Etcd => "etcd",
             Self::Redis => "redis",
             Self::JetStream => "JetStream",
@@ -107,6 +110,8 @@ impl System {
     fn start(self, ring: &Path, flags: &[String], dir: &Path) -> Result<Servers, String> {
         match self {
             Self::Ring | Self::Spread | Self::Gateway => ring::start_with(ring, flags, dir),
+            // The processes that make the calls are the servers.
+            Self::Embedded => Ok(Servers { servers: Vec::new(), addresses: ring::addresses()? }),
             #[cfg(feature = "peers")]
             Self::Etcd => etcd::start(dir),
             #[cfg(feature = "peers")]
@@ -120,7 +125,7 @@ impl System {
     /// The reason why the system cannot be measured here, if any.
     fn missing(self) -> Option<String> {
         let program = match self {
-            Self::Ring | Self::Spread | Self::Gateway => return None,
+            Self::Ring | Self::Spread | Self::Gateway | Self::Embedded => return None,
             Self::Etcd => "etcd",
             Self::Redis => "redis-server",
             Self::JetStream => return crate::topics::peer_missing(),
@@ -174,7 +179,7 @@ fn use_client<U: Use>(system: System, servers: &mut Servers, task: U) -> Result<
     let addresses = servers.addresses.clone();
     runtime.block_on(async {
         match system {
-            System::Ring | System::Spread | System::Gateway => {
+            System::Ring | System::Spread | System::Gateway | System::Embedded => {
                 let partitions = if system == System::Ring { 1 } else { SPREAD };
                 let open = || ring::Ring::open(&addresses, partitions, system == System::Gateway);
                 let client = connect(servers, open).await?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{env, io};
 
 use bytes::Bytes;
-use libring::{Lock, Node, Options, Partition, Topic};
+use libring::{Data, Lock, Node, Options, Partition, Topic};
 use ring_core::config::SHARDS_DEFAULT;
 use ring_core::ring::shard_of;
 
@@ -40,16 +40,14 @@ pub(crate) fn start(ring: &Path, dir: &Path) -> Result<Servers, String> {
 
 /// Starts three members with further flags.
 pub(super) fn start_with(ring: &Path, flags: &[String], dir: &Path) -> Result<Servers, String> {
-    let ports = free_ports(3)?;
-    let addresses: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-    let names = ["a", "b", "c"];
+    let addresses = addresses()?;
     let mut servers = Vec::new();
-    for name in names {
+    for name in NAMES {
         let data = dir.join(name);
         let mut words = vec![ring.display().to_string(), String::from("serve")];
         words.extend(["--log", "warn", "--name", name].map(String::from));
         words.extend([String::from("--data"), data.display().to_string()]);
-        for (name, address) in names.iter().zip(&addresses) {
+        for (name, address) in NAMES.iter().zip(&addresses) {
             words.extend([String::from("--member"), format!("{name}={address}")]);
         }
         words.extend_from_slice(flags);
@@ -58,7 +56,15 @@ pub(super) fn start_with(ring: &Path, flags: &[String], dir: &Path) -> Result<Se
     Ok(Servers { servers, addresses })
 }
 
-/// A client node.
+/// The names of the three members.
+pub(super) const NAMES: [&str; 3] = ["a", "b", "c"];
+
+/// Free addresses for the three members.
+pub(super) fn addresses() -> Result<Vec<String>, String> {
+    Ok(free_ports(NAMES.len())?.iter().map(|port| format!("127.0.0.1:{port}")).collect())
+}
+
+/// A node that makes calls.
 #[derive(Clone, Debug)]
 pub(crate) struct Ring {
     node: Node,
@@ -85,6 +91,21 @@ impl Ring {
             deadline: Duration::from_secs(10),
             ..Options::default()
         };
+        Self::open_with(options, partitions).await
+    }
+
+    /// Opens the member whose name is the last component of its data directory.
+    pub(super) async fn embed(addresses: &[String], data: &Path) -> Result<Self, String> {
+        let options = Options {
+            name: data.file_name().unwrap_or_default().to_string_lossy().into_owned(),
+            members: NAMES.map(String::from).into_iter().zip(addresses.to_vec()).collect(),
+            data: Data::Dir(data.into()),
+            ..Options::default()
+        };
+        Self::open_with(options, super::SPREAD).await
+    }
+
+    async fn open_with(options: Options, partitions: u64) -> Result<Self, String> {
         let node = Node::open(options).await.map_err(|e| e.to_string())?;
         let partitions = (0..partitions).map(|k| node.partition(&format!("bench-{k}"))).collect();
         Ok(Self { node, partitions })

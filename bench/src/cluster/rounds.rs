@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::clients::{self, Process};
+use super::clients;
 use super::load::{Call, Client, Load, Span};
 use super::{FILLERS, Measured, Servers, System, Use, available, rates_by, ring, use_client};
+use crate::piped::Process;
 use crate::process::{Directory, Server};
 use crate::report::{Columns, Section, median, range};
 
@@ -79,6 +80,9 @@ pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
         for &row in &rows {
             // Each round begins with a different contender.
             for number in (0..running.len()).map(|k| (round + k) % contenders.len()) {
+                if !contenders[number].takes_part(row) {
+                    continue;
+                }
                 let named = |problem| format!("{}: {problem}", contenders[number].name);
                 let measured = running[number].measure(plan, row, round).map_err(named)?;
                 notes.extend(measured.problem((row.call.name(), row.callers)).map(named));
@@ -138,9 +142,9 @@ impl Contender {
     fn start(&self, plan: &Plan, number: usize, widest: Row) -> Result<Running, String> {
         let dir = Directory::new(&plan.data, &format!("cluster-{number}"))?;
         let mut servers = self.system.start(&self.ring, &self.flags, dir.path())?;
+        let clients =
+            clients::start(&self.bench, self.system, widest.clients, &servers, dir.path())?;
         use_client(self.system, &mut servers, Fill(plan.load(Call::Put, FILLERS)))?;
-        let start = |_| Process::start(&self.bench, self.system, &servers);
-        let clients = (0..widest.clients).map(start).collect::<Result<_, _>>()?;
         let mut running = Running { clients, servers, _dir: dir };
         // An unrecorded warm-up, in which the clients find the leaders and open their sessions.
         running.measure(plan, Row { call: Call::Put, ..widest }, 0)?;
@@ -148,7 +152,12 @@ impl Contender {
     }
 
     fn is_peer(&self) -> bool {
-        !matches!(self.system, System::Ring | System::Spread | System::Gateway)
+        matches!(self.system, System::Etcd | System::Redis)
+    }
+
+    /// Embedded members are always three processes. They are compared with one client process.
+    fn takes_part(&self, row: Row) -> bool {
+        self.system != System::Embedded || (row.clients == 1 && row.callers >= ring::NAMES.len())
     }
 }
 
@@ -157,7 +166,9 @@ impl Running {
         self.servers.servers.iter_mut().try_for_each(Server::check)?;
         let span = Span { warmup: WARMUP, window: plan.window };
         let load = plan.load(row.call, row.callers);
-        clients::measure(&self.servers, &mut self.clients[..row.clients], round, span, load)
+        let is_embedded = self.servers.servers.is_empty();
+        let count = if is_embedded { self.clients.len() } else { row.clients };
+        clients::measure(&self.servers, &mut self.clients[..count], round, span, load)
     }
 }
 
@@ -185,7 +196,8 @@ fn section(plan: &Plan, all: &[Contender], results: &Results, notes: Vec<String>
                 "{} keys of 20 bytes, values of {} bytes; every write is synced before its \
                  response. The callers are divided among the client processes, each of which has \
                  one connection per server, or one in total for `gateway`. `client` is the CPU \
-                 time of all client processes.",
+                 time of all client processes. For `embedded`, the callers are divided among the \
+                 three members, whose CPU time counts as `client`.",
                 plan.keys, plan.value_bytes
             ),
             format!(

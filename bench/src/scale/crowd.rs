@@ -1,7 +1,7 @@
 //! Thousands of clients at once, each with a single connection, in a few processes.
 
-use std::io::{self, BufRead, BufReader, Write};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::io::{self, Write};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use libring::{Node, Options};
@@ -10,6 +10,7 @@ use tokio::task::block_in_place;
 
 use super::bounds::Verdict;
 use super::rig::{Outcome, Rig, each};
+use crate::piped::Process;
 use crate::report::{float, show};
 
 /// The hidden command by which this program becomes a process of clients.
@@ -24,14 +25,18 @@ pub(super) async fn crowd(rig: &mut Rig, clients: u64) -> Outcome<Verdict> {
         rig.node.members().into_iter().map(|member| member.address).collect();
     let mut processes = Vec::new();
     for _ in 0..PROCESSES {
-        processes.push(block_in_place(|| Process::start(clients / PROCESSES, &addresses))?);
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args([COMMAND, &(clients / PROCESSES).to_string()]).args(&addresses);
+        let mut process = Process::start(&mut command)?;
+        block_in_place(|| process.receive::<u64>())?;
+        processes.push(process);
     }
     let idle = rig.busy(rig.seconds(5)).await;
 
     let began = Instant::now();
-    processes.iter_mut().try_for_each(Process::begin)?;
+    processes.iter_mut().try_for_each(|process| process.send(&()))?;
     let failed: u64 =
-        block_in_place(|| processes.iter_mut().map(Process::read).sum::<Outcome<_>>())?;
+        block_in_place(|| processes.iter_mut().map(Process::receive::<u64>).sum::<Result<_, _>>())?;
     let rate = float(clients * ROUNDS * 2) / began.elapsed().as_secs_f64();
     let mut connections = Vec::new();
     for member in rig.node.members() {
@@ -51,42 +56,7 @@ pub(super) async fn crowd(rig: &mut Rig, clients: u64) -> Outcome<Verdict> {
     })
 }
 
-/// A process of clients. Dropping this value kills it.
-struct Process {
-    child: Child,
-    output: BufReader<ChildStdout>,
-}
-
-impl Process {
-    /// Starts a process, and waits until all its clients are connected.
-    fn start(clients: u64, addresses: &[String]) -> Outcome<Self> {
-        let mut command = Command::new(std::env::current_exe()?);
-        command.args([COMMAND, &clients.to_string()]).args(addresses);
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let output = BufReader::new(child.stdout.take().expect("piped"));
-        let mut process = Self { child, output };
-        process.read().map(|_| process)
-    }
-
-    fn begin(&mut self) -> io::Result<()> {
-        writeln!(self.child.stdin.as_mut().expect("piped"))
-    }
-
-    /// Reads the next number that the process prints.
-    fn read(&mut self) -> Outcome<u64> {
-        Ok((&mut self.output).lines().next().ok_or("a client process has ended")??.parse()?)
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        drop(self.child.kill());
-        drop(self.child.wait());
-    }
-}
-
-/// The main function of a [`Process`]. It prints the number of its clients once they are connected.
+/// The main function of a child process. It prints the number of its clients once they are connected.
 /// After a line of input it makes the calls, and prints the number that failed.
 pub(crate) fn serve(clients: u64, join: &[String]) -> Result<(), String> {
     let open = |_| {
