@@ -157,6 +157,7 @@ test('a failed open reports its cause', async (t) => {
     name: 'RingError',
     code: 'RING_TIMEOUT',
   });
+  await assert.rejects(open({ memory: true, singleConnection: true }), /only for clients/);
   await assert.rejects(open({ data: '/proc/nowhere' }), {
     name: 'RingError',
     code: 'RING_IO',

@@ -80,6 +80,11 @@ async def test_no_argument_is_misinterpreted() -> None:
         libring.open(client=True, data="unused")
 
 
+async def test_a_single_connection_is_only_for_clients() -> None:
+    with pytest.raises(libring.InvalidArgument, match="only for clients"):
+        await one(single_connection=True)
+
+
 def test_a_dropped_lease_is_released_with_a_visible_warning() -> None:
     program = """
 import libring.sync
