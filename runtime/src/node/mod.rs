@@ -8,6 +8,7 @@
 //! | `datagrams`, `resolve` | the tasks that carry UDP datagrams; repeated host name lookups |
 //! | `view`, `metrics`, `diagnostics` | the membership view, metrics, causes of failed calls |
 //! | `activity`, `commit_timer` | latencies and throughput; the timing of commits |
+//! | `placements` | the placements of the hash ring that clients share |
 //! | `http` | the HTTP endpoint for metrics |
 //! | `replication`, `compaction` | changing the replica count; disk usage and manual compaction |
 //! | `submit` | the callback interface for language bindings |
@@ -22,6 +23,7 @@ pub(crate) mod diagnostics;
 mod engine;
 mod http;
 pub(crate) mod metrics;
+mod placements;
 mod replication;
 mod resolve;
 mod starting;

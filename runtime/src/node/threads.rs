@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock, Weak, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ring_core::Config;
 use ring_core::node::{Node, Restored};
 use ring_core::shard::Worker;
 use ring_core::shard::task::StoreTask;
@@ -21,7 +22,7 @@ use tracing::field::display;
 use super::connection::Net;
 use super::datagrams::{receive, scope_of, transmit};
 use super::engine::{Engine, Log};
-use super::http;
+use super::{http, placements};
 use crate::data_dir::clean_shutdown;
 use crate::data_dir::quarantine;
 use crate::data_dir::{Directory, Segments};
@@ -139,11 +140,7 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
         Some(directory) => threads.prepare_disk(directory)?,
         None => threads.prepare_memory()?,
     };
-    let seed = getrandom::u64().map_err(|e| OpenError::System(io::Error::other(e)))?;
-    let mut node = Node::new(config, restored, seed, shared.clock.now())?;
-    // Make core (the protocol state machine) deliver every request to the runtime. The runtime
-    // rejects those that have no handler.
-    node.serve_requests();
+    let mut node = new_core(config, restored, &shared)?;
     shared.me.get_or_init(|| node.view().me());
     let gossip = datagrams
         .as_ref()
@@ -168,6 +165,18 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
     threads.spawn(watch_core(Arc::downgrade(&shared), Arc::downgrade(&threads.requests)));
     log_start(&shared.options, address);
     Ok((shared, threads, address))
+}
+
+fn new_core(config: Config, restored: Restored, shared: &Shared) -> Result<Node, OpenError> {
+    let seed = getrandom::u64().map_err(|e| OpenError::System(io::Error::other(e)))?;
+    let mut node = Node::new(config, restored, seed, shared.clock.now())?;
+    // Make core (the protocol state machine) deliver every request to the runtime. The runtime
+    // rejects those that have no handler.
+    node.serve_requests();
+    if shared.options.client {
+        node.place_with(placements::shared);
+    }
+    Ok(node)
 }
 
 fn log_start(Options { name, data, .. }: &Options, address: Option<SocketAddr>) {
