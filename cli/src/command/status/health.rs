@@ -150,7 +150,9 @@ impl Report {
         }
         let shards = events::shards(&leaderless);
         let mut line = format!("{shards} without a leader: start the members that are missing");
-        if self.answering().count() * 2 <= self.members.len() {
+        if self.are_silent_members_connected() {
+            line = format!("{line}; {ONLY_THIS_CLIENT}");
+        } else if self.answering().count() * 2 <= self.members.len() {
             line = format!("{line}; {RECOVER}");
         }
         Err(Stop::new(Code::No, line))
@@ -227,7 +229,19 @@ impl Report {
                 format!("{} do not answer: start them, or check their network", all_of(silent))
             }
         };
-        Some(cause)
+        Some(match self.are_silent_members_connected() {
+            true => format!("{cause}; {ONLY_THIS_CLIENT}"),
+            false => cause,
+        })
+    }
+
+    /// Whether some members do not answer, and this client has no connection to them although
+    /// other members have.
+    fn are_silent_members_connected(&self) -> bool {
+        let statuses = self.members.iter().filter_map(|(_, status)| status.as_ref().ok());
+        let reached: BTreeSet<_> = statuses.flat_map(|status| &status.connected).collect();
+        let mut silent = self.members.iter().filter(|(_, status)| status.is_err()).peekable();
+        silent.peek().is_some() && silent.all(|(it, _)| !it.connected && reached.contains(&it.id))
     }
 
     fn shard_count(&self) -> usize {
@@ -479,6 +493,9 @@ fn is_apart(replica: &GroupStatus) -> bool {
 pub(crate) const RECOVER: &str = "if the majority is gone for good, `ring recover DIR… --data NEW` \
                                   restores a new cluster from the surviving data directories";
 
+const ONLY_THIS_CLIENT: &str = "the members reach each other, so add `--single-connection` if this \
+                                client is behind a load balancer or a port forward";
+
 /// A replica is behind if it does not apply previously committed entries within this time.
 const SECOND_LOOK: Duration = Duration::from_millis(500);
 
@@ -652,6 +669,17 @@ pub(crate) mod tests {
         assert!(report.verdict().is_err());
         report.shards.pop();
         assert!(report.verdict().is_err());
+    }
+
+    #[test]
+    fn a_client_that_reaches_one_member_of_a_connected_cluster_is_told_its_option() {
+        let mut report = report(&[2], Standing::Active);
+        assert!(!report.summary().contains(ONLY_THIS_CLIENT));
+        for (member, status) in &mut report.members {
+            member.connected = status.is_ok();
+            status.iter_mut().for_each(|it| it.connected = vec![MemberId(1), MemberId(3)]);
+        }
+        assert!(report.summary().ends_with(ONLY_THIS_CLIENT));
     }
 
     #[test]
