@@ -16,7 +16,7 @@ use crate::report::{float, show};
 /// The hidden command by which this program becomes a process of clients.
 pub(crate) const COMMAND: &str = "run-crowd";
 
-/// Connects `clients` clients to five members, and then lets all of them write and read at once.
+/// Connects `clients` clients to five members, and then lets all of them write and read in turn.
 pub(super) async fn crowd(rig: &mut Rig, clients: u64) -> Outcome<Verdict> {
     // Each member may have twice its share, plus the rig's own client.
     rig.set_limits(format!("clients={}", 2 * clients / MEMBERS + 1)).await?;
@@ -56,8 +56,8 @@ pub(super) async fn crowd(rig: &mut Rig, clients: u64) -> Outcome<Verdict> {
     })
 }
 
-/// The main function of a child process. It prints the number of its clients once they are connected.
-/// After a line of input it makes the calls, and prints the number that failed.
+/// The main function of a child process. It prints the number of its clients once they are
+/// connected. After a line of input it makes the calls, and prints the number that failed.
 pub(crate) fn serve(clients: u64, join: &[String]) -> Result<(), String> {
     let open = |_| {
         let (join, deadline) = (join.to_vec(), DEADLINE);
@@ -74,8 +74,9 @@ pub(crate) fn serve(clients: u64, join: &[String]) -> Result<(), String> {
         writeln!(io::stdout(), "{}", nodes.len())?;
         let mut input = io::stdin().lines();
         input.next().ok_or("the benchmark has ended")??;
-        let calls = |n| make_calls(nodes[ring_core::ids::len_usize(n)].clone(), n);
-        let failed: u64 = each(clients, nodes.len(), calls).await?.into_iter().sum();
+        let calls =
+            |turn| make_calls(nodes[ring_core::ids::len_usize(turn % clients)].clone(), turn);
+        let failed: u64 = each(clients * ROUNDS, CALLING, calls).await?.into_iter().sum();
         writeln!(io::stdout(), "{failed}")?;
         // Keep the clients connected until they have been counted.
         input.for_each(drop);
@@ -85,23 +86,22 @@ pub(crate) fn serve(clients: u64, join: &[String]) -> Result<(), String> {
     runtime.block_on(run).map_err(|e| e.to_string())
 }
 
-/// Writes keys in several partitions and reads them back. Returns the number of failed calls.
-async fn make_calls(node: Node, n: u64) -> Outcome<u64> {
-    let (key, mut failed) = (node.whoami().to_string(), 0);
-    for round in 0..ROUNDS {
-        let (partition, value) =
-            (node.partition(&format!("p{}", (n + round) % 64)), round.to_string());
-        failed += u64::from(partition.put(key.clone(), value.clone()).await.is_err());
-        let found = partition.get(key.clone()).await;
-        failed += u64::from(!found.is_ok_and(|found| found.is_some_and(|it| it.value == value)));
-    }
-    Ok(failed)
+/// Writes a key and reads it back. Returns the number of failed calls.
+async fn make_calls(node: Node, turn: u64) -> Outcome<u64> {
+    let (key, value) = (node.whoami().to_string(), turn.to_string());
+    let partition = node.partition(&format!("p{}", turn % 64));
+    let is_written = partition.put(key.clone(), value.clone()).await.is_ok();
+    let is_read = partition.get(key).await.is_ok_and(|it| it.is_some_and(|it| it.value == value));
+    Ok(u64::from(!is_written) + u64::from(!is_read))
 }
 
 const MEMBERS: u64 = 5;
 const PROCESSES: u64 = 4;
 /// The number of puts, and of gets, that each client makes.
-const ROUNDS: u64 = 5;
+const ROUNDS: u64 = 2;
+/// The number of clients in one process that have a call in flight. The members share the machine,
+/// and thousands of runnable client threads would leave them no CPU time.
+const CALLING: usize = 64;
 /// The number of clients that one process opens at a time.
 const OPENING: usize = 16;
 const DEADLINE: Duration = Duration::from_secs(30);
