@@ -122,8 +122,10 @@ fn a_client_moves_when_its_gateway_dies() {
 #[test]
 fn a_client_moves_when_its_gateway_is_silent() {
     let (mut cluster, client) = start();
+    // The gateway itself closes the connection 4 s after the last of these writes.
+    write_everywhere(&mut cluster, client);
     cluster.net.isolated.insert(0);
-    assert!(write_everywhere(&mut cluster, client) < SECOND * 4);
+    assert!(write_everywhere(&mut cluster, client) < SECOND * 7 / 2);
 }
 
 #[test]
