@@ -11,11 +11,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use libring::backup::{self, Control, NewMember};
-use libring::{Data, Error, Holder, Log, Node, Options, ProcOptions, Range, SemaphoreError};
-use ring_core::call::{Action, BackupAction};
-use ring_core::ids::GroupId;
+use libring::{
+    CommitOptions, Data, Error, Expiry, Headers, Holder, Log, Node, Options, ProcSettings, Range,
+    SemaphoreError, Ttl,
+};
 use ring_core::shard::PAYLOAD_VERSION;
-use ring_core::shard::backup::command::BackupStep;
 use tempfile::TempDir;
 
 /// The directory holds a semaphore with a holder, a lock, keys with a TTL of years, and the data of
@@ -97,20 +97,8 @@ async fn format_4_opens_whole() {
 /// taken just before.
 #[tokio::test]
 async fn format_5_opens_whole_and_its_backup_is_restored() {
-    if std::env::var_os("RING_WRITE_FORMAT").is_some() {
-        assert_eq!(PAYLOAD_VERSION, 5, "a later format has a file of its own");
-        write_5().await;
-    }
     let dir = unpacked(5);
-    let (file, new) = (archive(5).with_file_name("5.ring"), dir.path().join("new"));
-    let restored = backup::restore(&file, NewMember::at(new.join("data")), Control::default());
-    restored.await.expect("the backup is valid");
-    let mut all = vec![(options(dir.path()), false), (options(&new), true)];
-    for shards in [1, 16] {
-        let new = dir.path().join(shards.to_string());
-        all.push((resharded(&file, &new, shards).await, true));
-    }
-    for (options, is_restored) in all {
+    for (options, is_restored) in original_and_restored(5, dir.path()).await {
         let node = Node::open(options).await.expect("the node opens");
         let found = node
             .partition("fruit")
@@ -134,6 +122,54 @@ async fn format_5_opens_whole_and_its_backup_is_restored() {
     }
 }
 
+/// The directory holds the data of [`write_keys_and_queue`] twice: in tables, and only in the WAL.
+/// `6.ring` is a backup of the same data.
+#[tokio::test]
+async fn format_6_opens_whole_and_its_backup_is_restored() -> Result<(), Error> {
+    if std::env::var_os("RING_WRITE_FORMAT").is_some() {
+        write_6().await;
+    }
+    let dir = unpacked(6);
+    for (options, is_restored) in original_and_restored(6, dir.path()).await {
+        let node = Node::open(options).await.expect("the node opens");
+        for name in COPIES {
+            let keys = node.partition(name);
+            assert!(keys.get("large").await?.is_some_and(|found| found.value == LARGE));
+            assert_eq!((keys.increment("counter", 1).await?, keys.get("old").await?), (43, None));
+            assert!(matches!(keys.ttl("counter").await?, Some(Ttl::Left(left)) if left > DAY / 2));
+            assert_eq!(node.semaphore(name, None).read().await?.active == 0, is_restored);
+            check_queue(&node, name, is_restored).await?;
+        }
+        node.close().await.expect("the node closes");
+    }
+    Ok(())
+}
+
+async fn check_queue(node: &Node, name: &str, is_restored: bool) -> Result<(), Error> {
+    let topic = node.topic(name);
+    let repeated = topic.commit_with("again", CommitOptions::new().dedupe("once")).await?;
+    assert!(repeated.is_duplicate);
+    assert_eq!(repeated.ids[0].seq, 1, "the id of the deleted record is not reused");
+    // The scheduled record is appended if the test runs ten years after the data was written.
+    assert_eq!(topic.scheduled().await?.records + topic.length().await?, 5);
+
+    let proc = node.find_proc(name).await?;
+    let status = proc.status().await?;
+    assert_eq!((status.is_shared, status.pending == 0), (true, is_restored));
+    let mut bodies = Vec::new();
+    while let Some(claim) = proc.claim(1, Duration::ZERO).await? {
+        if claim.logs[0].body != "later" {
+            assert_eq!(claim.headers(0).get("trace").map(|value| &value[..]), Some(&b"17"[..]));
+            bodies.push(claim.logs[0].body.clone());
+        }
+        claim.ack().await?;
+    }
+    let expected: &[&str] = if is_restored { &["open", "new"] } else { &["new"] };
+    assert_eq!(bodies, expected);
+    assert_eq!(proc.status().await?.retries, 1);
+    Ok(())
+}
+
 /// Data of release 0.1.0 can be restored with more shards. That release has no backups, so the
 /// current code opens the old directory and takes the backup.
 #[tokio::test]
@@ -154,6 +190,19 @@ async fn a_backup_of_format_4_is_restored_with_more_shards() {
     assert_eq!((claim.logs.len(), &claim.logs[1].body[..]), (2, &b"fig"[..]));
 }
 
+/// The options of the member in `dir`, and of members restored from the format's backup with the
+/// same, fewer and more shards. The flag is true for a restored member.
+async fn original_and_restored(format: u8, dir: &Path) -> Vec<(Options, bool)> {
+    let (file, new) = (backup_file(format), dir.join("new"));
+    let restored = backup::restore(&file, NewMember::at(new.join("data")), Control::default());
+    restored.await.expect("the backup is valid");
+    let mut all = vec![(options(dir), false), (options(&new), true)];
+    for shards in [1, 16] {
+        all.push((resharded(&file, &dir.join(shards.to_string()), shards).await, true));
+    }
+    all
+}
+
 /// Restores a backup below `dir`, and returns the options of its member.
 async fn resharded(file: &Path, dir: &Path, shards: u32) -> Options {
     let member = NewMember::at(dir.join("data"));
@@ -162,39 +211,47 @@ async fn resharded(file: &Path, dir: &Path, shards: u32) -> Options {
     options(dir)
 }
 
-async fn write_5() {
+async fn write_6() {
+    assert_eq!(PAYLOAD_VERSION, 6, "a later format has files of its own");
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
     let node = Node::open(options(dir.path())).await.expect("the node opens");
-    let (day, orders) = (Duration::from_secs(86_400), node.topic("orders"));
-    node.set_replication(5).await.expect("the replica count is valid");
-    node.partition("fruit").put_for("apple", "red", day).await.expect("the put succeeds");
-    node.semaphore("jobs", 2).with_lease(day).acquire_as("ada").await.expect("a permit is free");
-    orders.commit_all(["plum", "fig"]).await.expect("the commit succeeds");
-    let claim = orders.proc("billing", ProcOptions::default()).claim(1, day).await;
-    claim
-        .expect("the proc is created")
-        .expect("the topic has records")
-        .ack()
-        .await
-        .expect("the claim is open");
-    count(&node, 0, 0).await.expect("the commit succeeds");
-    node.backup(archive(5).with_file_name("5.ring"), Control::default())
-        .await
-        .expect("the backup succeeds");
-    let (tell, told) = std::sync::mpsc::channel();
-    for (id, step) in [(1, BackupStep::Hold), (1, BackupStep::Pin), (2, BackupStep::Hold)] {
-        let (action, tell) = (
-            Action::Backup { shard: GroupId(1), id, action: BackupAction::Step(step) },
-            tell.clone(),
-        );
-        node.submit("", action, None, move |_, result| drop(tell.send(result)))
-            .expect("the call is accepted");
-        told.recv().expect("the call completes").expect("the call succeeds");
+    for name in COPIES {
+        write_keys_and_queue(&node, name).await.expect("the writes succeed");
+        if name == COPIES[0] {
+            node.compact(node.whoami(), |_| ()).await.expect("the compaction succeeds");
+        }
     }
-    node.close().await.expect("the node closes");
+    node.backup(backup_file(6), Control::default()).await.expect("the backup succeeds");
+    // The node is idle and still open, so the archive holds what a crash would leave.
     let mut tar = Command::new("tar");
-    tar.arg("-czf").arg(archive(5)).arg("-C").arg(dir.path()).arg(".");
+    tar.arg("-czf").arg(archive(6)).arg("-C").arg(dir.path()).arg(".");
     assert!(tar.status().expect("tar is installed").success());
+}
+
+/// Writes each kind of data that format 6 added, under one name.
+async fn write_keys_and_queue(node: &Node, name: &str) -> Result<(), Error> {
+    let keys = node.partition(name);
+    keys.put("large", LARGE).await?;
+    keys.increment_with("counter", 41, Expiry::After(DAY)).await?;
+    keys.put_with("counter", "42", Expiry::Keep).await?;
+    keys.put("old", "").await?;
+    keys.delete_range(Range::prefix("old")).await?;
+    node.semaphore(name, 2).with_lease(DAY).acquire_as("ada").await?;
+
+    let topic = node.topic(name);
+    topic.commit("deleted").await?;
+    topic.delete().await?;
+    let headers = Headers::new([("trace", "17")]).expect("the header is valid");
+    let once = CommitOptions::new().headers(headers).dedupe("once").dedupe_window(DAY);
+    topic.commit_all_with(["open", "retried", "acked", "new"], once).await?;
+    topic.commit_with("later", CommitOptions::new().delay(DAY * 3650)).await?;
+    let proc = topic.proc_with(name, ProcSettings::new().shared().reclaim_timeout(DAY));
+    let mut claims = Vec::new();
+    for _ in 0..3 {
+        claims.extend(proc.claim(1, DAY).await?);
+    }
+    claims[1].reclaim_with(Some(DAY), None).await?;
+    claims[2].ack().await
 }
 
 /// A copy of a directory of this format.
@@ -210,9 +267,17 @@ fn archive(format: u8) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("formats/{format}.tar.gz"))
 }
 
+fn backup_file(format: u8) -> PathBuf {
+    archive(format).with_file_name(format!("{format}.ring"))
+}
+
 fn options(dir: &Path) -> Options {
     Options { data: Data::Dir(dir.join("data")), shards: 4, ..Options::default() }
 }
 
 const WRITERS: u8 = 8;
 const PARTITIONS: [&str; 4] = ["a", "b", "c", "d"];
+const COPIES: [&str; 2] = ["tables", "wal"];
+/// A value that is stored in a value table.
+const LARGE: &[u8] = &[7; 16 << 10];
+const DAY: Duration = Duration::from_secs(86_400);
