@@ -159,7 +159,7 @@ async fn check_queue(node: &Node, name: &str, is_restored: bool) -> Result<(), E
     let mut bodies = Vec::new();
     while let Some(claim) = proc.claim(1, Duration::ZERO).await? {
         if claim.logs[0].body != "later" {
-            assert_eq!(claim.headers(0).get("trace").map(|value| &value[..]), Some(&b"17"[..]));
+            assert_eq!(claim.headers(0).get("trace"), Some(&b"17"[..]));
             bodies.push(claim.logs[0].body.clone());
         }
         claim.ack().await?;
