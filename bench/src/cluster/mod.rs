@@ -304,7 +304,8 @@ impl Measured {
     }
 
     fn of_servers(&self) -> f64 {
-        self.servers.iter().sum()
+        // The sum of no floats is -0.0.
+        self.servers.iter().sum::<f64>().abs()
     }
 }
 
