@@ -48,6 +48,7 @@ struct Contender {
 
 /// The processes of a contender. The fields are dropped in this order.
 struct Running {
+    system: System,
     clients: Vec<Process>,
     servers: Servers,
     _dir: Directory,
@@ -145,7 +146,7 @@ impl Contender {
         let clients =
             clients::start(&self.bench, self.system, widest.clients, &servers, dir.path())?;
         use_client(self.system, &mut servers, Fill(plan.load(Call::Put, FILLERS)))?;
-        let mut running = Running { clients, servers, _dir: dir };
+        let mut running = Running { system: self.system, clients, servers, _dir: dir };
         // An unrecorded warm-up, in which the clients find the leaders and open their sessions.
         running.measure(plan, Row { call: Call::Put, ..widest }, 0)?;
         Ok(running)
@@ -166,8 +167,7 @@ impl Running {
         self.servers.servers.iter_mut().try_for_each(Server::check)?;
         let span = Span { warmup: WARMUP, window: plan.window };
         let load = plan.load(row.call, row.callers);
-        let is_embedded = self.servers.servers.is_empty();
-        let count = if is_embedded { self.clients.len() } else { row.clients };
+        let count = if self.system == System::Embedded { self.clients.len() } else { row.clients };
         clients::measure(&self.servers, &mut self.clients[..count], round, span, load)
     }
 }

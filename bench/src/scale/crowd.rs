@@ -1,6 +1,6 @@
 //! Thousands of clients at once, each with a single connection, in a few processes.
 
-use std::io::{self, Write};
+use std::io::{self, BufReader};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use tokio::task::block_in_place;
 
 use super::bounds::Verdict;
 use super::rig::{Outcome, Rig, each};
-use crate::piped::Process;
+use crate::piped::{Process, receive, send};
 use crate::report::{float, show};
 
 /// The hidden command by which this program becomes a process of clients.
@@ -71,15 +71,15 @@ pub(crate) fn serve(clients: u64, join: &[String]) -> Result<(), String> {
     };
     let run = async {
         let nodes = each(clients, OPENING, open).await?;
-        writeln!(io::stdout(), "{}", nodes.len())?;
-        let mut input = io::stdin().lines();
-        input.next().ok_or("the benchmark has ended")??;
+        let (mut input, mut output) = (BufReader::new(io::stdin()), io::stdout());
+        send(&mut output, &nodes.len())?;
+        receive::<()>(&mut input)?.ok_or("the benchmark has ended")?;
         let calls =
             |turn| make_calls(nodes[ring_core::ids::len_usize(turn % clients)].clone(), turn);
         let failed: u64 = each(clients * ROUNDS, CALLING, calls).await?.into_iter().sum();
-        writeln!(io::stdout(), "{failed}")?;
+        send(&mut output, &failed)?;
         // Keep the clients connected until they have been counted.
-        input.for_each(drop);
+        receive::<()>(&mut input)?;
         Outcome::Ok(())
     };
     let runtime = Runtime::new().map_err(|e| format!("cannot start worker threads: {e}"))?;
