@@ -165,6 +165,14 @@ test('a failed open reports its cause', async (t) => {
   });
 });
 
+test('a client that asks for its own status, or leaves, is refused', async (t) => {
+  const { client, member } = await openTwo(t);
+  const invalid = { code: 'RING_INVALID', message: /is a client, not a member/ };
+  await assert.rejects(client.status(), invalid);
+  await assert.rejects(client.leave(), invalid);
+  assert.equal((await client.status(member.whoami())).member, member.whoami());
+});
+
 test('a signal cancels a call, and the error shows if the outcome is unknown', async (t) => {
   const { client, member } = await openTwo(t);
   member.handle('wait', () => new Promise(() => {}));

@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import Any
 
 import pytest
-from helpers import one, run_python
+from helpers import member_and_client, one, run_python
 
 import libring
 
@@ -83,6 +83,14 @@ async def test_no_argument_is_misinterpreted() -> None:
 async def test_a_single_connection_is_only_for_clients() -> None:
     with pytest.raises(libring.InvalidArgument, match="only for clients"):
         await one(single_connection=True)
+
+
+async def test_a_client_has_no_status_of_its_own_and_cannot_leave() -> None:
+    async with member_and_client() as (member, client):
+        for call in (client.status, client.leave):
+            with pytest.raises(libring.InvalidArgument, match="is a client, not a member"):
+                await call()
+        assert (await client.status(member.whoami()))["member"] == member.whoami()
 
 
 def test_a_dropped_lease_is_released_with_a_visible_warning() -> None:

@@ -48,7 +48,7 @@ use crate::header::types::{RING_EV_CLOSED, RING_EV_DONE};
 use crate::op::backup::Jobs;
 use crate::op::pager::Pager;
 use crate::op::request::handler::Route;
-use crate::op::{Listed, Op, There, What, answered};
+use crate::op::{Listed, Op, There, What, answered, member_or_self};
 use crate::queue::sink::{OneEvent, Sink, Target};
 use crate::queue::{Event, Queue, User};
 use crate::sys::guard;
@@ -365,11 +365,10 @@ impl Handle {
             What::Hold(hold) => return self.begin_hold((tag, partition, timeout), *hold, sink),
             What::Contended => return self.begin_contended((tag, timeout), sink),
             What::Status(member) => {
-                Action::Status { member: member.unwrap_or_else(|| self.node.whoami()) }
+                Action::Status { member: member_or_self(member, self.node.whoami())? }
             }
             What::Leave { member, force } => {
-                let member = member.unwrap_or_else(|| self.node.whoami());
-                Action::Leave { member, force }
+                Action::Leave { member: member_or_self(member, self.node.whoami())?, force }
             }
             What::Ask(query) => {
                 let listed = |m: Member| {

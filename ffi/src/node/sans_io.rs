@@ -35,7 +35,7 @@ use crate::header::status;
 use crate::header::types::RING_EV_DONE;
 use crate::op::scan::Paging;
 use crate::op::topic::{self, Ending, answers};
-use crate::op::{Listed, LocalQuery, Op, There, What, answered};
+use crate::op::{Listed, LocalQuery, Op, There, What, answered, member_or_self};
 use crate::queue::Event;
 
 /// A member and its pending effects.
@@ -181,12 +181,12 @@ impl Machine {
                 return Err(Fault::new(status::RING_UNSUPPORTED, text));
             }
             What::Status(member) => {
-                let member: MemberId = member.unwrap_or_else(|| self.node.view().me());
+                let member = member_or_self(member, self.node.view().me())?;
                 (Action::Status { member }, None)
             }
             What::Leave { member, force } => {
-                let me = self.node.view().me();
-                (Action::Leave { member: member.unwrap_or(me), force }, None)
+                let member = member_or_self(member, self.node.view().me())?;
+                (Action::Leave { member, force }, None)
             }
             What::Join(address) => {
                 self.node.join(self.clocks(), &[address]).map_err(refused)?;

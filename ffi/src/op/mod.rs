@@ -326,6 +326,16 @@ fn member(id: u64) -> Option<MemberId> {
     Some(MemberId(id)).filter(|member| member.0 != 0)
 }
 
+/// The member that a status or leave operation is for: `named`, or else this node. A client is not
+/// a member, so a call to itself would wait until its timeout.
+pub(crate) fn member_or_self(named: Option<MemberId>, me: MemberId) -> Result<MemberId, Fault> {
+    let member = named.unwrap_or(me);
+    if member == me && me.is_client() {
+        return Err(Fault::invalid("this node is a client, not a member: give the id of a member"));
+    }
+    Ok(member)
+}
+
 /// Decodes a duration in nanoseconds; `None` unless it is positive.
 pub(crate) fn nanos(ns: i64) -> Option<Duration> {
     u64::try_from(ns).ok().filter(|ns| *ns > 0).map(Duration::from_nanos)
