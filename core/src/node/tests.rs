@@ -107,6 +107,8 @@ struct Net {
     unconfirmed: Option<Vec<(usize, ConnId)>>,
     /// Bytes of all responses to reads so far.
     response_bytes: usize,
+    /// How many pings were sent on each connection.
+    pings: BTreeMap<ConnId, u64>,
 }
 
 impl Net {
@@ -177,6 +179,9 @@ impl World for Effects<'_> {
         encoded.expect("no message is larger than the wire allows");
         if let Message::Answer { result: Ok(answer), .. } = &message {
             self.net.response_bytes += answer.size();
+        }
+        if matches!(message, Message::Ping) {
+            *self.net.pings.entry(conn).or_default() += 1;
         }
         if let Some(&(to, conn)) = self.net.ends.get(&conn)
             && self.net.links(self.from, to)

@@ -91,13 +91,13 @@ fn an_idle_client_wakes_up_once_per_second() {
 #[test]
 fn a_member_pings_a_silent_client_once_per_second() {
     let (mut cluster, client) = start();
+    let conn = cluster.members[0].node.links.conn_of(cluster.members[client].node.me).unwrap();
     cluster.net.isolated.insert(client);
-    cluster.run(SECOND * 2);
-    let (links, now) = (&mut cluster.members[0].node.links, cluster.now.instant);
-    let conn = links.conn_of(links.connected().last().unwrap()).unwrap();
-    links.on_pinged(now, conn);
-    assert!(!links.idle(now + SECOND / 2, SECOND).contains(&(conn, false)));
-    assert!(links.idle(now + SECOND, SECOND).iter().any(|(idle, _)| *idle == conn));
+    cluster.net.pings.clear();
+    cluster.run(SECOND * 5);
+    // The pings follow 1, 2 and 3 s of silence. After 4 s the member closes the connection.
+    let pings = cluster.net.pings[&conn];
+    assert!((2..=3).contains(&pings), "{pings} pings");
 }
 
 #[test]
