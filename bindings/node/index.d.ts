@@ -228,6 +228,7 @@ export interface Watch extends AsyncIterableIterator<Watched, undefined> {
 
 export interface PartitionInfo {
   shard: number;
+  /** The members assigned to the shard. A new replica may still be catching up. */
   replicas: MemberId[];
   leader: MemberId | undefined;
   keys: number;

@@ -11,7 +11,7 @@ const { PassThrough, Readable } = require('node:stream');
 const { describe, test } = require('node:test');
 const { promisify } = require('node:util');
 const Borough = require('../../compat/borough/index.js');
-const { open } = require('../../index.js');
+const { open, RingNode } = require('../../index.js');
 const { settled, until } = require('./processes.js');
 const { deafAddress, outcome, runNode } = require('./upring-nodes.js');
 
@@ -368,4 +368,12 @@ describe('borough', { concurrency: 4 }, () => {
     await assert.rejects(stranger);
     assert.ok((await warned)[0] instanceof Error);
   });
+});
+
+test("start waits until the new node's replicas have caught up", async (t) => {
+  const [first] = await boot(t, 1);
+  const { mock } = t.mock.method(RingNode.prototype, 'readiness');
+  mock.mockImplementationOnce(() => ({ ok: false, reason: 'catching_up', message: '' }));
+  await call(create(t, { base: [first.whoami()] }), 'start');
+  assert.deepEqual(mock.calls.at(-1)?.result, { ok: true });
 });
