@@ -96,8 +96,7 @@ fn a_member_pings_a_silent_client_once_per_second() {
     cluster.net.pings.clear();
     cluster.run(SECOND * 5);
     // The pings follow 1, 2 and 3 s of silence. After 4 s the member closes the connection.
-    let pings = cluster.net.pings[&conn];
-    assert!((2..=3).contains(&pings), "{pings} pings");
+    assert_eq!(cluster.net.pings[&conn], 3);
 }
 
 #[test]
