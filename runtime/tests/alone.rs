@@ -1,15 +1,13 @@
 //! A cluster of one.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::time::{Duration, Instant};
 
-use common::{alone, quick};
 use libring::{
     Bytes, Change, Data, Error, Expect, Failure, Halt, Node, Options, Partition, Range, Refused,
     Revision, WatchError,
 };
+
+use crate::common::{alone, quick};
 
 async fn memory() -> Node {
     Node::open(Options { data: Data::Memory, ..quick() }).await.unwrap()

@@ -1,14 +1,12 @@
 //! When responses exceed a connection's queue, all of them arrive and the connection stays open.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::{client, members, open_all};
 use libring::{Node, Options, Range};
 use tokio::task::JoinSet;
+
+use crate::common::{client, members, open_all};
 
 /// Opens a member, and a client whose deadline is long enough for a loaded machine.
 async fn member_and_client() -> (Node, Node) {

@@ -1,7 +1,4 @@
 //! Backups, restores and recoveries through the Rust API.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use common::{alone, client, free_addresses, members, open_all, quick};
 use libring::backup::{
     self, BackupError, Control, FileError, Missing, NewMember, PartitionRestore, Size, TakeError,
     Target,
@@ -21,6 +17,8 @@ use libring::{
     Range, Refusal, TopicError,
 };
 use tokio::sync::oneshot;
+
+use crate::common::{alone, client, free_addresses, members, open_all, quick};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const PATIENCE: Duration = Duration::from_secs(60);

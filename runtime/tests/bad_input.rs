@@ -1,14 +1,12 @@
 //! When a node fails to open, the error states the remedy and no data is damaged.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use common::{alone, client, free_addresses, members, quick};
 use libring::{Data, Node, OpenError, Options};
+
+use crate::common::{alone, client, free_addresses, members, quick};
 
 async fn error(options: Options) -> OpenError {
     match Node::open(options).await {

@@ -1,15 +1,14 @@
 //! Tests that a node's calls complete under `block_on` inside a tokio task. Programs block this way
 //! in `Drop` and in the methods of synchronous traits.
 
-mod common;
-
 use std::pin::pin;
 use std::sync::{Arc, mpsc};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use common::{members, open_all};
 use libring::{Node, Offset, Range, Request};
+
+use crate::common::{members, open_all};
 
 struct Signal(mpsc::Sender<()>);
 
@@ -40,7 +39,7 @@ async fn a_put_beside_other_puts() {
     let task = tokio::spawn(async move {
         let p = node.partition("p");
         for _ in 0..20 {
-            node.submit("p", common::heard::put(), None, |_, _| ()).unwrap();
+            node.submit("p", crate::common::heard::put(), None, |_, _| ()).unwrap();
             block_on(p.put("k", "v")).unwrap();
         }
     });

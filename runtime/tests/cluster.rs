@@ -1,15 +1,13 @@
 //! Three members in one process, over real sockets.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use common::proxy::Proxy;
-use common::{client, members, open_all};
 use libring::{Event, MemberId, Node, Options, Partition, Range, Refusal, Role};
+
+use crate::common::proxy::Proxy;
+use crate::common::{client, members, open_all};
 
 /// Writes a key. The node itself retries the write if the leader has just been lost.
 async fn put(partition: &Partition, key: &str, value: &str) {
@@ -234,7 +232,7 @@ async fn unknown_peers_on_the_port_do_no_harm() {
 async fn a_client_with_a_single_connection_reaches_all_members_through_one_address() {
     let options = members(3, None);
     let nodes = open_all(&options).await;
-    let address = common::free_addresses(1).remove(0);
+    let address = crate::common::free_addresses(1).remove(0);
     let proxy = Proxy::new(&address, options[0].members[0].1.clone()).await;
     let (join, timers) = (vec![address], libring::Timers::default());
     let single = Options { single_connection: true, join, timers, ..client(&options) };

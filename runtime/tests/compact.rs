@@ -1,13 +1,11 @@
 //! The disk space of deleted data is reclaimed, on request and automatically.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::path::Path;
 use std::time::Duration;
 
-use common::{alone, client, members, open_all, quick};
 use libring::{Data, DiskUsage, Node, Options};
+
+use crate::common::{alone, client, members, open_all, quick};
 
 /// Bytes of all files below a directory.
 fn file_bytes(path: &Path) -> u64 {

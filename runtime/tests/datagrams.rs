@@ -1,19 +1,17 @@
 //! Datagrams that are recorded in transit and replayed, over real sockets.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::time::Duration;
 
-use common::keys::Authority;
-use common::proxy::Proxy;
-use common::tap::Tap;
-use common::{free_addresses, members, open_all};
 use libring::security::Role;
 use libring::{
     DatagramCounts, Detector, Event, Events, MemberId, MemberState, Metrics, Node, Options,
 };
 use tokio::time::{sleep, timeout};
+
+use crate::common::keys::Authority;
+use crate::common::proxy::Proxy;
+use crate::common::tap::Tap;
+use crate::common::{free_addresses, members, open_all};
 
 /// A timeout that expires only if the test hangs.
 const LIMIT: Duration = Duration::from_secs(20);

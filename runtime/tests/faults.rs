@@ -1,16 +1,10 @@
 //! Requests and streams when a member dies, is closed, or its connections are cut or fall silent.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use common::keys::Authority;
-use common::proxy::Proxy;
-use common::{members, open_all};
 use libring::security::Role;
 use libring::{
     Broken, Error, Event, Incoming, Limits, MemberId, Node, Request, RequestFailure, Way,
@@ -18,6 +12,10 @@ use libring::{
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+
+use crate::common::keys::Authority;
+use crate::common::proxy::Proxy;
+use crate::common::{members, open_all};
 
 /// A timeout that expires only if the test hangs.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -52,7 +50,7 @@ const FATES: [Fate; 4] = [Fate::Dropped, Fate::Closed, Fate::Cut, Fate::Silent];
 impl Cluster {
     async fn open(authority: Option<&Authority>, limits: Limits) -> Self {
         let mut options = members(3, None);
-        let proxies = common::behind_proxies(&mut options).await;
+        let proxies = crate::common::behind_proxies(&mut options).await;
         for options in &mut options {
             let name = options.name.clone();
             options.keys = authority.map(|authority| authority.keys(Role::Member, &name));

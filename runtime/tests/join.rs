@@ -1,7 +1,4 @@
 //! Joining over real sockets: bad seed lists, members that change address, and duplicate members.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::fs;
 use std::io::{Read, Write};
@@ -11,9 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
-use common::keys::{Authority, subject};
-use common::split::Network;
-use common::{client, free_addresses, members, open_all, quick};
 use libring::security::{Fault, Role, Subject};
 use libring::{Data, Event, GroupId, Halt, Keys, Loss, Node, OpenError, Options, Refusal};
 use ring_core::ids::{Boot, MemberId};
@@ -21,6 +15,10 @@ use ring_core::wire::message::{Identity, VERSION_MAX, VERSION_MIN, Welcome};
 use ring_core::wire::{Encoder, Message};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
+
+use crate::common::keys::{Authority, subject};
+use crate::common::split::Network;
+use crate::common::{client, free_addresses, members, open_all, quick};
 
 /// A timeout that expires only if the test hangs.
 const LIMIT: Duration = Duration::from_secs(30);

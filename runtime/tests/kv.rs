@@ -1,16 +1,14 @@
 //! Expiries, counters, operations on many keys and listings of partitions, over real sockets.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::time::Duration;
 
-use common::{members, open_all};
 use libring::{
     Bytes, Change, Data, Error, Expect, Expiry, KeyError, Node, Options, Range, Refused, Token,
     Ttl, Write,
 };
 use tokio::task::JoinSet;
+
+use crate::common::{members, open_all};
 
 const HOUR: Duration = Duration::from_secs(3600);
 

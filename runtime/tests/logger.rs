@@ -1,4 +1,5 @@
 //! Nodes with their own loggers: the log output of each goes only to its logger.
+#![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;
 

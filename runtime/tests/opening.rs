@@ -1,7 +1,4 @@
 //! Listening on port 0, and dropping or cancelling `Node::open`.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::future::poll_fn;
 use std::net::{TcpListener, UdpSocket};
@@ -9,10 +6,11 @@ use std::path::Path;
 use std::task::Poll;
 use std::time::Duration;
 
-use common::{alone, free_addresses, quick};
 use libring::{Data, Event, MemberState, Node, OpenError, Options};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
+
+use crate::common::{alone, free_addresses, quick};
 
 /// A timeout that expires only if the test hangs.
 const LIMIT: Duration = Duration::from_secs(60);

@@ -1,14 +1,12 @@
 //! Operator features of a node: metrics, and adding addresses.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::time::Duration;
 
-use common::{alone, client, members, open_all};
 use libring::{Activity, Event, Node, Options, Refused};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+
+use crate::common::{alone, client, members, open_all};
 
 /// Sends an HTTP request head, and returns the status line and body of the response.
 async fn ask(address: std::net::SocketAddr, head: &str) -> (String, String) {
@@ -128,7 +126,7 @@ async fn more_addresses_may_be_added_later() {
     let nodes = open_all(&options).await;
     let lone = Options { join: vec![options[0].members[0].1.clone()], ..client(&options) };
     let caller = Node::open(lone).await.unwrap();
-    let nobody = common::free_addresses(1).remove(0);
+    let nobody = crate::common::free_addresses(1).remove(0);
     let mut events = caller.events();
     caller.join([&nobody, &options[1].members[1].1]).await.unwrap();
     let failed = Event::PeerFailed { member: None, address: nobody };

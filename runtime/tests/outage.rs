@@ -1,18 +1,16 @@
 //! Long-running reads, such as watches, resume after an outage, and calls that fail during the
 //! outage report the cause.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::time::Duration;
 
-use common::heard::Heard;
-use common::{client, members, open_all};
 use libring::{
     Action, Error, Failure, Limits, Node, Offset, Options, ProcOptions, Range, Refused, Request,
     Revision, WatchError,
 };
 use tokio::time::timeout;
+
+use crate::common::heard::Heard;
+use crate::common::{client, members, open_all};
 
 const SHORT: Duration = Duration::from_millis(200);
 const MINUTE: Duration = Duration::from_secs(60);

@@ -1,15 +1,11 @@
 //! Job queues through the whole runtime: shared procs (durable consumers with many workers),
 //! retries, schedules, dead letters, deletion.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::fmt::Debug;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use common::{client, members, open_all};
 use libring::Position::Seq;
 use libring::TopicError::{self, Deleted, Fenced, InUse, NameTaken, NoProc, NoTopic, WrongKind};
 use libring::{
@@ -18,6 +14,8 @@ use libring::{
     Refused, ScheduleId,
 };
 use tokio::sync::{Barrier, mpsc, watch};
+
+use crate::common::{client, members, open_all};
 
 const NOW: Duration = Duration::ZERO;
 const SHORTEST: Duration = Duration::from_millis(100);

@@ -1,16 +1,11 @@
 //! Requests between nodes in one process, over real sockets.
-#![expect(clippy::unwrap_used, reason = "tests")]
 
-#[path = "requests/batches.rs"]
 mod batches;
-mod common;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use common::keys::Authority;
-use common::{client, members, open_all, quick};
 use libring::security::Role;
 use libring::{
     Broken, Bytes, Data, Error, HandleError, HandlerError, Incoming, Node, Options, Request,
@@ -19,6 +14,9 @@ use libring::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
+
+use crate::common::keys::Authority;
+use crate::common::{client, members, open_all, quick};
 
 /// A timeout that expires only if the test hangs.
 const LIMIT: Duration = Duration::from_secs(20);

@@ -1,14 +1,10 @@
 //! Restores with another number of shards, through the Rust API.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use common::{alone, free_addresses, open_all, quick};
 use libring::backup::{self, BackupError, Control, FileError, NewMember};
 use libring::{
     Bytes, ClaimToken, Data, Error, Event, Limits, LogId, Node, OpenError, Options, ProcOptions,
@@ -17,6 +13,8 @@ use libring::{
 use ring_core::backup::{Found, Reader};
 use ring_core::ids::{Revision, Token};
 use ring_core::ring::shard_of;
+
+use crate::common::{alone, free_addresses, open_all, quick};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const PATIENCE: Duration = Duration::from_secs(60);

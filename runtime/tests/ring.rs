@@ -1,11 +1,10 @@
 //! The hash ring of three members, over real sockets.
 
-mod common;
-
 use std::time::Duration;
 
-use common::{members, open_all};
 use libring::{Error, Event, Node, RingEvent, TrackError, Tracked};
+
+use crate::common::{members, open_all};
 
 /// Waits for a state that the cluster reaches by itself.
 async fn in_time<T>(what: impl Future<Output = T>) -> T {

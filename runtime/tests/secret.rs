@@ -1,16 +1,14 @@
 //! Clusters that are secured by a shared secret.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::time::Duration;
 
-use common::heard::Heard;
-use common::keys::Authority;
-use common::{client, free_addresses, members, open_all, quick};
 use libring::security::Role;
 use libring::{Data, Node, OpenError, Options, Secret};
 use tokio::time::timeout;
+
+use crate::common::heard::Heard;
+use crate::common::keys::Authority;
+use crate::common::{client, free_addresses, members, open_all, quick};
 
 const SECRET: &str = "correct horse";
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -1,14 +1,12 @@
 //! Semaphores, locks, elections and ephemeral keys, over real sockets.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::time::{Duration, Instant};
 
-use common::{client, members, open_all};
 use libring::{
     Data, Error, Event, Failure, Kind, Node, Options, Range, Refused, SemaphoreError, Token,
 };
+
+use crate::common::{client, members, open_all};
 
 const SECOND: Duration = Duration::from_secs(1);
 

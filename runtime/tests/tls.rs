@@ -1,17 +1,15 @@
 //! Members and clients that pass or fail authentication.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant, SystemTime};
 
-use common::keys::{Authority, subject};
-use common::proxy::Proxy;
-use common::{client, members, open_all};
 use libring::security::{Fault, Role};
 use libring::{Data, Event, Events, Keys, Node, OpenError, Options, Refusal};
+
+use crate::common::keys::{Authority, subject};
+use crate::common::proxy::Proxy;
+use crate::common::{client, members, open_all};
 
 /// Three members with keys from one CA, and the events of the first member.
 struct Cluster {
@@ -300,7 +298,7 @@ async fn a_member_whose_certificate_has_expired_is_refused() {
     let mut options = with_keys(members(3, Some(dir.path())), &authority);
     let until = SystemTime::now() + Duration::from_secs(4);
     options[1].keys = Some(authority.keys_until(Role::Member, "n2", until));
-    let proxies = common::behind_proxies(&mut options).await;
+    let proxies = crate::common::behind_proxies(&mut options).await;
     let mut nodes = open_all(&options).await;
     nodes[1].partition("p").put("k", "1").await.unwrap();
     let mut events: Vec<Events> = nodes.iter().map(Node::events).collect();
@@ -446,7 +444,7 @@ async fn a_peer_cannot_claim_a_name_that_its_certificate_lacks() {
 
 type TlsStream = tokio_rustls::client::TlsStream<tokio::net::TcpStream>;
 
-async fn shake_hands(address: std::net::SocketAddr, pair: &common::keys::Pair) -> TlsStream {
+async fn shake_hands(address: std::net::SocketAddr, pair: &crate::common::keys::Pair) -> TlsStream {
     use rustls_pki_types::pem::PemObject;
     let provider = std::sync::Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let certificate = rustls_pki_types::CertificateDer::from_pem_slice(pair.certificate.as_bytes());
@@ -551,7 +549,7 @@ async fn keys_allow_to_listen_beyond_this_machine() {
         data: Data::Memory,
         keys,
         insecure,
-        ..common::quick()
+        ..crate::common::quick()
     };
     let refused = Node::open(alone(None, false)).await.unwrap_err();
     assert!(matches!(refused, OpenError::NotLoopback { .. }), "{refused:?}");

@@ -1,8 +1,5 @@
 //! Topics, procs (durable consumers) and processors (handler loops on procs), through the whole
 //! runtime.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::future::{pending, poll_fn};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -12,8 +9,6 @@ use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::task::Poll;
 use std::time::Duration;
 
-use common::heard::Heard;
-use common::{alone, members, open_all, quick};
 use libring::Position::{Id, Ms, Seq};
 use libring::TopicError::{self, Acked, Disabled, Fenced, NameTaken, NoClaim, NoProc, NoTopic};
 use libring::{
@@ -21,6 +16,9 @@ use libring::{
     OnMaxReclaims, Options, Proc, ProcCounts, ProcOptions, ProcessorOptions, Prune, Refused,
 };
 use tokio::task::JoinSet;
+
+use crate::common::heard::Heard;
+use crate::common::{alone, members, open_all, quick};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const NOW: Duration = Duration::ZERO;

@@ -1,16 +1,14 @@
 //! Transactions, over real sockets.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use common::{members, open_all};
 use libring::{
     Bytes, Data, Error, Expect, Node, Options, Range, Refused, SemaphoreError, Transaction,
 };
 use tokio::task::JoinSet;
+
+use crate::common::{members, open_all};
 
 const MINUTE: Duration = Duration::from_secs(60);
 

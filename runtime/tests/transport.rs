@@ -1,19 +1,17 @@
 //! Nodes that connect through a custom transport, here within one process.
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-mod common;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use common::keys::Authority;
-use common::{open_all, quick};
 use libring::security::Role;
 use libring::{Acceptor, Connection, Data, Node, OpenError, Options, Pending, Transport};
 use parking_lot::Mutex;
 use tokio::io::{DuplexStream, duplex};
 use tokio::sync::mpsc;
+
+use crate::common::keys::Authority;
+use crate::common::{open_all, quick};
 
 /// The listeners, by address.
 #[derive(Debug, Default)]

@@ -1,14 +1,11 @@
 //! Runs many seeds, each a cluster with its own faults. `SIM_SEEDS` sets their number (40) and
 //! `SIM_FIRST` the first (0).
 
-mod common {
-    pub(crate) mod plans;
-    pub(crate) mod seeds;
-}
-
 use std::time::Duration;
 
 use sim::swarm::{Options, run_seed};
+
+use crate::common;
 
 /// Safety holds under faults, and everything finishes when they end.
 #[test]

@@ -1,13 +1,10 @@
 //! Members that join, leave, are lost, are replaced and return, under faults. `SIM_CHURN_SEEDS`
 //! sets the number of seeds (30) and `SIM_FIRST` the first (0).
 
-mod common {
-    pub(crate) mod plans;
-    pub(crate) mod seeds;
-}
-
 use sim::plan::{Change, Fault, Plan};
 use sim::swarm::{Options, Suite, run_seed};
+
+use crate::common;
 
 fn churn() -> Options {
     Options { suite: Suite::Churn, ..Options::default() }

@@ -1,13 +1,11 @@
 //! Semaphores, locks, elections and expiring keys under faults. `SIM_LEASES_SEEDS` sets the number
 //! of seeds (10) and `SIM_FIRST` the first (0).
 
-mod common {
-    pub(crate) mod seeds;
-}
-
 use sim::coverage::CoveragePoint;
 use sim::plan::Plan;
 use sim::swarm::{Options, Suite, run_many};
+
+use crate::common;
 
 fn leases() -> Options {
     Options { suite: Suite::Leases, ..Options::default() }

@@ -1,11 +1,9 @@
 //! Topics and procs (durable consumers) under faults. `swarm --topics` runs more seeds.
 
-mod common {
-    pub(crate) mod plans;
-}
-
 use sim::coverage::{CoveragePoint, Table};
 use sim::swarm::{Options, Suite, run_many};
+
+use crate::common;
 
 /// No record is lost or repeated and each effect happens once. The plans must also reach their
 /// coverage points (rare states).

@@ -1,13 +1,11 @@
 //! Disks that lose synced writes, and restored copies of running members. `SIM_TORN_SEEDS` sets the
 //! number of seeds (20) and `SIM_FIRST` the first (0).
 
-mod common {
-    pub(crate) mod seeds;
-}
-
 use sim::coverage::{CoveragePoint, Reached};
 use sim::plan::{Fault, Plan};
 use sim::swarm::{Options, Suite, run_many};
+
+use crate::common;
 
 fn torn() -> Options {
     Options { suite: Suite::Torn, ..Options::default() }

@@ -1,12 +1,10 @@
 //! Transactions under faults. `SIM_TRANSACTIONS_SEEDS` sets the number of seeds (40) and
 //! `SIM_FIRST` the first (0).
 
-mod common {
-    pub(crate) mod seeds;
-}
-
 use sim::coverage::{CoveragePoint, Table};
 use sim::swarm::{Options, Suite, run_many};
+
+use crate::common;
 
 fn transactions() -> Options {
     Options { suite: Suite::Transactions, ..Options::default() }

@@ -1,6 +1,7 @@
 //! A network namespace for each member, which a test can disconnect.
 
 use std::process::{self, Command};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::program::Program;
 
@@ -26,9 +27,11 @@ impl Network {
         assert!(count < 100, "too many members for the addresses and names");
         // Check that `ip` exists first: a failure to start it later would panic.
         Command::new("ip").arg("-V").output().map_err(|error| format!("ip: {error}"))?;
-        let id = process::id();
+        static CREATED: AtomicU32 = AtomicU32::new(0);
+        let (process, number) = (process::id(), CREATED.fetch_add(1, Ordering::Relaxed));
+        let bridge = format!("ring{process:x}n{number}");
         // If a later step fails, dropping this removes everything created so far.
-        let network = Self { bridge: format!("ring{id}"), place: id % 256, count };
+        let network = Self { bridge, place: (process + number) % 256, count };
         let bridge = &network.bridge;
         ip(&format!("link add {bridge} type bridge"))?;
         ip(&format!("addr add 198.18.{}.254/24 dev {bridge}", network.place))?;

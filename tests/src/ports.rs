@@ -7,6 +7,7 @@ use std::env;
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::process;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Consecutive ports of 127.0.0.1, reserved until this is dropped.
 #[derive(Debug)]
@@ -22,11 +23,15 @@ impl Ports {
     /// When there are not enough free ports.
     #[must_use]
     pub fn reserve(count: u16) -> Self {
-        let places = (LAST - FIRST) / count;
-        let begin = process::id() % u32::from(places);
-        (0..u32::from(places))
-            .map(|k| u16::try_from((begin + k) % u32::from(places)).expect("less than `places`"))
-            .find_map(|place| Self::try_reserve(FIRST + place * count, count))
+        // Each search continues after the previous one. A port that was released a moment ago may
+        // still be dialled by a node of the test that used it.
+        static TRIED: AtomicU32 = AtomicU32::new(0);
+        let span = u32::from(LAST - FIRST - count);
+        let begin = process::id() % span * 101;
+        let next = || (begin + TRIED.fetch_add(count.into(), Ordering::Relaxed)) % span;
+        (0..span)
+            .map(|_| u16::try_from(next()).expect("less than `span`"))
+            .find_map(|offset| Self::try_reserve(FIRST + offset, count))
             .expect("thousands of ports are not all in use")
     }
 

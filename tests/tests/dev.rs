@@ -1,6 +1,5 @@
 //! `ring dev` from end to end, as a user sees it: one shell runs the cluster, and another calls it.
 
-#[path = "dev/console.rs"]
 mod console;
 
 use std::fs;

@@ -1,6 +1,5 @@
 //! Leaders are killed under load: no acknowledged write is lost, and writes resume soon.
 
-#[path = "kill_leader/rolling.rs"]
 mod rolling;
 
 use std::collections::BTreeMap;

@@ -1,6 +1,5 @@
 //! A member and the system that it runs on: file descriptors, signals, names of machines.
 
-#[path = "serve/deploy.rs"]
 mod deploy;
 
 use std::collections::{BTreeMap, BTreeSet};

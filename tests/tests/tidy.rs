@@ -111,6 +111,23 @@ fn comments_fit_and_tables_of_modules_are_complete() {
     assert!(flaws.is_empty(), "not tidy:\n{}", flaws.join("\n"));
 }
 
+/// Cargo compiles only the test files that `main.rs` or the manifest names.
+#[test]
+fn every_test_file_is_compiled() {
+    let files = files();
+    for package in ["runtime", "sim", "tests"] {
+        let manifest = read(&format!("{package}/Cargo.toml"));
+        let folder = format!("{package}/tests/");
+        let main = read(&format!("{folder}main.rs"));
+        let names = files.iter().filter_map(|file| file.strip_prefix(&folder)?.strip_suffix(".rs"));
+        for name in names.filter(|name| *name != "main" && !name.contains('/')) {
+            let is_compiled = main.contains(&format!("\nmod {name};"))
+                || manifest.contains(&format!("[[test]]\nname = \"{name}\""));
+            assert!(is_compiled, "{folder}{name}.rs never runs: add `mod {name};` to main.rs");
+        }
+    }
+}
+
 #[test]
 fn no_reference_leads_nowhere() {
     let files = files();

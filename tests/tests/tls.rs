@@ -1,8 +1,6 @@
 //! Keys and TLS from end to end, as a user sees them.
 
-#[path = "tls/changes.rs"]
 mod changes;
-#[path = "tls/secret.rs"]
 mod secret;
 
 use std::fs;

@@ -1,6 +1,5 @@
 //! Shared code for the tests of whole nodes.
-#![expect(clippy::unwrap_used, reason = "tests")]
-#![allow(dead_code, reason = "each test file uses its part")]
+#![allow(dead_code, reason = "each test executable uses its part")]
 
 pub(crate) mod heard;
 pub(crate) mod keys;
@@ -11,8 +10,8 @@ pub(crate) mod proxy;
 pub(crate) mod split;
 pub(crate) mod tap;
 
+use std::cell::RefCell;
 use std::path::Path;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use ports::Ports;
@@ -20,12 +19,12 @@ use proxy::Proxy;
 
 use libring::{Data, Node, Options, Timers};
 
-/// Addresses that are reserved for the life of this process.
+/// Addresses that are reserved until the calling test ends.
 pub(crate) fn free_addresses(count: usize) -> Vec<String> {
-    static RESERVED: Mutex<Vec<Ports>> = Mutex::new(Vec::new());
+    thread_local!(static RESERVED: RefCell<Vec<Ports>> = RefCell::default());
     let ports = Ports::reserve(count.try_into().unwrap());
     let addresses = (0..count).map(|k| ports.address(k)).collect();
-    RESERVED.lock().unwrap().push(ports);
+    RESERVED.with_borrow_mut(|reserved| reserved.push(ports));
     addresses
 }
 

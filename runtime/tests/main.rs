@@ -1,0 +1,31 @@
+//! Tests of the Rust API, with whole nodes in this process. They form one executable, so that the
+//! library is linked once and the tests of all files run concurrently. `leak.rs` and `logger.rs`
+//! need a process of their own.
+#![expect(clippy::unwrap_used, reason = "tests")]
+
+mod alone;
+mod backpressure;
+mod backup;
+mod bad_input;
+mod block_on;
+mod cluster;
+mod common;
+mod compact;
+mod datagrams;
+mod faults;
+mod join;
+mod kv;
+mod opening;
+mod operator;
+mod outage;
+mod public_paths;
+mod queues;
+mod requests;
+mod reshard;
+mod ring;
+mod secret;
+mod semaphore;
+mod tls;
+mod topic;
+mod transaction;
+mod transport;

@@ -1,0 +1,33 @@
+//! Tests with real processes and disks, and tests of the documentation. They form one executable,
+//! so that the library is linked once and the tests of all files run concurrently.
+
+mod alive;
+mod backup;
+mod byte_flips;
+mod c;
+mod causes;
+mod cli;
+mod conformance;
+mod crash_points;
+mod data_dir;
+mod dev;
+mod expect;
+mod formats;
+mod grow;
+mod handlers;
+mod kill_holder;
+mod kill_leader;
+mod kill_workers;
+mod limits;
+mod lost;
+mod power_cut;
+mod queue;
+mod readme;
+mod refused;
+mod requests;
+mod semaphore;
+mod serve;
+mod tidy;
+mod tls;
+mod topic;
+mod transaction;
