@@ -7,7 +7,7 @@ use std::time::Duration;
 use libring::{Event, MemberId, Node, Options, Partition, Range, Refusal, Role};
 
 use crate::common::proxy::Proxy;
-use crate::common::{client, members, open_all};
+use crate::common::{client, close, members, open_all};
 
 /// Writes a key. The node itself retries the write if the leader has just been lost.
 async fn put(partition: &Partition, key: &str, value: &str) {
@@ -28,12 +28,6 @@ async fn leaders(node: &Node, ids: &[MemberId]) -> usize {
         leaders += status.groups.iter().filter(|group| group.role == Role::Leader).count();
     }
     leaders
-}
-
-async fn close(nodes: Vec<Node>) {
-    for node in nodes {
-        node.close().await.unwrap();
-    }
 }
 
 #[tokio::test]

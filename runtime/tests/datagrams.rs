@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use crate::common::keys::Authority;
 use crate::common::proxy::Proxy;
 use crate::common::tap::Tap;
-use crate::common::{free_addresses, members, open_all};
+use crate::common::{free_addresses, members, open_all, until};
 
 /// A timeout that expires only if the test hangs.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -86,16 +86,6 @@ impl Pair {
         let total = before.received + u64::try_from(more).unwrap();
         until("datagrams arrive", async || self.datagrams().await.received >= total).await;
     }
-}
-
-/// Polls a condition that no event reports, for at most `LIMIT`.
-async fn until(what: &str, holds: impl AsyncFn() -> bool) {
-    let polling = async {
-        while !holds().await {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(LIMIT, polling).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
 }
 
 /// Asserts that the node has emitted none of the events that a datagram could cause.

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::common::keys::Authority;
 use crate::common::proxy::Proxy;
-use crate::common::{members, open_all};
+use crate::common::{linked, members, open_all};
 
 /// A timeout that expires only if the test hangs.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -65,18 +65,8 @@ impl Cluster {
             proxies,
             silence: options[0].timers.election_max * 4,
         };
-        cluster.linked().await;
+        linked(&cluster.nodes, 3).await;
         cluster
-    }
-
-    /// Waits until each member's hash ring contains all members.
-    async fn linked(&self) {
-        let all = async {
-            while self.nodes.iter().any(|node| node.ring().owners(0, 10).len() < 3) {
-                sleep(Duration::from_millis(5)).await;
-            }
-        };
-        timeout(LIMIT, all).await.expect("connected");
     }
 
     /// Injects a fault into the last member. Returns the member if it still runs.
@@ -123,7 +113,7 @@ impl Cluster {
         for proxy in silent {
             proxy.carry(true);
         }
-        self.linked().await;
+        linked(&self.nodes, 3).await;
         askers.go_on(|_| true).await;
     }
 
@@ -440,7 +430,7 @@ async fn no_request_stays_unanswered(authority: Option<Authority>) {
         sleep(Duration::from_millis(30 * (1 + round % 4))).await;
         cluster.cut();
     }
-    cluster.linked().await;
+    linked(&cluster.nodes, 3).await;
     askers.go_on(|_| true).await;
     let all: Vec<&Proxy> = cluster.proxies.iter().collect();
     cluster.falls_silent(&all, 3, &askers).await;

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::common::keys::{Authority, subject};
 use crate::common::split::Network;
-use crate::common::{client, free_addresses, members, open_all, quick};
+use crate::common::{client, close, free_addresses, members, open_all, poll, quick, until};
 
 /// A timeout that expires only if the test hangs.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -87,12 +87,6 @@ async fn knows(node: &Node, addresses: &[String]) {
 async fn get(node: &Node, key: &str) -> Option<String> {
     let found = node.partition("p").get(key.to_owned()).await.unwrap()?;
     Some(String::from_utf8(found.value.to_vec()).unwrap())
-}
-
-async fn close(nodes: Vec<Node>) {
-    for node in nodes {
-        node.close().await.unwrap();
-    }
 }
 
 /// Listens until the test ends, and sends these bytes on every connection, whatever it receives.
@@ -207,13 +201,8 @@ async fn a_bad_list_is_no_obstacle(authority: Option<Authority>) {
         }
     };
     timeout(LIMIT, refused).await.expect("the other cluster's member is dialled, and refuses");
-    let all = async {
-        let is_silent = |speaker: &Speaker| speaker.callers.load(Ordering::Relaxed) == 0;
-        while speakers.iter().any(is_silent) {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(LIMIT, all).await.expect("every entry of the list is dialled");
+    let is_silent = |speaker: &Speaker| speaker.callers.load(Ordering::Relaxed) == 0;
+    until("every entry of the list is dialled", async || !speakers.iter().any(is_silent)).await;
     assert!(!late.is_finished(), "it creates no cluster of its own");
     let speakers: Vec<&str> = speakers.iter().map(|speaker| &*speaker.address).collect();
     tells_of_each(heard, &join[0], &speakers, authority.is_some()).await;
@@ -440,8 +429,8 @@ async fn a_join_through_the_minority_waits_for_the_heal() {
     let others: Vec<&Node> =
         nodes.iter().enumerate().filter(|(n, _)| *n != cut_off).map(|(_, node)| node).collect();
     // Wait for many election timeouts, so that both sides have time to attempt elections.
-    let until = Instant::now() + quick().timers.election_max * 8;
-    while Instant::now() < until {
+    let end = Instant::now() + quick().timers.election_max * 8;
+    while Instant::now() < end {
         others[0].partition("p").put("k", "meanwhile").await.unwrap();
         assert!(!joining.is_finished(), "a minority admits no member");
         sleep(Duration::from_millis(10)).await;
@@ -469,19 +458,17 @@ async fn a_join_through_the_minority_waits_for_the_heal() {
 
 /// The index of the node that leads the registry.
 async fn directory_leader(nodes: &[Node]) -> usize {
-    let found = async {
-        loop {
-            for (n, node) in nodes.iter().enumerate() {
-                let groups = node.metrics().await.unwrap().status.groups;
-                let mut directory = groups.iter().filter(|held| held.group == GroupId::DIRECTORY);
-                if directory.any(|held| held.role == libring::Role::Leader) {
-                    return n;
-                }
+    poll("the registry has a leader", async || {
+        for (n, node) in nodes.iter().enumerate() {
+            let groups = node.metrics().await.unwrap().status.groups;
+            let mut directory = groups.iter().filter(|held| held.group == GroupId::DIRECTORY);
+            if directory.any(|held| held.role == libring::Role::Leader) {
+                return Some(n);
             }
-            sleep(Duration::from_millis(5)).await;
         }
-    };
-    timeout(LIMIT, found).await.expect("the registry has a leader")
+        None
+    })
+    .await
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -567,9 +554,8 @@ async fn a_copy_that_is_put_back_catches_up() {
     let has_new = async |node: &Node| {
         for partition in &partitions {
             let read = async || node.partition(partition).get_local("k").await.unwrap().value;
-            while read().await.is_none_or(|entry| entry.value != "new") {
-                sleep(Duration::from_millis(5)).await;
-            }
+            let is_new = async || read().await.is_some_and(|entry| entry.value == "new");
+            until("the replica has the new value", is_new).await;
         }
     };
     write(&nodes[0], "old").await;

@@ -8,14 +8,9 @@ use libring::{
 };
 use tokio::task::JoinSet;
 
-use crate::common::{members, open_all};
+use crate::common::{members, one, open_all};
 
 const HOUR: Duration = Duration::from_secs(3600);
-
-async fn one(shards: u32) -> Node {
-    let options = Options { data: Data::Memory, shards, deadline: HOUR / 60, ..Options::default() };
-    Node::open(options).await.unwrap()
-}
 
 async fn left(node: &Node, partition: &str, key: &'static str) -> Duration {
     let ttl = node.partition(partition).ttl(key).await.unwrap();

@@ -10,7 +10,7 @@ use libring::{
 use tokio::time::timeout;
 
 use crate::common::heard::Heard;
-use crate::common::{client, members, open_all};
+use crate::common::{client, close, members, open_all};
 
 const SHORT: Duration = Duration::from_millis(200);
 const MINUTE: Duration = Duration::from_secs(60);
@@ -33,12 +33,6 @@ async fn persist<T, E>(call: impl AsyncFn() -> Result<T, E>) -> T {
         }
     };
     timeout(MINUTE, succeeded).await.unwrap()
-}
-
-async fn close_all(nodes: Vec<Node>) {
-    for node in nodes {
-        node.close().await.unwrap();
-    }
 }
 
 /// Repeats a get until the explanation of its error contains this text. The node needs a moment to
@@ -78,7 +72,7 @@ async fn streams_and_waits_resume_after_all_members_have_restarted() {
     assert_eq!(tail.next().await.unwrap().unwrap().body, "first");
     assert_eq!(observer.next().await.unwrap(), None);
 
-    close_all(nodes).await;
+    close(nodes).await;
     let waiter = node.clone();
     let waits = tokio::spawn(async move {
         let (lock, other) = (waiter.lock("l").with_wait(MINUTE), waiter.election("other"));
@@ -127,14 +121,14 @@ async fn a_watch_that_missed_nothing_survives_a_restart_after_writes_to_other_ke
     timeout(Duration::ZERO, watch.next()).await.unwrap_err();
     p.put("other", "").await.unwrap();
 
-    close_all(nodes).await;
+    close(nodes).await;
     let nodes = open_all(&options).await;
     nodes[0].partition("p").put("watched", "").await.unwrap();
     assert_eq!(watch.next().await.unwrap().key, "watched");
 
     // A missed change to a watched key is still reported as a gap.
     p.put("watched", "missed").await.unwrap();
-    close_all(nodes).await;
+    close(nodes).await;
     let _nodes = open_all(&options).await;
     assert!(matches!(watch.next().await, Err(WatchError::Compacted { .. })));
 }
@@ -187,7 +181,7 @@ async fn streams_end_when_their_node_closes_during_an_outage() {
     let mut watch = node.partition("p").watch(Range::all()).await.unwrap();
     let mut tail = node.topic("t").tail(Offset::All).await.unwrap();
     let mut observer = node.election("e").observe();
-    close_all(nodes).await;
+    close(nodes).await;
 
     let (change, log, leader, _) =
         tokio::join!(watch.next(), tail.next(), observer.next(), node.close());
@@ -202,7 +196,7 @@ async fn a_client_of_a_replaced_cluster_says_so_and_ends_its_streams() {
     let nodes = open_all(&options).await;
     let (node, heard) = open_client(&options, SHORT).await;
     let mut watch = node.partition("p").watch_after(Range::all(), Revision(0)).unwrap();
-    close_all(nodes).await;
+    close(nodes).await;
 
     let _other = open_all(&options).await;
     let ended = timeout(MINUTE, watch.next()).await.unwrap();
@@ -233,7 +227,7 @@ async fn the_cause_of_a_timeout_follows_the_members_that_are_left() {
     }
     heard.wait("get in \"users\": no majority is connected; the call had no effect");
 
-    close_all(nodes).await;
+    close(nodes).await;
     await_cause(&node, "no member is reachable; the call had no effect").await;
     node.request("k", Request::new("resize").deadline(SHORT)).await.unwrap_err();
     heard.wait("request to route \"resize\": no member is reachable; the request was not handled");

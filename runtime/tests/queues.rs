@@ -15,17 +15,12 @@ use libring::{
 };
 use tokio::sync::{Barrier, mpsc, watch};
 
-use crate::common::{client, members, open_all};
+use crate::common::{client, members, one, open_all};
 
 const NOW: Duration = Duration::ZERO;
 const SHORTEST: Duration = Duration::from_millis(100);
 const MINUTE: Duration = Duration::from_secs(60);
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
-
-async fn one() -> Node {
-    let options = Options { data: Data::Memory, shards: 4, deadline: MINUTE, ..Options::default() };
-    Node::open(options).await.unwrap()
-}
 
 /// A shared proc whose claims do not time out during a test, and whose retries are due at once.
 fn shared() -> ProcSettings {
@@ -85,7 +80,7 @@ fn invalid<T: Debug>(result: Result<T, Error>, part: &str) {
 
 #[tokio::test]
 async fn a_shared_proc_has_many_claims_and_reports_them() {
-    let node = one().await;
+    let node = one(4).await;
     let proc = queue(&node, "abcd", shared().max_pending(3)).await;
     let (a, b, c) = (claim(&proc).await, claim(&proc).await, claim(&proc).await);
     assert!(proc.claim(1, NOW).await.unwrap().is_none(), "max_pending is reached");
@@ -112,7 +107,7 @@ async fn a_shared_proc_has_many_claims_and_reports_them() {
 
 #[tokio::test]
 async fn proc_options_that_contradict_each_other_are_refused() {
-    let node = one().await;
+    let node = one(4).await;
     let (topic, new) = (node.topic("jobs"), ProcSettings::new);
     for (settings, part) in [
         (shared().reclaim_timeout(None), "without a reclaim timeout"),
@@ -140,7 +135,7 @@ async fn proc_options_that_contradict_each_other_are_refused() {
 
 #[tokio::test]
 async fn a_proc_keeps_its_kind_and_the_options_that_an_update_omits() {
-    let node = one().await;
+    let node = one(4).await;
     let (topic, new) = (node.topic("jobs"), ProcSettings::new);
     let (pool, serial) = (topic.proc_with("pool", shared()), topic.proc_with("serial", new()));
     refused(pool.update(new().max_pending(7)).await, NoProc);
@@ -164,7 +159,7 @@ async fn a_proc_keeps_its_kind_and_the_options_that_an_update_omits() {
 
 #[tokio::test]
 async fn bad_options_of_a_commit_or_a_claim_are_refused() {
-    let node = one().await;
+    let node = one(4).await;
     let (topic, new) = (node.topic("jobs"), CommitOptions::new);
     for (options, part) in [
         (new().delay(MINUTE).at(SystemTime::now()), "both delay and at"),
@@ -196,7 +191,7 @@ async fn bad_options_of_a_commit_or_a_claim_are_refused() {
 
 #[tokio::test]
 async fn a_scheduled_record_appears_when_due_unless_it_is_cancelled() {
-    let node = one().await;
+    let node = one(4).await;
     let (topic, new) = (node.topic("jobs"), CommitOptions::new);
     let far = topic.commit_all_with(["x", "y"], new().delay(YEAR * 9)).await.unwrap();
     assert_eq!((far.ids.len(), far.scheduled.len()), (0, 2));
@@ -217,7 +212,7 @@ async fn a_scheduled_record_appears_when_due_unless_it_is_cancelled() {
 
 #[tokio::test]
 async fn an_ack_commits_headers_and_scheduled_records_once() {
-    let node = one().await;
+    let node = one(4).await;
     let (held, new) = (claim(&queue(&node, "a", shared()).await).await, CommitOptions::new);
     let output = [
         ("out", "1", new()),
@@ -240,7 +235,7 @@ async fn an_ack_commits_headers_and_scheduled_records_once() {
 
 #[tokio::test]
 async fn a_duplicate_adds_nothing_and_returns_the_first_ids() {
-    let node = one().await;
+    let node = one(4).await;
     let (topic, once) = (node.topic("jobs"), |key| CommitOptions::new().dedupe(key));
     let first = topic.commit_all_with(["a", "b"], once("k")).await.unwrap();
     let second = topic.commit_with("x", once("k").delay(YEAR)).await.unwrap();
@@ -253,7 +248,7 @@ async fn a_duplicate_adds_nothing_and_returns_the_first_ids() {
 #[tokio::test]
 async fn a_seek_fences_the_claims_of_both_kinds_of_proc() {
     for settings in [shared(), ProcSettings::new()] {
-        let node = one().await;
+        let node = one(4).await;
         let proc = queue(&node, "abc", settings).await;
         let old = claim(&proc).await;
         proc.seek(Offset::After(Seq(1))).await.unwrap();
@@ -271,7 +266,7 @@ async fn a_seek_fences_the_claims_of_both_kinds_of_proc() {
 
 #[tokio::test]
 async fn a_deletion_ends_claims_and_tails_and_reuses_no_id() {
-    let node = one().await;
+    let node = one(4).await;
     let (topic, proc) = (node.topic("jobs"), queue(&node, "ab", shared()).await);
     let options = CommitOptions::new().delay(YEAR).dedupe("k");
     topic.commit_with("x", options.clone()).await.unwrap();
@@ -305,7 +300,7 @@ async fn a_deletion_ends_claims_and_tails_and_reuses_no_id() {
 
 #[tokio::test]
 async fn a_worker_that_is_paused_past_its_claim_is_fenced() {
-    let node = one().await;
+    let node = one(4).await;
     let proc = queue(&node, "a", shared()).await;
     let held = claim(&proc).await;
     held.clone().extend(MINUTE * 60).await.unwrap();
@@ -327,7 +322,7 @@ async fn a_worker_that_is_paused_past_its_claim_is_fenced() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_handler_that_outlasts_its_claim_is_extended_and_runs_once() {
     let check = async |settings: ProcSettings| {
-        let (node, settings) = (one().await, settings.reclaim_timeout(SHORTEST * 20));
+        let (node, settings) = (one(4).await, settings.reclaim_timeout(SHORTEST * 20));
         queue(&node, "a", settings.clone()).await;
         let control = node.topic("jobs").proc_with("control", settings.clone());
         let slow = move |job: Claim| {
@@ -347,7 +342,7 @@ async fn a_handler_that_outlasts_its_claim_is_extended_and_runs_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_is_cancelled_at_max_run_time() {
-    let node = one().await;
+    let node = one(4).await;
     queue(&node, "a", shared()).await;
     let (running, mut runs) = mpsc::unbounded_channel();
     let hang = move |_| {
@@ -369,7 +364,7 @@ async fn a_run_is_cancelled_at_max_run_time() {
 async fn a_dead_letter_names_its_origin_and_is_replayed_once() {
     let dead = OnMaxReclaims::DeadLetter("mail.out:eu-dead".into());
     for settings in [shared(), ProcSettings::new().on_max_reclaims(dead)] {
-        let node = one().await;
+        let node = one(4).await;
         let (topic, dead) = (node.topic("mail.out:eu"), node.topic("mail.out:eu-dead"));
         let job = topic.commit_with("a", CommitOptions::new().headers(traced())).await.unwrap();
         let fail = |job: Claim| async move {
@@ -402,7 +397,7 @@ async fn a_dead_letter_names_its_origin_and_is_replayed_once() {
 
 #[tokio::test]
 async fn a_replay_stops_at_a_letter_without_a_source_until_it_has_a_destination() {
-    let node = one().await;
+    let node = one(4).await;
     let dead = node.topic("dead");
     refused(dead.replay(None).await, NoTopic);
     let from_jobs = Headers::new([(Headers::DEAD_TOPIC, "jobs")]).unwrap();
@@ -463,7 +458,7 @@ async fn the_largest_record_becomes_a_dead_letter() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_waits_for_the_runs_and_their_acks() {
-    let node = one().await;
+    let node = one(4).await;
     let proc = queue(&node, "abc", shared()).await;
     let barrier = Arc::new(Barrier::new(3));
     let inside = Arc::clone(&barrier);
@@ -558,7 +553,7 @@ async fn a_dead_letter_waits_for_its_shard_and_moves_once() {
 
 #[tokio::test]
 async fn a_handler_may_set_the_delay_of_its_retry() {
-    let node = one().await;
+    let node = one(4).await;
     node.topic("jobs").commit("a").await.unwrap();
     let handler = |job: Claim| async move {
         if job.reclaims > 0 {

@@ -16,25 +16,15 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use crate::common::keys::Authority;
-use crate::common::{client, members, open_all, quick};
+use crate::common::{client, close, linked, members, open_all, quick, until};
 
 /// A timeout that expires only if the test hangs.
 const LIMIT: Duration = Duration::from_secs(20);
 
 async fn three() -> Vec<Node> {
     let nodes = open_all(&members(3, None)).await;
-    linked(&nodes).await;
+    linked(&nodes, nodes.len()).await;
     nodes
-}
-
-/// Waits until each member's hash ring contains all members.
-async fn linked(nodes: &[Node]) {
-    let all = async {
-        while nodes.iter().any(|node| node.ring().owners(0, 10).len() < nodes.len()) {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(LIMIT, all).await.expect("connected");
 }
 
 async fn alone() -> Node {
@@ -78,12 +68,6 @@ fn failure(result: Result<Response, Error>) -> RequestFailure {
     }
 }
 
-async fn close(nodes: Vec<Node>) {
-    for node in nodes {
-        node.close().await.unwrap();
-    }
-}
-
 #[tokio::test]
 async fn every_caller_gets_the_same_response_from_the_owner() {
     let nodes = three().await;
@@ -105,15 +89,10 @@ async fn every_caller_gets_the_same_response_from_the_owner() {
 async fn a_client_asks_too() {
     let options = members(3, None);
     let nodes = open_all(&options).await;
-    linked(&nodes).await;
+    linked(&nodes, nodes.len()).await;
     echo(&nodes);
     let client = Node::open(client(&options)).await.unwrap();
-    let all = async {
-        while client.ring().owners(0, 10).len() < 3 {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(LIMIT, all).await.expect("connected");
+    linked(std::slice::from_ref(&client), 3).await;
     for owner in &nodes {
         let response = client.request(key_of(owner), Request::new("echo")).await.unwrap();
         assert_eq!(*by(&response), name_of(owner));
@@ -202,7 +181,7 @@ async fn a_member_that_holds_requests_is_asked_again() {
     let mut options = members(3, None);
     options[1].hold_requests = true;
     let nodes = open_all(&options).await;
-    linked(&nodes).await;
+    linked(&nodes, nodes.len()).await;
     let held = &nodes[1];
     for caller in &nodes {
         // The outcome is unknown if an attempt happens to be in flight at the deadline.
@@ -306,12 +285,7 @@ async fn a_one_way_request_does_not_wait_for_its_handler() {
         let caller = &nodes[n % 3];
         caller.fire(key_of(&nodes[0]), Request::new("note")).await.unwrap();
     }
-    let all = async {
-        while handled.load(Ordering::Relaxed) < 150 {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(LIMIT, all).await.expect("all are handled");
+    until("all are handled", async || handled.load(Ordering::Relaxed) >= 150).await;
     // None of these requests has ended, and they do not block a further request.
     let response = nodes[1].request(key_of(&nodes[0]), Request::new("echo")).await.unwrap();
     assert_eq!(*by(&response), name_of(&nodes[0]));
@@ -500,12 +474,7 @@ async fn a_reader_that_never_reads_holds_up_its_own_stream_alone() {
     let request = Request::new("flood").stream("s", Way::Down);
     let flood = nodes[1].call(key.clone(), request).unwrap();
     let window = usize::try_from(STREAM_WINDOW).unwrap();
-    let full = async {
-        while written.load(Ordering::Relaxed) < window {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(LIMIT, full).await.expect("a window is written");
+    until("a window is written", async || written.load(Ordering::Relaxed) >= window).await;
 
     let mut call =
         nodes[1].call(key.clone(), Request::new("shout").stream("s", Way::Both)).unwrap();
@@ -692,7 +661,7 @@ async fn bodies_and_streams_go_over_tls() {
     let keys = |o: &Options| Some(authority.keys(Role::Member, &o.name));
     let options = members(3, None).into_iter().map(|o| Options { keys: keys(&o), ..o });
     let nodes = open_all(&options.collect::<Vec<_>>()).await;
-    linked(&nodes).await;
+    linked(&nodes, nodes.len()).await;
     echo(&nodes);
     shout(&nodes[0]);
     let key = key_of(&nodes[0]);

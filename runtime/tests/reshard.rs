@@ -14,7 +14,7 @@ use ring_core::backup::{Found, Reader};
 use ring_core::ids::{Revision, Token};
 use ring_core::ring::shard_of;
 
-use crate::common::{alone, free_addresses, open_all, quick};
+use crate::common::{alone, free_addresses, open_all, quick, until};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -127,10 +127,8 @@ async fn everything_moves_to(shards: u32) {
     restore(&file, NewMember::at(&data), shards).await.unwrap();
     let began = Instant::now();
     let new = Node::open(alone(&data)).await.unwrap();
-    while new.partition("brief").get("brief").await.unwrap().is_some() {
-        assert!(began.elapsed() < PATIENCE, "the key does not expire");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let brief = new.partition("brief");
+    until("the key expires", async || brief.get("brief").await.unwrap().is_none()).await;
     assert!(began.elapsed() >= remaining(&file, "brief")[&b"brief"[..]], "it has expired early");
     assert!(new.partition("large").get(long).await.unwrap().unwrap().value == large);
     for tenant in &tenants {

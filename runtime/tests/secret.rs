@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use crate::common::heard::Heard;
 use crate::common::keys::Authority;
-use crate::common::{client, free_addresses, members, open_all, quick};
+use crate::common::{client, free_addresses, members, open_all, quick, until};
 
 const SECRET: &str = "correct horse";
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -44,12 +44,9 @@ async fn members_and_clients_with_the_secret_talk_and_gossip() {
     let caller = Node::open(with(SECRET, client(&options))).await.unwrap();
     caller.partition("p").put("k", "v").await.unwrap();
     assert_eq!(nodes[1].partition("p").get("k").await.unwrap().unwrap().value, "v");
-    let opened_a_datagram = async {
-        while nodes[0].datagrams().is_none_or(|counts| counts.received <= counts.refused + 1) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(PATIENCE, opened_a_datagram).await.expect("both derive the same gossip key");
+    let has_opened =
+        async || nodes[0].datagrams().is_some_and(|counts| counts.received > counts.refused + 1);
+    until("both derive the same gossip key", has_opened).await;
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use libring::{
     Data, Error, Event, Failure, Kind, Node, Options, Range, Refused, SemaphoreError, Token,
 };
 
-use crate::common::{client, members, open_all};
+use crate::common::{client, close, members, open_all};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -14,12 +14,6 @@ fn said<T: std::fmt::Debug>(result: Result<T, Error>) -> SemaphoreError {
     match result {
         Err(Error::Semaphore(error)) => error,
         other => panic!("{other:?}"),
-    }
-}
-
-async fn close(nodes: Vec<Node>) {
-    for node in nodes {
-        node.close().await.unwrap();
     }
 }
 

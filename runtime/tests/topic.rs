@@ -18,16 +18,11 @@ use libring::{
 use tokio::task::JoinSet;
 
 use crate::common::heard::Heard;
-use crate::common::{alone, members, open_all, quick};
+use crate::common::{alone, members, one, open_all, quick};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const NOW: Duration = Duration::ZERO;
 const ALL: Prune = Prune { age: Some(NOW), bytes: None, count: None };
-
-async fn one(shards: u32) -> Node {
-    let options = Options { data: Data::Memory, shards, deadline: MINUTE, ..Options::default() };
-    Node::open(options).await.unwrap()
-}
 
 /// Commits each character of `letters` as a record.
 async fn fill(node: &Node, topic: &str, letters: &str) {

@@ -8,14 +8,9 @@ use libring::{
 };
 use tokio::task::JoinSet;
 
-use crate::common::{members, open_all};
+use crate::common::{members, one, open_all};
 
 const MINUTE: Duration = Duration::from_secs(60);
-
-async fn one(shards: u32) -> Node {
-    let options = Options { data: Data::Memory, shards, deadline: MINUTE, ..Options::default() };
-    Node::open(options).await.unwrap()
-}
 
 async fn number(t: &Transaction, partition: &str) -> Result<u32, Error> {
     let found = t.get(partition, "n").await?;

@@ -95,3 +95,41 @@ pub(crate) async fn open_all(options: &[Options]) -> Vec<Node> {
     }
     nodes
 }
+
+/// Opens a cluster of one in memory, with the default timers and a deadline of a minute.
+pub(crate) async fn one(shards: u32) -> Node {
+    let deadline = Duration::from_secs(60);
+    let options = Options { data: Data::Memory, shards, deadline, ..Options::default() };
+    Node::open(options).await.unwrap()
+}
+
+pub(crate) async fn close(nodes: Vec<Node>) {
+    for node in nodes {
+        node.close().await.unwrap();
+    }
+}
+
+/// Polls until `attempt` returns a value. For states that no event reports.
+pub(crate) async fn poll<T>(what: &str, attempt: impl AsyncFn() -> Option<T>) -> T {
+    let polling = async {
+        loop {
+            if let Some(value) = attempt().await {
+                return value;
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    let polled = tokio::time::timeout(Duration::from_secs(60), polling).await;
+    polled.unwrap_or_else(|_| panic!("timed out waiting until {what}"))
+}
+
+/// Polls until a condition holds.
+pub(crate) async fn until(what: &str, holds: impl AsyncFn() -> bool) {
+    poll(what, async || holds().await.then_some(())).await;
+}
+
+/// Waits until each node's hash ring contains `members` members.
+pub(crate) async fn linked(nodes: &[Node], members: usize) {
+    let is_complete = |node: &Node| node.ring().owners(0, members).len() == members;
+    until("each ring has all members", async || nodes.iter().all(is_complete)).await;
+}

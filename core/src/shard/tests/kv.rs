@@ -5,7 +5,6 @@
 use alloc::format;
 use core::time::Duration;
 
-use super::install::install_all;
 use super::*;
 use crate::ids::Token;
 use crate::rights::Right;
@@ -31,11 +30,7 @@ impl Bench {
     fn apply(&mut self, command: &Command<Bytes>) -> Outcome {
         self.seq += 1;
         let items = vec![item(1, self.seq, self.seq, command)];
-        let mut twin = Shard { version: self.shard.version, last: self.shard.last, ..Shard::new() };
-        install_all(&mut twin.worker, 1, &chunks(&mut self.shard.worker, self.seq));
-        twin.done(self.now, items.clone());
-        let done = self.shard.done(self.now, items);
-        assert_eq!(twin.state().digest, self.shard.state().digest);
+        let done = self.shard.done_with_twin(self.now, items);
         self.reads = reported(&done);
         let StoreDone::Applied { outcomes, .. } = &done[0] else { panic!("{done:?}") };
         let ItemOutcome::Done(outcome) = outcomes[0][0].clone() else { panic!("{outcomes:?}") };

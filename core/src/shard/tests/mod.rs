@@ -172,8 +172,8 @@ fn small_limits() -> Limits {
 }
 
 /// One replica of one group, fed with one entry at a time.
-struct Shard {
-    worker: Worker<MemoryStore>,
+struct Shard<S: Store = MemoryStore> {
+    worker: Worker<S>,
     last: u64,
     /// The entry version of the entries that the test applies.
     version: u8,
@@ -185,10 +185,7 @@ impl Shard {
     }
 
     fn empty(limits: &Limits) -> Self {
-        let (mut worker, states) = Worker::new(MemoryStore::new(), limits).unwrap();
-        assert_eq!(states, vec![]);
-        assert_eq!(run(&mut worker, [create()]), vec![]);
-        Self { worker, last: 0, version: 2 }
+        Self::empty_on(MemoryStore::new(), limits)
     }
 
     /// Creates a shard with one open session.
@@ -197,7 +194,37 @@ impl Shard {
     }
 
     fn with_limits(limits: &Limits) -> Self {
-        let mut shard = Self::empty(limits);
+        Self::with_session_on(MemoryStore::new(), limits)
+    }
+
+    /// Applies one entry, also to a replica that is freshly built from a snapshot. Both must reach
+    /// the same digest.
+    fn done_with_twin(&mut self, stamp: u64, items: Vec<Item<Bytes>>) -> Vec<StoreDone> {
+        let mut twin = Self { version: self.version, last: self.last, ..Self::new() };
+        install::install_all(&mut twin.worker, 1, &chunks(&mut self.worker, self.last));
+        twin.done(stamp, items.clone());
+        let done = self.done(stamp, items);
+        assert_eq!(twin.state().digest, self.state().digest);
+        done
+    }
+
+    fn reopen(self) -> Self {
+        let (worker, states) = Worker::new(self.worker.store().clone(), &small_limits()).unwrap();
+        assert_eq!(states, self.worker.states());
+        Self { worker, ..self }
+    }
+}
+
+impl<S: Store> Shard<S> {
+    fn empty_on(store: S, limits: &Limits) -> Self {
+        let (mut worker, states) = Worker::new(store, limits).unwrap();
+        assert_eq!(states, vec![]);
+        assert_eq!(run(&mut worker, [create()]), vec![]);
+        Self { worker, last: 0, version: 2 }
+    }
+
+    fn with_session_on(store: S, limits: &Limits) -> Self {
+        let mut shard = Self::empty_on(store, limits);
         assert_eq!(shard.apply(0, vec![open()]), [ItemOutcome::Opened(SessionId(1))]);
         shard
     }
@@ -225,12 +252,6 @@ impl Shard {
 
     fn state(&self) -> StoreState {
         self.worker.states().remove(0)
-    }
-
-    fn reopen(self) -> Self {
-        let (worker, states) = Worker::new(self.worker.store().clone(), &small_limits()).unwrap();
-        assert_eq!(states, self.worker.states());
-        Self { worker, ..self }
     }
 }
 

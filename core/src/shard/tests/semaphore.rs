@@ -14,36 +14,29 @@ use crate::shard::semaphore::command::{
 use crate::shard::ttl::Life;
 
 /// A group with one session.
-struct Shard {
-    worker: Worker<MemoryStore>,
-    index: u64,
+struct Bench {
+    shard: Shard,
     session: u64,
     seq: u64,
     now: u64,
-    version: u8,
     answers: Vec<StoreDone>,
 }
 
-impl Shard {
+impl Bench {
     fn new() -> Self {
-        let (mut worker, _) = Worker::new(MemoryStore::new(), &Limits::default()).unwrap();
-        run(&mut worker, [create(), apply(&[entry(1, data(0, vec![open()]))])]);
-        Self { worker, index: 1, session: 1, seq: 0, now: 0, version: 2, answers: Vec::new() }
+        let shard = Shard::with_limits(&Limits::default());
+        Self { shard, session: 1, seq: 0, now: 0, answers: Vec::new() }
     }
 
     fn entry(&mut self, items: Vec<Item<Bytes>>) -> Vec<ItemOutcome> {
-        self.index += 1;
-        let payload = Payload { version: self.version, stamp: self.now, items };
-        let body = EntryBody::Data(payload.encode(0));
-        let done = run(&mut self.worker, [apply(&[entry(self.index, body)])]);
         let mut outcomes = Vec::new();
-        for done in done {
+        for done in self.shard.done(self.now, items) {
             match done {
                 StoreDone::Applied { outcomes: mut of, .. } => outcomes = of.remove(0),
                 other => self.answers.push(other),
             }
         }
-        if let Some(state) = self.worker.state(GROUP) {
+        if let Some(state) = self.shard.worker.state(GROUP) {
             state.semaphores.check(self.now);
         }
         outcomes
@@ -103,7 +96,7 @@ impl Shard {
             StoreTask::Read { read, group: GROUP, peer: None, query },
             StoreTask::CloseWatch { read, group: GROUP },
         ];
-        match run(&mut self.worker, tasks).remove(0) {
+        match run(&mut self.shard.worker, tasks).remove(0) {
             StoreDone::Read { answer: Answer::Semaphore(answer), .. } => *answer,
             other => panic!("{other:?}"),
         }
@@ -112,10 +105,10 @@ impl Shard {
     /// Reloads the shard from its store.
     fn restart(&mut self) {
         let mut done = Vec::new();
-        self.worker.run([StoreTask::Persist], &mut done);
-        self.worker.finish(&mut done);
-        let store = self.worker.store().clone();
-        self.worker = Worker::new(store, &Limits::default()).unwrap().0;
+        self.shard.worker.run([StoreTask::Persist], &mut done);
+        self.shard.worker.finish(&mut done);
+        let store = self.shard.worker.store().clone();
+        self.shard.worker = Worker::new(store, &Limits::default()).unwrap().0;
     }
 }
 
@@ -131,141 +124,141 @@ fn queued(token: u64, at: u64) -> SemaphoreOutcome {
 
 #[test]
 fn permits_go_to_the_oldest_waiter() {
-    let mut shard = Shard::new();
+    let mut bench = Bench::new();
 
-    assert_eq!(shard.acquire("s", "a", PERMIT, 30), held(1, 0, 30));
-    assert_eq!(shard.acquire("s", "b", PERMIT, 30), held(2, 0, 30));
-    assert_eq!(shard.acquire("s", "c", PERMIT, 30), queued(3, 0));
-    assert_eq!(shard.acquire("s", "d", PERMIT, 30), queued(4, 0));
-    shard.wait(5);
-    assert_eq!(shard.release("s", "a", 1), SemaphoreOutcome::Released);
+    assert_eq!(bench.acquire("s", "a", PERMIT, 30), held(1, 0, 30));
+    assert_eq!(bench.acquire("s", "b", PERMIT, 30), held(2, 0, 30));
+    assert_eq!(bench.acquire("s", "c", PERMIT, 30), queued(3, 0));
+    assert_eq!(bench.acquire("s", "d", PERMIT, 30), queued(4, 0));
+    bench.wait(5);
+    assert_eq!(bench.release("s", "a", 1), SemaphoreOutcome::Released);
 
-    assert_eq!(shard.awaited(3), SemaphoreAnswer::Held { ends: 35 * SECOND });
-    assert_eq!(shard.awaited(4), SemaphoreAnswer::Waiting);
-    assert_eq!(shard.awaited(1), SemaphoreAnswer::Over);
-    assert_eq!(shard.awaited(5), SemaphoreAnswer::Waiting, "not applied here yet");
+    assert_eq!(bench.awaited(3), SemaphoreAnswer::Held { ends: 35 * SECOND });
+    assert_eq!(bench.awaited(4), SemaphoreAnswer::Waiting);
+    assert_eq!(bench.awaited(1), SemaphoreAnswer::Over);
+    assert_eq!(bench.awaited(5), SemaphoreAnswer::Waiting, "not applied here yet");
 }
 
 #[test]
 fn a_release_answers_the_next_waiter() {
-    let mut shard = Shard::new();
-    shard.acquire("s", "a", Want::Exclusive, 30);
-    shard.acquire("s", "b", Want::Exclusive, 30);
+    let mut bench = Bench::new();
+    bench.acquire("s", "a", Want::Exclusive, 30);
+    bench.acquire("s", "b", Want::Exclusive, 30);
     let query = Query::Semaphore(SemaphoreQuery::Await { token: Token(2) });
     let ask = StoreTask::Read { read: ReadId(5), group: GROUP, peer: None, query };
-    assert_eq!(run(&mut shard.worker, [ask]), []);
+    assert_eq!(run(&mut bench.shard.worker, [ask]), []);
 
-    shard.release("s", "a", 1);
+    bench.release("s", "a", 1);
 
     let answer = Answer::Semaphore(Box::new(SemaphoreAnswer::Held { ends: 30 * SECOND }));
-    assert_eq!(shard.answers, [StoreDone::Read { read: ReadId(5), answer }]);
+    assert_eq!(bench.answers, [StoreDone::Read { read: ReadId(5), answer }]);
 }
 
 #[test]
 fn a_lease_expires_on_time_and_never_earlier() {
-    let mut shard = Shard::new();
-    shard.acquire("s", "a", Want::Exclusive, 9);
-    shard.acquire("s", "b", Want::Exclusive, 9);
+    let mut bench = Bench::new();
+    bench.acquire("s", "a", Want::Exclusive, 9);
+    bench.acquire("s", "b", Want::Exclusive, 9);
 
-    shard.wait(8);
-    assert_eq!(shard.awaited(2), SemaphoreAnswer::Waiting);
-    shard.wait(1);
+    bench.wait(8);
+    assert_eq!(bench.awaited(2), SemaphoreAnswer::Waiting);
+    bench.wait(1);
 
-    assert_eq!(shard.awaited(2), SemaphoreAnswer::Held { ends: 18 * SECOND });
-    assert_eq!(shard.release("s", "a", 1), SemaphoreOutcome::Fenced);
-    assert_eq!(shard.release("s", "b", 2), SemaphoreOutcome::Released);
-    assert_eq!(shard.release("s", "b", 2), SemaphoreOutcome::NotHeld, "twice");
+    assert_eq!(bench.awaited(2), SemaphoreAnswer::Held { ends: 18 * SECOND });
+    assert_eq!(bench.release("s", "a", 1), SemaphoreOutcome::Fenced);
+    assert_eq!(bench.release("s", "b", 2), SemaphoreOutcome::Released);
+    assert_eq!(bench.release("s", "b", 2), SemaphoreOutcome::NotHeld, "twice");
 }
 
 #[test]
 fn a_waiter_that_is_not_renewed_expires() {
-    let mut shard = Shard::new();
-    shard.acquire("s", "a", Want::Exclusive, 60);
-    shard.acquire("s", "dead", Want::Exclusive, 60);
-    shard.acquire("s", "c", Want::Exclusive, 60);
+    let mut bench = Bench::new();
+    bench.acquire("s", "a", Want::Exclusive, 60);
+    bench.acquire("s", "dead", Want::Exclusive, 60);
+    bench.acquire("s", "c", Want::Exclusive, 60);
 
-    shard.wait(6);
+    bench.wait(6);
     let keep = SemaphoreCommand::Keep { tokens: vec![Token(1), Token(3), Token(9)] };
     let kept = SemaphoreOutcome::Kept { at: 6 * SECOND, lost: vec![Token(9)] };
-    assert_eq!(shard.ask(keep), kept);
-    shard.wait(6);
+    assert_eq!(bench.ask(keep), kept);
+    bench.wait(6);
 
-    assert_eq!(shard.awaited(2), SemaphoreAnswer::Over);
-    shard.release("s", "a", 1);
-    assert_eq!(shard.awaited(3), SemaphoreAnswer::Held { ends: 72 * SECOND });
+    assert_eq!(bench.awaited(2), SemaphoreAnswer::Over);
+    bench.release("s", "a", 1);
+    assert_eq!(bench.awaited(3), SemaphoreAnswer::Held { ends: 72 * SECOND });
 }
 
 #[test]
 fn readers_share_and_starve_no_writer() {
-    let mut shard = Shard::new();
-    assert_eq!(shard.acquire("l", "r1", Want::Shared, 30), held(1, 0, 30));
-    assert_eq!(shard.acquire("l", "r2", Want::Shared, 30), held(2, 0, 30));
-    assert_eq!(shard.acquire("l", "w", Want::Exclusive, 30), queued(3, 0));
-    assert_eq!(shard.acquire("l", "r3", Want::Shared, 30), queued(4, 0), "behind the writer");
-    assert_eq!(shard.acquire("l", "r4", Want::Shared, 30), queued(5, 0));
-    assert_eq!(shard.acquire("l", "r1", Want::Exclusive, 30), SemaphoreOutcome::Upgrade);
+    let mut bench = Bench::new();
+    assert_eq!(bench.acquire("l", "r1", Want::Shared, 30), held(1, 0, 30));
+    assert_eq!(bench.acquire("l", "r2", Want::Shared, 30), held(2, 0, 30));
+    assert_eq!(bench.acquire("l", "w", Want::Exclusive, 30), queued(3, 0));
+    assert_eq!(bench.acquire("l", "r3", Want::Shared, 30), queued(4, 0), "behind the writer");
+    assert_eq!(bench.acquire("l", "r4", Want::Shared, 30), queued(5, 0));
+    assert_eq!(bench.acquire("l", "r1", Want::Exclusive, 30), SemaphoreOutcome::Upgrade);
 
-    shard.release("l", "r1", 1);
-    assert_eq!(shard.awaited(3), SemaphoreAnswer::Waiting);
-    shard.release("l", "r2", 2);
-    assert_eq!(shard.awaited(3), SemaphoreAnswer::Held { ends: 30 * SECOND });
-    assert_eq!(shard.awaited(4), SemaphoreAnswer::Waiting);
-    shard.release("l", "w", 3);
+    bench.release("l", "r1", 1);
+    assert_eq!(bench.awaited(3), SemaphoreAnswer::Waiting);
+    bench.release("l", "r2", 2);
+    assert_eq!(bench.awaited(3), SemaphoreAnswer::Held { ends: 30 * SECOND });
+    assert_eq!(bench.awaited(4), SemaphoreAnswer::Waiting);
+    bench.release("l", "w", 3);
 
-    assert_eq!(shard.awaited(4), SemaphoreAnswer::Held { ends: 30 * SECOND });
-    assert_eq!(shard.awaited(5), SemaphoreAnswer::Held { ends: 30 * SECOND });
+    assert_eq!(bench.awaited(4), SemaphoreAnswer::Held { ends: 30 * SECOND });
+    assert_eq!(bench.awaited(5), SemaphoreAnswer::Held { ends: 30 * SECOND });
 }
 
 #[test]
 fn a_repeated_acquire_returns_the_existing_row() {
-    let mut shard = Shard::new();
-    shard.acquire("s", "a", Want::Exclusive, 30);
-    shard.acquire("s", "b", Want::Exclusive, 30);
-    shard.wait(2);
+    let mut bench = Bench::new();
+    bench.acquire("s", "a", Want::Exclusive, 30);
+    bench.acquire("s", "b", Want::Exclusive, 30);
+    bench.wait(2);
 
-    assert_eq!(shard.acquire("s", "a", Want::Exclusive, 30), held(1, 2, 32));
-    assert_eq!(shard.acquire("s", "a", Want::Exclusive, 1), held(1, 2, 32), "never shortened");
-    assert_eq!(shard.acquire("s", "b", Want::Exclusive, 30), queued(2, 2));
-    shard.wait(1);
-    assert_eq!(shard.acquire("s", "a", Want::Exclusive, 1), held(1, 3, 33), "nor later");
+    assert_eq!(bench.acquire("s", "a", Want::Exclusive, 30), held(1, 2, 32));
+    assert_eq!(bench.acquire("s", "a", Want::Exclusive, 1), held(1, 2, 32), "never shortened");
+    assert_eq!(bench.acquire("s", "b", Want::Exclusive, 30), queued(2, 2));
+    bench.wait(1);
+    assert_eq!(bench.acquire("s", "a", Want::Exclusive, 1), held(1, 3, 33), "nor later");
 }
 
 #[test]
 fn destroying_a_semaphore_ends_its_waiters_and_keeps_its_holders() {
-    let mut shard = Shard::new();
+    let mut bench = Bench::new();
     let one = Want::Permit { create: Some(1) };
-    shard.acquire("s", "a", one, 30);
-    shard.acquire("s", "b", one, 30);
+    bench.acquire("s", "a", one, 30);
+    bench.acquire("s", "b", one, 30);
     let name = || bytes("s");
 
-    assert_eq!(shard.ask(SemaphoreCommand::Destroy { name: name() }), SemaphoreOutcome::Destroyed);
-    assert_eq!(shard.awaited(2), SemaphoreAnswer::Over);
+    assert_eq!(bench.ask(SemaphoreCommand::Destroy { name: name() }), SemaphoreOutcome::Destroyed);
+    assert_eq!(bench.awaited(2), SemaphoreAnswer::Over);
     let none = Want::Permit { create: None };
-    assert_eq!(shard.acquire("s", "b", none, 30), SemaphoreOutcome::NotFound);
-    assert_eq!(shard.ask(SemaphoreCommand::Destroy { name: name() }), SemaphoreOutcome::NotFound);
+    assert_eq!(bench.acquire("s", "b", none, 30), SemaphoreOutcome::NotFound);
+    assert_eq!(bench.ask(SemaphoreCommand::Destroy { name: name() }), SemaphoreOutcome::NotFound);
 
-    assert_eq!(shard.acquire("s", "b", one, 30), queued(3, 0), "a still holds");
-    shard.release("s", "a", 1);
-    assert_eq!(shard.awaited(3), SemaphoreAnswer::Held { ends: 30 * SECOND });
+    assert_eq!(bench.acquire("s", "b", one, 30), queued(3, 0), "a still holds");
+    bench.release("s", "a", 1);
+    assert_eq!(bench.awaited(3), SemaphoreAnswer::Held { ends: 30 * SECOND });
 }
 
 #[test]
 fn a_name_has_one_kind() {
-    let mut shard = Shard::new();
+    let mut bench = Bench::new();
     let create = |permits| SemaphoreCommand::Create { name: bytes("s"), permits };
-    assert_eq!(shard.ask(create(2)), SemaphoreOutcome::Created);
-    assert_eq!(shard.ask(create(2)), SemaphoreOutcome::Created);
-    assert_eq!(shard.ask(create(3)), SemaphoreOutcome::Exists { permits: 2 });
+    assert_eq!(bench.ask(create(2)), SemaphoreOutcome::Created);
+    assert_eq!(bench.ask(create(2)), SemaphoreOutcome::Created);
+    assert_eq!(bench.ask(create(3)), SemaphoreOutcome::Exists { permits: 2 });
     let three = Want::Permit { create: Some(3) };
-    assert_eq!(shard.acquire("s", "a", three, 9), SemaphoreOutcome::Exists { permits: 2 });
+    assert_eq!(bench.acquire("s", "a", three, 9), SemaphoreOutcome::Exists { permits: 2 });
 
     let other = SemaphoreOutcome::OtherKind(Kind::Semaphore);
-    assert_eq!(shard.acquire("s", "a", Want::Shared, 9), other);
-    assert_eq!(shard.acquire("s", "a", Want::Lead, 9), other);
-    shard.acquire("l", "a", Want::Shared, 9);
-    assert_eq!(shard.acquire("l", "b", PERMIT, 9), SemaphoreOutcome::OtherKind(Kind::Lock));
-    shard.wait(9);
-    assert_eq!(shard.acquire("l", "b", PERMIT, 9), held(2, 9, 18), "the lock is free");
+    assert_eq!(bench.acquire("s", "a", Want::Shared, 9), other);
+    assert_eq!(bench.acquire("s", "a", Want::Lead, 9), other);
+    bench.acquire("l", "a", Want::Shared, 9);
+    assert_eq!(bench.acquire("l", "b", PERMIT, 9), SemaphoreOutcome::OtherKind(Kind::Lock));
+    bench.wait(9);
+    assert_eq!(bench.acquire("l", "b", PERMIT, 9), held(2, 9, 18), "the lock is free");
 }
 
 #[test]
@@ -288,45 +281,45 @@ fn put_living(key: &str, life: Life) -> Command<Bytes> {
 
 #[test]
 fn keys_expire_after_their_ttl_unless_they_are_written_again() {
-    let mut shard = Shard::new();
+    let mut bench = Bench::new();
     for key in ["a", "b", "c"] {
-        shard.command(&put_living(key, Life::For(5 * SECOND)));
+        bench.command(&put_living(key, Life::For(5 * SECOND)));
     }
-    shard.command(&put("b", "for ever"));
-    shard.command(&put_living("c", Life::For(9 * SECOND)));
+    bench.command(&put("b", "for ever"));
+    bench.command(&put_living("c", Life::For(9 * SECOND)));
 
-    shard.wait(4);
-    assert!(get(&mut shard.worker, "a").is_some());
-    shard.wait(1);
+    bench.wait(4);
+    assert!(get(&mut bench.shard.worker, "a").is_some());
+    bench.wait(1);
 
-    assert_eq!(get(&mut shard.worker, "a"), None);
-    assert_eq!(get(&mut shard.worker, "b").unwrap().0, "for ever");
-    assert!(get(&mut shard.worker, "c").is_some());
-    shard.restart();
-    shard.wait(4);
-    assert_eq!(get(&mut shard.worker, "c"), None);
+    assert_eq!(get(&mut bench.shard.worker, "a"), None);
+    assert_eq!(get(&mut bench.shard.worker, "b").unwrap().0, "for ever");
+    assert!(get(&mut bench.shard.worker, "c").is_some());
+    bench.restart();
+    bench.wait(4);
+    assert_eq!(get(&mut bench.shard.worker, "c"), None);
 }
 
 #[test]
 fn ephemeral_keys_expire_with_their_lease() {
-    let mut shard = Shard::new();
-    assert_eq!(shard.acquire("", "node", Want::Life, 10), held(1, 0, 10));
+    let mut bench = Bench::new();
+    assert_eq!(bench.acquire("", "node", Want::Life, 10), held(1, 0, 10));
     for key in ["a", "b"] {
-        shard.command(&put_living(key, Life::While(Token(1))));
+        bench.command(&put_living(key, Life::While(Token(1))));
     }
-    let late = shard.command(&put_living("c", Life::While(Token(2))));
+    let late = bench.command(&put_living("c", Life::While(Token(2))));
     assert_eq!(late, Outcome::Semaphore(SemaphoreOutcome::NotHeld));
-    shard.acquire("l", "a", Want::Exclusive, 60);
-    assert_eq!(shard.acquire("l", "b", Want::Exclusive, 60), queued(3, 0));
-    let waiting = shard.command(&put_living("c", Life::While(Token(3))));
+    bench.acquire("l", "a", Want::Exclusive, 60);
+    assert_eq!(bench.acquire("l", "b", Want::Exclusive, 60), queued(3, 0));
+    let waiting = bench.command(&put_living("c", Life::While(Token(3))));
     assert_eq!(waiting, Outcome::Semaphore(SemaphoreOutcome::NotHeld));
-    shard.command(&put("b", "for ever"));
-    shard.restart();
+    bench.command(&put("b", "for ever"));
+    bench.restart();
 
-    shard.wait(10);
+    bench.wait(10);
 
-    assert_eq!(get(&mut shard.worker, "a"), None);
-    assert!(get(&mut shard.worker, "b").is_some());
+    assert_eq!(get(&mut bench.shard.worker, "a"), None);
+    assert!(get(&mut bench.shard.worker, "b").is_some());
 }
 
 /// The reference model of a shard, as a single list.
@@ -395,12 +388,12 @@ proptest! {
     /// Locks match the reference model for any steps, including restarts.
     #[test]
     fn locks_match_the_reference_model(steps in proptest::collection::vec(any_step(), 1..60)) {
-        let (mut shard, mut twin) = (Shard::new(), Twin::default());
+        let (mut bench, mut twin) = (Bench::new(), Twin::default());
         for step in steps {
             match step {
                 Step::Acquire { name, holder, shared, lease } => {
                     let want = if shared { Want::Shared } else { Want::Exclusive };
-                    let now = shard.now / SECOND;
+                    let now = bench.now / SECOND;
                     let known = twin.rows.iter_mut().find(|r| (r.name, r.holder) == (name, holder));
                     let expected = match known {
                         Some(row) if row.shared && !shared => SemaphoreOutcome::Upgrade,
@@ -422,7 +415,7 @@ proptest! {
                             if is_held { held(token, now, ends) } else { queued(token, now) }
                         }
                     };
-                    let outcome = shard.acquire(&text(name), &text(holder), want, lease);
+                    let outcome = bench.acquire(&text(name), &text(holder), want, lease);
                     prop_assert_eq!(outcome, expected);
                 }
                 Step::Release { name, holder } => {
@@ -432,25 +425,25 @@ proptest! {
                         true => SemaphoreOutcome::NotHeld,
                         false => SemaphoreOutcome::Released,
                     };
-                    twin.grant(shard.now / SECOND);
+                    twin.grant(bench.now / SECOND);
                     let (name, holder) = (bytes(&text(name)), bytes(&text(holder)));
                     let release = SemaphoreCommand::Release { name, holder, token: None };
-                    prop_assert_eq!(shard.ask(release), expected);
+                    prop_assert_eq!(bench.ask(release), expected);
                 }
                 Step::Keep => {
                     let tokens = twin.rows.iter().map(|row| Token(row.token)).collect();
-                    let now = shard.now / SECOND;
+                    let now = bench.now / SECOND;
                     for row in &mut twin.rows {
                         row.ends = row.ends.max(now + if row.held { row.lease } else { 10 });
                     }
-                    let kept = SemaphoreOutcome::Kept { at: shard.now, lost: vec![] };
-                    prop_assert_eq!(shard.ask(SemaphoreCommand::Keep { tokens }), kept);
+                    let kept = SemaphoreOutcome::Kept { at: bench.now, lost: vec![] };
+                    prop_assert_eq!(bench.ask(SemaphoreCommand::Keep { tokens }), kept);
                 }
                 Step::Wait(seconds) => {
-                    shard.wait(seconds);
-                    twin.tick(shard.now / SECOND);
+                    bench.wait(seconds);
+                    twin.tick(bench.now / SECOND);
                 }
-                Step::Restart => shard.restart(),
+                Step::Restart => bench.restart(),
             }
             let rows: BTreeMap<u64, TwinRow> = twin.rows.iter().map(|r| (r.token, r.clone())).collect();
             for token in 1..=twin.last {
@@ -459,7 +452,7 @@ proptest! {
                     Some(_) => SemaphoreAnswer::Waiting,
                     None => SemaphoreAnswer::Over,
                 };
-                prop_assert_eq!(shard.awaited(token), expected);
+                prop_assert_eq!(bench.awaited(token), expected);
             }
         }
     }
@@ -475,18 +468,18 @@ fn text(number: u8) -> String {
 #[test]
 fn a_row_is_withdrawn_with_its_last_call_unless_it_has_too_many() {
     for (calls, is_withdrawn) in [(1, true), (16, true), (17, false)] {
-        let (mut shard, name, holder) = (Shard::new(), || bytes("l"), || bytes("me"));
-        shard.version = 6;
+        let (mut bench, name, holder) = (Bench::new(), || bytes("l"), || bytes("me"));
+        bench.shard.version = 6;
         for call in (0..calls).chain([0]) {
             let (want, value) = (Want::Exclusive, Bytes::new());
             let acquire =
                 Acquire { name: name(), holder: holder(), want, lease: SECOND, waits: true, value };
-            shard.ask(SemaphoreCommand::AcquireOnce { acquire, call });
+            bench.ask(SemaphoreCommand::AcquireOnce { acquire, call });
         }
         for call in [99, 99].into_iter().chain(0..calls) {
-            shard.restart();
+            bench.restart();
             let outcome =
-                shard.ask(SemaphoreCommand::Withdraw { name: name(), holder: holder(), call });
+                bench.ask(SemaphoreCommand::Withdraw { name: name(), holder: holder(), call });
             let is_released = outcome == SemaphoreOutcome::Released;
             assert_eq!(is_released, is_withdrawn && call == calls - 1, "{call} of {calls}");
         }

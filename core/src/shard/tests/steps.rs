@@ -73,29 +73,23 @@ impl Store for Tombstones {
     }
 }
 
-struct Bench {
-    worker: Worker<Tombstones>,
-    last: u64,
-}
+type Bench = Shard<Tombstones>;
 
 impl Bench {
     /// Writes keys 000 to 299, and deletes those for which `is_live` is false.
-    fn new(is_live: impl Fn(usize) -> bool) -> Self {
+    fn with_keys(is_live: impl Fn(usize) -> bool) -> Self {
         let limits = Limits { scan_keys: 4 * STEP, ..Limits::default() };
-        let (mut worker, _) = Worker::new(Tombstones::default(), &limits).unwrap();
-        run(&mut worker, [create(), apply(&[entry(1, data(0, vec![open()]))])]);
-        let mut bench = Self { worker, last: 1 };
+        let shard = Self::with_session_on(Tombstones::default(), &limits);
+        let mut bench = Self { version: PAYLOAD_VERSION, ..shard };
         let keys: Vec<_> = (0..300).map(|n| (format!("{n:03}"), is_live(n))).collect();
         let changes: Vec<_> =
             keys.iter().map(|(key, live)| (&**key, live.then_some("v"))).collect();
-        bench.command(&batch(&changes));
+        bench.write(&batch(&changes));
         bench
     }
 
-    fn command(&mut self, command: &Command<Bytes>) -> Vec<StoreDone> {
-        self.last += 1;
-        let body = data_of(PAYLOAD_VERSION, 0, vec![item(1, self.last - 1, 1, command)]);
-        run(&mut self.worker, [apply(&[entry(self.last, body)])])
+    fn write(&mut self, command: &Command<Bytes>) -> Vec<StoreDone> {
+        self.done(0, vec![item(1, self.last, 1, command)])
     }
 
     /// Runs a task and all its steps. Returns its result and the number of calls of `Worker::run`.
@@ -123,11 +117,11 @@ impl Bench {
 
 #[test]
 fn a_count_takes_steps_and_reads_one_snapshot() {
-    let mut bench = Bench::new(|n| !(100..200).contains(&n));
+    let mut bench = Bench::with_keys(|n| !(100..200).contains(&n));
     let done = run(&mut bench.worker, [read(1, Query::Info { partition: bytes("p") })]);
     assert_eq!(done, [StoreDone::Deferred { read: ReadId(1) }, StoreDone::Unfinished]);
 
-    assert!(matches!(bench.command(&delete("299"))[..], [StoreDone::Applied { .. }]));
+    assert!(matches!(bench.write(&delete("299"))[..], [StoreDone::Applied { .. }]));
     assert_eq!(get(&mut bench.worker, "299"), None, "other reads proceed");
 
     let (StoreDone::Read { answer: Answer::Info(info), .. }, _) = bench.finish(StoreTask::Step)
@@ -139,7 +133,7 @@ fn a_count_takes_steps_and_reads_one_snapshot() {
 
 #[test]
 fn a_count_can_be_cancelled() {
-    let worker = &mut Bench::new(|_| true).worker;
+    let worker = &mut Bench::with_keys(|_| true).worker;
     run(worker, [read(1, Query::Info { partition: bytes("p") })]);
     let cancel = StoreTask::CancelRead { read: ReadId(1), group: GROUP };
     assert_eq!(run(worker, [cancel, StoreTask::Step]), [StoreDone::Cancelled { read: ReadId(1) }]);
@@ -148,7 +142,7 @@ fn a_count_can_be_cancelled() {
 #[test]
 fn a_scan_crosses_tombstones_in_steps() {
     for reverse in [false, true] {
-        let mut bench = Bench::new(|n| [100, 101, 200].contains(&n));
+        let mut bench = Bench::with_keys(|n| [100, 101, 200].contains(&n));
         let (mut query, mut keys) = (scan_of("", None, reverse, 100, 1), Vec::new());
         for page in 1.. {
             let (Answer::Page(found), runs) = bench.ask(query) else { panic!("no page") };
@@ -169,7 +163,7 @@ fn a_scan_crosses_tombstones_in_steps() {
 
 #[test]
 fn a_snapshot_crosses_tombstones_in_steps() {
-    let mut bench = Bench::new(|n| n == 150);
+    let mut bench = Bench::with_keys(|n| n == 150);
     let load = StoreTask::Load { group: GROUP, id: SnapshotId(1), chunk: 0 };
     let (StoreDone::Loaded { data, last: true, .. }, 30..) = bench.finish(load) else {
         panic!("expected one chunk after many steps")
@@ -181,9 +175,9 @@ fn a_snapshot_crosses_tombstones_in_steps() {
 
 #[test]
 fn a_backup_crosses_tombstones_in_steps() {
-    let mut bench = Bench::new(|n| n == 150);
+    let mut bench = Bench::with_keys(|n| n == 150);
     for step in [BackupStep::Hold, BackupStep::Pin] {
-        bench.command(&Command::Backup { id: 9, step });
+        bench.write(&Command::Backup { id: 9, step });
     }
     let (answer, runs) = bench.ask(Query::Backup { id: 9, after: Bytes::new() });
     let Answer::Pairs { pairs, more: false } = answer else { panic!("{answer:?}") };
@@ -192,7 +186,7 @@ fn a_backup_crosses_tombstones_in_steps() {
 
 #[test]
 fn garbage_behind_tombstones_is_dropped_in_steps() {
-    let mut bench = Bench::new(|n| n == 299);
+    let mut bench = Bench::with_keys(|n| n == 299);
     run(&mut bench.worker, [StoreTask::Drop { group: GROUP }]);
     let live = |bench: &Bench| {
         bench

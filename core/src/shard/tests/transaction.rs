@@ -1,7 +1,6 @@
 //! The steps of transactions in one shard. Each entry is also applied to a second replica, freshly
 //! built from a snapshot. Both replicas must give the same results.
 
-use super::install::install_all;
 use super::*;
 use crate::ids::Token;
 use crate::shard::transaction::Chore;
@@ -24,6 +23,7 @@ impl Bench {
     fn new() -> Self {
         let mut shard = Shard::with_session();
         shard.apply(0, vec![open()]);
+        shard.version = 3;
         Self { shard, now: 0, next: [1, 1], chores: vec![], reads: vec![] }
     }
 
@@ -34,17 +34,7 @@ impl Bench {
             item(lane as u64 + 1, self.next[lane] - 1, 1, command)
         });
         let items = items.collect();
-        let payload = Payload { version: 3, stamp: self.now, items };
-        let body = EntryBody::Data(postcard::to_allocvec(&payload).unwrap().into());
-        self.shard.last += 1;
-        let task = apply(&[entry(self.shard.last, body)]);
-
-        let mut twin = Shard::new();
-        install_all(&mut twin.worker, 1, &chunks(&mut self.shard.worker, self.shard.last));
-        run(&mut twin.worker, [task.clone()]);
-        self.reads = run(&mut self.shard.worker, [task]);
-        assert_eq!(twin.state().digest, self.shard.state().digest);
-
+        self.reads = self.shard.done_with_twin(self.now, items);
         let StoreDone::Applied { mut outcomes, news, .. } = self.reads.remove(0) else { panic!() };
         self.chores = news.transactions.chores;
         if let Some(ItemOutcome::Gap { next }) = outcomes[0].first() {
