@@ -403,10 +403,11 @@ const NO_WORDS: [&str; 6] =
     ["config", "help", "version", "connect", "single_connection", "timeout"];
 
 /// An example of each key.
-const EXAMPLES: [(&str, &str); 27] = [
+const EXAMPLES: [(&str, &str); 28] = [
     ("advertise", "advertise = \"10.0.0.1:4701\""),
     ("cluster", "cluster = \"shop\""),
     ("data", "data = \"data/a\""),
+    ("election_timeout", "election-timeout = \"500ms\""),
     ("expect", "expect = 3"),
     ("insecure", "insecure = true"),
     ("join", "join = [\"10.0.0.1:4701\", \"10.0.0.2:4701\"]"),

@@ -48,6 +48,10 @@ pub(crate) struct Serve {
     /// Move a member's replicas to other members after it has been down for this long [default: 5m]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) replace_after: Option<Duration>,
+    /// Start an election after one to two times this long without a message from the leader; 100ms
+    /// to 5s. Members may differ by a factor of at most 2 [default: 500ms]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub(crate) election_timeout: Option<Duration>,
     #[command(flatten)]
     pub(crate) detector: DetectorArgs,
     /// Address to listen on [default: this member's address in the member list]
@@ -282,6 +286,11 @@ fn options(common: &Common, args: &Serve) -> Result<Options, Stop> {
     let keys = common.keys.as_deref().map(read_keys).transpose();
     let mut timers = default.timers;
     timers.replace_after = args.replace_after.unwrap_or(timers.replace_after);
+    if let Some(timeout) = args.election_timeout {
+        timers.set_election_timeout(timeout).map_err(|error| {
+            args.origins.place(error.field, Stop::new(Code::Usage, error.to_string()))
+        })?;
+    }
     Ok(Options {
         timers,
         limits: default.limits,
@@ -440,6 +449,31 @@ mod tests {
         fs::write(&path, "memory = true\nreplace_after = '3w'\n")
             .expect("the directory is writable");
         assert!(refusal(&config).contains(":2: replace_after: \"3w\": the unit must be"));
+        fs::remove_file(&path).expect("the temporary directory is writable");
+    }
+
+    #[test]
+    fn the_election_timeout_comes_from_the_flag_or_the_file() {
+        let path = std::env::temp_dir().join(format!("ring-election-{}.toml", std::process::id()));
+        let write = |text| fs::write(&path, text).expect("the temporary directory is writable");
+        let config = format!("ring serve --memory --config {}", path.display());
+        let millis = |line: &str| {
+            let timers = options_of(line).expect(line).timers;
+            [timers.election_min, timers.election_max, timers.heartbeat].map(|t| t.as_millis())
+        };
+        write("election-timeout = '2s'\n");
+        assert_eq!(millis("ring serve --memory"), [500, 1000, 100]);
+        assert_eq!(millis(&config), [2000, 4000, 400]);
+        assert_eq!(millis(&format!("{config} --election-timeout 150ms")), [150, 300, 30]);
+
+        let line = refusal("ring serve --memory --election-timeout 99ms");
+        assert_eq!(line, "configuration: election_timeout: 99ms; 100ms to 5s are allowed");
+        write("\nelection_timeout = 500\n");
+        let line = refusal(&config);
+        assert!(line.contains(".toml:2: configuration: election_timeout: 500s; 100ms"), "{line}");
+        write("election_timeout = 0.5\n");
+        let line = refusal(&config);
+        assert!(line.contains("write election-timeout = \"500ms\""), "{line}");
         fs::remove_file(&path).expect("the temporary directory is writable");
     }
 

@@ -77,7 +77,8 @@ pub struct Config {
 pub struct Timers {
     /// A follower starts an election after it has heard no leader for a random time in
     /// `election_min..election_max`. If its connection to the leader closes, it may start the
-    /// election after as little as a fifth of `election_min`.
+    /// election after as little as a fifth of `election_min`. See
+    /// [`set_election_timeout`](Self::set_election_timeout).
     pub election_min: Duration,
     /// See `election_min`.
     pub election_max: Duration,
@@ -309,6 +310,26 @@ pub struct Limits {
 }
 
 impl Timers {
+    /// Sets `election_min` to `timeout`, `election_max` to twice `timeout`, and `heartbeat` to a
+    /// fifth of `timeout`. The default timers correspond to 500 ms.
+    ///
+    /// The timeouts of a cluster's members may differ by a factor of at most 2, so that every
+    /// follower tolerates the loss of a heartbeat. A client may use any timeout.
+    ///
+    /// # Errors
+    /// `timeout` is not between 100 ms and 5 s. The timers are unchanged.
+    pub fn set_election_timeout(&mut self, timeout: Duration) -> Result<(), ConfigError> {
+        let (min, max) = (ELECTION_TIMEOUT_MIN, ELECTION_TIMEOUT_MAX);
+        if !(min..=max).contains(&timeout) {
+            let problem = format!("{timeout:?}; {min:?} to {max:?} are allowed");
+            return Err(ConfigError { field: "election_timeout", problem });
+        }
+        self.election_min = timeout;
+        self.election_max = timeout * 2;
+        self.heartbeat = timeout / 5;
+        Ok(())
+    }
+
     /// The idle timeout of a scan after a page of `keys` keys. The replica cannot observe the
     /// reader's progress through the page, so the timeout grows by one `cursor_ttl` for every 32
     /// keys.
@@ -316,6 +337,13 @@ impl Timers {
         self.cursor_ttl.saturating_mul(u32::try_from(1 + keys / 32).unwrap_or(u32::MAX))
     }
 }
+
+/// A vote must be durable on two members within the timeout, and a link is closed after a silence
+/// of eight timeouts. Below this value, ordinary disk and scheduling delays exceed those times.
+const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(100);
+/// Above this value, an election outlasts the default deadline of a call (10 s), and the tick that
+/// expires leases and keys occurs less than once per second.
+const ELECTION_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 
 impl Default for Timers {
     fn default() -> Self {
@@ -427,6 +455,38 @@ mod tests {
 
     fn of(detector: &Detector) -> Result<(), ConfigError> {
         membership::Config::new(ClusterId(1)).paced(detector).check()
+    }
+
+    #[test]
+    fn the_election_timeout_sets_three_valid_timers() {
+        let ms = Duration::from_millis;
+        for (timeout, max, heartbeat) in [(100, 200, 20), (150, 300, 30), (5000, 10_000, 1000)] {
+            let others = Timers { replace_after: ms(7), ..Timers::default() };
+            let mut timers = others.clone();
+            assert_eq!(timers.set_election_timeout(ms(timeout)), Ok(()));
+            let (election_min, election_max, heartbeat) = (ms(timeout), ms(max), ms(heartbeat));
+            assert_eq!(timers, Timers { election_min, election_max, heartbeat, ..others });
+            assert!(validate(&Config { timers, ..Config::default() }).is_ok());
+        }
+    }
+
+    #[test]
+    fn the_default_election_timeout_is_500_ms() {
+        let mut timers = Timers::default();
+        assert_eq!(timers.set_election_timeout(Duration::from_millis(500)), Ok(()));
+        assert_eq!(timers, Timers::default());
+    }
+
+    #[test]
+    fn an_election_timeout_out_of_range_changes_nothing() {
+        let ms = Duration::from_millis;
+        for timeout in [Duration::ZERO, ms(99), ms(5001), Duration::MAX] {
+            let mut timers = Timers::default();
+            let error = timers.set_election_timeout(timeout).unwrap_err();
+            assert_eq!(error.field, "election_timeout");
+            assert_eq!(error.problem, format!("{timeout:?}; 100ms to 5s are allowed"));
+            assert_eq!(timers, Timers::default());
+        }
     }
 
     #[test]
