@@ -299,6 +299,7 @@ typedef struct {
   size_t n_limits;
   ring_bytes_t secret;
   ring_transport_t *transport;
+  int64_t election_timeout_ns;
 } ring_options_t;
 typedef struct {
   uint32_t op;

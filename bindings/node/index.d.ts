@@ -86,6 +86,11 @@ export interface Options {
   openTimeout?: number | undefined;
   /** Downtime after which a member's replicas move to other members. Default: 300,000. */
   replaceAfter?: number | undefined;
+  /**
+   * A follower starts an election after one to two times this long without a message from its
+   * leader: 100 to 5,000. Members may differ by a factor of at most 2. Default: 500.
+   */
+  electionTimeout?: number | undefined;
   /** Gossip: time between two probes. Default: 1,000. */
   probeInterval?: number | undefined;
   /** Gossip: timeout of a probe. Default: three quarters of `probeInterval`. */

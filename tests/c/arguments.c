@@ -39,7 +39,7 @@ static void options(void) {
   ring_error_t err;
   err.size = sizeof err;
 
-  ring_options_init(&o.known, sizeof o.known - 8);
+  ring_options_init(&o.known, offsetof(ring_options_t, transport)); /* the size of no release */
   o.known.flags = RING_MEMORY;
   CHECK_STATUS(ring_node_open(&o.known, NULL, &node, &err), RING_INVALID);
   CHECK(strstr(err.text, "too small"));

@@ -1,4 +1,5 @@
-/* Named limits: their list, invalid values, and the effect of lowering and raising one. */
+/* Named limits: their list, invalid values, and the effect of lowering and raising one.
+ * Also the range of the election timeout. */
 #include "check.h"
 
 static ring_error_t err = {sizeof err, 0, 0, ""};
@@ -96,10 +97,34 @@ static void a_shorter_struct_has_no_limits(void) {
   ring_node_free(node);
 }
 
+static ring_status_t open_and_free(size_t size, int64_t election_timeout_ns) {
+  ring_options_t options;
+  ring_node_t *node = NULL;
+  ring_options_init(&options, (uint32_t)size);
+  options.flags = RING_MEMORY;
+  options.shards = 1;
+  options.election_timeout_ns = election_timeout_ns;
+  ring_status_t status = ring_node_open(&options, NULL, &node, &err);
+  ring_node_free(node);
+  return status;
+}
+
+static void the_election_timeout_has_a_range(void) {
+  const size_t size = sizeof(ring_options_t);
+  CHECK_STATUS(open_and_free(size, SECONDS / 10), RING_OK);
+  CHECK_STATUS(open_and_free(size, 99 * SECONDS / 1000), RING_INVALID);
+  CHECK(strstr(err.text, "election_timeout: 99ms; 100ms to 5s are allowed"));
+  CHECK_STATUS(open_and_free(size, INT64_MAX), RING_INVALID);
+  CHECK(strstr(err.text, "election_timeout: "));
+  /* The struct of release 0.3.0 ends before the field. */
+  CHECK_STATUS(open_and_free(offsetof(ring_options_t, election_timeout_ns), 1), RING_OK);
+}
+
 int main(void) {
   every_listed_limit_is_accepted_at_both_ends();
   wrong_limits_are_named();
   a_raised_and_a_lowered_limit_take_effect();
   a_shorter_struct_has_no_limits();
+  the_election_timeout_has_a_range();
   return 0;
 }

@@ -63,6 +63,7 @@ const NUMBERS = {
   weight: upTo65535,
   expect: upTo65535,
   replaceAfter: check.milliseconds,
+  electionTimeout: check.milliseconds,
   probeInterval: check.milliseconds,
   probeTimeout: check.milliseconds,
   syncInterval: check.milliseconds,

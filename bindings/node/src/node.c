@@ -52,7 +52,8 @@ static void *open_thread(void *arg) {
 /* Positions in the argument `numbers` of `openNode`, in the order of lib/options.js. */
 enum {
   FLAGS, SHARDS, REPLICATION, MAX_INFLIGHT, TIMEOUT, OPEN_TIMEOUT, WEIGHT, EXPECT, REPLACE_AFTER,
-  PROBE_INTERVAL, PROBE_TIMEOUT, SYNC_INTERVAL, SUSPICION_MIN, SUSPICION_MAX, LOG_LEVEL, NUMBERS
+  ELECTION_TIMEOUT, PROBE_INTERVAL, PROBE_TIMEOUT, SYNC_INTERVAL, SUSPICION_MIN, SUSPICION_MAX,
+  LOG_LEVEL, NUMBERS
 };
 /* Positions in the argument `texts` of `openNode`. */
 enum { NAME, CLUSTER, LISTEN, DATA, KEYS, ADVERTISE, METRICS, SECRET, TEXTS };
@@ -100,6 +101,7 @@ static bool read_options(napi_env env, node_t *node, napi_value *args) {
   o->weight = (uint32_t)numbers[WEIGHT];
   o->expect = (uint32_t)numbers[EXPECT];
   o->replace_after_ns = nanoseconds(numbers[REPLACE_AFTER]);
+  o->election_timeout_ns = nanoseconds(numbers[ELECTION_TIMEOUT]);
   o->probe_interval_ns = nanoseconds(numbers[PROBE_INTERVAL]);
   o->probe_timeout_ns = nanoseconds(numbers[PROBE_TIMEOUT]);
   o->sync_interval_ns = nanoseconds(numbers[SYNC_INTERVAL]);

@@ -83,6 +83,24 @@ test('another unknown option warns once, and the call works', async (t) => {
   await assert.rejects(node.lock('door').acquire({ leese: 1 }), TypeError);
 });
 
+test('`electionTimeout` is in milliseconds, and the library checks its range', async (t) => {
+  const p = (await openOne(t, { electionTimeout: 100 })).partition('p');
+  await p.put('k', 'v');
+  assert.equal(String((await p.get('k'))?.value), 'v');
+  /** @type {[electionTimeout: any, message: RegExp][]} */
+  const cases = [
+    [99, /election_timeout: 99ms; 100ms to 5s are allowed/],
+    [5001, /election_timeout: 5\.001s; /],
+    [Infinity, /election_timeout: /],
+    [0, /^electionTimeout: expected a number of milliseconds/],
+    ['150ms', /^electionTimeout: expected a number of milliseconds/],
+  ];
+  for (const [electionTimeout, message] of cases) {
+    const opening = open({ memory: true, electionTimeout });
+    await assert.rejects(opening, { code: 'RING_INVALID', message });
+  }
+});
+
 test('an empty range is never the whole partition', async (t) => {
   const p = (await openOne(t)).partition('p');
   await p.put('k', 'v');

@@ -6,6 +6,7 @@ import asyncio
 import logging
 import socket
 import subprocess
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -35,6 +36,8 @@ from libring._native.log import LogReader
         ({"expect": 1 << 16}, ValueError, "expect: 65536"),
         ({"timeout": "1"}, TypeError, "timeout: .*str"),
         ({"probe_interval": -1}, ValueError, "probe_interval: -1"),
+        ({"election_timeout": "150ms"}, TypeError, "election_timeout: .*str"),
+        ({"election_timeout": 0}, ValueError, "election_timeout: 0"),
         ({"log": 7}, TypeError, "log: .*int"),
         ({"log_level": "info"}, TypeError, "log_level: .*str"),
         ({"keys": 7}, TypeError, "keys: .*int"),
@@ -54,9 +57,17 @@ async def test_an_option_that_the_library_rejects_is_named() -> None:
         ({"listen": "nowhere"}, "listen"),
         ({"client": True}, "join"),
         ({"probe_interval": 1e-6}, "probe"),
+        ({"election_timeout": 0.0625}, "election_timeout: 62.5ms; 100ms to 5s are allowed"),
+        ({"election_timeout": 150}, "election_timeout: 150s; "),
     ):
         with pytest.raises(InvalidArgument, match=text):
             await one(**options)
+
+
+@pytest.mark.parametrize("timeout", [0.1, timedelta(milliseconds=150)])
+async def test_the_election_timeout_is_seconds_or_a_timedelta(timeout: float | timedelta) -> None:
+    async with one(election_timeout=timeout) as node:
+        assert [member.id for member in node.members()] == [node.whoami()]
 
 
 async def test_a_member_has_its_name_and_tags(tmp_path: Path) -> None:

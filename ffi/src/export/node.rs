@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use libring::{Data, Detector, OpenError, Options, Secret, Unready};
+use libring::{Data, Detector, OpenError, Options, Secret, Timers, Unready};
 use ring_core::ids::len_usize;
 
 use super::cq::{self, lend, ring_cq_t};
@@ -514,12 +514,8 @@ unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), 
         limits.calls = len_usize(u64::from(o.max_inflight));
         limits.requests = limits.calls;
     }
-    let mut timers = defaults.timers.clone();
-    if let Some(replace_after) = nanos(o.replace_after_ns) {
-        timers.replace_after = replace_after;
-    }
     let mut options = Options {
-        timers,
+        timers: timers(o)?,
         detector: detector(o),
         name: given(text(o.name, "name")?).unwrap_or(defaults.name),
         cluster: given(text(o.cluster, "cluster")?).unwrap_or(defaults.cluster),
@@ -567,6 +563,17 @@ unsafe fn read_secret(view: ring_bytes_t) -> Result<Option<Secret>, Fault> {
     let bytes = unsafe { raw::bytes(view, "secret")? };
     let secret = (!view.ptr.is_null()).then(|| Secret::new(bytes));
     Ok(secret.transpose().map_err(OpenError::Config)?)
+}
+
+fn timers(o: &ring_options_t) -> Result<Timers, Fault> {
+    let mut timers = Timers::default();
+    if let Some(replace_after) = nanos(o.replace_after_ns) {
+        timers.replace_after = replace_after;
+    }
+    if let Some(timeout) = nanos(o.election_timeout_ns) {
+        timers.set_election_timeout(timeout).map_err(OpenError::Config)?;
+    }
+    Ok(timers)
 }
 
 fn detector(o: &ring_options_t) -> Detector {
@@ -639,3 +646,32 @@ pub(crate) const EMPTY: ring_event_t = ring_event_t {
     data: ring_bytes_t { ptr: std::ptr::null(), len: 0 },
     owner: std::ptr::null_mut(),
 };
+
+#[cfg(test)]
+mod tests {
+    use std::mem::{MaybeUninit, offset_of};
+
+    use super::*;
+
+    /// Reads options of `size` bytes, and returns the election timers in milliseconds.
+    fn election_timers(size: usize, election_timeout_ns: i64) -> [u128; 3] {
+        // SAFETY: the struct is valid for every bit pattern.
+        let zeroed: ring_options_t = unsafe { MaybeUninit::zeroed().assume_init() };
+        let size = u32::try_from(size).unwrap();
+        let given = ring_options_t { size, flags: RING_MEMORY, election_timeout_ns, ..zeroed };
+        // SAFETY: `given` has at least `size` bytes.
+        let given = unsafe { raw::read(&raw const given, "ring_options_t") }.unwrap();
+        // SAFETY: all views are empty.
+        let timers = unsafe { read_options(&given) }.unwrap().0.timers;
+        [timers.election_min, timers.election_max, timers.heartbeat].map(|time| time.as_millis())
+    }
+
+    #[test]
+    fn the_election_timeout_sets_the_timers_unless_the_struct_ends_before_it() {
+        let size = size_of::<ring_options_t>();
+        assert_eq!(election_timers(size, 150_000_000), [150, 300, 30]);
+        assert_eq!(election_timers(size, 0), [500, 1000, 100]);
+        let former = offset_of!(ring_options_t, election_timeout_ns);
+        assert_eq!(election_timers(former, 150_000_000), [500, 1000, 100]);
+    }
+}

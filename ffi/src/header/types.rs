@@ -357,6 +357,9 @@ pub struct ring_options_t {
     pub secret: ring_bytes_t,
     /// Carries all connections of this node: see TRANSPORTS above. NULL: the node's own sockets.
     pub transport: *mut crate::export::transport::ring_transport_t,
+    /// A follower starts an election after one to two times this long without a message from its
+    /// leader, 100 ms to 5 s; 0: 500 ms. Members may differ by a factor of at most 2.
+    pub election_timeout_ns: i64,
 }
 
 /// The node cannot continue, or has lost data.

@@ -38,6 +38,7 @@ unsafe impl Sized32 for ring_options_t {
         offset_of!(ring_options_t, expect),
         offset_of!(ring_options_t, log),
         offset_of!(ring_options_t, limits),
+        offset_of!(ring_options_t, election_timeout_ns),
     ];
 }
 // SAFETY: as above.

@@ -44,6 +44,7 @@ const options: Required<Omit<Options, 'signal' | 'log'>> & Pick<Options, 'signal
   timeout: 5000,
   openTimeout: 60_000,
   replaceAfter: 300_000,
+  electionTimeout: 500,
   probeInterval: 1000,
   probeTimeout: 750,
   syncInterval: 30_000,

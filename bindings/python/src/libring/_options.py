@@ -78,6 +78,9 @@ class Options(TypedDict, total=False):
     """The timeout of opening. Default: none for a member, `timeout` for a client."""
     replace_after: Duration
     """Downtime after which a member's replicas move to other members. Default: 300."""
+    election_timeout: Duration
+    """A follower starts an election after one to two times this long without a message from its
+    leader: 0.1 to 5. Members may differ by a factor of at most 2. Default: 0.5."""
     probe_interval: Duration
     """Gossip: interval between probes. Each probe targets one member. Default: 1."""
     probe_timeout: Duration
@@ -267,6 +270,7 @@ TIMES: Final = (
     "timeout",
     "open_timeout",
     "replace_after",
+    "election_timeout",
     "probe_interval",
     "probe_timeout",
     "sync_interval",
