@@ -12,6 +12,7 @@ mod backups;
 mod basics;
 mod bootstrap;
 mod copies;
+mod election_timeout;
 mod failover;
 mod membership;
 mod names;
