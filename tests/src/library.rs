@@ -3,19 +3,22 @@
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Mutex;
+use std::sync::OnceLock;
 
 use crate::program::Program;
 
-/// Builds the libraries and returns their directory. Cargo always runs; it does nothing if they are
-/// up to date.
+/// Builds the libraries and returns their directory. Cargo runs once in each process; it does
+/// nothing if they are up to date.
 ///
 /// # Panics
 /// When they cannot be built.
 #[must_use]
 pub fn libraries() -> PathBuf {
-    static BUILDING: Mutex<()> = Mutex::new(());
-    let _one = crate::lock(&BUILDING);
+    static BUILT: OnceLock<PathBuf> = OnceLock::new();
+    BUILT.get_or_init(build_libraries).clone()
+}
+
+fn build_libraries() -> PathBuf {
     let test = env::current_exe().expect("the test binary has a path");
     let built = test.ancestors().nth(2).expect("tests are in target/PROFILE/deps");
     let profile = match built.file_name().and_then(|name| name.to_str()) {

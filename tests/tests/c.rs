@@ -1,8 +1,8 @@
 //! Compiles and runs the C programs: those in `tests/c`, the examples, and those in the header and
 //! the documentation.
 //!
-//! Each program runs natively. Some also run under valgrind, which must report no error and no
-//! leak. With `RING_VALGRIND=all` all of them do, which takes minutes.
+//! Each program runs natively. With `RING_VALGRIND=some`, as in `.ci/run`, some also run under
+//! valgrind, which must report no error and no leak. With `RING_VALGRIND=all` all of them do.
 
 use std::env;
 use std::fs;
@@ -16,82 +16,86 @@ use tests::ports::Ports;
 use tests::program::{Exit, Program, ring};
 use tests::skip::skip;
 
-/// A program under `tests/c`, its arguments, and whether it always runs under valgrind too.
+/// A program under `tests/c`, its arguments, and whether `RING_VALGRIND=some` includes it.
 struct Case {
     name: &'static str,
     arguments: &'static [&'static str],
     valgrind: bool,
 }
 
-const CASES: [Case; 28] = [
-    Case { name: "arguments", arguments: &[], valgrind: true },
-    Case { name: "backup", arguments: &["DIR"], valgrind: true },
-    Case { name: "callback", arguments: &[], valgrind: true },
-    Case { name: "cancel", arguments: &[], valgrind: false },
-    Case { name: "close", arguments: &[], valgrind: true },
-    Case { name: "cluster", arguments: &["ADDRESS", "SECOND", "THIRD"], valgrind: false },
-    Case { name: "drains", arguments: &[], valgrind: false },
-    Case { name: "ends", arguments: &[], valgrind: true },
-    Case { name: "errors", arguments: &["DIR", "ADDRESS"], valgrind: false },
-    Case { name: "fork", arguments: &[], valgrind: false },
-    Case { name: "forked", arguments: &["DIR", "ADDRESS"], valgrind: false },
-    Case { name: "kv", arguments: &["DIR"], valgrind: false },
-    Case { name: "limits", arguments: &[], valgrind: false },
-    Case { name: "log", arguments: &["DIR", "ADDRESS"], valgrind: true },
-    Case { name: "many", arguments: &["200"], valgrind: false },
-    Case { name: "opening", arguments: &["DIR", "ADDRESS"], valgrind: true },
-    Case { name: "panic", arguments: &[], valgrind: true },
-    Case { name: "queue", arguments: &[], valgrind: false },
-    Case { name: "requests", arguments: &[], valgrind: true },
-    Case { name: "sans", arguments: &["1", "2", "3", "4", "5"], valgrind: false },
-    Case { name: "secret", arguments: &["ADDRESS"], valgrind: false },
-    Case { name: "sigpipe", arguments: &["ADDRESS"], valgrind: false },
-    Case { name: "streams", arguments: &["ADDRESS"], valgrind: true },
-    Case { name: "topic", arguments: &[], valgrind: false },
-    Case { name: "transaction", arguments: &[], valgrind: false },
-    Case { name: "transport", arguments: &[], valgrind: false },
-    Case { name: "waiting", arguments: &[], valgrind: true },
-    Case { name: "watch", arguments: &["ADDRESS", "SECOND"], valgrind: false },
-];
-
-#[test]
-fn every_hazard_is_met_from_c() {
-    let Some(place) = Place::new("every_hazard_is_met_from_c", Library::WithTestOps) else {
-        return;
+/// Makes each program a test in the module `programs`.
+macro_rules! programs {
+    ($($name:ident: $arguments:expr, valgrind: $valgrind:literal;)*) => {
+        mod programs {
+            $(#[test]
+            fn $name() {
+                let name = stringify!($name);
+                super::run_case(&super::Case { name, arguments: &$arguments, valgrind: $valgrind });
+            })*
+        }
     };
-    for case in CASES {
-        let binary = place.compile(&source(case.name), "c99", case.name);
-        place.run(&case, &[&*binary.to_string_lossy()]);
-    }
 }
 
-#[test]
-fn valgrind_finds_nothing() {
-    let name = "valgrind_finds_nothing";
-    if Command::new("valgrind").arg("--version").output().is_err() {
-        return skip(name, "valgrind is not installed");
-    }
-    let Some(place) = Place::new(name, Library::WithTestOps) else {
+programs! {
+    arguments: [], valgrind: true;
+    backup: ["DIR"], valgrind: true;
+    callback: [], valgrind: true;
+    cancel: [], valgrind: false;
+    close: [], valgrind: true;
+    cluster: ["ADDRESS", "SECOND", "THIRD"], valgrind: false;
+    drains: [], valgrind: false;
+    ends: [], valgrind: true;
+    errors: ["DIR", "ADDRESS"], valgrind: false;
+    fork: [], valgrind: false;
+    forked: ["DIR", "ADDRESS"], valgrind: false;
+    kv: ["DIR"], valgrind: false;
+    limits: [], valgrind: false;
+    log: ["DIR", "ADDRESS"], valgrind: true;
+    many: ["200"], valgrind: false;
+    opening: ["DIR", "ADDRESS"], valgrind: true;
+    panic: [], valgrind: true;
+    queue: [], valgrind: false;
+    requests: [], valgrind: true;
+    sans: ["1", "2", "3", "4", "5"], valgrind: false;
+    secret: ["ADDRESS"], valgrind: false;
+    sigpipe: ["ADDRESS"], valgrind: false;
+    streams: ["ADDRESS"], valgrind: true;
+    topic: [], valgrind: false;
+    transaction: [], valgrind: false;
+    transport: [], valgrind: false;
+    waiting: [], valgrind: true;
+    watch: ["ADDRESS", "SECOND"], valgrind: false;
+}
+
+fn run_case(case: &Case) {
+    let test = format!("c::programs::{}", case.name);
+    let Some(place) = Place::new(&test, Library::WithTestOps) else {
         return;
     };
-    let all = env::var_os("RING_VALGRIND").is_some_and(|value| value == "all");
-    for case in CASES.iter().filter(|case| case.valgrind || all) {
-        let binary = place.compile(&source(case.name), "c99", &format!("{}-valgrind", case.name));
-        let kinds = "definite,indirect,possible";
-        let (show, errors) =
-            (format!("--show-leak-kinds={kinds}"), format!("--errors-for-leak-kinds={kinds}"));
-        let words = [
-            "valgrind",
-            "--quiet",
-            "--leak-check=full",
-            &show,
-            &errors,
-            "--error-exitcode=9",
-            "--fair-sched=try",
-            &*binary.to_string_lossy(),
-        ];
-        place.run(case, &words);
+    let binary = place.compile(&source(case.name), "c99", case.name);
+    let binary = binary.to_string_lossy();
+    place.run(case, &[&binary]);
+
+    match env::var("RING_VALGRIND").as_deref() {
+        Ok("all") => {}
+        Ok("some") if case.valgrind => {}
+        Ok("some") | Err(_) => return,
+        Ok(other) => panic!("RING_VALGRIND={other}: expected `some` or `all`"),
     }
+    if Command::new("valgrind").arg("--version").output().is_err() {
+        return skip(&format!("{test} (valgrind)"), "valgrind is not installed");
+    }
+    let words = [
+        "valgrind",
+        "--quiet",
+        "--leak-check=full",
+        "--show-leak-kinds=definite,indirect,possible",
+        "--errors-for-leak-kinds=definite,indirect,possible",
+        "--error-exitcode=9",
+        "--fair-sched=try",
+        &binary,
+    ];
+    place.run(case, &words);
 }
 
 /// A write to a broken TLS connection from a thread of the C program raises no SIGPIPE.

@@ -85,7 +85,7 @@ fn the_table_of_calls_has_no_hole() {
         fs::write(&place, &table).expect("the table can be written");
     }
     let found = fs::read_to_string(&place).unwrap_or_default();
-    let how = "run RING_WRITE_CALLS=1 cargo test -p tests --test conformance";
+    let how = "run RING_WRITE_CALLS=1 cargo test --workspace --test processes conformance::";
     assert!(found == table, "docs/reference/calls.md does not match the drivers: {how}");
 }
 

@@ -1,9 +1,9 @@
 //! Data directories of earlier formats open without loss: see `docs/guide/upgrading.md`.
 //!
 //! `tests/formats/N.tar.gz` is a data directory written by the commit that froze format N.
-//! `RING_WRITE_FORMAT=1 cargo test -p tests --test formats` writes the archive of the current
-//! format. Run that command once, when the format is frozen. From format 5 on, `N.ring` is a backup
-//! written by that commit.
+//! `RING_WRITE_FORMAT=1 cargo test --workspace --test processes formats::` writes the archive of
+//! the current format. Run that command once, when the format is frozen. From format 5 on, `N.ring`
+//! is a backup written by that commit.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
