@@ -6,15 +6,13 @@ use libring::security::Role;
 use libring::{
     DatagramCounts, Detector, Event, Events, MemberId, MemberState, Metrics, Node, Options,
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::common::keys::Authority;
 use crate::common::proxy::Proxy;
 use crate::common::tap::Tap;
 use crate::common::{free_addresses, members, open_all, until};
 
-/// A timeout that expires only if the test hangs.
-const LIMIT: Duration = Duration::from_secs(20);
 /// The number of datagrams to replay: enough for several of each kind.
 const MANY: usize = 30;
 

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use libring::{
-    Bytes, Change, Data, Error, Expect, Expiry, KeyError, Node, Options, Range, Refused, Token,
-    Ttl, Write,
+    Bytes, Change, Error, Expect, Expiry, KeyError, Node, Range, Refused, Token, Ttl, Write,
 };
 use tokio::task::JoinSet;
 

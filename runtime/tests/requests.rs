@@ -13,7 +13,7 @@ use libring::{
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::common::keys::Authority;
 use crate::common::{client, close, linked, members, open_all, quick, until};

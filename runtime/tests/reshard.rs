@@ -17,7 +17,6 @@ use ring_core::ring::shard_of;
 use crate::common::{alone, free_addresses, open_all, quick, until};
 
 const HOUR: Duration = Duration::from_secs(3600);
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The data of one partition, with a semaphore, a topic and a proc (durable consumer) of its own.
 struct Tenant {

@@ -3,9 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use libring::{
-    Bytes, Data, Error, Expect, Node, Options, Range, Refused, SemaphoreError, Transaction,
-};
+use libring::{Bytes, Error, Expect, Range, Refused, SemaphoreError, Transaction};
 use tokio::task::JoinSet;
 
 use crate::common::{members, one, open_all};
