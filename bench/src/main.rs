@@ -1,5 +1,5 @@
-//! Benchmarks of libring: `cargo run --release -p bench -- <name>`. Each module describes what it
-//! does and does not measure.
+//! Benchmarks of libring: `cargo run --profile dist -p bench -- <name>`. Each module describes
+//! what it does and does not measure.
 
 mod backup;
 mod cluster;

@@ -38,7 +38,7 @@ cross() {
   fi
   CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f' && echo "${flags[*]}") \
     TARGET_CFLAGS="-g0 -ffile-prefix-map=$root=libring -ffile-prefix-map=$home=cargo" \
-    CARGO_PROFILE_RELEASE_DEBUG=false CARGO_PROFILE_RELEASE_STRIP=symbols \
-    cargo-zigbuild "$subcommand" --release --locked --manifest-path "$root/Cargo.toml" \
+    CARGO_PROFILE_DIST_DEBUG=false CARGO_PROFILE_DIST_STRIP=symbols \
+    cargo-zigbuild "$subcommand" --profile dist --locked --manifest-path "$root/Cargo.toml" \
     --target-dir "${cache:?}/cargo" --target "$target" -p ring-cli -p ring-ffi "$@"
 }

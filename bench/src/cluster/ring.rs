@@ -20,7 +20,7 @@ pub(crate) fn build() -> Result<PathBuf, String> {
     let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let problem = |e: io::Error| format!("cannot build the command ring: {e}");
     let status = Command::new(cargo)
-        .args(["build", "--quiet", "--release", "--package", "ring-cli"])
+        .args(["build", "--quiet", "--profile", "dist", "--package", "ring-cli"])
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
         .status()
         .map_err(problem)?;
@@ -29,8 +29,10 @@ pub(crate) fn build() -> Result<PathBuf, String> {
     }
     let own = env::current_exe().map_err(problem)?;
     let ring = own.with_file_name("ring");
-    // `ring` is not beside this program if the benchmark was built with another profile.
-    if ring.exists() { Ok(ring) } else { Err(format!("{} does not exist", ring.display())) }
+    if !ring.exists() || !ring.ends_with("dist/ring") {
+        return Err(String::from("build this benchmark with `--profile dist`, as the command is"));
+    }
+    Ok(ring)
 }
 
 /// Starts three members with all defaults.

@@ -36,7 +36,7 @@ pub(crate) struct Arguments {
     /// Tiny sizes and short waits: shows that the parts run. The figures mean nothing.
     #[arg(long)]
     quick: bool,
-    /// Measure this `ring` [default: a release build of this source]
+    /// Measure this `ring` [default: a `dist` build of this source]
     #[arg(long, value_name = "FILE")]
     ring: Option<PathBuf>,
 }

@@ -9,8 +9,8 @@
 // `echo` is an operation that only the test library has. It is skipped unless LD_LIBRARY_PATH names
 // a folder that holds that library under the regular library's name:
 //
-//     cargo build --release -p ring-ffi-test-ops
-//     mkdir -p target/echo && cp target/release/libring_test_ops.so target/echo/libring.so.0
+//     cargo build --profile dist -p ring-ffi-test-ops
+//     mkdir -p target/echo && cp target/dist/libring_test_ops.so target/echo/libring.so.0
 //     LD_LIBRARY_PATH=target/echo node bindings/node/bench/run.js
 
 const { execFileSync } = require('node:child_process');
