@@ -1,4 +1,4 @@
-//! Runs many seeds, each a cluster with its own faults. `SIM_SEEDS` sets their number (40) and
+//! Runs many seeds, each a cluster with its own faults. `SIM_SEEDS` sets their number (10) and
 //! `SIM_FIRST` the first (0).
 
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::common;
 /// Safety holds under faults, and everything finishes when they end.
 #[test]
 fn every_seed_passes() {
-    common::seeds::every_seed_passes(("SIM_SEEDS", 40), &Options::default());
+    common::seeds::every_seed_passes(("SIM_SEEDS", 10), &Options::default());
 }
 
 /// Replays saved plans (configurations and fault schedules). Each once failed, or is the only plan

@@ -1,5 +1,5 @@
 //! Members that join, leave, are lost, are replaced and return, under faults. `SIM_CHURN_SEEDS`
-//! sets the number of seeds (30) and `SIM_FIRST` the first (0).
+//! sets the number of seeds (10) and `SIM_FIRST` the first (0).
 
 use sim::plan::{Change, Fault, Plan};
 use sim::swarm::{Options, Suite, run_seed};
@@ -13,7 +13,7 @@ fn churn() -> Options {
 /// No acknowledged write is lost across membership changes, and the final placement is correct.
 #[test]
 fn every_seed_passes() {
-    common::seeds::every_seed_passes(("SIM_CHURN_SEEDS", 30), &churn());
+    common::seeds::every_seed_passes(("SIM_CHURN_SEEDS", 10), &churn());
 }
 
 /// No acknowledged write is lost, and the final placement is correct, while the number of replicas

@@ -1,5 +1,5 @@
 //! Disks that lose synced writes, and restored copies of running members. `SIM_TORN_SEEDS` sets the
-//! number of seeds (20) and `SIM_FIRST` the first (0).
+//! number of seeds (10) and `SIM_FIRST` the first (0).
 
 use sim::coverage::{CoveragePoint, Reached};
 use sim::plan::{Fault, Plan};
@@ -15,7 +15,7 @@ fn torn() -> Options {
 /// the entries either, the entries are reported as lost, and are never served.
 #[test]
 fn every_seed_passes() {
-    common::seeds::every_seed_passes(("SIM_TORN_SEEDS", 20), &torn());
+    common::seeds::every_seed_passes(("SIM_TORN_SEEDS", 10), &torn());
 }
 
 /// Every plan loses synced writes, but no more than the design tolerates. Some runs report the

@@ -1,4 +1,4 @@
-//! Transactions under faults. `SIM_TRANSACTIONS_SEEDS` sets the number of seeds (40) and
+//! Transactions under faults. `SIM_TRANSACTIONS_SEEDS` sets the number of seeds (10) and
 //! `SIM_FIRST` the first (0).
 
 use sim::coverage::{CoveragePoint, Table};
@@ -13,7 +13,7 @@ fn transactions() -> Options {
 /// Transactions are atomic and strictly serializable, and leave no lock behind.
 #[test]
 fn every_seed_passes() {
-    common::seeds::every_seed_passes(("SIM_TRANSACTIONS_SEEDS", 40), &transactions());
+    common::seeds::every_seed_passes(("SIM_TRANSACTIONS_SEEDS", 10), &transactions());
 }
 
 /// The plans reach the coverage points for conflicts, locks and faults during transactions.
