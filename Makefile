@@ -3,10 +3,20 @@
 SEED ?= 1
 N ?= 100
 
-.PHONY: verify fix sim swarm header install packages dist dist-check
+.PHONY: verify quick fix sim swarm header install packages dist dist-check
 
 verify:
 	.ci/run
+
+# The tests that catch most mistakes: the unit tests without their exhaustive searches, the Rust API
+# of each feature, and the checks of the source tree. Selecting the workspace keeps the features of
+# dependencies as in `cargo test --workspace`, so that both share one build.
+SEARCHES = model_check:: _any_turn a_loss_at_each_step ranges_are_merged every_flipped_byte \
+	damage_is_reported the_disk_store_matches
+quick:
+	cargo test --workspace --exclude sim --lib -- --quiet $(SEARCHES:%=--skip %)
+	cargo test --workspace --test api -- --quiet alone:: kv:: queues:: topic:: transaction::
+	cargo test --workspace --test processes -- --quiet tidy::
 
 fix:
 	cargo fmt --all
