@@ -269,7 +269,7 @@ static void undrained(ring_node_t *node, ring_cq_t *cq) {
    */
   ring_id_t last = handle(node, cq, 11, "last", 1);
   ring_op_t longest = ask(3, "last", "");
-  longest.timeout_ns = SECONDS;
+  longest.timeout_ns = 5 * SECONDS; /* under valgrind, submitting the others can take seconds */
   uint64_t begin = now_ms();
   submit(node, cq, longest);
   ring_event_t ev = take(cq, RING_EV_REQUEST, 11);
