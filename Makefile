@@ -14,7 +14,8 @@ verify:
 SEARCHES = model_check:: _any_turn a_loss_at_each_step ranges_are_merged every_flipped_byte \
 	damage_is_reported the_disk_store_matches
 quick:
-	cargo test --workspace --exclude sim --lib -- --quiet $(SEARCHES:%=--skip %)
+	cargo test --workspace --exclude sim --exclude ring-ffi-test-ops --lib -- \
+		--quiet $(SEARCHES:%=--skip %)
 	cargo test --workspace --test api -- --quiet alone:: kv:: queues:: topic:: transaction::
 	cargo test --workspace --test processes -- --quiet tidy::
 
