@@ -13,6 +13,7 @@ use crate::common::proxy::Proxy;
 use crate::common::tap::Tap;
 use crate::common::{free_addresses, members, open_all, until};
 
+const LIMIT: Duration = Duration::from_secs(20);
 /// The number of datagrams to replay: enough for several of each kind.
 const MANY: usize = 30;
 
@@ -49,7 +50,7 @@ impl Pair {
             let gossip = self.metrics().await.gossip.unwrap();
             gossip.probes > gossip.probes_failed + 1
         };
-        until("a probe succeeds", succeeded).await;
+        until("a probe succeeds", LIMIT, succeeded).await;
     }
 
     async fn metrics(&self) -> Metrics {
@@ -76,13 +77,14 @@ impl Pair {
     }
 
     async fn hears(&self, state: MemberState) {
-        until(&format!("the member is {state:?}"), async || self.thinks().await == state).await;
+        until(&format!("the member is {state:?}"), LIMIT, async || self.thinks().await == state)
+            .await;
     }
 
     /// Waits until the second member has received `more` datagrams since `before`.
     async fn receives(&self, before: DatagramCounts, more: usize) {
         let total = before.received + u64::try_from(more).unwrap();
-        until("datagrams arrive", async || self.datagrams().await.received >= total).await;
+        until("datagrams arrive", LIMIT, async || self.datagrams().await.received >= total).await;
     }
 }
 
@@ -105,7 +107,7 @@ async fn what_is_sent_again_changes_nothing(authority: Option<Authority>) {
     let (first, sealed) = (pair.datagrams().await, authority.is_some());
     // The count may be above zero already: see `probe_succeeded`.
     let late = pair.replayed(sealed).await;
-    until("datagrams go through the tap", async || pair.tap.kept() >= MANY).await;
+    until("datagrams go through the tap", LIMIT, async || pair.tap.kept() >= MANY).await;
     pair.receives(first, MANY).await;
     let before = pair.datagrams().await;
     assert_eq!(before.refused, first.refused, "each datagram is accepted once");

@@ -65,7 +65,7 @@ impl Cluster {
             proxies,
             silence: options[0].timers.election_max * 4,
         };
-        linked(&cluster.nodes, 3).await;
+        linked(&cluster.nodes, 3, LIMIT).await;
         cluster
     }
 
@@ -113,7 +113,7 @@ impl Cluster {
         for proxy in silent {
             proxy.carry(true);
         }
-        linked(&self.nodes, 3).await;
+        linked(&self.nodes, 3, LIMIT).await;
         askers.go_on(|_| true).await;
     }
 
@@ -430,7 +430,7 @@ async fn no_request_stays_unanswered(authority: Option<Authority>) {
         sleep(Duration::from_millis(30 * (1 + round % 4))).await;
         cluster.cut();
     }
-    linked(&cluster.nodes, 3).await;
+    linked(&cluster.nodes, 3, LIMIT).await;
     askers.go_on(|_| true).await;
     let all: Vec<&Proxy> = cluster.proxies.iter().collect();
     cluster.falls_silent(&all, 3, &askers).await;

@@ -202,7 +202,8 @@ async fn a_bad_list_is_no_obstacle(authority: Option<Authority>) {
     };
     timeout(LIMIT, refused).await.expect("the other cluster's member is dialled, and refuses");
     let is_silent = |speaker: &Speaker| speaker.callers.load(Ordering::Relaxed) == 0;
-    until("every entry of the list is dialled", async || !speakers.iter().any(is_silent)).await;
+    until("every entry of the list is dialled", LIMIT, async || !speakers.iter().any(is_silent))
+        .await;
     assert!(!late.is_finished(), "it creates no cluster of its own");
     let speakers: Vec<&str> = speakers.iter().map(|speaker| &*speaker.address).collect();
     tells_of_each(heard, &join[0], &speakers, authority.is_some()).await;
@@ -458,7 +459,7 @@ async fn a_join_through_the_minority_waits_for_the_heal() {
 
 /// The index of the node that leads the registry.
 async fn directory_leader(nodes: &[Node]) -> usize {
-    poll("the registry has a leader", async || {
+    poll("the registry has a leader", LIMIT, async || {
         for (n, node) in nodes.iter().enumerate() {
             let groups = node.metrics().await.unwrap().status.groups;
             let mut directory = groups.iter().filter(|held| held.group == GroupId::DIRECTORY);
@@ -555,7 +556,7 @@ async fn a_copy_that_is_put_back_catches_up() {
         for partition in &partitions {
             let read = async || node.partition(partition).get_local("k").await.unwrap().value;
             let is_new = async || read().await.is_some_and(|entry| entry.value == "new");
-            until("the replica has the new value", is_new).await;
+            until("the replica has the new value", LIMIT, is_new).await;
         }
     };
     write(&nodes[0], "old").await;

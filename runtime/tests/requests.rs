@@ -23,7 +23,7 @@ const LIMIT: Duration = Duration::from_secs(20);
 
 async fn three() -> Vec<Node> {
     let nodes = open_all(&members(3, None)).await;
-    linked(&nodes, nodes.len()).await;
+    linked(&nodes, nodes.len(), LIMIT).await;
     nodes
 }
 
@@ -89,10 +89,10 @@ async fn every_caller_gets_the_same_response_from_the_owner() {
 async fn a_client_asks_too() {
     let options = members(3, None);
     let nodes = open_all(&options).await;
-    linked(&nodes, nodes.len()).await;
+    linked(&nodes, nodes.len(), LIMIT).await;
     echo(&nodes);
     let client = Node::open(client(&options)).await.unwrap();
-    linked(std::slice::from_ref(&client), 3).await;
+    linked(std::slice::from_ref(&client), 3, LIMIT).await;
     for owner in &nodes {
         let response = client.request(key_of(owner), Request::new("echo")).await.unwrap();
         assert_eq!(*by(&response), name_of(owner));
@@ -181,7 +181,7 @@ async fn a_member_that_holds_requests_is_asked_again() {
     let mut options = members(3, None);
     options[1].hold_requests = true;
     let nodes = open_all(&options).await;
-    linked(&nodes, nodes.len()).await;
+    linked(&nodes, nodes.len(), LIMIT).await;
     let held = &nodes[1];
     for caller in &nodes {
         // The outcome is unknown if an attempt happens to be in flight at the deadline.
@@ -285,7 +285,7 @@ async fn a_one_way_request_does_not_wait_for_its_handler() {
         let caller = &nodes[n % 3];
         caller.fire(key_of(&nodes[0]), Request::new("note")).await.unwrap();
     }
-    until("all are handled", async || handled.load(Ordering::Relaxed) >= 150).await;
+    until("all are handled", LIMIT, async || handled.load(Ordering::Relaxed) >= 150).await;
     // None of these requests has ended, and they do not block a further request.
     let response = nodes[1].request(key_of(&nodes[0]), Request::new("echo")).await.unwrap();
     assert_eq!(*by(&response), name_of(&nodes[0]));
@@ -474,7 +474,7 @@ async fn a_reader_that_never_reads_holds_up_its_own_stream_alone() {
     let request = Request::new("flood").stream("s", Way::Down);
     let flood = nodes[1].call(key.clone(), request).unwrap();
     let window = usize::try_from(STREAM_WINDOW).unwrap();
-    until("a window is written", async || written.load(Ordering::Relaxed) >= window).await;
+    until("a window is written", LIMIT, async || written.load(Ordering::Relaxed) >= window).await;
 
     let mut call =
         nodes[1].call(key.clone(), Request::new("shout").stream("s", Way::Both)).unwrap();
@@ -661,7 +661,7 @@ async fn bodies_and_streams_go_over_tls() {
     let keys = |o: &Options| Some(authority.keys(Role::Member, &o.name));
     let options = members(3, None).into_iter().map(|o| Options { keys: keys(&o), ..o });
     let nodes = open_all(&options.collect::<Vec<_>>()).await;
-    linked(&nodes, nodes.len()).await;
+    linked(&nodes, nodes.len(), LIMIT).await;
     echo(&nodes);
     shout(&nodes[0]);
     let key = key_of(&nodes[0]);

@@ -17,6 +17,7 @@ use ring_core::ring::shard_of;
 use crate::common::{alone, free_addresses, open_all, quick, until};
 
 const HOUR: Duration = Duration::from_secs(3600);
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The data of one partition, with a semaphore, a topic and a proc (durable consumer) of its own.
 struct Tenant {
@@ -127,7 +128,7 @@ async fn everything_moves_to(shards: u32) {
     let began = Instant::now();
     let new = Node::open(alone(&data)).await.unwrap();
     let brief = new.partition("brief");
-    until("the key expires", async || brief.get("brief").await.unwrap().is_none()).await;
+    until("the key expires", PATIENCE, async || brief.get("brief").await.unwrap().is_none()).await;
     assert!(began.elapsed() >= remaining(&file, "brief")[&b"brief"[..]], "it has expired early");
     assert!(new.partition("large").get(long).await.unwrap().unwrap().value == large);
     for tenant in &tenants {

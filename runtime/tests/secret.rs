@@ -46,7 +46,7 @@ async fn members_and_clients_with_the_secret_talk_and_gossip() {
     assert_eq!(nodes[1].partition("p").get("k").await.unwrap().unwrap().value, "v");
     let has_opened =
         async || nodes[0].datagrams().is_some_and(|counts| counts.received > counts.refused + 1);
-    until("both derive the same gossip key", has_opened).await;
+    until("both derive the same gossip key", PATIENCE, has_opened).await;
 }
 
 #[tokio::test]

@@ -110,7 +110,11 @@ pub(crate) async fn close(nodes: Vec<Node>) {
 }
 
 /// Polls until `attempt` returns a value. For states that no event reports.
-pub(crate) async fn poll<T>(what: &str, attempt: impl AsyncFn() -> Option<T>) -> T {
+pub(crate) async fn poll<T>(
+    what: &str,
+    limit: Duration,
+    attempt: impl AsyncFn() -> Option<T>,
+) -> T {
     let polling = async {
         loop {
             if let Some(value) = attempt().await {
@@ -119,17 +123,17 @@ pub(crate) async fn poll<T>(what: &str, attempt: impl AsyncFn() -> Option<T>) ->
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    let polled = tokio::time::timeout(Duration::from_secs(60), polling).await;
+    let polled = tokio::time::timeout(limit, polling).await;
     polled.unwrap_or_else(|_| panic!("timed out waiting until {what}"))
 }
 
 /// Polls until a condition holds.
-pub(crate) async fn until(what: &str, holds: impl AsyncFn() -> bool) {
-    poll(what, async || holds().await.then_some(())).await;
+pub(crate) async fn until(what: &str, limit: Duration, holds: impl AsyncFn() -> bool) {
+    poll(what, limit, async || holds().await.then_some(())).await;
 }
 
 /// Waits until each node's hash ring contains `members` members.
-pub(crate) async fn linked(nodes: &[Node], members: usize) {
+pub(crate) async fn linked(nodes: &[Node], members: usize, limit: Duration) {
     let is_complete = |node: &Node| node.ring().owners(0, members).len() == members;
-    until("each ring has all members", async || nodes.iter().all(is_complete)).await;
+    until("each ring has all members", limit, async || nodes.iter().all(is_complete)).await;
 }
