@@ -1,15 +1,14 @@
-//! Checks that every mutation patch in `sim/planted` still applies. To check that the bugs are
-//! detected, run `cargo run --release -p sim --bin planted`.
+//! Checks that every bug in `sim/planted` can still be planted. `make planted` checks that the bugs
+//! are detected.
 
 use std::process::Command;
 
-/// Every patch applies to the current sources. A stale patch would leave its bug untested.
+/// Every bug is well-formed, and matches the source exactly once. A stale bug would go untested.
 #[test]
-fn every_patch_applies() {
+fn every_bug_matches_the_source() {
     let planted = Command::new(env!("CARGO_BIN_EXE_planted"))
         .arg("--check")
         .output()
         .expect("a program that cargo has built");
-    let said = String::from_utf8_lossy(&planted.stderr);
-    assert!(planted.status.success(), "{said}");
+    assert!(planted.status.success(), "{}", String::from_utf8_lossy(&planted.stderr));
 }
