@@ -3,7 +3,7 @@
 SEED ?= 1
 N ?= 100
 
-.PHONY: verify quick fix sim swarm header install packages dist dist-check
+.PHONY: verify quick fix sim swarm planted header install packages dist dist-check
 
 verify:
 	.ci/run
@@ -31,6 +31,10 @@ sim:
 # Runs many seeds, from a different first seed each time: make swarm N=1000
 swarm:
 	cargo run --release -p sim --bin swarm -- --seeds $(N) --jobs 2
+
+# Checks that the planted bugs are detected, all or some: make planted BUGS="R2 W6"
+planted:
+	cargo run -p sim --bin planted -- $(BUGS)
 
 # Generates include/ring.h and include/ring.cdef.h from the sources of ffi.
 header:
