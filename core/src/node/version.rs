@@ -33,6 +33,8 @@ use crate::wire::message::{Message, Refusal};
 pub(super) struct Versions {
     /// The version of entries that all members understand, as far as this node knows.
     pub(super) cluster: u8,
+    /// The newest version that this node supports.
+    own: u8,
     /// The version that the registry's group should move to, if this node leads that group.
     next: u8,
     /// Calls that wait for a greater version, or for the number of shards.
@@ -43,11 +45,18 @@ impl Versions {
     /// Recovers the cluster version from the stored states of the groups.
     pub(super) fn of(store: &[StoreState]) -> Self {
         let cluster = store.iter().map(|state| state.version).max().unwrap_or(1);
-        Self { cluster, next: 1, early: BTreeMap::new() }
+        Self { cluster, own: PAYLOAD_VERSION, next: 1, early: BTreeMap::new() }
     }
 }
 
 impl Node {
+    /// Makes this node count itself as a member of an earlier release, whose newest format is
+    /// `format`. This is for the simulator, which also lowers the version in the node's handshakes.
+    #[doc(hidden)]
+    pub fn limit_format(&mut self, format: u8) {
+        self.versions.own = format.min(PAYLOAD_VERSION);
+    }
+
     /// The version of the entries that this node writes in a group which it leads.
     pub(super) fn version_for(&self, group: GroupId) -> u8 {
         match group {
@@ -77,13 +86,13 @@ impl Node {
             self.connected_peers.get(&other.id).map_or(1, |connected_peer| connected_peer.version)
         });
         let common = spoken.min().and_then(|version| u8::try_from(version).ok());
-        self.learn_version(now, common.unwrap_or(PAYLOAD_VERSION).min(PAYLOAD_VERSION));
+        self.learn_version(now, common.unwrap_or(PAYLOAD_VERSION).min(self.versions.own));
     }
 
     /// The newest version that a node is known to understand.
     pub(super) fn version_of(&self, member: MemberId) -> u8 {
         if member == self.me {
-            return PAYLOAD_VERSION;
+            return self.versions.own;
         }
         let speaks = self.links.speaks_of(member).unwrap_or(1);
         u8::try_from(speaks).unwrap_or(u8::MAX).min(PAYLOAD_VERSION)
