@@ -219,7 +219,9 @@ impl Node {
         } else if let Message::TableVersion(version) = message {
             self.on_table_version(from, version);
         } else if let Message::Register { address, weight } = message {
-            if let Some(registration) = self.registration(from, address, weight) {
+            if !self.is_too_old_to_register(from)
+                && let Some(registration) = self.registration(from, address, weight)
+            {
                 self.on_change(from, Change::Register(registration));
             }
         } else if let Message::Leave { force } = message {

@@ -10,6 +10,8 @@
 //!    version from its own store.
 //! 4. A new cluster starts with the greatest version that all initial members announced in their
 //!    handshakes. It thus needs no upgrade. (A single stopped member could block an upgrade.)
+//! 5. Once the registry's leader has decided on an upgrade, it registers no older member. That
+//!    member would be assigned replicas, and then be rejected by all its peers.
 //!
 //! The decision is made once for the whole cluster, for two reasons. If each call checked the
 //! members' versions, one dead member could make a new kind of call fail long after an upgrade. If
@@ -76,6 +78,14 @@ impl Node {
         let registered = table.members.iter().map(|member| member.id);
         let all = registered.chain(replicas.map(|replica| replica.member));
         self.versions.next = all.map(|member| self.version_of(member)).min().unwrap_or(1);
+    }
+
+    /// Whether an upgrade that this node has begun as the registry's leader excludes a member (rule
+    /// 5). The member repeats its request until the upgrade is committed or abandoned.
+    pub(super) fn is_too_old_to_register(&self, member: MemberId) -> bool {
+        let written = self.groups.get(&GroupId::DIRECTORY).map_or(1, |group| group.version());
+        let version = u16::from(written.max(self.version_for(GroupId::DIRECTORY)));
+        self.connected_peers.get(&member).is_some_and(|peer| peer.version < version)
     }
 
     /// Adopts the version that all initial members support (rule 4). This member is about to store

@@ -144,12 +144,13 @@ impl Director {
     }
 
     /// Returns the current table if the cluster is settled. Returns `None` if this node does not
-    /// lead the registry, if a replica is moving, or if the controller is reading or writing the
-    /// table.
+    /// lead the registry, if a change is queued or a replica is moving, or if the controller is
+    /// reading or writing the table.
     #[must_use]
     pub fn settled_table(&self) -> Option<&Table> {
         let Stage::Ready { table, .. } = &self.stage else { return None };
-        Some(table).filter(|table| table.groups.iter().all(|assignment| assignment.settled))
+        let is_settled = table.groups.iter().all(|assignment| assignment.settled);
+        (is_settled && self.changes.is_empty()).then_some(table)
     }
 
     /// Queues a change. It is dropped if the leader changes or the queue is full.

@@ -237,6 +237,11 @@ impl Group {
         !self.staged.is_empty() || !self.proposed.is_empty()
     }
 
+    /// The version of the entries that this replica writes as leader.
+    pub(crate) fn version(&self) -> u8 {
+        self.version
+    }
+
     /// Raises the version of future entries to the version of an installed snapshot.
     pub(crate) fn note_version(&mut self, version: u8) {
         self.version = self.version.max(version);
@@ -351,7 +356,9 @@ impl Group {
                 // Stamps never decrease along a Raft log, so the last stamp is the greatest.
                 let (version, last) = begin_of(data).unwrap_or_default();
                 stamp = stamp.max(last);
-                self.version = self.version.max(version);
+                // An upgrade that this replica proposed in an earlier term may have been
+                // overwritten, and an older member may have registered since.
+                self.version = self.news.version.max(version);
                 break;
             }
             index = index.prev();

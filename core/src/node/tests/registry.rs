@@ -3,6 +3,7 @@
 mod names;
 mod replication;
 mod tables;
+mod upgrade;
 
 use super::*;
 use crate::raft::message::Membership;
