@@ -19,6 +19,7 @@ use crate::world::process::may_start_again;
 use crate::world::store::SimStore;
 
 mod churn;
+mod restart;
 mod targeted;
 
 /// The fault schedule of a run.
@@ -51,6 +52,10 @@ enum What {
     Strike(usize),
     /// The process dies, and is started again soon.
     Die(usize),
+    /// Waits for a process to shut down, and restarts the machine after the given time.
+    AwaitExit(usize, Nanos),
+    /// Advances a rolling restart.
+    Roll(Box<restart::Rollout>),
     /// Forces out a member whose request to leave was not granted.
     Force(usize, MemberId),
     /// Connects an isolated leader to a former voter.
@@ -143,6 +148,7 @@ impl Chaos {
             lock(&cluster.sim.machines[m].state).uninformed = false;
             repair(cluster, m);
         }
+        cluster.end_restarts();
         self.patrol(cluster);
         cluster.boot_all_that_may();
         cluster.sim.timeline(|timeline| timeline.on_faults(&cluster.sim));
@@ -171,6 +177,8 @@ impl Chaos {
                 cluster.kill(m, false);
                 self.at(cluster.sim.now() + DEAD_FOR, What::Start(m));
             }
+            What::AwaitExit(m, downtime) => self.await_exit(cluster, m, downtime),
+            What::Roll(rollout) => self.roll(cluster, rollout),
             What::Force(m, id) => churn::force(cluster, m, id),
             What::Join(stranded) => self.join(cluster, stranded),
             What::Overtake(overtaken) => self.overtake(cluster, overtaken),
@@ -258,7 +266,10 @@ impl Chaos {
             Fault::Lose(m, loss) => return self.lose(cluster, now, *m, *loss),
             Fault::Churn(change) => return self.change(cluster, now, change),
             Fault::Seek(scenario, long) => return self.seek(cluster, now, (*scenario, *long)),
+            Fault::Upgrade(m, format, downtime) => self.upgrade(cluster, *m, *format, *downtime),
+            Fault::RollingRestart(restart) => self.begin_rollout(now, restart),
             Fault::Crash(who, _)
+            | Fault::Shutdown(who, _)
             | Fault::PowerCut(who, _)
             | Fault::Relapse(who, _, _)
             | Fault::Forget(who, _, _)
@@ -289,6 +300,7 @@ impl Chaos {
                 cluster.kill(m, false);
                 self.at(now + long, What::Start(m));
             }
+            Fault::Shutdown(_, downtime) => self.shut_down(cluster, m, *downtime),
             Fault::PowerCut(_, long) => {
                 cluster.kill(m, true);
                 self.at(now + long, What::Start(m));
@@ -342,6 +354,8 @@ impl Chaos {
             | Fault::Reshape(..)
             | Fault::Churn(_)
             | Fault::Seek(..)
+            | Fault::Upgrade(..)
+            | Fault::RollingRestart(_)
             | Fault::Lose(..) => unreachable!("this fault does not target a single machine"),
         }
     }

@@ -118,7 +118,7 @@ impl Cluster {
         NetSim::current().update_config(|config| config.send_latency = latency);
         let count = plan.members + plan.spares + plan.clients;
         let machines = (0..count).map(|m| machine(&plan, m)).collect();
-        let kind = (plan.pace.clone(), plan.older);
+        let kind = (plan.pace.clone(), plan.releases.clone());
         let sim = Sim::new(machines, plan.members + plan.spares, kind, plan.seed, aloud);
         sim.net.set_latency(plan.latency);
         sim.oracle(|oracle| oracle.expect_shards(plan.shards));
@@ -318,18 +318,20 @@ impl Cluster {
         let power = power || lock(&machine.disk).deceives();
         let state = machine.state();
         if machine.inbox.is_up() || state.starting {
-            let starting = !machine.inbox.is_up();
+            let starting = !machine.inbox.is_up() && !state.is_stopping;
             sim.tracker(|tracker| tracker.on_death(m, starting, state.founded));
         }
-        machine.inbox.close();
-        sim.oracle(|oracle| {
-            oracle.on_streams_lost(m, sim.now());
-            oracle.on_links_lost(m);
-            oracle.on_holders_lost(m);
-        });
-        lock(&machine.state).starting = false;
+        sim.close_process(m);
+        {
+            let state = &mut *lock(&machine.state);
+            (state.starting, state.is_stopping, state.has_exited) = (false, false, false);
+        }
         self.handle.kill(*machine.node.get().expect("the node is set when the machine is created"));
-        let how = if power { "power cut" } else { "crash" };
+        let how = match (power, state.has_exited) {
+            (true, _) => "power cut",
+            (false, true) => "clean shutdown",
+            (false, false) => "crash",
+        };
         sim.say(m, String::from(how));
         sim.timeline(|timeline| timeline.on_down(m, if state.idle { "not a member" } else { how }));
         let disk = &mut *lock(&machine.disk);
@@ -484,7 +486,8 @@ impl Cluster {
     }
 
     /// Waits until every group has a leader, each group's replicas on running members have applied
-    /// the same entries, and all running members are connected to each other.
+    /// the same entries, and all running members are connected to each other. The nodes must also
+    /// be ready, and the cluster must have the newest format that all members support.
     pub(crate) async fn settled(&mut self, long: Duration) -> Result<(), Stuck> {
         let end = self.sim.now() + nanos(long);
         loop {
@@ -495,7 +498,8 @@ impl Cluster {
                 Ok(statuses) => self.disagreement(&statuses).or_else(|| apart(&statuses)),
                 Err(silent) => Some(silent),
             };
-            let Some(problem) = problem else {
+            let Some(problem) = problem.or_else(|| self.unready()).or_else(|| self.outdated())
+            else {
                 return Ok(());
             };
             self.ask_for_shapes();
@@ -570,6 +574,20 @@ impl Cluster {
             statuses.push(*status);
         }
         Ok(statuses)
+    }
+
+    /// Describes a node that polls its readiness and should be ready, but is not.
+    fn unready(&self) -> Option<String> {
+        self.sim.serving().into_iter().find_map(|m| match self.sim.machines[m].state().readiness {
+            Some(Err(reason)) => Some(format!("n{} is not ready: {reason}", m + 1)),
+            Some(Ok(())) | None => None,
+        })
+    }
+
+    fn outdated(&self) -> Option<String> {
+        let serving = self.sim.serving();
+        let running: Vec<bool> = (0..self.sim.members).map(|m| serving.contains(&m)).collect();
+        self.sim.oracle(|oracle| oracle.pending_upgrade(&running))
     }
 
     fn disagreement(&self, statuses: &[MemberStatus]) -> Option<String> {
@@ -668,7 +686,7 @@ fn machine(plan: &Plan, m: usize) -> Machine {
         ..Config::default()
     };
     let config = gathering(plan, m, config);
-    let machine = Machine::new(config, clock);
+    let machine = Machine::new(config, clock, plan.releases.initial_format(m, client));
     lock(&machine.state).idle = !client && m >= plan.begin();
     machine
 }

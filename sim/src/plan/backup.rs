@@ -35,7 +35,7 @@ impl Plan {
         }
         // The lease checks need the acquire calls of protocol version 6, so all nodes use it.
         if plan.workload.holders > 0 {
-            plan.older = Default::default();
+            plan.releases = Default::default();
         }
         plan
     }

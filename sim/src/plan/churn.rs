@@ -82,7 +82,7 @@ const MACHINES_MAX: u64 = 8;
 /// The plan of a seed.
 pub(super) fn plan(seed: u64) -> Plan {
     let mut rng = Rng::new(seed).fork(21);
-    let mut plan = Plan::steady(seed);
+    let mut plan = super::steady::plan(seed);
     plan.members = *pick(&mut rng, &[1, 1, 3, 3, 3, 5]);
     plan.spares = 1 + len_usize(rng.below(MACHINES_MAX - len_u64(plan.members)).min(4));
     plan.replication = *pick(&mut rng, &[3, 3, 3, 5, 2]);

@@ -23,7 +23,7 @@ impl Plan {
     #[must_use]
     pub fn mixed(seed: u64) -> Self {
         let rng = &mut Rng::new(seed).fork(150);
-        let mut plan = Self::steady(seed).calm();
+        let mut plan = steady::plan(seed).calm();
         (plan.members, plan.spares) = *pick(rng, &[(3, 0), (3, 0), (4, 0), (3, 2), (4, 2)]);
         (plan.replication, plan.shards, plan.clients) = (3, *pick(rng, &[2, 2, 3]), 1);
         plan.limits = limits(rng);

@@ -15,9 +15,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use crate::oracle::model::ring::shard_of;
+use crate::world::Pace;
 use crate::world::clock::Nanos;
 use crate::world::net::Link;
-use crate::world::{Older, Pace};
+use crate::world::release::Releases;
 
 mod backup;
 mod bootstrap;
@@ -26,6 +27,7 @@ mod faults;
 mod mixed;
 mod outages;
 mod replicas;
+mod restart;
 mod show;
 pub mod shrink;
 mod steady;
@@ -36,6 +38,7 @@ mod transaction;
 
 pub use bootstrap::Birth;
 pub use churn::{Change, Name};
+pub use restart::RollingRestart;
 pub use targeted::Scenario;
 pub use transaction::{Party, Phase};
 
@@ -66,9 +69,9 @@ pub struct Plan {
     /// In a restored cluster, the shard count of the original cluster, if it differs from `shards`.
     #[serde(default)]
     pub former_shards: Option<u32>,
-    /// The nodes that speak only protocol version 5.
+    /// The release with which each machine starts.
     #[serde(default)]
-    pub older: Older,
+    pub releases: Releases,
     /// The number of replicas of each shard.
     pub replication: u32,
     /// Timers of every node.
@@ -245,6 +248,12 @@ pub enum Fault {
     Churn(Change),
     /// A targeted scenario, which waits for its precondition and lasts about this long.
     Seek(Scenario, Nanos),
+    /// A process shuts down cleanly, and restarts this long after its exit.
+    Shutdown(Who, Nanos),
+    /// A machine gets the release of this format. A running process restarts as in `Shutdown`.
+    Upgrade(usize, u8, Nanos),
+    /// Members restart one by one.
+    RollingRestart(RollingRestart),
 }
 
 /// How a disk is lost.
@@ -278,13 +287,13 @@ impl Plan {
     /// A plan in which members join and leave.
     #[must_use]
     pub fn churning(seed: u64) -> Self {
-        churn::plan(seed)
+        restart::vary_churning(churn::plan(seed))
     }
 
     /// A plan with a fixed set of members.
     #[must_use]
     pub fn steady(seed: u64) -> Self {
-        steady::plan(seed)
+        restart::vary_steady(steady::plan(seed))
     }
 
     /// A plan in which disks lose synced writes.
@@ -322,7 +331,7 @@ impl Plan {
     #[must_use]
     pub fn calm(mut self) -> Self {
         self.faults.clear();
-        self.older.members_until = 0;
+        self.releases.members.clear();
         self
     }
 
@@ -372,6 +381,9 @@ impl Plan {
             | Fault::Reshape(..)
             | Fault::Churn(_)
             | Fault::Seek(..)
+            | Fault::Shutdown(..)
+            | Fault::Upgrade(..)
+            | Fault::RollingRestart(_)
             | Fault::Jump(..) => None,
         });
         let lost: Vec<usize> = lost.collect();

@@ -97,6 +97,7 @@ impl Outages {
         let one = |who: Who, long| (known(who), long);
         let ones: Vec<(Takes, Nanos)> = match &scheduled.fault {
             Fault::Crash(who, long)
+            | Fault::Shutdown(who, long)
             | Fault::PowerCut(who, long)
             | Fault::Pause(who, long)
             | Fault::Isolate(who, long)
@@ -113,6 +114,12 @@ impl Outages {
                 let with = with.iter().filter(|m| **m < self.members);
                 let with = with.map(|m| (Takes::One(Some(*m)), *long));
                 with.chain([one(*who, *long)]).collect()
+            }
+            Fault::Upgrade(machine, _, long) => vec![(Takes::One(Some(*machine)), *long)],
+            Fault::RollingRestart(restart) => {
+                let long = len_u64(restart.order.len()) * (restart.downtime + ELECTION);
+                let down = restart.down.map(|machine| (Takes::One(Some(machine)), long));
+                down.into_iter().chain([(Takes::One(None), long)]).collect()
             }
             Fault::Blackout(long) => vec![(Takes::All, *long)],
             Fault::Split(side, long) => vec![(Takes::Split(side.clone()), *long)],

@@ -61,7 +61,13 @@ impl fmt::Display for Plan {
         )?;
         if w.queue_users + w.key_users > 0 {
             let (queues, keys) = (w.queue_users, w.key_users);
-            writeln!(f, "  {queues} use queues, {keys} use new key operations; {:?}", self.older)?;
+            writeln!(f, "  {queues} use queues, {keys} use new key operations")?;
+        }
+        if self.pace.polls_readiness {
+            writeln!(f, "  processes poll readiness")?;
+        }
+        if self.releases.has_older() {
+            writeln!(f, "  {}", self.releases)?;
         }
         self.show_limits(f)?;
         if let Some(birth) = &self.birth {
@@ -181,6 +187,11 @@ impl fmt::Display for Fault {
                 write!(f, "{group} has voters [{voters}], learners [{learners}] for {}", s(long))
             }
             Self::Lose(m, loss) => write!(f, "disk of n{} {loss:?}", m + 1),
+            Self::Shutdown(who, long) => write!(f, "shut down {who} for {}", s(long)),
+            Self::Upgrade(m, format, long) => {
+                write!(f, "upgrade n{} to format {format}, down for {}", m + 1, s(long))
+            }
+            Self::RollingRestart(restart) => restart.fmt(f),
             Self::Churn(change) => change.fmt(f),
             Self::Seek(scenario, long) => write!(f, "{scenario}, for {}", s(long)),
         }

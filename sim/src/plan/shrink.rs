@@ -17,6 +17,7 @@ use serde_json::Value as Json;
 use crate::plan::{Birth, Change, Fault, Plan, Scheduled, Who};
 use crate::world::clock::Nanos;
 use crate::world::net::nanos;
+use crate::world::release::CURRENT_FORMAT;
 
 /// The result of shrinking.
 #[derive(Clone, Debug, PartialEq)]
@@ -49,6 +50,7 @@ pub fn shrink(plan: &Plan, tries_max: usize, fails: impl FnMut(&Plan) -> bool) -
         search.fewer_machines();
         search.less_work();
         search.usual_knobs();
+        search.newer_releases();
         search.milder_faults();
         if search.plan == before || search.tries >= tries_max {
             return Shrunk { plan: search.plan, tries: search.tries };
@@ -155,7 +157,6 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
         while self.attempt(|plan| plan.workload.topic_users /= 2) {}
         while self.attempt(|plan| plan.workload.queue_users /= 2) {}
         self.attempt(|plan| plan.workload.key_users = 0);
-        self.attempt(|plan| plan.older = Default::default());
         while self.attempt(|plan| plan.workload.operators /= 2) {}
         if !self.attempt(|plan| plan.workload.holders = 0) {
             while self.plan.workload.holders > 1
@@ -182,12 +183,24 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
             plan.birth = simple;
         });
         self.attempt(|plan| plan.wild = false);
+        // A rolling restart waits for readiness.
+        if !self.plan.faults.iter().any(|one| matches!(one.fault, Fault::RollingRestart(_))) {
+            self.attempt(|plan| plan.pace.polls_readiness = false);
+        }
         self.attempt(|plan| plan.clocks.fill((0, 0)));
         let latency = (Duration::from_micros(100), Duration::from_micros(1_000));
         self.attempt(|plan| plan.latency = latency);
         self.attempt(|plan| plan.pace.turn_inputs = 64);
         self.attempt(|plan| plan.pace.queue_bytes = plan.pace.queue_bytes.max(64 << 20));
         self.attempt(|plan| plan.pace.window_bytes = plan.pace.window_bytes.max(1 << 20));
+    }
+
+    fn newer_releases(&mut self) {
+        self.attempt(|plan| plan.releases.clients = None);
+        self.attempt(|plan| plan.releases.members.clear());
+        for machine in 0..self.plan.releases.members.len() {
+            self.attempt(|plan| plan.releases.members[machine] = CURRENT_FORMAT);
+        }
     }
 
     /// Resets fields to their defaults, all at once or one by one.
@@ -220,7 +233,12 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
                     change.use_own_name();
                 }
             });
-            // Remove the join addresses one by one.
+            self.attempt(|plan| {
+                if let Fault::RollingRestart(restart) = &mut plan.faults[n].fault {
+                    restart.down = None;
+                }
+            });
+            // Remove the join addresses, or the restarted members, one by one.
             let mut place = 0;
             while place < self.plan.faults[n].fault.through().map_or(0, |through| through.len()) {
                 let is_kept = self.attempt(|plan| {
@@ -238,6 +256,7 @@ fn set_machines(plan: &mut Plan, change: impl FnOnce(&mut Plan)) {
     let members = plan.members + plan.spares;
     let machines = members + plan.clients;
     plan.clocks.truncate(machines);
+    plan.releases.members.truncate(members);
     plan.birth = plan.birth.take().map(|birth| Birth::star(birth.told.len().min(members)));
     plan.replication =
         plan.replication.min(u32::try_from(members).expect("a plan has few members"));
@@ -291,7 +310,10 @@ impl Fault {
             | Self::Full(_, long)
             | Self::Reshape(_, _, _, long)
             | Self::Seek(_, long)
+            | Self::Shutdown(_, long)
+            | Self::Upgrade(_, _, long)
             | Self::Unreadable(_, long) => Some(long),
+            Self::RollingRestart(restart) => Some(&mut restart.downtime),
             Self::Churn(change) => change.long(),
             Self::Reset(..)
             | Self::SyncFails(_)
@@ -303,8 +325,11 @@ impl Fault {
         }
     }
 
-    /// The machines through which a member joins, if this fault is a join.
+    /// The machines through which a member joins, or that a rolling restart goes through.
     fn through(&mut self) -> Option<&mut Vec<usize>> {
+        if let Self::RollingRestart(restart) = self {
+            return Some(&mut restart.order);
+        }
         if let Self::Churn(change) = self { change.through() } else { None }
     }
 
@@ -312,6 +337,7 @@ impl Fault {
     fn who(&mut self) -> Option<&mut Who> {
         match self {
             Self::Crash(who, _)
+            | Self::Shutdown(who, _)
             | Self::PowerCut(who, _)
             | Self::Relapse(who, _, _)
             | Self::Forget(who, _, _)
@@ -335,6 +361,8 @@ impl Fault {
             | Self::Jump(..)
             | Self::Reshape(..)
             | Self::Seek(..)
+            | Self::Upgrade(..)
+            | Self::RollingRestart(_)
             | Self::Lose(..) => None,
         }
     }
@@ -367,7 +395,13 @@ impl Fault {
                 let all = voters.iter().chain(learners.iter());
                 all.max().is_none_or(|most| *most < members).then_some(self)
             }
+            Self::RollingRestart(restart) => {
+                restart.order.retain(|machine| *machine < members);
+                restart.down.take_if(|machine| *machine >= members);
+                Some(self)
+            }
             Self::Lose(member, _)
+            | Self::Upgrade(member, ..)
             | Self::Churn(
                 Change::Join(member, ..)
                 | Change::Revive(member)
@@ -377,6 +411,7 @@ impl Fault {
                 | Change::Forget(member, _),
             ) => (*member < members).then_some(self),
             Self::Crash(..)
+            | Self::Shutdown(..)
             | Self::PowerCut(..)
             | Self::Relapse(..)
             | Self::Forget(..)

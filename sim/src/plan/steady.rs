@@ -9,6 +9,7 @@ use ring_core::rng::Rng;
 use super::faults::{Theme, faults};
 use super::{MS, Plan, Workload, pick, targeted};
 use crate::world::Pace;
+use crate::world::release::Releases;
 
 /// Durations of the fault phase in seconds: usually a minute, sometimes long enough for sessions to
 /// expire.
@@ -64,7 +65,7 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         restored_shards: None,
         former_shards: None,
         single_connection: false,
-        older: crate::world::Older::default(),
+        releases: Releases::default(),
         replication,
         timers,
         limits,
@@ -281,6 +282,7 @@ fn pace(rng: &mut Rng) -> Pace {
         // Separate RNG streams keep the other parts of a plan unchanged.
         requests: *pick(&mut rng.fork(41), &[0, 30 * MS, 300 * MS]),
         compactions: *pick(&mut rng.fork(156), &[0, 0, 300 * MS, 3000 * MS]),
+        polls_readiness: false,
     }
 }
 

@@ -7,7 +7,7 @@ use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
 
 use super::faults::a_group;
-use super::{Fault, MS, Plan, SECOND, Scheduled, Who, pick, targeted};
+use super::{Fault, MS, Plan, SECOND, Scheduled, Who, pick, restart, targeted};
 use crate::world::net::nanos;
 
 /// The plan of a seed.
@@ -51,8 +51,8 @@ pub(super) fn plan(seed: u64) -> Plan {
 }
 
 /// In two of three plans, replaces most topic clients with clients that use the features of
-/// protocol version 6. In some of these plans, the members start at version 5, or the client nodes
-/// speak only version 5.
+/// protocol version 6. In some of these plans, the members start with an earlier release, or the
+/// client nodes stay on one.
 fn add_queues(plan: &mut Plan, rng: &mut Rng) {
     if rng.chance(1, 3) {
         return;
@@ -60,8 +60,10 @@ fn add_queues(plan: &mut Plan, rng: &mut Rng) {
     let workload = &mut plan.workload;
     (workload.topic_users, workload.queue_users, workload.key_users) = (2, 5, 1);
     match rng.below(6) {
-        0 if !plan.churns() => plan.older.members_until = 2 * SECOND + rng.below(3 * SECOND),
-        1 => plan.older.clients = plan.clients > 0,
+        0 if !plan.churns() => restart::upgrade_early(plan, rng),
+        1 if plan.clients > 0 => {
+            plan.releases.clients = Some(*pick(rng, &restart::EARLIER_FORMATS))
+        }
         _ => {}
     }
 }

@@ -42,7 +42,7 @@ pub enum Phase {
 /// same seed.
 pub(super) fn plan(seed: u64) -> Plan {
     let rng = &mut Rng::new(seed).fork(70);
-    let mut plan = Plan::steady(seed);
+    let mut plan = steady::plan(seed);
     (plan.members, plan.replication) = (*pick(rng, &[3, 3, 3, 3, 4, 5]), 3);
     plan.shards = *pick(rng, &[1, 2, 2, 2, 3, 3, 4, 4]);
     plan.clients = len_usize(rng.below(2));

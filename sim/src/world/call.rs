@@ -119,6 +119,18 @@ impl Pending {
         let slot = lock(&self.slot);
         slot.request.filter(|_| slot.ended.is_none())
     }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        lock(&self.slot).ended.is_some()
+    }
+
+    /// Takes the result without waiting, if the call has ended.
+    pub(crate) fn take(&mut self) -> Option<Ended> {
+        match Pin::new(self).poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(ended) => Some(ended),
+            Poll::Pending => None,
+        }
+    }
 }
 
 impl Future for Pending {

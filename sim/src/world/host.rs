@@ -20,6 +20,7 @@ use ring_core::ring::Placement;
 use ring_core::rng::Rng;
 use ring_core::shard::task::StoreTask;
 use ring_core::wal::record::Batch;
+use ring_core::wire::message::Refusal;
 use ring_core::wire::{Assembler, Decoder, Encoder, Message};
 
 use crate::coverage::CoveragePoint;
@@ -29,6 +30,7 @@ use crate::world::clock::Nanos;
 use crate::world::due::{Due, Timed};
 use crate::world::inbox::Delivery;
 use crate::world::net::{self, Parcel, Wire};
+use crate::world::release::limit_handshake;
 use crate::world::trace::{Brief, What};
 use crate::world::wal::WalWriter;
 use crate::world::{Sim, requests};
@@ -38,6 +40,8 @@ use crate::world::{Sim, requests};
 pub(crate) struct SimWorld {
     pub(crate) sim: Arc<Sim>,
     pub(crate) me: usize,
+    /// The format of the release that this process runs.
+    pub(crate) format: u8,
     pub(crate) now: Nanos,
     pub(crate) rng: Rng,
     pub(crate) endpoint: Endpoint,
@@ -67,7 +71,9 @@ pub(crate) struct SimWorld {
 
 impl SimWorld {
     pub(crate) fn new(sim: Arc<Sim>, me: usize, endpoint: Endpoint, rng: Rng) -> Self {
+        let format = *lock(&sim.machines[me].format);
         Self {
+            format,
             now: sim.now(),
             sim,
             me,
@@ -228,6 +234,11 @@ impl SimWorld {
         ids
     }
 
+    /// The machine at the other end of each connection.
+    pub(crate) fn peers(&self) -> impl Iterator<Item = usize> + '_ {
+        self.conns.values().map(|conn| conn.wire.peer)
+    }
+
     fn is_member(&self) -> bool {
         self.me < self.sim.members
     }
@@ -256,7 +267,8 @@ impl World for SimWorld {
         self.conns.remove(&conn);
     }
 
-    fn send(&mut self, conn: ConnId, message: Message) {
+    fn send(&mut self, conn: ConnId, mut message: Message) {
+        limit_handshake(&mut message, self.format);
         let (me, now) = (self.me, self.now);
         if matches!(message, Message::Beats(_)) {
             self.heartbeat_at = now;
@@ -407,6 +419,9 @@ impl World for SimWorld {
                 let seeker = (name.clone(), holder.clone());
                 self.sim.oracle(|oracle| oracle.on_lease_lost(me, seeker, *token));
             }
+            Event::PeerRefused { reason: Refusal::Version { .. }, .. } => {
+                self.sim.tracker(|tracker| tracker.reach(CoveragePoint::OlderMemberRefused));
+            }
             Event::RingChanged { placement } => self.placement = Some(Arc::clone(placement)),
             Event::PromiseLost { loss: loss @ Loss::Forgotten { .. }, groups } => {
                 let mut state = lock(&self.sim.machines[me].state);
@@ -450,7 +465,7 @@ pub(crate) struct Conn {
     decoding: Decoding,
     flight: Arc<AtomicUsize>,
     /// Queued frames are waiting for room in the window.
-    backlog: bool,
+    pub(crate) backlog: bool,
     staged: bool,
 }
 

@@ -46,8 +46,10 @@ pub(crate) enum Delivery {
     Leave {
         force: bool,
     },
-    /// Begins a clean shutdown: the member transfers its leaderships.
+    /// Makes the member transfer its leaderships, but keep running.
     Resign,
+    /// Begins a clean shutdown.
+    Shutdown,
     /// Gives the node more addresses to dial.
     Join {
         addresses: Vec<String>,

@@ -6,7 +6,9 @@ use madsim::task::NodeId;
 use ring_core::config::Config;
 use ring_core::event::Halt;
 use ring_core::ids::GroupId;
+use ring_core::node::Unready;
 use ring_core::raft::Loss;
+use ring_core::wal::Tail;
 
 use crate::lock;
 use crate::world::clock::{Clock, Nanos};
@@ -21,6 +23,8 @@ pub struct Machine {
     pub config: Config,
     /// Set if its process joins an existing cluster.
     pub joins: Mutex<Option<Joins>>,
+    /// The format of the installed release, which the next process runs.
+    pub format: Mutex<u8>,
     /// The queued calls and deliveries.
     pub inbox: Inbox,
     /// Its data directory.
@@ -36,12 +40,13 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// A machine with an empty disk.
+    /// A machine with an empty disk, and a release of the given format.
     #[must_use]
-    pub fn new(config: Config, clock: Clock) -> Self {
+    pub fn new(config: Config, clock: Clock, format: u8) -> Self {
         Self {
             config,
             joins: Mutex::new(None),
+            format: Mutex::new(format),
             inbox: Inbox::default(),
             disk: Mutex::new(Disk::new()),
             store: SimStore::new(),
@@ -66,6 +71,12 @@ impl Machine {
         config
     }
 
+    /// Installs the release of a format. Returns false if that or a later release is installed.
+    pub(crate) fn install(&self, format: u8) -> bool {
+        let installed = &mut *lock(&self.format);
+        std::mem::replace(installed, format.max(*installed)) < format
+    }
+
     /// A copy of its state.
     #[must_use]
     pub fn state(&self) -> MachineState {
@@ -87,6 +98,17 @@ pub struct Joins {
 pub struct MachineState {
     /// A process is starting or running.
     pub starting: bool,
+    /// The result of the running process's last readiness poll.
+    pub readiness: Option<Result<(), Unready>>,
+    /// The process was asked to shut down.
+    pub is_stopping: bool,
+    /// The process has completed its shutdown.
+    pub has_exited: bool,
+    /// A group that the node still led at the end of its last shutdown. Not set if a peer offered
+    /// the node a leadership meanwhile, which ends the node's transfers early.
+    pub kept_leadership: Option<GroupId>,
+    /// The clean shutdown marker: the end of the WAL when the last process exited.
+    pub shutdown_marker: Option<Tail>,
     /// The node has reported that the cluster exists.
     pub founded: bool,
     /// Why the node halted, if it did.

@@ -10,6 +10,7 @@
 //! | `host` | the implementation of core's `World` |
 //! | `reads`, `requests` | checks of store reads; requests between nodes |
 //! | [`process`] | one node and its event loop |
+//! | [`release`] | nodes of earlier releases |
 //! | [`trace`] | the hash of a run, and its latest events |
 //! | [`timeline`] | leaders, faults and calls over time, for the run's HTML page |
 
@@ -23,6 +24,7 @@ pub mod machine;
 pub mod net;
 pub mod process;
 pub(crate) mod reads;
+pub mod release;
 pub(crate) mod requests;
 pub mod store;
 pub mod timeline;
@@ -38,12 +40,13 @@ use ring_core::shard::task::StoreTask;
 use ring_core::wal::record::{Batch, Record};
 use serde::{Deserialize, Serialize};
 
-use crate::coverage::CoverageTracker;
+use crate::coverage::{CoveragePoint, CoverageTracker};
 use crate::lock;
 use crate::oracle::{Oracle, Violation};
 use crate::world::clock::Nanos;
 use crate::world::machine::Machine;
 use crate::world::net::Net;
+use crate::world::release::Releases;
 use crate::world::timeline::TimelineRecorder;
 use crate::world::trace::{Trace, What};
 
@@ -53,8 +56,8 @@ pub struct Sim {
     pub time: TimeHandle,
     /// The speeds and buffer sizes of the machines.
     pub pace: Pace,
-    /// The nodes that speak only protocol version 5.
-    pub older: Older,
+    /// The release with which each machine started.
+    pub releases: Releases,
     /// The initial members in order of their ids, then machines that may join, then client-only
     /// machines.
     pub machines: Vec<Machine>,
@@ -89,6 +92,9 @@ pub struct Pace {
     /// The average interval between WAL compaction requests to a member; 0 disables them.
     #[serde(default)]
     pub compactions: Nanos,
+    /// Whether processes poll their node's readiness, which makes replicas request read indexes.
+    #[serde(default)]
+    pub polls_readiness: bool,
 }
 
 impl Pace {
@@ -97,17 +103,6 @@ impl Pace {
     pub(crate) fn is_wide(&self) -> bool {
         self.queue_bytes >= WIDE_QUEUE && self.window_bytes >= WIDE_WINDOW
     }
-}
-
-/// The nodes that speak only protocol version 5. They run the current code, but the simulator
-/// lowers the version in their handshakes to 5.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Older {
-    /// The time at which all members are upgraded, which breaks their connections. 0 if the members
-    /// start at the current version.
-    pub members_until: Nanos,
-    /// Whether the client nodes speak version 5 throughout.
-    pub clients: bool,
 }
 
 /// The smallest send queue for large requests. It equals a connection's flow-control window for
@@ -130,7 +125,7 @@ impl Sim {
     pub fn new(
         machines: Vec<Machine>,
         members: usize,
-        (pace, older): (Pace, Older),
+        (pace, releases): (Pace, Releases),
         seed: u64,
         aloud: bool,
     ) -> Arc<Self> {
@@ -138,7 +133,7 @@ impl Sim {
         Arc::new(Self {
             time: TimeHandle::current(),
             pace,
-            older,
+            releases,
             machines,
             members,
             net: Net::new(count, seed),
@@ -158,10 +153,10 @@ impl Sim {
         net::nanos(self.time.elapsed())
     }
 
-    /// Whether the node on a machine may believe that the cluster speaks only protocol version 5.
+    /// Whether the node on a machine may believe that the cluster has an earlier format.
     pub(crate) fn may_be_older(&self, machine: usize) -> bool {
-        (self.older.clients && machine >= self.members)
-            || (self.older.members_until > 0 && !self.oracle(|oracle| oracle.is_quiet()))
+        (self.releases.clients.is_some() && machine >= self.members)
+            || (self.releases.has_older_members() && !self.oracle(|oracle| oracle.is_quiet()))
     }
 
     /// Runs a closure on the oracle.
@@ -233,6 +228,22 @@ impl Sim {
             tracker.on_task(me, task, news);
         }
         self.oracle(|oracle| oracle.on_task(me, task));
+        if let StoreTask::Apply { group, entries, .. } = task
+            && self.oracle(|oracle| oracle.check_format(*group, entries))
+        {
+            self.tracker(|tracker| tracker.reach(CoveragePoint::Upgraded));
+        }
+    }
+
+    /// Ends the calls, streams, links and leases of a process whose node has stopped.
+    pub(crate) fn close_process(&self, me: usize) {
+        self.machines[me].inbox.close();
+        lock(&self.machines[me].state).readiness = None;
+        self.oracle(|oracle| {
+            oracle.on_streams_lost(me, self.now());
+            oracle.on_links_lost(me);
+            oracle.on_holders_lost(me);
+        });
     }
 
     /// For each machine, whether its process runs and is not paused.

@@ -35,11 +35,14 @@ use crate::world::due::{Due, Timed};
 use crate::world::host::SimWorld;
 use crate::world::inbox::{Delivery, Look, Submission};
 use crate::world::reads::StoreReads;
+use crate::world::release::limit_handshake;
 use crate::world::requests::{RequestTask, Traffic};
 use crate::world::store::SimStore;
 use crate::world::trace::{Brief, What};
 use crate::world::wal::{WalResponse, recover_disk, settle_disk};
 use crate::world::{Sim, member_id, net};
+
+mod lifecycle;
 
 /// A node, together with its simulated world and its checkers.
 struct Process {
@@ -61,8 +64,7 @@ struct Process {
     viewed: Option<Viewed>,
     /// The version of the set of live members when the hash ring was last checked.
     ring_checked: Option<u64>,
-    /// Whether the process has yet to be upgraded from protocol version 5.
-    is_older: bool,
+    lifecycle: lifecycle::Lifecycle,
     scratch: Scratch,
 }
 
@@ -81,7 +83,7 @@ struct Scratch {
     inputs: Vec<Input>,
 }
 
-/// Runs a process on machine `me` until it halts or is killed.
+/// Runs a process on machine `me` until it halts, shuts down or is killed.
 pub(crate) async fn run(sim: Arc<Sim>, me: usize, seed: u64) {
     let mut rng = Rng::new(seed);
     let Some((restored, worker)) = boot(&sim, me, &mut rng).await else {
@@ -94,7 +96,10 @@ pub(crate) async fn run(sim: Arc<Sim>, me: usize, seed: u64) {
     sim.timeline(|timeline| timeline.on_up(me));
     madsim::task::spawn(net::accept(Arc::clone(&sim), me, endpoint.clone()));
     let halt = match Process::new(&sim, me, endpoint, restored, worker, rng) {
-        Ok(process) => process.live().await,
+        Ok(process) => match process.live().await {
+            Some(halt) => halt,
+            None => return,
+        },
         Err(halt) => {
             sim.say(me, format!("cannot start: {halt}"));
             halt
@@ -104,14 +109,9 @@ pub(crate) async fn run(sim: Arc<Sim>, me: usize, seed: u64) {
     {
         let mut state = lock(&sim.machines[me].state);
         state.halted = Some(halt);
-        state.starting = false;
+        (state.starting, state.is_stopping) = (false, false);
     }
-    sim.machines[me].inbox.close();
-    sim.oracle(|oracle| {
-        oracle.on_streams_lost(me, sim.now());
-        oracle.on_links_lost(me);
-        oracle.on_holders_lost(me);
-    });
+    sim.close_process(me);
     if let Some(node) = sim.machines[me].node.get() {
         Handle::current().kill(*node); // whatever else the process had begun
     }
@@ -158,7 +158,13 @@ async fn boot(
             sim.oracle(|oracle| oracle.on_boot(me, &log, &store));
             sim.say(me, format!("starts: boot {} seen, next {}", log.boot, log.tail.next_seq));
             let forgotten = machine.state().forgotten;
-            Some((Restored { log, store, forgotten, closed: false }, Some(worker)))
+            let marker = lock(&machine.state).shutdown_marker.take();
+            let closed = marker
+                .is_some_and(|end| (end.last, end.last_len) == (log.tail.last, log.tail.last_len));
+            if closed {
+                sim.tracker(|tracker| tracker.reach(CoveragePoint::CleanStart));
+            }
+            Some((Restored { log, store, forgotten, closed }, Some(worker)))
         }
         Err(error) => {
             give_up(sim, me, error.to_string());
@@ -185,17 +191,22 @@ impl Process {
     ) -> Result<Self, Halt> {
         let machine = &sim.machines[me];
         let now = lock(&machine.clock).now(sim.now());
-        let reads = StoreReads::of(&restored.store);
+        let (reads, is_clean) = (StoreReads::of(&restored.store), restored.closed);
+        let format = *lock(&machine.format);
         let mut node = match Node::new(machine.config(me), restored, rng.next(), now) {
             Ok(node) => node,
             Err(StartError::Config(error)) => panic!("the plan generates valid limits: {error}"),
             Err(StartError::Halt(halt)) => return Err(halt),
         };
         node.place_with(crate::oracle::model::ring::placement_of);
+        node.limit_format(format);
+        let votes_from = now.instant + machine.config.timers.election_max;
+        sim.oracle(|oracle| oracle.on_process_started(me, node.view(), is_clean, votes_from));
         if me < sim.members {
             let id = node.view().me();
             sim.oracle(|oracle| {
                 oracle.on_started(me, id);
+                oracle.on_release(id, format);
                 oracle.on_view_begun(me);
             });
             sim.tracker(|tracker| tracker.on_started(me, id));
@@ -225,17 +236,21 @@ impl Process {
             leads_since: None,
             viewed: None,
             ring_checked: None,
-            is_older: sim.now() < sim.older.members_until,
+            lifecycle: lifecycle::Lifecycle::default(),
             scratch: Scratch::default(),
         })
     }
 
-    /// Runs turns until the node halts.
-    async fn live(mut self) -> Halt {
+    /// Runs turns until the node halts, or until it has shut down, which returns `None`.
+    async fn live(mut self) -> Option<Halt> {
         self.turn();
         loop {
+            if self.advance_shutdown() {
+                self.exit().await;
+                return None;
+            }
             if let Some(halt) = self.world.halted.take() {
-                return halt;
+                return Some(halt);
             }
             poll_fn(|cx| self.poll_ready(cx)).await;
             self.turn();
@@ -270,7 +285,6 @@ impl Process {
     fn turn(&mut self) {
         self.world.now = self.world.sim.now();
         let now = lock(&self.machine().clock).now(self.world.now);
-        self.upgrade();
         self.gather();
         let mut inputs = std::mem::take(&mut self.scratch.inputs);
         if self.wake_at <= self.world.now {
@@ -299,6 +313,7 @@ impl Process {
         self.scratch.inputs = inputs;
         self.traffic.check_early(&self.node);
         self.submit(now);
+        self.poll_readiness(now);
         self.node.flush(now, &mut self.outbox);
         self.record_leads();
         self.node.check();
@@ -489,25 +504,6 @@ impl Process {
         &self.world.sim.machines[self.world.me]
     }
 
-    /// At the time of the upgrade, breaks all connections, so that the nodes repeat their
-    /// handshakes.
-    fn upgrade(&mut self) {
-        if self.is_older && self.world.now >= self.world.sim.older.members_until {
-            self.is_older = false;
-            (0..self.world.sim.machines.len())
-                .for_each(|peer| self.on_delivery(Delivery::Reset { peer }));
-        }
-    }
-
-    /// Lowers the version in the handshake of a peer that speaks only protocol version 5.
-    fn lower_version(&self, message: &mut Message) {
-        if let Message::Hello(hello) = message
-            && (self.is_older || (self.world.sim.older.clients && hello.who.member.is_client()))
-        {
-            hello.version_max = 5;
-        }
-    }
-
     /// Turns the pending work into inputs, in arrival order.
     fn gather(&mut self) {
         let most = match self.world.sim.pace.turn_inputs {
@@ -601,7 +597,8 @@ impl Process {
                         !matches!(message.inner(), Message::Table(_) | Message::TableVersion(_))
                     });
                 }
-                messages.iter_mut().for_each(|message| self.lower_version(message));
+                messages.iter_mut().for_each(|message| limit_handshake(message, self.world.format));
+                self.note_raft_messages(&messages);
                 self.note_received(conn, &messages);
                 let inputs = messages.drain(..).map(|message| Input::Message { conn, message });
                 self.scratch.inputs.extend(inputs);
@@ -635,6 +632,7 @@ impl Process {
                 self.world.sim.say(self.world.me, String::from("resigns"));
                 self.node.resign(now);
             }
+            Delivery::Shutdown => self.begin_shutdown(),
             Delivery::Join { addresses } => {
                 let now = lock(&self.machine().clock).now(self.world.now);
                 self.node.join(now, &addresses).expect("the addresses of members are valid");
@@ -672,6 +670,7 @@ impl Process {
                 partition: ask.partition,
                 action: ask.action,
             };
+            self.lifecycle.may_hold |= call.action.may_hold();
             let is_lease = matches!(call.action, Action::Semaphore(_) | Action::PutLiving { .. });
             let lease = is_lease.then(|| call.clone());
             match self.node.submit(now, request, call) {

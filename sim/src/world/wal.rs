@@ -55,6 +55,14 @@ impl WalWriter {
         self.queue.push_back(batch);
     }
 
+    pub(crate) fn is_busy(&self) -> bool {
+        self.busy
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failed
+    }
+
     /// Removes the files of all segments before `below`.
     pub(crate) fn discard(disk: &mut Disk, below: SegmentId) {
         let old: Vec<String> = disk

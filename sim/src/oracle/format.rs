@@ -1,0 +1,107 @@
+//! Checks the cluster's format against the releases of its members (check FORMAT).
+//!
+//! The cluster's format is the highest format of any committed entry. It never exceeds the format
+//! of a member in the committed registry table, whether that member is running, down, joining or
+//! leaving. Once all registered members run, it rises to the lowest of their formats.
+
+use std::collections::BTreeMap;
+
+use ring_core::ids::{GroupId, MemberId};
+use ring_core::node::View;
+use ring_core::raft::message::{Entry, EntryBody};
+use ring_core::registry::{Standing, Table};
+
+use super::Oracle;
+use crate::coverage::CoveragePoint;
+use crate::world::release::CURRENT_FORMAT;
+
+/// The formats of the cluster and of its members.
+#[derive(Debug, Default)]
+pub(super) struct Formats {
+    cluster: u8,
+    /// The members whose latest process belongs to an earlier release, with its format.
+    older: BTreeMap<MemberId, u8>,
+}
+
+impl Oracle {
+    /// Records the format of a member's new process.
+    pub(crate) fn on_release(&mut self, member: MemberId, format: u8) {
+        match format < CURRENT_FORMAT {
+            true => self.formats.older.insert(member, format),
+            false => self.formats.older.remove(&member),
+        };
+    }
+
+    /// Checks committed entries, after the reference model has applied them. Returns true if they
+    /// upgrade a cluster that already had entries.
+    pub(crate) fn check_format(&mut self, group: GroupId, entries: &[Entry]) -> bool {
+        let before = self.formats.cluster;
+        // The first byte of a payload is its format.
+        let formats = entries.iter().filter_map(|entry| match &entry.body {
+            EntryBody::Data(data) => data.first().copied(),
+            EntryBody::Noop | EntryBody::Membership(_) => None,
+        });
+        let cluster = formats.fold(before, u8::max);
+        self.formats.cluster = cluster;
+        let may_differ = cluster > before || group == GroupId::DIRECTORY;
+        if may_differ && self.formats.older.values().any(|format| *format < cluster) {
+            let mut registered = self.committed_members().into_iter();
+            if let Some(member) = registered.find(|member| self.format_of(*member) < cluster) {
+                let problem = format!(
+                    "the cluster has format {cluster}, but the registered member {member} supports \
+                     only {}",
+                    self.format_of(member)
+                );
+                self.fail("FORMAT", problem);
+            }
+        }
+        cluster > before && before > 1
+    }
+
+    /// Describes an upgrade that is possible but has not happened. `running` has an element for
+    /// each machine.
+    pub(crate) fn pending_upgrade(&self, running: &[bool]) -> Option<String> {
+        let members = self.committed_members();
+        let runs = |member: &MemberId| self.machine_of(*member).is_some_and(|m| running[m]);
+        let common = members.iter().map(|member| self.format_of(*member)).min()?;
+        let cluster = self.formats.cluster;
+        (members.iter().all(runs) && cluster < common)
+            .then(|| format!("the cluster has format {cluster}, but all members support {common}"))
+    }
+
+    /// If a single member prevents an upgrade, returns the coverage point for its state. Only the
+    /// view of the registry's leader counts.
+    pub(crate) fn format_blocker(&self, view: View<'_>, running: &[bool]) -> Option<CoveragePoint> {
+        view.group(GroupId::DIRECTORY).filter(|replica| replica.raft().is_leader())?;
+        let table = view.directory()?;
+        let mut blockers = table.members.iter().filter(|member| {
+            self.format_of(member.id) <= self.formats.cluster.min(CURRENT_FORMAT - 1)
+        });
+        let (Some(member), None) = (blockers.next(), blockers.next()) else { return None };
+        let is_arriving = || {
+            let mut moving = table.groups.iter().filter(|assignment| !assignment.settled);
+            let is_named = moving.any(|group| group.target().any(|r| r.member == member.id));
+            is_named && self.genesis().is_some_and(|genesis| genesis.founder(member.id).is_none())
+        };
+        if !self.machine_of(member.id).is_some_and(|m| running[m]) {
+            Some(CoveragePoint::UpgradeAwaitsDown)
+        } else if member.standing == Standing::Leaving {
+            Some(CoveragePoint::UpgradeAwaitsLeaving)
+        } else if is_arriving() {
+            Some(CoveragePoint::UpgradeAwaitsJoining)
+        } else {
+            (member.id == view.me()).then_some(CoveragePoint::UpgradeAwaitsLeader)
+        }
+    }
+
+    fn format_of(&self, member: MemberId) -> u8 {
+        self.formats.older.get(&member).copied().unwrap_or(CURRENT_FORMAT)
+    }
+
+    /// The members in the newest committed table, or else the initial members.
+    fn committed_members(&self) -> Vec<MemberId> {
+        let stored = self.stored().next().map(|(table, _)| table);
+        let table = stored.or_else(|| self.genesis().map(Table::of_genesis));
+        table.iter().flat_map(|table| &table.members).map(|member| member.id).collect()
+    }
+}

@@ -1,0 +1,57 @@
+//! The releases that the machines run. A release is identified by the newest format that it
+//! supports.
+//!
+//! A node of an earlier release runs the current code with a lower format: it offers and accepts
+//! at most that format in handshakes, and never raises the cluster's format above it.
+
+use std::fmt;
+
+use ring_core::shard::PAYLOAD_VERSION;
+use ring_core::wire::Message;
+use serde::{Deserialize, Serialize};
+
+/// The format of the current release.
+pub const CURRENT_FORMAT: u8 = PAYLOAD_VERSION;
+
+/// The release with which each machine starts. Plans upgrade the members one by one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Releases {
+    /// The format of each machine that is or may become a member. Machines beyond the end of the
+    /// list start with the current release.
+    pub members: Vec<u8>,
+    /// The format of all client nodes, if they stay on an earlier release.
+    pub clients: Option<u8>,
+}
+
+impl Releases {
+    /// Whether any member starts with an earlier release.
+    #[must_use]
+    pub fn has_older_members(&self) -> bool {
+        self.members.iter().any(|format| *format < CURRENT_FORMAT)
+    }
+
+    /// Whether any node starts with an earlier release.
+    #[must_use]
+    pub fn has_older(&self) -> bool {
+        self.has_older_members() || self.clients.is_some()
+    }
+
+    pub(crate) fn initial_format(&self, machine: usize, is_client: bool) -> u8 {
+        let format = if is_client { self.clients } else { self.members.get(machine).copied() };
+        format.unwrap_or(CURRENT_FORMAT)
+    }
+}
+
+impl fmt::Display for Releases {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let clients = self.clients.unwrap_or(CURRENT_FORMAT);
+        write!(f, "initial formats, starting with n1: {:?}; of clients: {clients}", self.members)
+    }
+}
+
+/// Limits the version in a handshake that a node of the given format sends or receives.
+pub(super) fn limit_handshake(message: &mut Message, format: u8) {
+    if let Message::Hello(hello) = message {
+        hello.version_max = hello.version_max.min(u16::from(format));
+    }
+}
