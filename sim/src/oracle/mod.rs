@@ -56,6 +56,9 @@
 //!   its genesis (the record that defines the cluster). See `oracle/bootstrap.rs`.
 //! - MEMBER: incarnations never decrease and are never invented. In a healthy cluster, no live
 //!   member is declared dead. See `oracle/member.rs`.
+//! - READINESS: a ready node has a majority, has caught up and may vote. See `oracle/readiness.rs`.
+//! - RESTART: a rolling restart fails no write. See `chaos/restart.rs`.
+//! - FORMAT: no registered member has an older format than the cluster. See `oracle/format.rs`.
 //!
 //! The oracle mirrors each Raft log: its appended entries, and how far they are durable.
 //!
@@ -68,6 +71,7 @@
 //! | `config`, `registry`, `replicas` | the replicas of each group, and their number |
 //! | `bootstrap`, `leave` | the creation of the cluster, and members that leave |
 //! | `member` | each member's view of the others |
+//! | `readiness`, `format` | the readiness that nodes report, and the upgrade of the format |
 //! | `answers`, `watches` | replies to clients, and the changes that watches deliver |
 //! | `keys` | replies to the key operations of protocol version 6 |
 //! | `requests`, `streams` | requests between nodes |
@@ -87,12 +91,14 @@ mod answers;
 mod backup;
 mod bootstrap;
 mod config;
+mod format;
 mod keys;
 mod leave;
 mod member;
 mod messages;
 mod mirror;
 pub(crate) mod model;
+mod readiness;
 mod registry;
 mod replicas;
 mod requests;
@@ -114,6 +120,7 @@ use keys::Increments;
 use leave::Leaves;
 use member::Views;
 use mirror::{Fact, LogMirror};
+pub(crate) use readiness::ReadinessPoll;
 pub use registry::GoesBy;
 use registry::Registry;
 use requests::Requests;
@@ -149,6 +156,8 @@ pub struct Oracle {
     leases: Leases,
     leaves: Leaves,
     views: Views,
+    formats: format::Formats,
+    readiness: BTreeMap<usize, readiness::Observed>,
     requests: Requests,
     streams: Streams,
     topics: TopicCalls,
