@@ -17,6 +17,7 @@
 //!    not exist.
 
 mod ephemeral;
+mod shared_row;
 mod transactions;
 mod undo;
 
@@ -28,6 +29,7 @@ use core::time::Duration;
 use bytes::Bytes;
 
 pub(crate) use self::ephemeral::Ephemeral;
+use self::shared_row::MergedCall;
 pub(crate) use self::undo::Undo;
 use crate::bounded::TOKENS_MAX;
 use crate::call::{Failure, Reply};
@@ -45,6 +47,8 @@ pub(crate) struct Leases {
     next: u64,
     /// The id of each lease that has a token, indexed by that token.
     tokens: BTreeMap<(GroupId, Token), u64>,
+    /// The waiting leases whose token is indexed for another lease of the same holder.
+    unindexed: BTreeSet<(GroupId, Token, u64)>,
     /// The holder names of the leases with [`Undo::Release`].
     generated: BTreeSet<Bytes>,
     /// The next timer of each lease.
@@ -117,6 +121,8 @@ struct Lease {
     /// The id of the acquire call. It can be used to cancel the lease even after the call has
     /// returned.
     origin: Option<RequestId>,
+    /// The calls that can still be cancelled, if several calls were granted this lease.
+    merged: Vec<MergedCall>,
     /// Whether an earlier command of this call may have created a row.
     may_have_row: bool,
     /// When waiting in the queue times out.
@@ -192,6 +198,7 @@ impl Leases {
             acquire_request,
             request,
             origin: request,
+            merged: Vec::new(),
             may_have_row: false,
             deadline,
             sent: now,
@@ -364,7 +371,7 @@ impl Leases {
             Ok(Reply::Semaphore(SemaphoreOutcome::Queued { token, at })) => {
                 (lease.at, lease.stage) = (at, Stage::Waiting(token));
                 let group = lease.group;
-                self.tokens.insert((group, token), id);
+                self.index_token(id, (group, token));
                 self.look_at(id, Some(self.all[&id].until));
                 self.keep_from(group, self.all[&id].sent + PLACE / 3);
                 self.await_turn(now, id);
@@ -421,9 +428,7 @@ impl Leases {
         lease.stage = Stage::Held(token, until);
         let (group, request) = (lease.group, lease.request.take());
         // A holder that acquires twice gets the same lease, which is renewed and counted once.
-        if let Some(other) = self.tokens.insert((group, token), id).filter(|&other| other != id)
-            && matches!(self.all[&other].stage, Stage::Held(..))
-        {
+        if let Some(other) = self.index_token(id, (group, token)) {
             self.merge(other, id);
         }
         self.look_at(id, self.over_at(id));
@@ -448,6 +453,7 @@ impl Leases {
     fn merge(&mut self, earlier: u64, later: u64) {
         let old = self.remove(earlier).expect("an indexed token has a lease");
         let new = self.all.get_mut(&later).expect("the lease exists");
+        new.merged = old.calls_with(new);
         // Cancelling the repeated call must not release the first call's lease.
         new.origin = None;
         if old.acquire_request.undo == Undo::Release {
@@ -508,13 +514,6 @@ impl Leases {
             self.forget_token(id, (lease.group, token));
         }
         Some(lease)
-    }
-
-    /// Removes a token from the index, unless a repeated acquire now uses that token.
-    fn forget_token(&mut self, id: u64, token: (GroupId, Token)) {
-        if self.tokens.get(&token) == Some(&id) {
-            self.tokens.remove(&token);
-        }
     }
 
     /// Reports a lease as lost and removes it. Its holder must stop.
@@ -728,6 +727,12 @@ impl Leases {
             let lease = &self.all[id];
             let has = matches!(lease.stage, Stage::Waiting(t) | Stage::Held(t, _) if t == token);
             assert!(has && lease.group == group, "the token index matches the leases");
+        }
+        for (&id, lease) in self.all.iter().take(CHECKED) {
+            let (Stage::Waiting(token) | Stage::Held(token, _)) = lease.stage else { continue };
+            let indexed = self.tokens.get(&(lease.group, token)).expect("each token is indexed");
+            let is_unindexed = self.unindexed.contains(&(lease.group, token, id));
+            assert_ne!(*indexed == id, is_unindexed, "a lease is indexed, or next in line");
         }
         assert!(
             self.due.iter().take(CHECKED).all(|&(at, id)| self.all[&id].due == Some(at)),

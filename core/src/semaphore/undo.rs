@@ -67,7 +67,12 @@ impl Leases {
     pub(crate) fn cancel(&mut self, now: Instant, acquire: RequestId) {
         let found = self.all.iter().find(|(_, lease)| lease.origin == Some(acquire));
         if let Some((&id, _)) = found {
-            self.abort(now, id, Err(Failure::Interrupted));
+            return self.abort(now, id, Err(Failure::Interrupted));
+        }
+        let place_in = |lease: &Lease| lease.merged.iter().position(|call| call.request == acquire);
+        let merged = self.all.iter().find_map(|(&id, lease)| Some((id, place_in(lease)?)));
+        if let Some((id, place)) = merged {
+            self.cancel_merged(now, id, place);
         }
     }
 
@@ -98,7 +103,12 @@ impl Leases {
         self.end(id, if is_unknown { Err(Failure::OutcomeUnknown) } else { result });
     }
 
-    fn begin_undo(&mut self, now: Instant, group: GroupId, command: SemaphoreCommand<Bytes>) {
+    pub(super) fn begin_undo(
+        &mut self,
+        now: Instant,
+        group: GroupId,
+        command: SemaphoreCommand<Bytes>,
+    ) {
         let id = self.next;
         self.next += 1;
         self.undoing.insert(id, (group, command));

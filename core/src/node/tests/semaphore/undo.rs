@@ -216,3 +216,51 @@ fn a_close_waits_for_undos_and_keeps_the_lease_of_a_repeat() {
     assert_eq!(cluster.outcome(CLIENT, close), Ok(Semaphore(SemaphoreOutcome::Released)));
     assert_eq!(cluster.rows(), (Vec::from([token]), 0));
 }
+
+impl Cluster {
+    /// Submits an acquire of the holder `me` on the client, with a lease of 2 s.
+    fn enter_briefly(&mut self, wait: Duration, keep: bool) -> RequestId {
+        let (holder, value, want) = (Bytes::from("me"), Bytes::new(), Want::Exclusive);
+        let action =
+            SemaphoreAction::Acquire { holder, want, lease: SECOND * 2, wait, keep, value };
+        let request = self.submit_within(CLIENT, "l", Action::Semaphore(action), wait + SECOND);
+        self.settle();
+        request
+    }
+}
+
+#[test]
+fn a_lease_ends_when_all_of_its_calls_are_cancelled() {
+    for order in [[0, 1], [1, 0]] {
+        let mut cluster = Cluster::with_format(6);
+        let calls = [true, true].map(|keep| cluster.enter_briefly(SECOND, keep));
+        cluster.cancel(CLIENT, calls[order[0]]);
+        cluster.run(SECOND * 5);
+        assert_eq!(cluster.rows().0.len(), 1, "the other call relies on the lease");
+        cluster.cancel(CLIENT, calls[order[1]]);
+        assert_eq!(cluster.rows(), (Vec::new(), 0), "{order:?}");
+    }
+}
+
+#[test]
+fn a_cancelled_call_does_not_keep_the_lease_of_another_call_renewed() {
+    let mut cluster = Cluster::with_format(6);
+    let [_, kept] = [false, true].map(|keep| cluster.enter_briefly(SECOND, keep));
+    cluster.cancel(CLIENT, kept);
+    assert_eq!(cluster.rows().0.len(), 1);
+    cluster.run(SECOND * 4);
+    assert_eq!(cluster.rows(), (Vec::new(), 0));
+}
+
+#[test]
+fn a_waiter_keeps_its_place_when_another_call_of_its_holder_times_out() {
+    let mut cluster = Cluster::with_format(6);
+    let token = cluster.token(1, "rival", false);
+    let [long, short] = [60, 1].map(|wait| cluster.enter_briefly(SECOND * wait, false));
+    assert_eq!(cluster.outcome(CLIENT, short), TAKEN);
+    cluster.run(SECOND * 20);
+    cluster.release(1, "l", "rival");
+    let outcome = cluster.outcome(CLIENT, long);
+    let Ok(Reply::Held { token: granted, .. }) = outcome else { panic!("{outcome:?}") };
+    assert_eq!(granted, token.next(), "the waiter has its first place");
+}
