@@ -145,6 +145,7 @@ pub use view::View;
 /// 2. Each pending acknowledgement waits for a WAL batch that is not yet durable: the last batch
 ///    that its replica wrote to.
 /// 3. A node has groups only after bootstrap. A client never has any.
+/// 4. The timers and the totals of bytes match the groups and WAL batches that they summarize.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Node {
     config: Config,
@@ -418,6 +419,8 @@ impl Node {
         for id in self.touched.iter() {
             if let Some(group) = self.groups.get(&id) {
                 group.check();
+                let timer = (group.raft.deadline(), id);
+                assert!(self.deadlines.contains(&timer), "4: {id} has no timer");
             }
         }
         self.links.check();
@@ -426,6 +429,16 @@ impl Node {
         self.alive.check();
         self.leases.check();
         self.requests.check();
+        assert_eq!(self.deadlines.len(), self.groups.len(), "4: one timer per group");
+        let (mut in_memory, mut proposed) = (0, 0);
+        for group in self.groups.values() {
+            in_memory += group.counted_bytes;
+            proposed += group.counted_waiting;
+        }
+        assert_eq!(self.persist.memory_bytes, in_memory, "4: bytes of entries");
+        assert_eq!(self.proposals_bytes, proposed, "4: bytes of proposals");
+        let unstored: u64 = self.unstored_batches.iter().map(|(_, bytes)| bytes).sum();
+        assert_eq!(self.unstored_bytes, unstored, "4: bytes of WAL batches");
         let stored = self.log.stored();
         assert!(
             self.held.keys().all(|&seq| seq > stored),

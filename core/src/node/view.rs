@@ -11,6 +11,7 @@ use crate::membership::Membership;
 use crate::raft::Raft;
 use crate::registry::genesis::Genesis;
 use crate::registry::{Registered, Table};
+use crate::ring::RingView;
 use crate::shard::topic::ProcCounts;
 use crate::shard::transaction::TransactionCounts;
 use crate::time::Instant;
@@ -92,6 +93,14 @@ impl<'a> View<'a> {
     #[must_use]
     pub fn alive_version(&self) -> u64 {
         self.0.alive.version()
+    }
+
+    /// The hash ring, unless it will be recomputed at its next use. Unlike [`Node::ring`], this
+    /// changes nothing, so the simulator can call it after every turn.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn computed_ring(&self) -> Option<&'a RingView> {
+        (!self.0.ring_due).then_some(&self.0.ring)
     }
 
     /// The other registered members that this node has heard of, sorted by id, as last reported to

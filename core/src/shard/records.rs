@@ -50,6 +50,11 @@ impl<const MACHINE: u8, const KIND: u8, K: Ord + Clone + Serialize, V: Serialize
         }
     }
 
+    /// Whether both tables have the same stored form.
+    pub(super) fn encodes_like(&self, other: &Self) -> bool {
+        encode(&self.all) == encode(&other.all)
+    }
+
     /// Calls `put` with the store key (without the group's prefix) and the value of each record
     /// that changed since the last call.
     pub(super) fn write(&mut self, put: &mut impl FnMut(Vec<u8>, Option<Vec<u8>>)) {

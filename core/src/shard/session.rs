@@ -224,6 +224,18 @@ impl Sessions {
         }
     }
 
+    /// Asserts that the counters match the sessions.
+    pub(super) fn check_derived(&self) {
+        let replies: usize = self.map.values().map(|session| session.replies.len()).sum();
+        assert_eq!(self.replies, replies, "the number of replies");
+        assert!(self.map.values().all(|it| it.active >= self.idle_since), "the idle bound");
+    }
+
+    /// Asserts that the sessions equal those loaded from the store.
+    pub(super) fn check_stored(&self, stored: &Self) {
+        assert_eq!(self.map, stored.map, "the stored sessions");
+    }
+
     /// Drops the replies of the longest-idle session. Ties go to the oldest session.
     fn shed(&mut self) {
         let id = self.idlest(|session| !session.replies.is_empty()).expect("a session has replies");

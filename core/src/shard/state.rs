@@ -270,6 +270,29 @@ impl State {
         pending.push(key::join(&prefix, &[key::META]), Some(meta));
     }
 
+    /// Asserts that the derived state matches the rows, and that written rows match the store. The
+    /// parts that need the store are skipped if it cannot be read.
+    pub(super) fn check(&self, view: &impl View) {
+        self.sessions.check_derived();
+        self.semaphores.check_derived(|name| {
+            semaphore::permits(&self.prefix, view, &mut Pending::default(), name).ok()
+        });
+        self.endings.check_derived(|token| self.semaphores.is_held(token));
+        self.transactions.check_derived();
+        self.topics.check_derived();
+        if !self.touched
+            && let Ok(stored) = Self::load(view, self.meta.group, self.epoch)
+        {
+            assert_eq!(self.meta, stored.meta, "the stored metadata");
+            assert_eq!(*self.backups.all, *stored.backups.all, "the stored backups");
+            self.sessions.check_stored(&stored.sessions);
+            self.semaphores.check_stored(&stored.semaphores);
+            self.endings.check_stored(&stored.endings);
+            self.transactions.check_stored(&stored.transactions);
+            self.topics.check_stored(&stored.topics);
+        }
+    }
+
     fn of(meta: Meta, epoch: Epoch) -> Self {
         Self {
             sessions: Sessions::default(),

@@ -152,6 +152,25 @@ impl Endings {
         self.keys.range::<[u8], _>(names).map(|(_, &end)| end)
     }
 
+    /// Asserts that the expiry order and the ended leases match the keys.
+    pub(super) fn check_derived(&self, is_held: impl Fn(Token) -> bool) {
+        let indexed = self.order.iter().chain(&self.postponed);
+        assert_eq!(indexed.clone().count(), self.keys.len(), "the size of the expiry order");
+        for (end, key) in indexed {
+            assert_eq!(self.keys.get(key), Some(end), "the expiry order of {key:?}");
+        }
+        for (end, key) in &self.order {
+            if let End::With(token) = *end {
+                assert_ne!(self.over.contains(&token), is_held(token), "the lease of {key:?}");
+            }
+        }
+    }
+
+    /// Asserts that the expiries equal those loaded from the store.
+    pub(super) fn check_stored(&self, stored: &Self) {
+        assert_eq!(self.keys, stored.keys, "the stored expiries");
+    }
+
     fn first_of(&self, token: Token) -> Option<&Bytes> {
         let from = (End::With(token), Bytes::new());
         let (end, key) = self.order.range(from..).next()?;

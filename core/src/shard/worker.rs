@@ -19,6 +19,7 @@
 //!    covers all snapshots that are complete when it starts.
 
 mod backups;
+mod check;
 #[cfg(test)]
 mod model_check;
 mod reads;

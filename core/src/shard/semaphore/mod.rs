@@ -124,7 +124,7 @@ impl Row {
 }
 
 /// The holders and waiters of one name.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct Queue {
     kind: Kind,
     /// The permit count of a semaphore; 0 if it was destroyed.
@@ -496,6 +496,30 @@ impl Semaphores {
             info
         };
         infos.take(command::IN_USE_MAX).map(brief).collect()
+    }
+
+    /// Asserts that the queues, the expiry order and the cache match the rows and the stored permit
+    /// counts. `stored_permits` returns `None` if the store cannot be read.
+    pub(super) fn check_derived(&self, stored_permits: impl Fn(&[u8]) -> Option<Option<u32>>) {
+        for (name, known) in &self.known {
+            assert_eq!(stored_permits(name).unwrap_or(*known), *known, "the permits of {name:?}");
+        }
+        let mut rebuilt = Self::default();
+        for (token, row) in &self.rows {
+            let permits = match row.kind() {
+                Kind::Semaphore => stored_permits(&row.name),
+                Kind::Lock | Kind::Election | Kind::Life => Some(None),
+            };
+            let Some(permits) = permits else { return };
+            rebuilt.restore(*token, row.clone(), permits.unwrap_or(0));
+        }
+        assert_eq!(self.queues, rebuilt.queues, "the queues of semaphores");
+        assert_eq!(self.ends, rebuilt.ends, "the expiry order of leases");
+    }
+
+    /// Asserts that the rows equal those loaded from the store.
+    pub(super) fn check_stored(&self, stored: &Self) {
+        assert_eq!((self.last, &self.rows), (stored.last, &stored.rows), "the stored leases");
     }
 
     /// Asserts the invariants in the module documentation.

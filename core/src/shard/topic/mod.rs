@@ -205,6 +205,29 @@ impl Topics {
             || self.dedupes_due.first().is_some_and(|&(at, _)| at <= now)
     }
 
+    /// Asserts that the indexes match the heads, procs, claims and retries.
+    pub(super) fn check_derived(&self) {
+        let mut rebuilt = Self::default();
+        for (topic, head) in self.heads.iter() {
+            rebuilt.index_head(topic, &Head::default(), head);
+        }
+        self.procs.iter().for_each(|(both, proc)| rebuilt.index(both, proc));
+        assert_eq!(self.heads_due, rebuilt.heads_due, "the order of retention runs");
+        assert_eq!(self.procs_due, rebuilt.procs_due, "the order of the timeouts of procs");
+        assert_eq!(self.dedupes_due, rebuilt.dedupes_due, "the order of deduplication keys");
+        assert_eq!(self.schedules_due, rebuilt.schedules_due, "the order of schedules");
+        assert_eq!(self.early, rebuilt.early, "the procs that wait for their offset");
+        self.queues.check_derived();
+    }
+
+    /// Asserts that the records equal those loaded from the store.
+    pub(super) fn check_stored(&self, stored: &Self) {
+        assert!(self.heads.encodes_like(&stored.heads), "the stored topics");
+        assert!(self.procs.encodes_like(&stored.procs), "the stored procs");
+        assert_eq!(*self.names, *stored.names, "the stored names of procs");
+        self.queues.check_stored(&stored.queues);
+    }
+
     fn head(&self, topic: &[u8]) -> Head {
         self.heads.get(topic).copied().unwrap_or_default()
     }

@@ -81,13 +81,13 @@ pub(in crate::shard) enum Row {
 }
 
 /// The number of a proc's records that are in open claims, and in retries.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Load {
     pub(super) pending: u64,
     pub(super) retrying: u64,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Index {
     /// The first `seq` of each claim and retry.
     firsts: BTreeSet<u64>,
@@ -239,6 +239,27 @@ impl Queues {
             self.unacked.remove(&entry.1);
             self.unacked_order.remove(&entry);
         }
+    }
+
+    /// Asserts that the indexes and counters match the rows.
+    pub(super) fn check_derived(&self) {
+        let mut rebuilt = Self::default();
+        self.claims.iter().for_each(|(key, claim)| rebuilt.index_claim(key, *claim));
+        self.retries.iter().for_each(|(key, retry)| rebuilt.index_retry(key, *retry));
+        assert_eq!(self.claims_due, rebuilt.claims_due, "the order of claims");
+        assert_eq!(self.retries_due, rebuilt.retries_due, "the order of retries");
+        assert_eq!(self.indexes, rebuilt.indexes, "the indexes of shared procs");
+        assert_eq!(self.records, rebuilt.records, "the number of unfinished records");
+        let is_ordered = |(order, key): &(u64, RowKey)| self.unacked.get(key) == Some(order);
+        assert_eq!(self.unacked_order.len(), self.unacked.len(), "the number of unacked claims");
+        assert!(self.unacked_order.iter().all(is_ordered), "the order of unacked claims");
+    }
+
+    /// Asserts that the rows equal those loaded from the store.
+    pub(super) fn check_stored(&self, stored: &Self) {
+        assert!(self.claims.encodes_like(&stored.claims), "the stored claims");
+        assert!(self.retries.encodes_like(&stored.retries), "the stored retries");
+        assert_eq!(*self.unacked, *stored.unacked, "the stored unacked claims");
     }
 
     fn index_claim(&mut self, key: &RowKey, claim: Open) {

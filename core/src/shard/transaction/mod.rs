@@ -264,6 +264,31 @@ impl Transactions {
         OpenTransactions { shard, prepared, decided, in_doubt, locked: locked.collect() }
     }
 
+    /// Asserts that the locks, the counters and the timers match the participants and decisions.
+    pub(super) fn check_derived(&self) {
+        let mut rebuilt = Self::default();
+        for (txn, part) in self.parts.iter() {
+            rebuilt.restore(Record::Part(*txn, part.clone()));
+        }
+        assert_eq!(self.locks, rebuilt.locks, "the lock table");
+        assert_eq!((self.bytes, &self.ages), (rebuilt.bytes, &rebuilt.ages), "the participants");
+        let open: BTreeSet<&TxnId> = self.parts.keys().chain(self.decisions.keys()).collect();
+        assert!(self.reminders.keys().eq(open), "each open transaction has a resolver task");
+        let due: BTreeSet<_> = self.reminders.iter().map(|(txn, at)| (*at, *txn)).collect();
+        assert_eq!(self.due, due, "the order of resolver tasks");
+        assert!(self.turned_away.keys().all(|txn| self.parts.contains_key(txn)), "lock counters");
+    }
+
+    /// Asserts that the records equal those loaded from the store.
+    pub(super) fn check_stored(&self, stored: &Self) {
+        assert_eq!(*self.parts, *stored.parts, "the stored participants");
+        assert_eq!(*self.decisions, *stored.decisions, "the stored decisions");
+        assert_eq!(*self.aborted, *stored.aborted, "the stored aborts");
+        assert_eq!(*self.wanted_keys, *stored.wanted_keys, "the stored wanted keys");
+        assert_eq!(*self.reserved_keys, *stored.reserved_keys, "the stored reserved keys");
+        assert_eq!(*self.reserved_partitions, *stored.reserved_partitions, "the reservations");
+    }
+
     fn counts(&self, now: u64) -> TransactionCounts {
         let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
         TransactionCounts {
