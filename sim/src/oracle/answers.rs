@@ -27,6 +27,7 @@ use ring_core::shard::command::{Answer, PartitionInfo, Query};
 use ring_core::shard::task::StoreDone;
 
 use super::model::{Cell, Shard};
+use super::replies::Deferred;
 use super::{Oracle, name};
 use crate::check::history::{Done, Key, Op, Value, name_of, parse};
 use crate::oracle::model::ring::shard_of;
@@ -116,9 +117,11 @@ impl Oracle {
         if let Err(problem) = shard.apply(group, entry) {
             return self.fail("TRUTH", format!("{group} {}: {problem}", entry.index));
         }
+        let commands = shard.take_commands();
         for step in shard.take_steps() {
             self.on_step(group, &step);
         }
+        self.on_commands((group, entry.index), commands);
         if group == GroupId::DIRECTORY {
             self.check_replicas();
         }
@@ -134,13 +137,16 @@ impl Oracle {
 
     /// Checks the outcomes that a store reports for applied entries.
     pub fn on_outcomes(&mut self, member: usize, now: Nanos, done: &StoreDone) {
-        let StoreDone::Applied { group, index, outcomes, .. } = done else { return };
-        let dropping = self.members[member].dropping.contains(group);
-        let Some(shard) = self.answers.shards.get(group).filter(|_| !outcomes.is_empty()) else {
+        let StoreDone::Applied { group, index, outcomes, digest: _, stamp, news } = done else {
             return;
         };
+        let dropping = self.members[member].dropping.contains(group);
+        let Some(shard) = self.answers.shards.get(group) else { return };
         if self.members[member].lost || dropping {
             return;
+        }
+        if let Err(problem) = shard.check_news(*index, *stamp, news) {
+            return self.fail("DERIVED", format!("{problem}, on {} in {group}", name(member)));
         }
         match shard.check_outcomes(*index, outcomes) {
             Ok(false) => {}
@@ -161,6 +167,7 @@ impl Oracle {
         query: &Query,
         answer: &Answer,
     ) {
+        self.replies.on_response(member, (group, applied), query, answer);
         if self.members[member].lost {
             return;
         }
@@ -169,6 +176,11 @@ impl Oracle {
         if let Err(problem) = shard.check_read(group, applied, query, answer) {
             self.fail("TRUTH", format!("{}: {group}: {problem}", name(member)));
         }
+    }
+
+    /// Whether any shard has reported that it had forgotten a session or a reply.
+    pub(super) fn has_forgotten_sessions(&self) -> bool {
+        self.answers.known.values().any(|known| known.forgotten.is_some())
     }
 
     /// The number of applied commands that were resent after their session had expired.
@@ -184,6 +196,7 @@ impl Oracle {
         let since = if local { age.map_or(0, fresh_since) } else { at };
         if local {
             least = self.acknowledged_before(group, since);
+            self.on_checked(Deferred::Age);
         }
         let nothing = Shard::default();
         let shard = self.answers.shards.get(&group).unwrap_or(&nothing);
@@ -252,6 +265,7 @@ impl Oracle {
     /// Checks, at the end of a run, that no definitely failed write was committed.
     pub fn on_answers_over(&mut self) {
         self.check_increments();
+        self.check_deferred();
         let mut refused = self.answers.refused.iter();
         let committed = refused.find(|(key, value)| self.committed_at(key, value).is_some());
         if let Some((key, value)) = committed {

@@ -52,6 +52,10 @@
 //!   process).
 //! - ANSWER: a response matches its request, is correct, and is as fresh as required. See
 //!   `oracle/answers.rs`.
+//! - REPLY: every field of every reply follows from what the shards did for that call. See
+//!   `oracle/replies/mod.rs`.
+//! - DERIVED: a node's live members and ring, and a store's counters and next expiry, match their
+//!   sources after every step. See `oracle/derived.rs`.
 //! - BIRTH: a cluster is bootstrapped once, by the expected number of members, all of which hold
 //!   its genesis (the record that defines the cluster). See `oracle/bootstrap.rs`.
 //! - MEMBER: incarnations never decrease and are never invented. In a healthy cluster, no live
@@ -73,6 +77,8 @@
 //! | `member` | each member's view of the others |
 //! | `readiness`, `format` | the readiness that nodes report, and the upgrade of the format |
 //! | `answers`, `watches` | replies to clients, and the changes that watches deliver |
+//! | `replies` | the reply to each call, against the commands and queries that it caused |
+//! | `derived` | the state that a node derives from other state |
 //! | `keys` | replies to the key operations of protocol version 6 |
 //! | `requests`, `streams` | requests between nodes |
 //! | `semaphore` | semaphores, locks and ephemeral keys, as their holders see them |
@@ -92,6 +98,7 @@ mod backup;
 mod bootstrap;
 mod config;
 mod format;
+mod derived;
 mod keys;
 mod leave;
 mod member;
@@ -101,6 +108,7 @@ pub(crate) mod model;
 mod readiness;
 mod registry;
 mod replicas;
+mod replies;
 mod requests;
 mod restored;
 mod semaphore;
@@ -123,11 +131,12 @@ use mirror::{Fact, LogMirror};
 pub(crate) use readiness::ReadinessPoll;
 pub use registry::GoesBy;
 use registry::Registry;
+use replies::Replies;
 use requests::Requests;
 pub use requests::{Asked, Asking, RequestCounts};
 pub use semaphore::LeaseCounts;
 use semaphore::Leases;
-pub(crate) use semaphore::{Health, room};
+pub(crate) use semaphore::{Health, SHARED_PREFIX, room};
 pub use streams::Pipe;
 use streams::Streams;
 use topic::TopicCalls;
@@ -164,6 +173,7 @@ pub struct Oracle {
     transactions: Transactions,
     watches: Watches,
     answers: Answers,
+    replies: Replies,
     /// The final shards of the cluster from which this one was restored.
     former: BTreeMap<GroupId, model::Shard>,
     /// The last durable logs of removed replicas. Their earlier acknowledgements still count.

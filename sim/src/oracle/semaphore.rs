@@ -50,6 +50,8 @@ pub(super) struct Leases {
     /// Waiting calls that a later waiter overtook, each with the time of the overtaking and the
     /// later waiter's claim.
     overtaken: Vec<((usize, RequestId), Nanos, Claim)>,
+    /// The shared locks that each node has reported as lost.
+    lost: BTreeSet<(usize, String, Token)>,
     /// A counter that orders calls and replies.
     order: u64,
     groups: BTreeMap<GroupId, Timing>,
@@ -164,6 +166,10 @@ pub(crate) struct Health {
     pub(crate) election: Nanos,
 }
 
+/// The prefix of the locks whose holder is a group of callers. No single caller's belief describes
+/// such a holder, so `workload/shared_holder.rs` checks these locks instead of rules 1 to 3 and 7.
+pub(crate) const SHARED_PREFIX: &str = "shared.";
+
 const SECOND: Nanos = 1_000_000_000;
 /// Slack for an occasional slow disk operation or message.
 const HITCH: Nanos = SECOND / 2;
@@ -182,6 +188,9 @@ pub(crate) fn room(name: &str) -> Option<usize> {
 impl Wish {
     fn of(call: &Call) -> Option<Self> {
         let Action::Semaphore(action) = &call.action else { return None };
+        if call.partition.starts_with(SHARED_PREFIX) {
+            return None;
+        }
         let wish = |holder: &Bytes, kind, keep| {
             let seeker = (call.partition.clone(), holder.clone());
             Some(Self { seeker, kind, keep, again: false, has_place: false })
@@ -248,7 +257,7 @@ fn is_alone(name: &str, want: Want) -> bool {
 impl Oracle {
     /// The group of a semaphore, a lock or an election. A name that begins with `{partition}`
     /// belongs to that partition's group.
-    fn home_of_name(&self, name: &str) -> GroupId {
+    pub(super) fn home_of_name(&self, name: &str) -> GroupId {
         let inner = name.strip_prefix('{').and_then(|rest| rest.split_once('}'));
         self.home_of(inner.map_or(name, |(partition, _)| partition))
     }
@@ -285,7 +294,7 @@ impl Oracle {
             let before = leases.claims.len();
             leases.claims.retain(|claim| !is_it(claim));
             // Releasing another holder's token has no effect.
-            if token.is_none() || leases.claims.len() < before {
+            if what.is_some() && (token.is_none() || leases.claims.len() < before) {
                 leases.left.insert(seeker, left);
             }
         } else if let Action::Semaphore(SemaphoreAction::ReleaseAll) = &call.action {
@@ -470,6 +479,9 @@ impl Oracle {
             *self.leases.lives.entry(machine).or_default() += 1;
             return;
         }
+        if name.starts_with(SHARED_PREFIX) {
+            self.leases.lost.insert((machine, name.clone(), token));
+        }
         let seeker = (name, holder);
         let is_it = |claim: &Claim| {
             (claim.machine, &claim.seeker, claim.token) == (machine, &seeker, token)
@@ -477,6 +489,17 @@ impl Oracle {
         let before = self.leases.claims.len();
         self.leases.claims.retain(|claim| !is_it(claim));
         self.leases.counts.lost += u64::from(self.leases.claims.len() < before);
+    }
+
+    /// Whether a machine's node has reported the lease of a shared lock as lost.
+    pub(crate) fn has_lost(&self, machine: usize, name: &str, token: Token) -> bool {
+        self.leases.lost.contains(&(machine, name.to_owned(), token))
+    }
+
+    /// The token of a holder's lease or place in the queue, in the committed state.
+    pub(crate) fn token_of(&self, name: &str, holder: &[u8]) -> Option<Token> {
+        let mut places = self.answers.shard(self.home_of_name(name))?.queues().open();
+        Some(places.find(|(_, place)| place.name == name && place.holder == holder)?.0)
     }
 
     /// Ends a holder's claims, because a transaction is about to release its lease.
@@ -523,6 +546,11 @@ impl Oracle {
 
     pub(super) fn be_quiet_about_leases(&mut self, now: Nanos) {
         self.leases.quiet_since.get_or_insert(now);
+    }
+
+    /// Whether the cluster has been healthy since this time.
+    pub(super) fn is_quiet_since(&self, time: Nanos) -> bool {
+        self.leases.quiet_since.is_some_and(|since| since <= time)
     }
 
     /// Checks all time limits. Must be called frequently.

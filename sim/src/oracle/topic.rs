@@ -30,7 +30,8 @@ use ring_core::shard::topic::query::{Idle, TopicAnswer, TopicQuery};
 use ring_core::shard::transaction::command::{Op, TxnId};
 
 use super::Oracle;
-use super::model::topic::{Fate, State, Topics};
+use super::model::topic::{Fate, Proc, State, Topics};
+use super::replies::Deferred;
 use super::transaction::home_name;
 use crate::coverage::{CoveragePoint, Reached};
 use crate::world::call::Ended;
@@ -117,6 +118,9 @@ impl Oracle {
         self.topics.events += 1;
         if let Some(commit) = self.topics.commits.get_mut(&number) {
             commit.end(self.topics.events, ended);
+        }
+        if call.wish().is_some() && matches!(ended, Ended::Answered(Ok(_))) {
+            self.on_checked(Deferred::Claim);
         }
         let (check, holds) = match (&call.action, ended) {
             (Action::Topic(TopicAction::Ask { query, shard }), Ended::Answered(Ok(reply))) => {
@@ -253,12 +257,15 @@ impl Oracle {
     }
 
     fn on_claimed(&mut self, wish: &ClaimWish, claimed: &Claimed, clock: &Clock) -> bool {
-        let Claimed { token, logs, until, .. } = claimed;
+        let Claimed { token, logs, reclaims, until } = claimed;
         let (topics, key) = (self.topics_of(&token.topic), (token.topic.clone(), token.id));
         let is_granted = topics.claims.get(&key).is_some_and(|claim| {
             claim.name == token.name
                 && topics.within(&token.topic, &claim.seqs).map(|record| &record.log).eq(logs)
-                && (!token.id.is_shared() || claim.attempts == claimed.reclaims)
+                && match token.id.is_shared() {
+                    true => claim.attempts == *reclaims,
+                    false => self.offerers(token).any(|proc| proc.info.reclaims == *reclaims),
+                }
         });
         let is_wanted = logs.len() <= len_usize(wish.count.into())
             && wish
@@ -283,7 +290,22 @@ impl Oracle {
         let are_right = logs.iter().zip(said).all(|(log, said)| {
             records.get(len_usize(log.id.seq)).is_some_and(|record| record.headers == said)
         });
-        wants && (are_right || call.may_be_too_new) && (*has_backoff || !token.id.is_shared())
+        let are_whole = headers.is_empty() || headers.len() == logs.len();
+        let had_backoff = |proc: &Proc| (proc.backoff.max > 0) == *has_backoff;
+        let is_backoff_right = match token.id.is_shared() {
+            true => *has_backoff,
+            false => self.offerers(token).any(had_backoff) || (call.may_be_too_new && !has_backoff),
+        };
+        wants && are_whole && (are_right || call.may_be_too_new) && is_backoff_right
+    }
+
+    /// The states in which a serial proc could offer the records of a claim.
+    fn offerers(&self, token: &ClaimToken) -> impl Iterator<Item = &Proc> {
+        let ClaimToken { topic, name, id } = token;
+        let topics = self.topics_of(topic);
+        let granted = topics.claims.get(&(topic.clone(), *id)).map_or(0, |claim| claim.index);
+        let states = (0..granted).rev().map_while(move |index| topics.at(index).proc(topic, name));
+        states.take_while(move |proc| proc.next_claim == *id)
     }
 
     /// Whether a call that requested a claim was right to return without one.

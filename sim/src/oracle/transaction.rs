@@ -296,6 +296,7 @@ impl Oracle {
     pub(crate) fn count_transactions(&self, reached: &mut Reached) {
         reached.add_all(&self.transactions.reached);
         self.count_increments(reached);
+        self.count_replies(reached);
         for shard in self.groups.keys().filter_map(|group| self.answers.shard(*group)) {
             reached.add_all(&shard.parts().reached);
             reached.add_times(CoveragePoint::WriteStuck, shard.parts().writes_failed);
@@ -457,7 +458,7 @@ fn is_of_proc(op: &Op<Bytes>) -> bool {
 /// Returns an operation as its caller gave it, by undoing the node's changes. The node adds
 /// timestamps to records, binds ephemeral keys to its lease, and converts the acks of shared procs'
 /// claims.
-fn as_given(mut op: Op<Bytes>) -> Op<Bytes> {
+pub(super) fn as_given(mut op: Op<Bytes>) -> Op<Bytes> {
     if let Op::Topic { op: TopicOp::Append { ms, .. } | TopicOp::Publish { ms, .. }, .. } = &mut op
     {
         *ms = None;

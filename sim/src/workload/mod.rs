@@ -9,18 +9,22 @@
 //! | `ttl` | keys with a TTL, and ephemeral keys |
 //! | `semaphore` | holders of semaphores, locks and leaderships |
 //! | `named_holder` | named holders that repeat calls, use old tokens and take long leases |
+//! | `shared_holder` | callers that share one holder name and its tokens, in overlapping calls |
 //! | `transaction` | transactions on lists, bank accounts and bookings |
 //! | `topic` | producers and consumers of records, a pipeline, and a job queue |
+//! | `inspector` | queries of the members' status, the replication factor and partitions |
 //! | `backup` | operators that take backups, and recover from copies of disks |
 
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
 
 pub(crate) mod backup;
+pub(crate) mod inspector;
 pub(crate) mod keys;
 pub mod kv;
 pub(crate) mod named_holder;
 pub(crate) mod semaphore;
+pub(crate) mod shared_holder;
 pub(crate) mod stale_read;
 pub(crate) mod topic;
 pub(crate) mod transaction;

@@ -42,6 +42,7 @@ use crate::world::net::nanos;
 mod jobs;
 mod procs;
 mod queues;
+mod sharing;
 
 /// A topic client, which calls any running node.
 pub(crate) struct TopicUser {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::ids::{Revision, len_u64};
+use ring_core::ids::{LogIndex, Revision, len_u64};
 use ring_core::shard::command::{Expect, Outcome};
 use ring_core::shard::kv::command::{Expiry, KeyCommand, KeyError, Write};
 use ring_core::shard::kv::query::{KeyAnswer, KeyQuery, Ttl};
@@ -118,23 +118,20 @@ impl Content {
 }
 
 impl Shard {
-    /// Whether a store may give this response at a revision and a shard time (the timestamp in the
-    /// shard's log entries).
+    /// Whether a store may give this response at an applied index and a shard time (the
+    /// timestamp in the shard's log entries).
     pub(super) fn fits_keys(
         &self,
-        (revision, stamp): (u64, u64),
+        (applied, stamp): (LogIndex, u64),
         (partition, query): (&Bytes, &KeyQuery),
         answer: &KeyAnswer,
     ) -> bool {
+        let revision = self.revision_at(applied);
         let value = |key: &Bytes| self.at(partition, key, revision);
         match (query, answer) {
             (KeyQuery::Ttl { key }, KeyAnswer::Ttl { ttl, stamp: said }) => {
-                // The model keeps no history of expiry times. If the key was written after
-                // `revision`, only its existence is checked.
-                let is_latest = self.cells(partition, key).iter().all(|c| c.revision <= revision);
                 *said == stamp
-                    && ttl.is_some() == value(key).is_some()
-                    && ttl.is_none_or(|ttl| !is_latest || ttl == self.ttl(partition, key, stamp))
+                    && *ttl == value(key).map(|_| self.ttl((partition, key), applied, stamp))
             }
             (KeyQuery::Many { keys }, KeyAnswer::Values(values)) => {
                 let said = values.iter().map(|found| found.as_ref().map(|(v, at)| (v, at.0)));
@@ -169,8 +166,8 @@ impl Shard {
         }
     }
 
-    fn ttl(&self, partition: &Bytes, key: &Bytes, stamp: u64) -> Ttl {
-        let mut endings = self.content.endings.iter();
+    fn ttl(&self, (partition, key): (&Bytes, &Bytes), applied: LogIndex, stamp: u64) -> Ttl {
+        let mut endings = self.summary_at(applied).into_iter().flat_map(|it| it.endings.iter());
         match endings.find(|(_, of, other)| (of, other) == (partition, key)) {
             None => Ttl::Never,
             Some((End::With(_), ..)) => Ttl::WhileUp,

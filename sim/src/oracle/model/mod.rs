@@ -15,10 +15,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ring_core::ids::{GroupId, LogIndex, Revision, Seq, SessionId, Token, len_u64, len_usize};
+use ring_core::ids::{
+    GroupId, LogIndex, Revision, Seq, SessionId, Term, Token, len_u64, len_usize,
+};
 use ring_core::raft::message::{Entry, EntryBody};
 use ring_core::shard::command::{
-    Answer, Command, Expect, Item, ItemOutcome, Outcome, Page, Payload, Query, Scan,
+    Answer, Changed, Command, Expect, Item, ItemOutcome, Outcome, Page, PartitionInfo, Payload,
+    Query, Scan,
 };
 use ring_core::shard::semaphore::command::SemaphoreOutcome;
 use ring_core::shard::topic::query::TopicAnswer;
@@ -30,6 +33,7 @@ mod reshard;
 mod restore;
 pub(crate) mod ring;
 pub(super) mod semaphore;
+mod summary;
 mod ticks;
 pub(super) mod topic;
 pub(super) mod transaction;
@@ -37,6 +41,7 @@ mod version;
 
 use backup::Backups;
 use semaphore::Queues;
+use summary::Summary;
 use ticks::Ticks;
 use topic::Topics;
 use transaction::{Parts, Passage, Step};
@@ -60,9 +65,10 @@ pub(super) struct Shard {
     outcomes: Vec<Vec<Due>>,
     /// Shard time after each entry.
     stamps: Vec<u64>,
-    /// After each entry: how many transaction participants are prepared, and how many transaction
-    /// decisions the shard stores.
-    open: Vec<(u64, u64)>,
+    /// The summary after each entry.
+    summaries: Vec<Summary>,
+    /// The commands that the oracle has not taken yet, each with its outcome.
+    commands: Vec<(Command<Bytes>, Outcome)>,
     version: u8,
     /// The client sessions, in the order in which they were opened.
     sessions: Vec<Session>,
@@ -149,6 +155,11 @@ impl Shard {
         std::mem::take(&mut self.content.parts.steps)
     }
 
+    /// Takes the commands that were first applied since the last call of this method.
+    pub(super) fn take_commands(&mut self) -> Vec<(Command<Bytes>, Outcome)> {
+        std::mem::take(&mut self.commands)
+    }
+
     /// Keys with a known expiry time, with their partitions. A locked key has no known expiry time.
     pub(super) fn endings(&self) -> impl Iterator<Item = (&Bytes, &Bytes, u64)> {
         let Content { queues, endings, parts, .. } = &self.content;
@@ -177,8 +188,8 @@ impl Shard {
             EntryBody::Data(data) => self.apply_payload(group, data)?,
         };
         self.outcomes.push(due);
-        self.open.push(self.content.parts.counts());
         self.stamps.resize(self.outcomes.len(), self.stamp());
+        self.summaries.push(self.summarize());
         let revision = self.revision();
         // Push a revision only if this entry has none yet. An entry with data has already pushed
         // its revision.
@@ -295,6 +306,7 @@ impl Shard {
         };
         session.wanted = session.wanted.max(first.min(seq));
         session.replies.push(outcome.clone());
+        self.commands.extend(owned(command).map(|command| (command, outcome.clone())));
         Ok(exactly(ItemOutcome::Done(outcome)))
     }
 
@@ -353,13 +365,21 @@ impl Shard {
             (Query::Info { partition }, Answer::Info(info)) => {
                 let due = self.range(partition, (&[], None), false, revision);
                 let bytes = due.iter().map(|(key, value, _)| len_u64(key.len() + value.len()));
-                (info.group, info.revision, info.applied) == (group, Revision(revision), applied)
-                    && (info.keys, info.bytes) == (len_u64(due.len()), bytes.sum())
+                // The model of a restored shard lacks the first entry.
+                let entry = self.entries.iter().rfind(|entry| entry.index == applied);
+                *info
+                    == PartitionInfo {
+                        keys: len_u64(due.len()),
+                        bytes: bytes.sum(),
+                        revision: Revision(revision),
+                        applied,
+                        applied_term: entry.map_or(Term(applied.0), |entry| entry.term),
+                        group,
+                    }
             }
             (Query::Transactions, Answer::Transactions(open)) => {
-                let due = applied.0.checked_sub(1).and_then(|at| self.open.get(len_usize(at)));
-                let found = (u64::from(open.prepared), u64::from(open.decided));
-                open.shard == group && found == due.copied().unwrap_or_default()
+                let nothing = Summary::default();
+                open.shard == group && self.summary_at(applied).unwrap_or(&nothing).fits_open(open)
             }
             (Query::Topic { topic, query }, Answer::Topic(answer)) => {
                 // A dropped replica answers its waiting queries with `Again`.
@@ -367,7 +387,7 @@ impl Shard {
                 is_dropped || self.content.topics.fits(applied.0, (topic, query), answer)
             }
             (Query::Key { partition, query }, Answer::Key(answer)) => {
-                self.fits_keys((revision, stamp), (partition, query), answer)
+                self.fits_keys((applied, stamp), (partition, query), answer)
             }
             (Query::Backup { id, .. }, Answer::Pairs { .. }) => {
                 self.content.backups.is_kept(*id, applied.0)
@@ -388,7 +408,7 @@ impl Shard {
 
     /// Whether a page is the beginning of the requested range, is within the limit, and correctly
     /// reports whether more follows.
-    fn is_page(&self, scan: &Scan, page: &Page) -> bool {
+    pub(super) fn is_page(&self, scan: &Scan, page: &Page) -> bool {
         let range = (&scan.from[..], scan.to.as_deref());
         let due = self.range(&scan.partition, range, scan.reverse, page.revision.0);
         let items = page.items.iter();
@@ -400,6 +420,29 @@ impl Shard {
             && few
             && page.items.len() <= due.len()
             && page.more == (page.items.len() < due.len())
+    }
+
+    /// The changes in a range after revision `after` and up to `upto`, by revision and key.
+    pub(super) fn changes(
+        &self,
+        partition: &[u8],
+        (from, to): (&[u8], Option<&[u8]>),
+        after: u64,
+        upto: u64,
+    ) -> Vec<Changed> {
+        let keys = self.content.partitions.get(partition).into_iter().flatten();
+        let inside = keys.filter(|(key, _)| key[..] >= *from && to.is_none_or(|to| key[..] < *to));
+        let mut changes = Vec::new();
+        for (key, cells) in inside {
+            let later = cells.iter().rev().take_while(|cell| cell.revision > after);
+            changes.extend(later.filter(|cell| cell.revision <= upto).map(|cell| Changed {
+                revision: Revision(cell.revision),
+                key: key.clone(),
+                value: cell.value.clone(),
+            }));
+        }
+        changes.sort_by_key(|change| change.revision);
+        changes
     }
 
     /// Every value that any key was ever set to. The values of one key are in order.

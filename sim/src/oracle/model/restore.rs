@@ -66,8 +66,9 @@ impl Shard {
         (self.content.parts, self.content.backups, self.entries) = Default::default();
         turn.end_keys(&mut self.content)?;
         (self.revisions, self.stamps) = (vec![turn.revision], vec![turn.stamp]);
-        (self.outcomes, self.open) = (vec![Vec::new()], vec![(0, 0)]);
+        (self.outcomes, self.commands) = (vec![Vec::new()], Vec::new());
         (self.version, self.strays) = (PAYLOAD_VERSION, 0);
+        self.summaries = vec![self.summarize()];
         Ok(())
     }
 }

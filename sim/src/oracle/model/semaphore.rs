@@ -52,6 +52,8 @@ pub(in crate::oracle) struct Place {
     calls: Option<BTreeSet<u64>>,
     /// The place's state after each entry that changed the place.
     stages: Vec<(u64, Stage)>,
+    /// The shard time at which the lease ends unless it is released; `None` if it was never held.
+    pub(in crate::oracle) held_until: Option<u64>,
 }
 
 /// The state of a place.
@@ -160,6 +162,9 @@ impl Queues {
             Stage::Over => self.open.remove(&place),
             Stage::Waits { .. } | Stage::Held { .. } => self.open.insert(place),
         };
+        if let Stage::Held { ends } = stage {
+            self.places[place].held_until = Some(ends);
+        }
         let stages = &mut self.places[place].stages;
         stages.retain(|(at, _)| *at < self.index);
         stages.push((self.index, stage));
@@ -343,7 +348,16 @@ impl Queues {
         let (name, holder, value) = (copy(name), copy(holder), copy(value));
         let place = self.places.len();
         let calls = call.map(|call| BTreeSet::from([call]));
-        self.places.push(Place { name, holder, value, want, lease, calls, stages: Vec::new() });
+        self.places.push(Place {
+            name,
+            holder,
+            value,
+            want,
+            lease,
+            calls,
+            stages: Vec::new(),
+            held_until: None,
+        });
         self.set(
             place,
             match is_free {

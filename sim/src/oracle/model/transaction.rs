@@ -72,6 +72,14 @@ impl Parts {
         self.prepared.keys().copied()
     }
 
+    /// The prepared participants, oldest first, each with its prepare time and its operations.
+    pub(super) fn by_age(&self) -> Vec<(u64, TxnId, Vec<Op<Bytes>>)> {
+        let all = self.changes.iter().map(|(txn, ops)| (self.prepared[txn].0, *txn, ops.clone()));
+        let mut all: Vec<_> = all.collect();
+        all.sort_by_key(|(since, txn, _)| (*since, *txn));
+        all
+    }
+
     /// The attempts whose decisions are kept.
     pub(in crate::oracle) fn decided(&self) -> impl Iterator<Item = TxnId> {
         self.decided.iter().copied()
@@ -470,7 +478,7 @@ fn released(op: &Op<Bytes>) -> Option<Token> {
 }
 
 /// Whether an operation reads or writes a key.
-fn covers(op: &Op<Bytes>, of: &[u8], name: &[u8]) -> bool {
+pub(super) fn covers(op: &Op<Bytes>, of: &[u8], name: &[u8]) -> bool {
     match op {
         Op::Expect { partition, key, .. }
         | Op::Put { partition, key, .. }

@@ -154,7 +154,7 @@ impl TopicUser {
         self.sim.time.sleep(self.rng.duration(Duration::ZERO, time)).await;
     }
 
-    async fn fail_claim(&mut self, token: &ClaimToken) {
+    pub(super) async fn fail_claim(&mut self, token: &ClaimToken) {
         let ClaimToken { topic, name, id } = token.clone();
         let delay = pick(&mut self.rng, &[None, None, None, Some(0), Some(200), Some(900)]);
         let error = self.rng.chance(1, 2).then(|| format!("claim {} failed", id.number));

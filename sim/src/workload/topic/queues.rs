@@ -134,7 +134,7 @@ impl TopicUser {
     }
 
     /// Makes a random change to a proc. If `ends_claims` is set, only seeks or destroys the proc.
-    async fn operate(&mut self, proc: &Source, ends_claims: bool) {
+    pub(super) async fn operate(&mut self, proc: &Source, ends_claims: bool) {
         let after = Offset::After(self.a_position(&proc.topic));
         let offset = pick(&mut self.rng, &[Offset::All, Offset::All, Offset::Live, after]);
         let op = match self.rng.below(if ends_claims { 6 } else { 14 }) {
@@ -167,7 +167,7 @@ impl TopicUser {
 
     /// Claims records and processes them. Another client may seek or destroy the proc during either
     /// step.
-    async fn consume(&mut self, proc: Source) {
+    pub(super) async fn consume(&mut self, proc: Source) {
         let (mut procs, mut given) = (vec![proc.clone()], vec![self.options(&proc)]);
         if self.rng.chance(1, 5) {
             procs.push(self.scene.jobs.0.clone());
@@ -249,7 +249,7 @@ impl TopicUser {
         }
     }
 
-    fn records(&mut self) -> Publish<Bytes> {
+    pub(super) fn records(&mut self) -> Publish<Bytes> {
         let bodies: Vec<Bytes> =
             (0..=self.rng.below(3)).map(|_| self.number().to_string().into()).collect();
         let headers = bodies.iter().map(|body| {

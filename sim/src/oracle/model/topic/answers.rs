@@ -6,6 +6,7 @@ use std::ops::{Bound, Range};
 
 use bytes::Bytes;
 use ring_core::ids::{len_u64, len_usize};
+use ring_core::shard::topic::ProcCounts;
 use ring_core::shard::topic::command::TopicError;
 use ring_core::shard::topic::id::{ClaimId, LogId, Offset, Position};
 use ring_core::shard::topic::query::{
@@ -121,6 +122,24 @@ impl Topics {
                 TopicAnswer::Statuses(self.statuses(state, topic, after))
             }
         }
+    }
+
+    /// The statistics of all procs after the last entry.
+    pub(in crate::oracle::model) fn proc_counts(&self) -> ProcCounts {
+        let mut counts = ProcCounts::default();
+        for proc in self.now.procs.values() {
+            let ProcStatus { info, pending, retries, oldest, .. } = self.status(&self.now, proc);
+            counts = ProcCounts {
+                procs: counts.procs + 1,
+                disabled: counts.disabled + u32::from(info.is_disabled),
+                lag: counts.lag + info.lag,
+                lag_max: counts.lag_max.max(info.lag),
+                pending: counts.pending + pending,
+                retries: counts.retries + retries,
+                oldest_ms: counts.oldest_ms.into_iter().chain(oldest.map(|id| id.ms)).min(),
+            };
+        }
+        counts
     }
 
     /// The `seq` at which a new proc with this offset begins.

@@ -1,0 +1,85 @@
+//! Checks that each failure has a cause, and is one that its call may return.
+
+use ring_core::call::{Action, Failure};
+use ring_core::shard::transaction::command::TransactionOutcome;
+
+use super::{Expected, Found, OpenCall, Oracle, require};
+
+impl Oracle {
+    pub(super) fn check_failure(
+        &mut self,
+        open: &OpenCall,
+        failure: &Failure,
+        is_halted: bool,
+    ) -> Found {
+        let is_late = self.replies.clocks[open.machine] >= open.call.deadline;
+        let is_acquire = matches!(open.expected, Expected::Acquire { .. });
+        let is_page = matches!(open.expected, Expected::ScanNext { .. } | Expected::ScanClose(_));
+        let (has_cause, is_definite) = match failure {
+            // An acquire whose session has expired is undone, and then has definitely failed.
+            Failure::Deadline => {
+                let is_undone = is_acquire && self.has_forgotten_sessions();
+                (is_late || is_undone || open.is_cancelled, true)
+            }
+            Failure::OutcomeUnknown => {
+                // Before format 6 an acquire cannot be undone. The failure of a claim may follow
+                // a move to the dead-letter topic whose outcome is unknown.
+                let may_be_early = is_acquire || open.fails_claim();
+                let has_cause = is_late || may_be_early || self.has_forgotten_sessions();
+                (has_cause && open.expected.changes_state(), false)
+            }
+            Failure::Interrupted => (is_page || open.is_cancelled, false),
+            Failure::Older => (!is_in_first_format(&open.call.action), true),
+            Failure::Locked | Failure::Malformed
+                if let Expected::Write(command) = &open.expected =>
+            {
+                self.replies.check_write(open, command, Err(failure))?;
+                (true, true)
+            }
+            Failure::Locked => (self.replies.had_outcome(open, TransactionOutcome::Locked), true),
+            Failure::Malformed => (false, true),
+            Failure::Closed { maybe } => {
+                let may_have_effect = open.expected.changes_state();
+                ((is_halted || open.is_closed) && (may_have_effect || !maybe), !maybe)
+            }
+        };
+        require(has_cause, "the failure has no cause")?;
+        if let (Expected::Write(command), true) = (&open.expected, is_definite) {
+            self.replies.take_unapplied(open.group, command)?;
+        }
+        Ok(())
+    }
+}
+
+impl Expected {
+    fn changes_state(&self) -> bool {
+        match self {
+            Self::Write(_)
+            | Self::Acquire { .. }
+            | Self::Transaction(_)
+            | Self::ProcChange { .. }
+            | Self::Constant(_) => true,
+            Self::Replication { set, serial: _ } => set.is_some(),
+            Self::Read { .. }
+            | Self::ScanNext { .. }
+            | Self::ScanClose(_)
+            | Self::Watch(_)
+            | Self::Claim(_)
+            | Self::Status(_) => false,
+        }
+    }
+}
+
+/// Whether every release supports an action.
+fn is_in_first_format(action: &Action) -> bool {
+    !matches!(
+        action,
+        Action::PutLiving { .. }
+            | Action::Semaphore(_)
+            | Action::Transaction(_)
+            | Action::Topic(_)
+            | Action::Backup { .. }
+            | Action::SetReplication { .. }
+            | Action::Key(_)
+    )
+}
