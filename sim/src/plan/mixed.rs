@@ -54,6 +54,7 @@ impl Plan {
             is_mixed: true,
             ..plan.workload
         };
+        plan.workload.add_sharers(seed);
         plan.clocks = (0..=plan.members + plan.spares).map(|_| steady::clock(rng)).collect();
         plan.faults = faults(&plan, rng);
         plan.faults.extend(targeted::lost_answers(&plan, rng));

@@ -131,6 +131,10 @@ pub struct Workload {
     /// and take long leases.
     #[serde(default)]
     pub repeaters: usize,
+    /// The number of groups of callers that share holder names, tokens, proc names, claims and
+    /// deduplication keys, and overlap their calls. Each group also queries the cluster's status.
+    #[serde(default)]
+    pub sharers: usize,
     /// The number of clients that put expiring keys.
     #[serde(default)]
     pub keepers: usize,
@@ -308,6 +312,7 @@ impl Plan {
         let mut plan = steady::plan_about(faults::Theme::Leases, seed);
         if plan.workload.holders > 0 {
             (plan.workload.repeaters, plan.clients) = (4, plan.clients.max(1));
+            plan.workload.add_sharers(seed);
             plan.clocks.resize(plan.members + plan.clients, (0, 0));
             plan.faults.extend(targeted::lost_answers(&plan, &mut Rng::new(seed).fork(152)));
             plan.faults.sort_by_key(|fault| fault.at);
@@ -418,6 +423,11 @@ impl Workload {
         let topics = self.topic_users + self.queue_users;
         let leases = self.holders + self.repeaters + self.keepers + self.key_users;
         leases + topics + self.transactors + self.operators > 0
+    }
+
+    /// Adds callers that share names and tokens, in a quarter of the seeds.
+    fn add_sharers(&mut self, seed: u64) {
+        self.sharers = if Rng::new(seed).fork(170).chance(1, 4) { 2 } else { 0 };
     }
 
     /// The workload of one client.

@@ -11,6 +11,7 @@ impl Plan {
     #[must_use]
     pub fn replicas(seed: u64) -> Self {
         let mut plan = Self::churning(seed);
+        plan.workload.add_sharers(seed);
         let mut rng = Rng::new(seed).fork(140);
         let machines = len_u64(plan.members + plan.spares + plan.clients);
         let mut at = 2 * SECOND + rng.below(5 * SECOND);

@@ -69,6 +69,9 @@ impl fmt::Display for Plan {
         if self.releases.has_older() {
             writeln!(f, "  {}", self.releases)?;
         }
+        if w.sharers > 0 {
+            writeln!(f, "  {} groups of callers share names and tokens", w.sharers)?;
+        }
         self.show_limits(f)?;
         if let Some(birth) = &self.birth {
             writeln!(f, "  peer discovery; join lists, starting with n1: {:?}", birth.told)?;

@@ -325,6 +325,7 @@ fn workload(rng: &mut Rng) -> Workload {
         holders: *pick(&mut rng.fork(61), &[0, 0, 0, 4, 8]),
         keepers: *pick(&mut rng.fork(62), &[0, 0, 0, 2, 4]),
         repeaters: 0,
+        sharers: 0,
         transactors: 0,
         topic_users: 0,
         queue_users: 0,

@@ -47,6 +47,7 @@ pub(super) fn plan(seed: u64) -> Plan {
     }
     plan.faults.sort_by_key(|fault| fault.at);
     add_queues(&mut plan, &mut Rng::new(seed).fork(85));
+    plan.workload.add_sharers(seed);
     plan
 }
 

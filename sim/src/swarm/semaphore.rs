@@ -9,8 +9,10 @@ use ring_core::rng::Rng;
 
 use crate::cluster::Cluster;
 use crate::plan::Plan;
+use crate::workload::inspector::Inspector;
 use crate::workload::named_holder::NamedHolder;
 use crate::workload::semaphore::Holder;
+use crate::workload::shared_holder::SharedHolders;
 use crate::workload::ttl::TtlClient;
 use crate::world::clock::Nanos;
 
@@ -43,6 +45,14 @@ pub(super) fn hold(
         let (rng, mark) = (rng.fork(len_u64(n)), format!("r{end}.{n}"));
         let repeater = NamedHolder::new(Arc::clone(sim), rng, names(plan, &REPEATED), home, mark);
         all.push(crowd.spawn(repeater.work(end)));
+    }
+    let rng = Rng::new(plan.seed).fork(171).fork(end);
+    for n in 0..len_u64(plan.workload.sharers) {
+        all.push(crowd.spawn(Inspector::new(sim, plan, rng.fork(2 * n)).work(end)));
+        if plan.workload.holders > 0 {
+            let holders = SharedHolders::new(sim, plan, rng.fork(2 * n + 1));
+            all.push(crowd.spawn(holders.work(format!("{end}.{n}"), end)));
+        }
     }
     all
 }

@@ -87,6 +87,10 @@ impl TopicUsers {
                 _ => self.crowd.spawn(user.use_queues(end)),
             });
         }
+        for number in (0..cluster.plan().workload.sharers).filter(|_| topic_users > 0) {
+            let user = self.user(cluster, topic_users + queue_users + 1 + number);
+            self.tasks.push(self.crowd.spawn(user.share(end)));
+        }
         for number in 0..key_users {
             let user = KeyUser::new(&cluster.sim, cluster.plan(), number);
             self.tasks.push(self.crowd.spawn(user.work(end)));

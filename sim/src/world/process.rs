@@ -193,7 +193,9 @@ impl Process {
         let now = lock(&machine.clock).now(sim.now());
         let (reads, is_clean) = (StoreReads::of(&restored.store), restored.closed);
         let format = *lock(&machine.format);
-        let mut node = match Node::new(machine.config(me), restored, rng.next(), now) {
+        let config = machine.config(me);
+        sim.oracle(|oracle| oracle.on_process(me, (&config, &restored), now.instant));
+        let mut node = match Node::new(config, restored, rng.next(), now) {
             Ok(node) => node,
             Err(StartError::Config(error)) => panic!("the plan generates valid limits: {error}"),
             Err(StartError::Halt(halt)) => return Err(halt),
@@ -307,6 +309,7 @@ impl Process {
             if let Input::Message { conn, message } = &input {
                 self.traffic.on_message(&self.node, *conn, message.inner());
             }
+            self.observe(now);
             self.node.handle(now, input);
             self.watch_end(end);
         }
@@ -314,7 +317,10 @@ impl Process {
         self.traffic.check_early(&self.node);
         self.submit(now);
         self.poll_readiness(now);
+        self.observe(now);
         self.node.flush(now, &mut self.outbox);
+        let (node, times) = ((self.world.me, &self.node), (now.instant, self.world.now));
+        self.world.sim.oracle(|oracle| oracle.on_outputs(node, self.outbox.outputs(), times));
         self.record_leads();
         self.node.check();
         carry_out(&mut self.outbox, &mut self.world);
@@ -322,6 +328,8 @@ impl Process {
         self.on_effects(now);
         self.watch_memberships();
         self.watch_view();
+        let reported = self.machine().config.watch_ring.then_some(self.world.placement.as_deref());
+        self.world.sim.oracle(|oracle| oracle.check_derived(self.world.me, &self.node, reported));
         self.watch_ring();
         self.check_heartbeats();
         if self.machine().inbox.on_turn() {
@@ -332,6 +340,10 @@ impl Process {
             let at = lock(&self.machine().clock).true_time(wakeup.at);
             at.max(self.world.now + 1)
         });
+    }
+
+    fn observe(&self, now: ring_core::time::Now) {
+        self.world.sim.oracle(|oracle| oracle.observe(self.world.me, &self.node, now.instant));
     }
 
     fn record_leads(&self) {
@@ -571,6 +583,7 @@ impl Process {
         let mut done: Vec<StoreDone> = Vec::new();
         self.reads.on_tasks(&tasks);
         worker.run(tasks, &mut done);
+        worker.check_changed(&done);
         self.reads.on_done(&self.world.sim, self.world.me, &done);
         self.world.syncing = worker.is_syncing();
         let wait = self.world.store_latency();
@@ -673,8 +686,10 @@ impl Process {
             self.lifecycle.may_hold |= call.action.may_hold();
             let is_lease = matches!(call.action, Action::Semaphore(_) | Action::PutLiving { .. });
             let lease = is_lease.then(|| call.clone());
-            match self.node.submit(now, request, call) {
+            match self.node.submit(now, request, call.clone()) {
                 Ok(()) => {
+                    let (key, times) = ((self.world.me, request), (now.instant, self.world.now));
+                    self.world.sim.oracle(|oracle| oracle.on_call(key, call, times));
                     if let Some(call) = lease {
                         let words = format!("{request}: {} {:?}", call.partition, call.action);
                         self.world.sim.say(self.world.me, words);

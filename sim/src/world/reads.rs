@@ -17,6 +17,9 @@ pub(crate) struct StoreReads {
     /// For each deferred read, the applied index when the read was last deferred. If the store
     /// counts keys in several steps, the result reflects that index.
     deferred: BTreeMap<ReadId, LogIndex>,
+    /// The long polls on semaphores whose group was dropped, each with the group's last applied
+    /// index. The store answers them from that state, but reports the drop first.
+    dropped: BTreeMap<ReadId, LogIndex>,
 }
 
 impl StoreReads {
@@ -48,13 +51,19 @@ impl StoreReads {
                     self.applied.insert(state.group, state.index);
                 }
                 StoreDone::Dropped { group } => {
-                    self.applied.remove(group);
+                    let last = self.applied.remove(group).unwrap_or_default();
+                    for (read, (of, query)) in &self.open {
+                        if of == group && query.may_wait() && matches!(query, Query::Semaphore(_)) {
+                            self.dropped.insert(*read, last);
+                        }
+                    }
                 }
                 StoreDone::Read { read, answer } => {
                     let Some((group, query)) = self.open.remove(read) else { continue };
                     let counted =
                         if let Answer::Info(info) = answer { Some(info.applied) } else { None };
                     let applied = self.deferred.remove(read).filter(|&at| counted == Some(at));
+                    let applied = applied.or(self.dropped.remove(read));
                     let applied = applied.or(self.applied.get(&group).copied()).unwrap_or_default();
                     sim.oracle(|oracle| oracle.on_store_read(me, (group, applied), &query, answer));
                 }
