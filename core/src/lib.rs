@@ -6,6 +6,7 @@
 //! | [`config`] | 0 | a node's configuration and limits |
 //! | [`bounded`] | 0 | bounds on the length of decoded lists |
 //! | [`error`] | 0 | the error for a rejected call |
+//! | `outstanding` | 0 | counts of unfinished work, for the simulator |
 //! | [`membership`] | 1 | **failure detection**: SWIM with Lifeguard |
 //! | [`ring`] | 1 | **the hash ring**: maps keys to slots, and slots and shards to members |
 //! | [`store`] | 1 | the interface of the ordered key-value store that the world provides |
@@ -54,6 +55,8 @@ pub mod membership;
 #[cfg(test)]
 mod model_check;
 pub mod node;
+#[doc(hidden)]
+pub mod outstanding;
 pub mod raft;
 pub mod registry;
 pub mod request;

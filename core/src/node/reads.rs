@@ -8,6 +8,7 @@ use core::mem;
 use super::Node;
 use crate::ids::{CursorId, GroupId, LogIndex, MemberId, ReadId};
 use crate::io::Output;
+use crate::outstanding::Outstanding;
 use crate::shard::command::{Answer, Query, WATCH_WAIT};
 use crate::shard::task::StoreTask;
 use crate::time::Instant;
@@ -427,5 +428,11 @@ impl Reads {
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&ReadId, &mut PendingRead)> {
         self.all.iter_mut()
+    }
+
+    pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("reads", self.all.len());
+        all.add("reads counted as waits", self.watches);
+        all.add("reads indexed as running", self.running.len());
     }
 }

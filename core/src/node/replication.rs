@@ -24,6 +24,7 @@ use crate::call::{Failure, Reply};
 use crate::event::Event;
 use crate::ids::{MemberId, RequestId};
 use crate::io::Output;
+use crate::outstanding::Outstanding;
 use crate::registry::Replication;
 use crate::time::Instant;
 use crate::wire::message::Message;
@@ -57,6 +58,10 @@ impl Replicating {
             Call::Sets { deadline, again, .. } => Some(deadline.min(again)),
         });
         due.min()
+    }
+
+    pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("calls on the replication factor", self.calls.len());
     }
 }
 

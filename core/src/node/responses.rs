@@ -19,6 +19,7 @@ use core::mem;
 use super::Node;
 use crate::ids::{ConnId, MemberId, ReadId};
 use crate::io::Output;
+use crate::outstanding::Outstanding;
 use crate::shard::command::{Answer, WATCH_WAIT};
 use crate::shard::is_large;
 use crate::shard::task::StoreTask;
@@ -173,6 +174,12 @@ impl Node {
         if self.version_of(asker) >= 6 {
             self.send(asker, Message::Answer { call, result: Err(AskError::Pending) });
         }
+    }
+}
+
+impl Responses {
+    pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("peers with unsent responses", self.by_peer.len());
     }
 }
 

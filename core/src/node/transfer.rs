@@ -37,6 +37,7 @@ use super::Node;
 use super::rate_limit::Budget;
 use crate::ids::{GroupId, MemberId, SnapshotId};
 use crate::io::Output;
+use crate::outstanding::Outstanding;
 use crate::shard::task::StoreTask;
 use crate::time::Instant;
 
@@ -170,6 +171,11 @@ impl Transfers {
     pub(super) fn deadline(&self) -> Option<Instant> {
         let waits = !self.chunks.is_empty() && self.reading.is_none();
         waits.then(|| self.budget.free_at())
+    }
+
+    pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("outgoing snapshots", self.open.len() + self.waiting.len());
+        all.add("chunks to read", self.chunks.len() + usize::from(self.reading.is_some()));
     }
 }
 

@@ -6,8 +6,9 @@ use alloc::vec::Vec;
 use super::Node;
 use super::replica::Group;
 use crate::event::Peer;
-use crate::ids::{Boot, ConnId, GroupId, LogIndex, LogSeq, MemberId};
+use crate::ids::{Boot, ConnId, GroupId, LogIndex, LogSeq, MemberId, len_usize};
 use crate::membership::Membership;
+use crate::outstanding::Outstanding;
 use crate::raft::Raft;
 use crate::registry::genesis::Genesis;
 use crate::registry::{Registered, Table};
@@ -217,6 +218,35 @@ impl<'a> View<'a> {
     #[must_use]
     pub fn is_halted(&self) -> bool {
         self.0.halted
+    }
+
+    /// The node's unfinished work.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn outstanding(&self) -> Outstanding {
+        let (node, mut outstanding) = (self.0, Outstanding::default());
+        let all = &mut outstanding;
+        all.add("internal calls", node.own.asked.len());
+        all.add("scans of replicas", node.cursors.len());
+        all.add("held acknowledgements", node.held.len());
+        all.add("unstored batches", node.unstored.len() + node.unstored_batches.len());
+        all.add("unstored bytes", len_usize(node.unstored_bytes));
+        all.add("bytes of proposals", node.proposals_bytes);
+        all.add("replicas to drop", node.dropping.len() + node.drops.len());
+        all.add("store syncs", node.persist.under_way.into());
+        node.groups.values().for_each(|group| group.count_outstanding(all));
+        node.router.count_outstanding(all);
+        node.reads.count_outstanding(all);
+        node.responses.count_outstanding(all);
+        node.transfers.count_outstanding(all);
+        node.replicating.count_outstanding(all);
+        node.requests.count_outstanding(all);
+        node.leases.count_outstanding(all);
+        node.coordinator.count_outstanding(all);
+        node.resolver.count_outstanding(all);
+        node.consumer.count_outstanding(all);
+        node.subscriptions.count_outstanding(all);
+        outstanding
     }
 }
 

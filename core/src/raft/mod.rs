@@ -45,6 +45,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::ids::{GroupId, LogIndex, LogSeq, MemberId, ReplicaId, Term};
+use crate::outstanding::Outstanding;
 use crate::raft::message::Role;
 use crate::rng::Rng;
 use crate::store::StoreState;
@@ -733,6 +734,20 @@ impl Raft {
         self.handed = state.index;
         fx.records.push(self.compaction_record());
         self.unstored.push_back((None, Waiting::Cut));
+    }
+
+    pub(crate) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("unstored Raft records", self.unstored.len());
+        all.add("incoming snapshots", self.receiving.iter().count());
+        self.installing.count_outstanding(all);
+        let State::Leader(leader) = &self.state else { return };
+        all.add("read index requests", leader.reads_waiting.len() + leader.reads_asked.len());
+        all.add("leadership transfers", leader.transfer.iter().count());
+        for progress in leader.progress.values() {
+            if let Mode::Replicate { flight } = &progress.mode {
+                all.add("appends in flight", flight.len());
+            }
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use super::message::{Body, Replica};
 use super::{Effects, Install, Mode, Raft, State};
 use crate::ids::{LogIndex, SnapshotId, Term};
+use crate::outstanding::Outstanding;
 use crate::store::StoreState;
 use crate::time::Instant;
 
@@ -56,6 +57,10 @@ impl Installing {
     fn end(&mut self) {
         self.tasks = self.tasks.checked_sub(1).expect("each result belongs to a task");
         self.closing &= self.tasks > 0;
+    }
+
+    pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("chunks to install", crate::ids::len_usize(self.tasks) + usize::from(self.closing));
     }
 }
 

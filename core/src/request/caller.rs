@@ -16,6 +16,7 @@ use super::{
 };
 use crate::error::Refused;
 use crate::ids::{ConnId, MemberId, RequestId, len_u64};
+use crate::outstanding::Outstanding;
 use crate::rng::Rng;
 use crate::time::Instant;
 use crate::wire::request::{Ask, Part, SKIPPED_MAX, StreamOf, headers_bytes, streams_bytes};
@@ -197,6 +198,10 @@ impl Callers {
         let asked = self.requests.get_mut(&request).expect("a deferred request exists");
         asked.at = At::Due(at);
         self.due.insert((at, request));
+    }
+
+    pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("outgoing requests", self.requests.len());
     }
 }
 

@@ -13,6 +13,7 @@ use core::time::Duration;
 
 use super::WINDOW;
 use crate::ids::{ConnId, RequestId, len_u64};
+use crate::outstanding::Outstanding;
 use crate::time::Instant;
 use crate::wire::Message;
 use crate::wire::request::Part;
@@ -241,5 +242,10 @@ impl Lanes {
             assert!(lane.waiting.is_empty() || is_full, "4: only a full window makes parts wait");
             assert!(!is_full || !lane.is_open(), "4: a lane marked full has no room");
         }
+    }
+
+    pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("full request windows", self.full.len());
+        all.add("queued request parts", self.lanes.values().map(|lane| lane.waiting.len()).sum());
     }
 }

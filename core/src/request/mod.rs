@@ -72,6 +72,7 @@ use bytes::Bytes;
 use crate::config::Limits;
 use crate::error::Refused;
 use crate::ids::{Boot, ConnId, MemberId, RequestId, len_u64};
+use crate::outstanding::Outstanding;
 use crate::rng::Rng;
 use crate::time::Instant;
 use crate::wire::Message;
@@ -751,6 +752,13 @@ impl Requests {
             Side::Caller(request) => self.callers.forget_answered(request),
             Side::Handler(handle) => self.server.forget_answered(handle),
         }
+    }
+
+    pub(crate) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("streams", self.streams.len());
+        self.callers.count_outstanding(all);
+        self.server.count_outstanding(all);
+        self.lanes.count_outstanding(all);
     }
 }
 

@@ -12,6 +12,7 @@ use super::{
     TooLarge, Via, Way, check_parts,
 };
 use crate::ids::{MemberId, len_u64};
+use crate::outstanding::Outstanding;
 use crate::time::Instant;
 use crate::wire::request::{Ask, Part, headers_bytes, streams_bytes};
 
@@ -115,6 +116,11 @@ impl Server {
         );
         let reachable = self.handled.values().filter(|handling| handling.caller.is_some()).count();
         assert_eq!(reachable, self.by_number.len(), "1: `by_number` is complete");
+    }
+
+    pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("incoming requests", self.handled.len());
+        all.add("bytes of handlers", self.bytes);
     }
 }
 

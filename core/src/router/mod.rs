@@ -36,6 +36,7 @@ use crate::call::{Failure, Reply};
 use crate::config::{Limits, Timers};
 use crate::ids::{CursorId, GroupId, MemberId, RequestId, Seq, len_u64};
 use crate::io::Output;
+use crate::outstanding::Outstanding;
 use crate::rng::Rng;
 use crate::shard::command::Command;
 use crate::time::Instant;
@@ -335,6 +336,16 @@ impl Router {
             let open = matches!(route.session, Session::Open(_));
             assert!(open || route.window.is_empty(), "the window needs an open session");
         }
+    }
+
+    pub(crate) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("calls", self.calls.len());
+        all.add("queries", self.asks.len() + self.ask_due.len());
+        all.add(
+            "routes with writes",
+            self.routes.values().filter(|route| !route.is_idle()).count(),
+        );
+        all.add("scans of callers", self.cursors.len());
     }
 }
 

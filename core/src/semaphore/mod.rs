@@ -34,6 +34,7 @@ pub(crate) use self::undo::Undo;
 use crate::bounded::TOKENS_MAX;
 use crate::call::{Failure, Reply};
 use crate::ids::{GroupId, RequestId, Token};
+use crate::outstanding::Outstanding;
 use crate::shard::command::Command;
 use crate::shard::semaphore::command::{
     PLACE, SemaphoreAnswer, SemaphoreCommand, SemaphoreOutcome, Want, countable,
@@ -737,6 +738,20 @@ impl Leases {
         assert!(
             self.due.iter().take(CHECKED).all(|&(at, id)| self.all[&id].due == Some(at)),
             "each timer matches its lease's `due`"
+        );
+    }
+
+    pub(crate) fn count_outstanding(&self, all: &mut Outstanding) {
+        let is_pending = |lease: &&Lease| !matches!(lease.stage, Stage::Held(..));
+        all.add("acquires", self.all.values().filter(is_pending).count());
+        all.add("acquires to undo", self.undoing.len());
+        all.add(
+            "releases",
+            self.hurried.len() + self.transacted.len() + self.releasing.iter().count(),
+        );
+        all.add(
+            "puts that wait for a lease",
+            self.lives.values().map(|lives| lives.early.len()).sum(),
         );
     }
 }

@@ -19,6 +19,7 @@ use super::command::Query;
 use super::task::StoreDone;
 use crate::config::Limits;
 use crate::ids::{GroupId, MemberId, ReadId};
+use crate::outstanding::Outstanding;
 
 /// A read that the worker has not answered.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -216,6 +217,14 @@ impl Admission {
 
     fn load(&self, peer: Peer) -> Load {
         peer.and_then(|peer| self.unsent.get(&peer)).map(|unsent| unsent.all).unwrap_or_default()
+    }
+
+    pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("deferred reads", self.deferred.values().map(BTreeMap::len).sum());
+        all.add(
+            "awaited sends",
+            self.unsent.values().filter(|unsent| unsent.awaited.is_some()).count(),
+        );
     }
 }
 

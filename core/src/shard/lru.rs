@@ -49,6 +49,10 @@ impl<K: Ord + Copy, V> Lru<K, V> {
     pub(super) fn remove(&mut self, key: K) {
         self.items.remove(&key);
     }
+
+    pub(super) fn len(&self) -> usize {
+        self.items.len()
+    }
 }
 
 #[cfg(test)]

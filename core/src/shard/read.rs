@@ -23,6 +23,7 @@ use super::transfer::Filling;
 use super::{kv, semaphore, topic};
 use crate::config::Limits;
 use crate::ids::{CursorId, GroupId, ReadId, Revision, len_u64, len_usize};
+use crate::outstanding::Outstanding;
 use crate::store::{Store, StoreError, View};
 
 /// Answers queries and keeps the snapshots of open scans.
@@ -355,6 +356,11 @@ impl<S: Store> Reader<S> {
             range
         });
         Ok((items, rest))
+    }
+
+    pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("scans in the store", self.cursors.len());
+        all.add("long reads", self.jobs.len());
     }
 }
 

@@ -28,6 +28,7 @@ use super::topic::{self, TopicRecord};
 use super::transaction::Record;
 use super::ttl::Endings;
 use crate::ids::{Epoch, GroupId, LogIndex, Revision, SessionId, SnapshotId, Token};
+use crate::outstanding::Outstanding;
 use crate::store::{Store, StoreError, StoreState, View};
 
 /// Version of the chunks' format.
@@ -155,6 +156,10 @@ impl<S: Store> Sender<S> {
         if let Some(loading) = self.loading.as_mut().filter(|loading| loading.id == id) {
             loading.is_closed = true;
         }
+    }
+
+    pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("snapshots open for sending", self.snapshots.len() + self.loading.iter().count());
     }
 }
 

@@ -18,6 +18,7 @@ use super::state::State;
 use super::task::StoreDone;
 use super::topic::query::TopicAnswer;
 use crate::ids::{ReadId, Token};
+use crate::outstanding::Outstanding;
 
 /// The long polls of one group.
 #[derive(Clone, Debug, Default)]
@@ -165,6 +166,11 @@ impl Waits {
     /// The ids of all long polls.
     pub(super) fn reads(&self) -> Vec<ReadId> {
         self.asked.keys().copied().collect()
+    }
+
+    pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("long polls", self.asked.len());
+        all.add("indexed long polls", self.turns.len() + self.elections.len() + self.topics.len());
     }
 }
 

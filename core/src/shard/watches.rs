@@ -31,6 +31,7 @@ use super::command::{Answer, Changed, Query, Watch};
 use super::history::{History, Memory};
 use super::state::State;
 use crate::ids::{ReadId, Revision, len_usize};
+use crate::outstanding::Outstanding;
 use crate::time::nanos;
 
 /// All watched ranges of a group.
@@ -260,6 +261,10 @@ impl Watches {
             });
             !by_prefix.is_empty()
         });
+    }
+
+    pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("watch queries", self.open.len() + self.waiting.len());
     }
 }
 

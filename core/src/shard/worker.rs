@@ -48,6 +48,7 @@ use super::waits::Waits;
 use super::watches::Watches;
 use crate::config::Limits;
 use crate::ids::{Epoch, GroupId, SnapshotId};
+use crate::outstanding::Outstanding;
 use crate::raft::message::{Entry, Membership};
 use crate::store::{Store, StoreError, StoreState, SyncNumber, WriteBatch};
 
@@ -239,6 +240,20 @@ impl<S: Store> Worker<S> {
     #[must_use]
     pub fn has_garbage(&self) -> bool {
         !self.garbage.is_empty() || !self.discarded.is_empty()
+    }
+
+    /// Adds the store thread's unfinished work to `all`.
+    #[doc(hidden)]
+    pub fn count_outstanding(&self, all: &mut Outstanding) {
+        let staged = self.groups.values().filter(|group| group.receiving.is_some());
+        all.add("staged snapshots", staged.count() + self.closing.len());
+        all.add("syncs in the store", self.syncing.len());
+        self.waits.values().for_each(|waits| waits.count_outstanding(all));
+        self.watches.values().for_each(|watches| watches.count_outstanding(all));
+        self.reader.count_outstanding(all);
+        self.locked.count_outstanding(all);
+        self.admission.count_outstanding(all);
+        self.sender.count_outstanding(all);
     }
 
     /// Waits for the syncs in progress, and emits the results of the tasks that requested them.

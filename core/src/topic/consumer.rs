@@ -34,6 +34,7 @@ use self::options::Given;
 use self::shared::{Demand, DemandKey};
 use crate::call::{ClaimWish, Claimed, Delivery, Failure, GivenOptions, Reply, Source};
 use crate::ids::{RequestId, len_usize};
+use crate::outstanding::Outstanding;
 use crate::rng::Rng;
 use crate::shard::semaphore::command::countable;
 use crate::shard::topic::command::{ProcOp, ProcStep, TopicError, TopicOp, TopicOutcome};
@@ -616,6 +617,13 @@ impl Consumer {
             }
         }
         self.steps.push(Step::Reply { request, result });
+    }
+
+    pub(crate) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("claim calls", self.all.len() + self.due.len());
+        all.add("queries for claims", self.watches.len() + self.looks.len());
+        all.add("calls that end claims", self.closing.len() + self.failing.len());
+        self.demands.values().for_each(|demand| demand.count_outstanding(all));
     }
 }
 

@@ -8,6 +8,7 @@ use core::time::Duration;
 use super::consumer::{ProcKey, refusal_in};
 use crate::call::{Failure, Reply};
 use crate::ids::RequestId;
+use crate::outstanding::Outstanding;
 use crate::shard::topic::command::{SUBSCRIPTION_LEASE, TopicError};
 use crate::time::Instant;
 
@@ -59,6 +60,10 @@ impl Subscriptions {
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.due
+    }
+
+    pub(crate) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("subscription renewals", self.asked.len());
     }
 }
 

@@ -23,6 +23,7 @@ use bytes::Bytes;
 
 use crate::call::{Conflict, Failure, Reply};
 use crate::ids::{GroupId, RequestId, SessionId};
+use crate::outstanding::Outstanding;
 use crate::rng::Rng;
 use crate::shard::semaphore::command::SemaphoreOutcome;
 use crate::shard::topic::command::{TopicOp, TopicOutcome};
@@ -491,6 +492,14 @@ impl Coordinator {
         }
         if let Some(at) = at {
             self.due.insert((at, request));
+        }
+    }
+
+    pub(crate) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("transactions", self.all.len());
+        all.add("transaction timers", self.due.len());
+        for contact in self.contacts.values() {
+            all.add("probes", contact.probed.iter().count() + contact.waiting.len());
         }
     }
 }

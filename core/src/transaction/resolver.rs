@@ -19,6 +19,7 @@ use bytes::Bytes;
 
 use crate::call::Failure;
 use crate::ids::GroupId;
+use crate::outstanding::Outstanding;
 use crate::shard::transaction::Chore;
 use crate::shard::transaction::command::{OPS_MAX, TransactionCommand, TransactionOutcome, TxnId};
 use crate::time::Instant;
@@ -167,6 +168,13 @@ impl Resolver {
 
     fn write(&mut self, group: GroupId, command: TransactionCommand<Bytes>, what: CallPurpose) {
         self.steps.push(Step { group, command, what });
+    }
+
+    pub(crate) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("decisions to deliver", self.deliveries.len());
+        all.add("decisions to forget", self.delivered.len());
+        all.add("inquiries", self.inquiries.len());
+        all.add("reservations for scans", self.reserving.len());
     }
 }
 

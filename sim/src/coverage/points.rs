@@ -65,6 +65,7 @@ coverage_points! {
     GroupForgot: "loss: a group lost entries that a replica had committed",
     PeerRefused: "link: peer refused",
     PeerFault: "link: message that the protocol forbids",
+    MessageDropped: "link: messages of a chosen kind dropped",
     Duplicate: "session: command proposed again after it was applied",
     Gap: "session: gap in the command sequence reported",
     Expired: "session: unknown to its group",

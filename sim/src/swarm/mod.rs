@@ -3,7 +3,7 @@
 //! A run has two phases. Under faults, safety must hold. After all faults have ended, liveness must
 //! hold too: within bounded time every operation ends, every group has a leader, and all replicas
 //! have applied the same entries. All data is then read once more, and the checkers check the
-//! client history.
+//! client history. Finally the clients stop, and no node may be left with unfinished work.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -44,6 +44,7 @@ use crate::world::net::nanos;
 use crate::world::timeline::{Timeline, TimelineRecorder};
 
 mod backup;
+mod leaks;
 mod restored;
 mod semaphore;
 mod show;
@@ -431,6 +432,7 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
         cluster.sim.tracker(|tracker| tracker.reach(CoveragePoint::CallStrayed));
     }
     cluster.settled(SETTLE_MAX).await.map_err(stuck)?;
+    leaks::check(&cluster, &crowd).await?;
     cluster.sim.violation(None).map_or(Ok(()), |violation| Err(broken(violation)))
 }
 

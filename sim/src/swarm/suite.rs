@@ -44,7 +44,7 @@ impl Suite {
     ];
 
     pub(super) fn plan_of(self, seed: u64) -> Plan {
-        match self {
+        let plan = match self {
             Self::Any => Plan::of(seed),
             Self::Steady => Plan::steady(seed),
             Self::Churn => Plan::churning(seed),
@@ -55,6 +55,7 @@ impl Suite {
             Self::Topics => Plan::topics(seed),
             Self::Backups => Plan::backups(seed),
             Self::Mixed => Plan::mixed(seed),
-        }
+        };
+        plan.with_drops()
     }
 }

@@ -10,6 +10,8 @@
 //! single frames within a connection. This behaviour violates the core's transport contract, but
 //! safety must still hold.
 //!
+//! On both kinds of link, a fault may drop all messages of one [`MessageKind`] for a while.
+//!
 //! Datagrams travel from inbox to inbox independently. Any link may lose, duplicate, delay or
 //! reorder them. A corrupted datagram is dropped, because in production its authentication tag or
 //! checksum reveals the damage.
@@ -31,12 +33,15 @@ use madsim::time::TimeHandle;
 use ring_core::ids::{ConnId, len_u64, len_usize};
 use ring_core::io::Dial;
 use ring_core::rng::Rng;
+use ring_core::wire::Message;
 use serde::{Deserialize, Serialize};
 
+use crate::coverage::CoveragePoint;
 use crate::lock;
 use crate::world::Sim;
 use crate::world::clock::Nanos;
 use crate::world::inbox::Delivery;
+use crate::world::message_kind::MessageKind;
 
 /// The state of all links.
 #[derive(Debug)]
@@ -53,6 +58,7 @@ struct State {
     half_open_until: Vec<Nanos>,
     /// The number of connection ends that are stalled or half-open.
     unwell: usize,
+    drops: Vec<MessageDrop>,
     rng: Rng,
     /// A separate RNG for datagrams, so that they do not shift other random choices.
     datagrams: Rng,
@@ -80,6 +86,15 @@ pub struct Link {
     pub corruption: u64,
     /// The maximum added delay.
     pub delay_max: Nanos,
+}
+
+/// A fault that drops the messages of one kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MessageDrop {
+    /// The kind that is dropped.
+    pub kind: MessageKind,
+    /// The machine that does not receive these messages. `None` stands for all machines.
+    pub receiver: Option<usize>,
 }
 
 /// Network counters, for reports.
@@ -191,6 +206,7 @@ impl Net {
             waiters: Vec::new(),
             half_open_until: vec![0; machines],
             unwell: 0,
+            drops: Vec::new(),
             rng: Rng::new(seed),
             datagrams: Rng::new(seed).fork(1),
             recorder: Recorder::of(seed),
@@ -238,14 +254,28 @@ impl Net {
     pub fn is_well(&self) -> bool {
         let state = lock(&self.state);
         let is_well = |link: &Link| *link == Link { wild: link.wild, ..Link::default() };
-        state.unwell == 0 && state.links.iter().all(is_well)
+        state.unwell == 0 && state.drops.is_empty() && state.links.iter().all(is_well)
     }
 
     /// Removes the faults of all links. Whether a link is tame or wild does not change.
     pub fn heal(&self) {
+        lock(&self.state).drops.clear();
         self.change_all(|_, _, link| {
             *link = Link { wild: link.wild, ..Link::default() };
         });
+    }
+
+    /// Begins to drop messages, until [`Self::end_drop`] or [`Self::heal`].
+    pub fn begin_drop(&self, fault: MessageDrop) {
+        lock(&self.state).drops.push(fault);
+    }
+
+    /// Undoes one call of [`Self::begin_drop`].
+    pub fn end_drop(&self, fault: MessageDrop) {
+        let drops = &mut lock(&self.state).drops;
+        if let Some(place) = drops.iter().position(|other| *other == fault) {
+            drops.swap_remove(place);
+        }
     }
 
     /// Records that a machine lost power. Its peers notice only after `until`.
@@ -383,6 +413,28 @@ impl fmt::Display for Link {
             write!(f, "{word} {}.{:02} % ", chance / 100, chance % 100)?;
         }
         write!(f, "late {:?})", Duration::from_nanos(self.delay_max))
+    }
+}
+
+impl fmt::Display for MessageDrop {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.receiver {
+            Some(machine) => write!(f, "drop {:?} to n{}", self.kind, machine + 1),
+            None => write!(f, "drop {:?} to all", self.kind),
+        }
+    }
+}
+
+/// Removes the messages that a fault drops on their way to machine `me`.
+pub(crate) fn drop_messages(sim: &Sim, me: usize, messages: &mut Vec<Message>) {
+    let before = messages.len();
+    for fault in &lock(&sim.net.state).drops {
+        if fault.receiver.is_none_or(|receiver| receiver == me) {
+            messages.retain(|message| MessageKind::of(message) != fault.kind);
+        }
+    }
+    if messages.len() < before {
+        sim.tracker(|tracker| tracker.reach(CoveragePoint::MessageDropped));
     }
 }
 

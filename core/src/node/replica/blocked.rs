@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::ids::{GroupId, MemberId, Seq, SessionId};
+use crate::outstanding::Outstanding;
 use crate::shard::command::ItemOutcome;
 use crate::time::Instant;
 use crate::wire::message::Message;
@@ -71,6 +72,10 @@ impl Blocked {
     /// The nodes that wait for a response.
     pub(super) fn into_members(self) -> impl Iterator<Item = MemberId> {
         self.all.into_values().map(|write| write.member)
+    }
+
+    pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("blocked writes", self.all.len());
     }
 }
 

@@ -15,6 +15,7 @@ use crate::ids::{
     GroupId, LogIndex, LogSeq, MemberId, ReadId, ReplicaId, Seq, SessionId, Term, len_u64,
 };
 use crate::node::{CatchUp, Freshness};
+use crate::outstanding::Outstanding;
 use crate::raft::message::EntryBody;
 use crate::raft::{Effects, ProposeRefused, Raft};
 use crate::shard::command::{Item, ItemOutcome, Payload, Query};
@@ -510,6 +511,15 @@ impl Group {
             "the byte count matches the proposals"
         );
         assert!(self.raft.is_leader() || !self.is_busy(), "only a leader has waiters");
+    }
+
+    pub(crate) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("proposals", self.staged.len() + self.proposed.len());
+        all.add("commands in flight", self.in_flight.len());
+        all.add("apply tasks", self.applying);
+        all.add("reads that wait for an index", self.reads.len() + self.confirming.len());
+        self.blocked.count_outstanding(all);
+        self.raft.count_outstanding(all);
     }
 }
 

@@ -21,6 +21,7 @@ use super::command::TxnId;
 use super::locks::Name;
 use super::{Span, is_name};
 use crate::ids::{GroupId, ReadId};
+use crate::outstanding::Outstanding;
 use crate::shard::admission::{Peer, Read};
 use crate::shard::command::{Query, Scan};
 use crate::shard::kv::query::KeyQuery;
@@ -122,6 +123,10 @@ impl LockedReads {
 
     pub(in crate::shard) fn is_empty(&self) -> bool {
         self.all.is_empty() && self.expiring.is_empty()
+    }
+
+    pub(in crate::shard) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("blocked reads", self.all.len() + self.expiring.len());
     }
 }
 

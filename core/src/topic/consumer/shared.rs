@@ -18,6 +18,7 @@ use core::time::Duration;
 
 use super::{CallPurpose, Consumer, Place, ProcKey, REMEMBERED_MAX, Step, refusal_in};
 use crate::call::{Claimed, Delivery, Failure, Reply};
+use crate::outstanding::Outstanding;
 use crate::shard::semaphore::command::countable;
 use crate::shard::topic::command::{
     CLAIMS_MAX, Ending, Grant, ProcOp, ProcStep, TopicError, TopicOutcome,
@@ -130,6 +131,13 @@ impl Demand {
         if mem::replace(&mut self.idle, idle) != idle && idle == Some(Idle::Disabled) {
             self.change(Waiter::Idle, Waiter::New);
         }
+    }
+
+    pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
+        all.add("calls that wait for shared claims", self.waiting.len());
+        all.add("claims read ahead", self.stock.len());
+        let steps = [self.is_taking, self.is_polling, self.is_watching, self.reading > 0];
+        all.add("steps for shared claims", steps.into_iter().map(usize::from).sum());
     }
 }
 
