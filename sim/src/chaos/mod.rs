@@ -15,6 +15,7 @@ use crate::world::clock::Nanos;
 use crate::world::disk::Disk;
 use crate::world::inbox::Delivery;
 use crate::world::member_id;
+use crate::world::net::MessageDrop;
 use crate::world::process::may_start_again;
 use crate::world::store::SimStore;
 
@@ -69,6 +70,7 @@ enum What {
     Forget(usize, Box<Backup>, Nanos),
     Resume(usize),
     Clear(u64),
+    EndDrop(MessageDrop),
     Quick(usize),
     Informed(usize),
     /// Makes all replicas of a group voters again.
@@ -186,6 +188,7 @@ impl Chaos {
             What::Forget(m, backup, down) => self.tear(cluster, m, &backup, down),
             What::Resume(m) => cluster.sim.machines[m].inbox.resume(),
             What::Clear(number) => cluster.clear(number),
+            What::EndDrop(fault) => cluster.sim.net.end_drop(fault),
             What::Quick(m) => {
                 let state = &mut *lock(&cluster.sim.machines[m].state);
                 (state.slow, state.slow_store) = (1, 1);
@@ -254,6 +257,11 @@ impl Chaos {
             Fault::BadLink(machine, link, long) => {
                 let number = cluster.worsen(Some(*machine), *link);
                 self.at(now + long, What::Clear(number));
+            }
+            Fault::Drop(fault, long) => {
+                cluster.sim.oracle(|oracle| oracle.expect_losses());
+                cluster.sim.net.begin_drop(*fault);
+                self.at(now + long, What::EndDrop(*fault));
             }
             Fault::Reset(a, b) => {
                 cluster.sim.machines[*a].inbox.push(Delivery::Reset { peer: *b });
@@ -349,6 +357,7 @@ impl Chaos {
             | Fault::OneWay(..)
             | Fault::Storm(..)
             | Fault::BadLink(..)
+            | Fault::Drop(..)
             | Fault::Reset(..)
             | Fault::Jump(..)
             | Fault::Reshape(..)

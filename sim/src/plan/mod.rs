@@ -17,12 +17,13 @@ use serde_json::Value as Json;
 use crate::oracle::model::ring::shard_of;
 use crate::world::Pace;
 use crate::world::clock::Nanos;
-use crate::world::net::Link;
+use crate::world::net::{Link, MessageDrop};
 use crate::world::release::Releases;
 
 mod backup;
 mod bootstrap;
 mod churn;
+mod drops;
 mod faults;
 mod mixed;
 mod outages;
@@ -224,6 +225,8 @@ pub enum Fault {
     Storm(Link, Nanos),
     /// Links to and from a machine have these faults.
     BadLink(usize, Link, Nanos),
+    /// The messages of one kind are dropped.
+    Drop(MessageDrop, Nanos),
     /// Connections between two machines break.
     Reset(usize, usize),
     /// The disk and the store of a machine slow down by this factor.
@@ -375,6 +378,7 @@ impl Plan {
             | Fault::Island(..)
             | Fault::Storm(..)
             | Fault::BadLink(..)
+            | Fault::Drop(..)
             | Fault::Reset(..)
             | Fault::Slow(..)
             | Fault::SyncFails(_)

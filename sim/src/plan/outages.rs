@@ -134,6 +134,7 @@ impl Outages {
             }
             Fault::Storm(..)
             | Fault::BadLink(..)
+            | Fault::Drop(..)
             | Fault::Reset(..)
             | Fault::Slow(..)
             | Fault::Churn(_)

@@ -169,6 +169,7 @@ impl fmt::Display for Fault {
             }
             Self::Storm(link, long) => write!(f, "all links {link} for {}", s(long)),
             Self::BadLink(m, link, long) => write!(f, "links of n{} {link} for {}", m + 1, s(long)),
+            Self::Drop(fault, long) => write!(f, "{fault} for {}", s(long)),
             Self::Reset(a, b) => write!(f, "reset n{} n{}", a + 1, b + 1),
             Self::Slow(who, times, long) => {
                 write!(f, "disk of {who} {times}x slow for {}", s(long))

@@ -307,6 +307,7 @@ impl Fault {
             | Self::Island(_, _, long)
             | Self::Storm(_, long)
             | Self::BadLink(_, _, long)
+            | Self::Drop(_, long)
             | Self::Slow(_, _, long)
             | Self::Full(_, long)
             | Self::Reshape(_, _, _, long)
@@ -358,6 +359,7 @@ impl Fault {
             | Self::OneWay(..)
             | Self::Storm(..)
             | Self::BadLink(..)
+            | Self::Drop(..)
             | Self::Reset(..)
             | Self::Jump(..)
             | Self::Reshape(..)
@@ -390,6 +392,10 @@ impl Fault {
             | Self::Jump(machine, _)
             | Self::Churn(Change::Replicate(machine, _)) => {
                 *machine %= machines;
+                Some(self)
+            }
+            Self::Drop(fault, _) => {
+                fault.receiver = fault.receiver.map(|machine| machine % machines);
                 Some(self)
             }
             Self::Reshape(_, voters, learners, _) => {

@@ -9,6 +9,8 @@
 //! | [`wal`] | group commit of the WAL on the simulated disk |
 //! | `host` | the implementation of core's `World` |
 //! | `reads`, `requests` | checks of store reads; requests between nodes |
+//! | [`message_kind`] | the kinds of message that a fault can drop |
+//! | `leaks` | the unfinished work of each node at the end of a run |
 //! | [`process`] | one node and its event loop |
 //! | [`release`] | nodes of earlier releases |
 //! | [`trace`] | the hash of a run, and its latest events |
@@ -20,7 +22,9 @@ pub mod disk;
 pub(crate) mod due;
 pub(crate) mod host;
 pub mod inbox;
+pub(crate) mod leaks;
 pub mod machine;
+pub mod message_kind;
 pub mod net;
 pub mod process;
 pub(crate) mod reads;
@@ -65,6 +69,7 @@ pub struct Sim {
     pub members: usize,
     /// The network.
     pub net: Net,
+    pub(crate) leaks: leaks::Leaks,
     watch: Mutex<Watch>,
     timeline: OnceLock<TimelineRecorder>,
 }
@@ -137,6 +142,7 @@ impl Sim {
             machines,
             members,
             net: Net::new(count, seed),
+            leaks: leaks::Leaks::default(),
             watch: Mutex::new(Watch {
                 oracle: Oracle::new(members),
                 trace: Trace::new(count, aloud),

@@ -332,6 +332,7 @@ impl Process {
         self.world.sim.oracle(|oracle| oracle.check_derived(self.world.me, &self.node, reported));
         self.watch_ring();
         self.check_heartbeats();
+        self.world.sim.leaks.on_turn(self.world.me, &self.node, self.worker.as_ref());
         if self.machine().inbox.on_turn() {
             let (now, runs) = (self.world.now, self.world.sim.running());
             self.world.sim.oracle(|oracle| oracle.on_went_on(self.world.me, now, &runs));
@@ -610,6 +611,7 @@ impl Process {
                         !matches!(message.inner(), Message::Table(_) | Message::TableVersion(_))
                     });
                 }
+                net::drop_messages(&self.world.sim, self.world.me, &mut messages);
                 messages.iter_mut().for_each(|message| limit_handshake(message, self.world.format));
                 self.note_raft_messages(&messages);
                 self.note_received(conn, &messages);

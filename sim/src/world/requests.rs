@@ -177,6 +177,10 @@ impl Traffic {
         request_task: RequestTask,
     ) {
         match request_task {
+            RequestTask::Ask if sim.leaks.is_draining() => {
+                self.ends.cancel_all(sim, node);
+                self.begin(sim.pace.requests);
+            }
             RequestTask::Ask => {
                 self.ask(sim, me, node, now);
                 self.ends.show(sim);

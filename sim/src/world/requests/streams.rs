@@ -238,6 +238,15 @@ impl Ends {
         }
     }
 
+    /// Cancels every open end.
+    pub(super) fn cancel_all(&mut self, sim: &Sim, node: &mut Node) {
+        let writers = self.writers.keys().map(|stream| (*stream, Half::Write));
+        let readers = self.readers.keys().map(|stream| (*stream, Half::Read));
+        for (stream, half) in writers.chain(readers).collect::<Vec<_>>() {
+            self.leave(sim, node, stream, half);
+        }
+    }
+
     pub(super) fn on_broken(&mut self, sim: &Sim, stream: StreamId, half: Half) {
         match self.close(stream, half) {
             Some(pipe) => {
