@@ -6,6 +6,7 @@
 //! | [`config`] | 0 | a node's configuration and limits |
 //! | [`bounded`] | 0 | bounds on the length of decoded lists |
 //! | [`error`] | 0 | the error for a rejected call |
+//! | `caps` | 0 | constants that the simulator can lower |
 //! | `outstanding` | 0 | counts of unfinished work, for the simulator |
 //! | [`membership`] | 1 | **failure detection**: SWIM with Lifeguard |
 //! | [`ring`] | 1 | **the hash ring**: maps keys to slots, and slots and shards to members |
@@ -46,6 +47,8 @@ pub mod backup;
 mod bootstrap;
 pub mod bounded;
 pub mod call;
+#[doc(hidden)]
+pub mod caps;
 pub mod config;
 pub mod error;
 pub mod event;

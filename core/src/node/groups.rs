@@ -9,6 +9,7 @@ use core::mem;
 use super::Node;
 use super::reads::ReadStage;
 use super::replica::Group;
+use crate::caps::Cap;
 use crate::event::{Event, Halt};
 use crate::ids::{GroupId, LogIndex, LogSeq, MemberId, ReadId, ReplicaId, SnapshotId};
 use crate::io::Output;
@@ -228,7 +229,9 @@ impl Node {
                     let acknowledgement = (to, Message::Raft(message));
                     // While the disk stalls, the leader retransmits. Do not accumulate duplicate
                     // acknowledgements without bound.
-                    if held.len() < HELD_MAX || !held.contains(&acknowledgement) {
+                    if !self.caps.is_reached(Cap::HeldAcks, held.len(), HELD_MAX)
+                        || !held.contains(&acknowledgement)
+                    {
                         held.push(acknowledgement);
                     }
                 }
@@ -327,9 +330,10 @@ impl Node {
         let memory_max = self.log_memory_max();
         let group = self.groups.get_mut(&id).expect("the group was driven above");
         let waits = group.may_apply_later(memory_max) && self.rounds.holds(id);
-        while !waits && group.applying < APPLYING_MAX {
-            let entries = group.raft.take_committed(APPLY_BYTES);
+        while !waits && !self.caps.is_reached(Cap::ApplyTasks, group.applying, APPLYING_MAX) {
+            let entries = group.raft.take_committed(self.caps.get(Cap::ApplyBytes, APPLY_BYTES));
             let Some(last) = entries.last() else { break };
+            self.caps.note(Cap::ApplyBytes, last.index < group.raft.commit());
             let answers = group.wants_outcomes(last.index);
             group.applying += 1;
             let task = StoreTask::Apply { group: id, entries, answers };
@@ -486,7 +490,7 @@ impl Node {
             if is_free && group.raft.could_hand_over(replica.id) {
                 successors.push((id, replica.id));
             }
-            if successors.len() == HAND_OVERS {
+            if self.caps.is_reached(Cap::LeaderTransfers, successors.len(), HAND_OVERS) {
                 break;
             }
         }

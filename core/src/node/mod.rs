@@ -93,6 +93,7 @@ use alloc::vec::Vec;
 
 use crate::bootstrap::discovery::Discovery;
 use crate::bootstrap::fixed::Bootstrap;
+use crate::caps::Caps;
 use crate::config::Config;
 use crate::event::{Event, Halt};
 use crate::ids::{Boot, CursorId, GroupId, LogSeq, MemberId, ReadId, RequestId};
@@ -258,6 +259,7 @@ pub struct Node {
     versions: Versions,
     /// The wall-clock time of the last turn. It is used only to stamp Raft entries.
     wall_ms: u64,
+    caps: Caps,
 }
 
 /// The node's internal calls.

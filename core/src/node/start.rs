@@ -20,6 +20,7 @@ use super::version::Versions;
 use super::{Departure, Node, OwnCalls, Pending, Persist, groups, registry, shards};
 use crate::bootstrap::discovery::Discovery;
 use crate::bootstrap::fixed::Bootstrap;
+use crate::caps::Caps;
 use crate::config::{Config, ConfigError, validate};
 use crate::event::Halt;
 use crate::ids::{GroupId, LogSeq, MemberId, ReadId};
@@ -128,6 +129,7 @@ impl Node {
             touched: GroupSet::default(),
             spare: groups::Spare::default(),
             rounds: Rounds::default(),
+            caps: Caps::default(),
             records: Vec::new(),
             held: BTreeMap::new(),
             unstored: BTreeMap::new(),
@@ -183,6 +185,15 @@ impl Node {
         };
         node.start(now.instant, recovered, closed, forgotten).map_err(StartError::Halt)?;
         Ok(node)
+    }
+
+    /// Lowers constants, before the first turn. Only for a simulation: see [`crate::caps`].
+    #[doc(hidden)]
+    pub fn set_caps(&mut self, caps: &Caps) {
+        self.router.caps = caps.clone();
+        self.transfers.caps = caps.clone();
+        self.consumer.caps = caps.clone();
+        self.caps = caps.clone();
     }
 
     fn start(

@@ -35,6 +35,7 @@ use core::time::Duration;
 
 use super::Node;
 use super::rate_limit::Budget;
+use crate::caps::{Cap, Caps};
 use crate::ids::{GroupId, MemberId, SnapshotId};
 use crate::io::Output;
 use crate::outstanding::Outstanding;
@@ -58,6 +59,7 @@ pub(super) struct Transfers {
     budget: Budget,
     /// When a group that this member leads last received a call.
     called: Instant,
+    pub(super) caps: Caps,
 }
 
 /// A member is idle when it has received no call for this duration.
@@ -78,6 +80,7 @@ impl Transfers {
             reading: None,
             budget: Budget::new(bytes_per_second),
             called: Instant(0),
+            caps: Caps::default(),
         }
     }
 
@@ -129,7 +132,8 @@ impl Transfers {
     }
 
     fn open_waiting(&mut self) {
-        while self.open.len() < SENDING_MAX
+        while !self.waiting.is_empty()
+            && !self.caps.is_reached(Cap::Snapshots, self.open.len(), SENDING_MAX)
             && let Some((snapshot, group)) = self.waiting.pop_front()
         {
             self.begun += 1;

@@ -33,6 +33,7 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use crate::call::{Failure, Reply};
+use crate::caps::Caps;
 use crate::config::{Limits, Timers};
 use crate::ids::{CursorId, GroupId, MemberId, RequestId, Seq, len_u64};
 use crate::io::Output;
@@ -77,6 +78,7 @@ pub(crate) struct Router {
     copied_from: BTreeMap<GroupId, MemberId>,
     /// The replies to the node's internal calls.
     own: Vec<(RequestId, Result<Reply, Failure>)>,
+    pub(crate) caps: Caps,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -120,6 +122,7 @@ impl Router {
             cursors: BTreeMap::new(),
             copied_from: BTreeMap::new(),
             own: Vec::new(),
+            caps: Caps::default(),
         }
     }
 

@@ -10,6 +10,7 @@ use postcard::ser_flavors::Size;
 
 use super::{AT_ONCE, At, PAUSE, Reach, Router, choose_replica};
 use crate::call::{Failure, Reply};
+use crate::caps::{Cap, Caps};
 use crate::config::Timers;
 use crate::ids::{GroupId, MemberId, RequestId, Seq, SessionId};
 use crate::io::Output;
@@ -147,7 +148,7 @@ impl Router {
                     route.pause_until = now + PAUSE;
                 }
                 let idle = !route.awaits();
-                let parts = route.take_unsent();
+                let parts = route.take_unsent(&self.caps);
                 if parts.is_empty() {
                     return;
                 }
@@ -400,9 +401,9 @@ impl Route {
     }
 
     /// Takes the unsent commands, split into messages of about `PROPOSE_BYTES`.
-    fn take_unsent(&mut self) -> Vec<Vec<(Seq, Bytes)>> {
+    fn take_unsent(&mut self, caps: &Caps) -> Vec<Vec<(Seq, Bytes)>> {
         let mut parts: Vec<Vec<(Seq, Bytes)>> = Vec::new();
-        let mut bytes = PROPOSE_BYTES;
+        let mut bytes = 0;
         for (&seq, write) in &mut self.window {
             if write.sent {
                 continue;
@@ -410,7 +411,7 @@ impl Route {
             write.sent = true;
             write.ever_sent = true;
             bytes += write.command.len();
-            if bytes > PROPOSE_BYTES {
+            if parts.is_empty() || caps.is_exceeded(Cap::ProposeBytes, bytes, PROPOSE_BYTES) {
                 parts.push(Vec::new());
                 bytes = write.command.len();
             }

@@ -17,6 +17,7 @@ use core::ops::Bound;
 
 use super::command::Query;
 use super::task::StoreDone;
+use crate::caps::{Cap, Caps};
 use crate::config::Limits;
 use crate::ids::{GroupId, MemberId, ReadId};
 use crate::outstanding::Outstanding;
@@ -49,6 +50,7 @@ pub(super) struct Admission {
     /// Whether this run has resumed a read. Every run may resume at least one read, even if its
     /// responses have already reached `RUN_BYTES`.
     has_resumed: bool,
+    pub(super) caps: Caps,
 }
 
 /// A read that waits for its turn.
@@ -89,6 +91,7 @@ impl Admission {
             turn: None,
             produced: 0,
             has_resumed: false,
+            caps: Caps::default(),
         }
     }
 
@@ -98,7 +101,7 @@ impl Admission {
 
     /// Whether a new read of any size may run now.
     pub(super) fn admits_any(&self, peer: Peer) -> bool {
-        self.produced < RUN_BYTES && self.has_room(peer) && !self.deferred.contains_key(&peer)
+        self.run_has_room() && self.has_room(peer) && !self.deferred.contains_key(&peer)
     }
 
     /// Whether a new read with a small response may run now.
@@ -162,7 +165,7 @@ impl Admission {
 
     /// Takes the next deferred read that may run now.
     pub(super) fn resume(&mut self) -> Option<Deferred> {
-        let peer = self.next_peer().filter(|_| self.produced < RUN_BYTES || !self.has_resumed)?;
+        let peer = self.next_peer().filter(|_| self.run_has_room() || !self.has_resumed)?;
         // Resuming a read costs time even if the read waits again and produces no response.
         self.produced += RESUME_COST;
         (self.turn, self.has_resumed) = (peer, true);
@@ -225,6 +228,10 @@ impl Admission {
             "awaited sends",
             self.unsent.values().filter(|unsent| unsent.awaited.is_some()).count(),
         );
+    }
+
+    fn run_has_room(&self) -> bool {
+        !self.caps.is_reached(Cap::RunBytes, self.produced, RUN_BYTES)
     }
 }
 

@@ -88,7 +88,7 @@ pub(super) struct Applier<'a, V> {
 impl<'a, V: View> Applier<'a, V> {
     pub(super) fn new(state: &'a mut State, view: &'a V, pending: &'a mut Pending) -> Self {
         let (outcomes, gone, trail) = Default::default();
-        let (wall_ms, has_hidden_keys, budget) = (0, false, Budget::ENTRY);
+        let (wall_ms, has_hidden_keys, budget) = (0, false, Budget::of_entry(&state.caps));
         Self { state, view, pending, wall_ms, has_hidden_keys, budget, outcomes, gone, trail }
     }
 
@@ -119,7 +119,7 @@ impl<'a, V: View> Applier<'a, V> {
             EntryBody::Data(data) => {
                 self.trail.push(2);
                 let (payload, wall_ms) = self.decode(data)?;
-                (self.wall_ms, self.budget) = (wall_ms, Budget::ENTRY);
+                (self.wall_ms, self.budget) = (wall_ms, Budget::of_entry(&self.state.caps));
                 self.apply_payload(&payload)?;
             }
         }

@@ -21,6 +21,7 @@ use super::semaphore::command::{SemaphoreAnswer, SemaphoreQuery};
 use super::state::State;
 use super::transfer::Filling;
 use super::{kv, semaphore, topic};
+use crate::caps::{Cap, Caps};
 use crate::config::Limits;
 use crate::ids::{CursorId, GroupId, ReadId, Revision, len_u64, len_usize};
 use crate::outstanding::Outstanding;
@@ -35,6 +36,7 @@ pub(super) struct Reader<S: Store> {
     /// The maximum number of keys, and of tombstones, that one step examines.
     pub(super) step_keys: usize,
     jobs: VecDeque<(ReadId, Peer, Job<S::Snapshot>)>,
+    pub(super) caps: Caps,
 }
 
 /// The result of starting a read.
@@ -93,6 +95,7 @@ impl<S: Store> Reader<S> {
             page_bytes: limits.scan_bytes,
             step_keys: limits.scan_keys.div_ceil(4),
             jobs: VecDeque::new(),
+            caps: Caps::default(),
         }
     }
 
@@ -144,7 +147,12 @@ impl<S: Store> Reader<S> {
         let may_refuse = !matches!(read.query, Query::ScanNext { .. });
         Ok(match step {
             Break(answer) => Progress::Done(answer),
-            Continue(_) if may_refuse && self.jobs.len() >= JOBS_MAX => Progress::Refused,
+            Continue(_)
+                if may_refuse
+                    && self.caps.is_reached(Cap::LongReads, self.jobs.len(), JOBS_MAX) =>
+            {
+                Progress::Refused
+            }
             Continue(job) => {
                 self.jobs.push_back((read.id, read.peer, job));
                 Progress::Unfinished
@@ -301,7 +309,9 @@ impl<S: Store> Reader<S> {
             view.scan_lengths(&range.from, &range.to, self.step_keys, &mut |full, len| {
                 keys += 1;
                 bytes += full.len() - range.strip + len.saturating_sub(key::REVISION);
-                if keys >= self.step_keys || bytes >= STEP_BYTES {
+                if keys >= self.step_keys
+                    || self.caps.is_reached(Cap::CountBytes, bytes, STEP_BYTES)
+                {
                     last = Some(full.to_vec());
                 }
                 last.is_none()

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::command::Outcome;
 use super::state::COUNTER_MAX;
+use crate::caps::{Cap, Caps};
 use crate::ids::{Seq, SessionId, len_u64};
 
 /// Limits that must be equal on all replicas of a group, because the replicas would otherwise apply
@@ -36,6 +37,16 @@ const RULES_MAX: Rules =
     Rules { sessions: 1 << 16, session_ttl: u64::MAX, session_replies: 1 << 16, replies: 1 << 20 };
 
 impl Rules {
+    /// These rules under lowered caps.
+    pub(super) fn lowered(self, caps: &Caps) -> Self {
+        Self {
+            sessions: caps.get(Cap::Sessions, self.sessions),
+            session_replies: caps.get(Cap::SessionReplies, self.session_replies),
+            replies: caps.get(Cap::Replies, self.replies),
+            ..self
+        }
+    }
+
     pub(super) fn are_sane(&self) -> bool {
         (1..=RULES_MAX.sessions).contains(&self.sessions)
             && (1..=RULES_MAX.session_replies).contains(&self.session_replies)
@@ -116,6 +127,7 @@ pub(super) struct Sessions {
     idle_since: u64,
     /// Sessions that changed since they were last written to the store.
     touched: Vec<SessionId>,
+    pub(super) caps: Caps,
 }
 
 impl Sessions {
@@ -162,6 +174,7 @@ impl Sessions {
             let idlest = self.idlest(|_| true).expect("the limit is at least one");
             self.remove(idlest);
             gone.push(idlest);
+            self.caps.note(Cap::Sessions, true);
         }
         if self.map.is_empty() {
             self.idle_since = now;
@@ -204,9 +217,11 @@ impl Sessions {
         let kept = len_u64(session.replies.len());
         if kept > u64::from(rules.session_replies) {
             self.replies -= session.forget(1);
+            self.caps.note(Cap::SessionReplies, true);
         }
         if len_u64(self.replies) > u64::from(rules.replies) {
             self.shed();
+            self.caps.note(Cap::Replies, true);
         }
     }
 

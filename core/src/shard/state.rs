@@ -20,6 +20,7 @@ use super::topic::{TopicRecord, Topics};
 use super::transaction::{Record, Transactions};
 use super::ttl::Endings;
 use super::{key, semaphore};
+use crate::caps::Caps;
 use crate::ids::{Epoch, GroupId, LogIndex, Revision, SessionId, Term, Token};
 use crate::raft::message::Membership;
 use crate::store::{StoreError, StoreState, View};
@@ -97,6 +98,7 @@ pub(super) struct State {
     pub(super) epoch: Epoch,
     /// Whether the state changed since it was last written to the store.
     touched: bool,
+    pub(super) caps: Caps,
 }
 
 impl State {
@@ -220,6 +222,15 @@ impl State {
         Ok(())
     }
 
+    /// Applies lowered caps. The session limits are not among them: they are stored in `Meta`.
+    pub(super) fn set_caps(&mut self, caps: &Caps) {
+        self.sessions.caps = caps.clone();
+        self.semaphores.caps = caps.clone();
+        self.transactions.caps = caps.clone();
+        self.topics.caps = caps.clone();
+        self.caps = caps.clone();
+    }
+
     pub(super) fn store_state(&self) -> StoreState {
         StoreState {
             group: self.meta.group,
@@ -306,6 +317,7 @@ impl State {
             meta,
             epoch,
             touched: false,
+            caps: Caps::default(),
         }
     }
 }

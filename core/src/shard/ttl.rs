@@ -26,6 +26,7 @@ use super::kv::command::Expiry;
 use super::semaphore::command::SemaphoreOutcome;
 use super::state::State;
 use crate::bounded::CHANGES_MAX;
+use crate::caps::Cap;
 use crate::ids::{Revision, Token};
 use crate::store::View;
 use crate::time::nanos;
@@ -241,11 +242,12 @@ impl<V: View> Applier<'_, V> {
         if !self.state.is_expiring() {
             return false;
         }
-        for _ in 0..REMOVED_MAX {
+        for _ in 0..self.state.caps.get(Cap::ExpiredKeys, REMOVED_MAX) {
             let Some(name) = self.state.next_expired() else { return false };
             self.remove_expired(&name);
         }
-        self.state.next_expired().is_some()
+        let has_more = self.state.next_expired().is_some();
+        self.state.caps.note(Cap::ExpiredKeys, has_more)
     }
 
     /// Removes an expired key now, without waiting for `expire_keys`. The key is removed only if a
@@ -289,6 +291,7 @@ impl<V: View> Applier<'_, V> {
     ) -> Result<(), ExpiryRefusal> {
         let State { endings, semaphores, meta, .. } = &*self.state;
         let most = if meta.version >= 6 { ENDING_MAX } else { ENDING_MAX_BEFORE_6 };
+        let most = self.state.caps.get(Cap::ExpiringKeys, most);
         let is_near_limit = endings.keys.len() + CHANGES_MAX > most;
         let mut added = BTreeSet::new();
         for (partition, key, expiry) in expiries {
@@ -308,6 +311,7 @@ impl<V: View> Applier<'_, V> {
             }
         }
         let is_full = !added.is_empty() && endings.keys.len() + added.len() > most;
+        self.state.caps.note(Cap::ExpiringKeys, is_full);
         if is_full { Err(ExpiryRefusal::Full) } else { Ok(()) }
     }
 

@@ -30,6 +30,7 @@ use super::admission::{Peer, Read};
 use super::command::{Answer, Changed, Query, Watch};
 use super::history::{History, Memory};
 use super::state::State;
+use crate::caps::Cap;
 use crate::ids::{ReadId, Revision, len_usize};
 use crate::outstanding::Outstanding;
 use crate::time::nanos;
@@ -90,7 +91,7 @@ impl Watches {
     ) -> Answer {
         if self.ranges.is_empty() {
             self.sweep.stamp = state.meta.stamp;
-        } else if self.sweep.added_bytes >= SWEEP_BYTES {
+        } else if state.caps.is_reached(Cap::WatchSweepBytes, self.sweep.added_bytes, SWEEP_BYTES) {
             self.remove_stale(state.meta.stamp);
         }
         self.revision = state.meta.revision;

@@ -46,6 +46,7 @@ use super::transfer::{self, Receiving, Sender};
 use super::ttl::Endings;
 use super::waits::Waits;
 use super::watches::Watches;
+use crate::caps::{Cap, Caps};
 use crate::config::Limits;
 use crate::ids::{Epoch, GroupId, SnapshotId};
 use crate::outstanding::Outstanding;
@@ -86,6 +87,7 @@ pub struct Worker<S: Store> {
     /// may delete that much more, so that deletion keeps up with writing.
     written: (usize, usize),
     failed: bool,
+    caps: Caps,
 }
 
 /// One group of the store.
@@ -164,12 +166,23 @@ impl<S: Store> Worker<S> {
             discarded: Vec::new(),
             written: (0, 0),
             failed: false,
+            caps: Caps::default(),
         };
         let states = worker.states();
         for state in &states {
             worker.take_removed_logs(state.group);
         }
         Ok((worker, states))
+    }
+
+    /// Lowers constants, before the first task. Only for a simulation: see [`crate::caps`].
+    #[doc(hidden)]
+    pub fn set_caps(&mut self, caps: &Caps) {
+        let states = self.groups.values_mut().filter_map(|group| group.state.as_mut());
+        states.for_each(|state| state.set_caps(caps));
+        self.reader.caps = caps.clone();
+        self.admission.caps = caps.clone();
+        self.caps = caps.clone();
     }
 
     /// Returns the applied state of each group, sorted by group.
@@ -384,7 +397,9 @@ impl<S: Store> Worker<S> {
         };
         self.answers.push(answer);
         self.wake_reads(group, false, done)?;
-        if self.pending.bytes() >= BATCH_BYTES || self.pending.writes().len() >= BATCH_KEYS {
+        if self.caps.is_reached(Cap::BatchBytes, self.pending.bytes(), BATCH_BYTES)
+            || self.caps.is_reached(Cap::BatchKeys, self.pending.writes().len(), BATCH_KEYS)
+        {
             self.flush(done)?;
         }
         Ok(())
@@ -400,6 +415,8 @@ impl<S: Store> Worker<S> {
         let pointer = Bytes::copy_from_slice(&slot.pointer.encode());
         self.pending.push(key::pointer(group).to_vec(), Some(pointer));
         let mut state = State::new(group, epoch, membership);
+        state.meta.rules = state.meta.rules.lowered(&self.caps);
+        state.set_caps(&self.caps);
         state.touch();
         self.touched.push(group);
         slot.state = Some(state);
@@ -504,8 +521,9 @@ impl<S: Store> Worker<S> {
     fn close(&mut self, closing: Closing, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
         let Closing { group, receiving, before, .. } = closing;
         let (id, hash) = (receiving.id, receiving.hash());
-        let state =
+        let mut state =
             State::load_with(&self.store, (group, receiving.epoch), Some(receiving.endings))?;
+        state.set_caps(&self.caps);
         done.push(StoreDone::Installed { state: Box::new(state.store_state()), id });
         self.reader.pinned.follow(group, Some(&state));
         let slot = self.groups.get_mut(&group).expect("a dropped group has no installation");
@@ -599,7 +617,8 @@ impl<S: Store> Worker<S> {
     fn tidy(&mut self) -> Result<(), Stop> {
         let mut batch = WriteBatch { writes: Vec::new(), whole: self.touched.is_empty() };
         let written = core::mem::take(&mut self.written);
-        let (keys_max, bytes_max) = (TIDY_KEYS + written.0, TIDY_BYTES + written.1);
+        let keys_max = self.caps.get(Cap::GarbageKeys, TIDY_KEYS) + written.0;
+        let bytes_max = self.caps.get(Cap::GarbageBytes, TIDY_BYTES) + written.1;
         let mut bytes = 0;
         while let Some((from, to)) = self.garbage.front_mut() {
             let paused = self.store.scan_lengths(from, to, keys_max, &mut |key, len| {
@@ -607,7 +626,8 @@ impl<S: Store> Worker<S> {
                 bytes += len;
                 batch.writes.len() < keys_max && bytes < bytes_max
             })?;
-            let is_full = batch.writes.len() >= keys_max || bytes >= bytes_max;
+            let is_full = self.caps.note(Cap::GarbageKeys, batch.writes.len() >= keys_max)
+                || self.caps.note(Cap::GarbageBytes, bytes >= bytes_max);
             let last = batch.writes.last().filter(|_| is_full).map(|(last, _)| last.to_vec());
             if let Some(last) = last.or(paused) {
                 // Let the next step start after the keys just deleted.

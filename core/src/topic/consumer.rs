@@ -33,6 +33,7 @@ use bytes::Bytes;
 use self::options::Given;
 use self::shared::{Demand, DemandKey};
 use crate::call::{ClaimWish, Claimed, Delivery, Failure, GivenOptions, Reply, Source};
+use crate::caps::{Cap, Caps};
 use crate::ids::{RequestId, len_usize};
 use crate::outstanding::Outstanding;
 use crate::rng::Rng;
@@ -76,6 +77,7 @@ pub(crate) struct Consumer {
     failing: BTreeMap<RequestId, Failing>,
     rng: Rng,
     steps: Vec<Step>,
+    pub(crate) caps: Caps,
 }
 
 /// A call, and the index of one of its procs.
@@ -168,6 +170,7 @@ impl Consumer {
             closing,
             served,
             turns: 0,
+            caps: Caps::default(),
             disabled,
             applied,
             demands,
@@ -497,7 +500,7 @@ impl Consumer {
         call.unseen.remove(&place.1);
         let proc = key(&call.wish.procs[place.1]);
         if idle == Idle::Disabled && !self.disabled.contains(&proc) {
-            if self.disabled.len() >= REMEMBERED_MAX {
+            if self.caps.is_reached(Cap::RememberedProcs, self.disabled.len(), REMEMBERED_MAX) {
                 self.disabled.clear();
             }
             self.disabled.insert(proc.clone());
@@ -590,7 +593,7 @@ impl Consumer {
     fn deliver(&mut self, place: Place, delivery: Box<Delivery>) {
         let call = &self.all[&place.0];
         if call.wish.procs.len() > 1 {
-            if self.served.len() >= REMEMBERED_MAX {
+            if self.caps.is_reached(Cap::RememberedProcs, self.served.len(), REMEMBERED_MAX) {
                 self.served.clear();
             }
             self.turns += 1;

@@ -59,6 +59,7 @@ impl CoverageTracker {
         if before.version >= table.version {
             return;
         }
+        self.limits.on_table(table);
         for member in &table.members {
             let was = before.member(member.id).map(|before| before.standing);
             let lost = was == Some(Standing::Active) && member.standing == Standing::Lost;

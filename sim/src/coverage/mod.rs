@@ -3,7 +3,7 @@
 //! aggressive enough.
 //!
 //! All points are inferred from the inputs and outputs of the nodes; `ring-core` has no hooks for
-//! them.
+//! them. The table also lists how many seeds lowered and reached each limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -24,20 +24,25 @@ use ring_core::wire::message::AskError;
 
 /// How often one or more runs reached each coverage point.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reached(BTreeMap<CoveragePoint, u64>);
+pub struct Reached {
+    points: BTreeMap<CoveragePoint, u64>,
+    /// The names of the limits that were lowered and reached.
+    limits: BTreeSet<String>,
+}
 
 /// For each coverage point: the number of runs that reached it, and the total count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table {
     runs: u64,
     rows: BTreeMap<CoveragePoint, (u64, u64)>,
+    limits: BTreeMap<String, u64>,
 }
 
 impl Reached {
     /// How often `point` was reached.
     #[must_use]
     pub fn count(&self, point: CoveragePoint) -> u64 {
-        self.0.get(&point).copied().unwrap_or(0)
+        self.points.get(&point).copied().unwrap_or(0)
     }
 
     pub(crate) fn add(&mut self, point: CoveragePoint) {
@@ -49,12 +54,12 @@ impl Reached {
     }
 
     pub(crate) fn add_all(&mut self, more: &Self) {
-        more.0.iter().for_each(|(point, times)| self.add_times(*point, *times));
+        more.points.iter().for_each(|(point, times)| self.add_times(*point, *times));
     }
 
     pub(crate) fn add_times(&mut self, point: CoveragePoint, times: u64) {
         if times > 0 {
-            *self.0.entry(point).or_insert(0) += times;
+            *self.points.entry(point).or_insert(0) += times;
         }
     }
 }
@@ -63,11 +68,19 @@ impl Table {
     /// Adds a run.
     pub fn add(&mut self, reached: &Reached) {
         self.runs += 1;
-        for (point, count) in &reached.0 {
+        for (point, count) in &reached.points {
             let row = self.rows.entry(*point).or_default();
             row.0 += 1;
             row.1 += count;
         }
+        for name in &reached.limits {
+            *self.limits.entry(name.clone()).or_default() += 1;
+        }
+    }
+
+    /// The limits that no run both lowered and reached.
+    pub fn missed_limits(&self) -> impl Iterator<Item = String> + '_ {
+        limits::names().filter(|name| !self.limits.contains_key(name))
     }
 
     /// The coverage points that no run reached.
@@ -84,20 +97,28 @@ impl fmt::Display for Table {
             let mark = if runs == 0 { "!" } else { " " };
             writeln!(f, "{mark} {runs:>6} {times:>9}  {}", point.words())?;
         }
+        for name in limits::names() {
+            let runs = self.limits.get(&name).copied().unwrap_or_default();
+            let mark = if runs == 0 { "!" } else { " " };
+            writeln!(f, "{mark} {runs:>6} {:>9}  limit: {name}", "")?;
+        }
         Ok(())
     }
 }
 
 mod churn;
+mod limits;
 mod points;
 mod targeted;
 
+pub(crate) use limits::LimitTracker;
 pub use points::CoveragePoint;
 
 /// Observes the inputs and outputs of the nodes, and counts coverage points.
 #[derive(Debug, Default)]
 pub(crate) struct CoverageTracker {
     pub(crate) reached: Reached,
+    pub(crate) limits: LimitTracker,
     members: Vec<Seen>,
     churn: churn::Churn,
     /// The first candidate of each election.
@@ -175,6 +196,7 @@ impl CoverageTracker {
     pub(crate) fn on_death(&mut self, me: usize, starting: bool, founded: bool) {
         let Some(seen) = self.members.get_mut(me) else { return };
         let life = std::mem::take(&mut seen.alive);
+        self.limits.on_history_lost(me);
         self.reached.add_if(CoveragePoint::RecoveryInterrupted, starting);
         self.reached.add_if(CoveragePoint::UnfoundedDeath, !founded);
         self.reached.add_if(CoveragePoint::InstallInterrupted, !life.receiving.is_empty());
@@ -183,6 +205,7 @@ impl CoverageTracker {
 
     /// Observes an outgoing message.
     pub(crate) fn on_send(&mut self, me: usize, message: &Message) {
+        self.limits.on_send(message);
         let reached = &mut self.reached;
         match message {
             Message::Raft(raft) => self.on_send_raft(me, raft),
@@ -425,6 +448,7 @@ impl CoverageTracker {
 
     /// Observes a store result. `split` returns whether any network link is blocked.
     pub(crate) fn on_done(&mut self, me: usize, done: &StoreDone, split: impl Fn() -> bool) {
+        self.limits.on_done(me, done);
         match done {
             StoreDone::Installed { state, .. } => {
                 self.on_installed(me, state.group);

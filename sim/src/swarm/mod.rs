@@ -45,6 +45,7 @@ use crate::world::timeline::{Timeline, TimelineRecorder};
 
 mod backup;
 mod leaks;
+mod limits;
 mod restored;
 mod semaphore;
 mod show;
@@ -70,6 +71,8 @@ pub struct Options {
     pub calm: bool,
     /// Every plan has a client node, and each client node connects to only one member.
     pub single_connection: bool,
+    /// Every plan lowers constants of core, and not only one in eight.
+    pub small_limits: bool,
     /// The kind of plan to generate from each seed.
     pub suite: Suite,
     /// Overrides the duration of the plan's fault phase.
@@ -181,7 +184,7 @@ impl Options {
     /// Generates the plan of a seed, and applies these options to it.
     #[must_use]
     pub fn plan_of(&self, seed: u64) -> Plan {
-        self.applied_to(self.suite.plan_of(seed))
+        self.applied_to(self.suite.plan_of(seed, self.small_limits))
     }
 
     /// Applies these options to a plan.
@@ -300,6 +303,7 @@ fn run_world(
             sim.oracle(|oracle| oracle.count_transactions(&mut reached));
             sim.oracle(|oracle| oracle.count_topics(&mut reached));
             sim.oracle(|oracle| oracle.count_backups(&mut reached));
+            sim.tracker(|tracker| tracker.limits.add_to(&mut reached));
             reached
         }),
         messages: sim.map_or(0, |sim| sim.oracle(|oracle| oracle.messages())),
@@ -438,6 +442,7 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
 
 /// Starts the watchers, the local readers, and the checks of time limits.
 fn observe(cluster: &Cluster, plan: &Plan, crowd: &NodeHandle, end: Nanos) {
+    limits::start(cluster, crowd, end);
     for watcher in watchers(cluster, plan) {
         crowd.spawn(watcher.work());
     }

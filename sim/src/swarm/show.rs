@@ -64,10 +64,17 @@ pub fn commands(arguments: &str, seed: u64) -> String {
 fn flags_of(plan: &Plan) -> Option<String> {
     let chaos = Some(Duration::from_secs(plan.chaos.as_secs()));
     let changes = [(false, None), (true, None), (false, chaos), (true, chaos)];
-    changes.into_iter().find_map(|(calm, chaos)| {
+    let mut changes = [false, true].into_iter().flat_map(|small| changes.map(|it| (small, it)));
+    changes.find_map(|(small_limits, (calm, chaos))| {
         let single_connection = plan.single_connection;
-        let options =
-            |suite: Suite| Options { calm, single_connection, chaos, suite, ..Options::default() };
+        let options = |suite: Suite| Options {
+            calm,
+            single_connection,
+            small_limits,
+            chaos,
+            suite,
+            ..Options::default()
+        };
         let mut suites = Suite::FLAGS.into_iter();
         let (suite, flag) =
             suites.find(|(suite, _)| options(*suite).plan_of(plan.seed) == *plan)?;
@@ -83,6 +90,7 @@ impl Options {
         let chaos = self.chaos.map(|chaos| format!(" --chaos {}", chaos.as_secs()));
         let calm = if self.calm { " --calm" } else { "" };
         let single = if self.single_connection { " --single-connection" } else { "" };
-        format!("{calm}{single}{}", chaos.unwrap_or_default())
+        let small = if self.small_limits { " --small-limits" } else { "" };
+        format!("{calm}{single}{small}{}", chaos.unwrap_or_default())
     }
 }

@@ -43,7 +43,7 @@ impl Suite {
         (Self::Mixed, " --mixed"),
     ];
 
-    pub(super) fn plan_of(self, seed: u64) -> Plan {
+    pub(super) fn plan_of(self, seed: u64, small_limits: bool) -> Plan {
         let plan = match self {
             Self::Any => Plan::of(seed),
             Self::Steady => Plan::steady(seed),
@@ -56,6 +56,6 @@ impl Suite {
             Self::Backups => Plan::backups(seed),
             Self::Mixed => Plan::mixed(seed),
         };
-        plan.with_drops()
+        plan.with_drops().with_small_limits(small_limits)
     }
 }

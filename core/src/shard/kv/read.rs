@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::query::{KeyAnswer, KeyQuery, MANY_BYTES_MAX, Ttl};
 use crate::bounded::PAGE_KEYS_MAX;
+use crate::caps::Cap;
 use crate::ids::len_usize;
 use crate::shard::key;
 use crate::shard::partition::damaged;
@@ -36,7 +37,7 @@ pub(in crate::shard) fn answer(
             let Some(begin) = key::data(&state.prefix, partition, &[]) else {
                 return Ok(KeyAnswer::Names { names: Vec::new(), next: None });
             };
-            keys(store, &begin, (from, to.as_deref()), most(*limit), tombstones_max)
+            keys(state, store, &begin, (from, to.as_deref()), most(*limit), tombstones_max)
         }
         KeyQuery::Partitions { from, limit } => {
             partitions(state, store, (partition, from), most(*limit), tombstones_max)
@@ -53,7 +54,9 @@ pub(in crate::shard) fn size_bound(
 ) -> Result<Option<usize>, StoreError> {
     match query {
         KeyQuery::Ttl { .. } => Ok(Some(0)),
-        KeyQuery::Many { keys } if keys.len() <= MEASURED_KEYS_MAX => {
+        KeyQuery::Many { keys }
+            if !state.caps.is_exceeded(Cap::MeasuredKeys, keys.len(), MEASURED_KEYS_MAX) =>
+        {
             let lengths = keys.iter().map(|key| value_len(state, store, pending, partition, key));
             lengths.sum::<Result<usize, StoreError>>().map(Some)
         }
@@ -90,7 +93,7 @@ fn many(
     for key in keys {
         let found = stored_value(state, store, pending, partition, key)?;
         bytes += found.as_ref().map_or(0, |(value, _)| value.len());
-        if bytes > MANY_BYTES_MAX {
+        if state.caps.is_exceeded(Cap::ManyBytes, bytes, MANY_BYTES_MAX) {
             return Ok(KeyAnswer::TooLarge);
         }
         values.push(found);
@@ -100,6 +103,7 @@ fn many(
 
 /// Lists the keys in a range of the partition whose store keys start with `begin`.
 fn keys(
+    state: &State,
     store: &impl View,
     begin: &[u8],
     (from, to): (&[u8], Option<&[u8]>),
@@ -112,7 +116,8 @@ fn keys(
     let paused = store.scan_lengths(&from, &to, tombstones_max, &mut |full, _| {
         let key = Bytes::copy_from_slice(&full[begin.len()..]);
         bytes += key.len();
-        if names.len() == limit || bytes > PAGE_BYTES_MAX {
+        if names.len() == limit || state.caps.is_exceeded(Cap::KeyPageBytes, bytes, PAGE_BYTES_MAX)
+        {
             next = Some(key);
             return false;
         }
@@ -134,7 +139,7 @@ fn partitions(
     let begin = key::join(&state.prefix, &[key::DATA]);
     let (mut from, to) = ([&begin[..], from].concat(), key::after(&begin));
     let mut names = Vec::new();
-    for _ in 0..limit.min(SEEKS_MAX) {
+    for _ in state.caps.take(Cap::PartitionSeeks, 0..limit, SEEKS_MAX) {
         let mut first = None;
         let paused = store.scan_lengths(&from, &to, tombstones_max, &mut |full, _| {
             first = Some(full.to_vec());

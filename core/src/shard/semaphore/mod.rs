@@ -31,6 +31,7 @@ use serde::{Deserialize, Serialize};
 
 use self::command::{HOLDERS_MAX, Holder, Kind, PLACE, SemaphoreAnswer, SemaphoreInfo, Want};
 use super::key::NAME_MAX;
+use crate::caps::{Cap, Caps};
 use crate::ids::{Token, len_u64};
 
 /// The maximum number of holders and waiters of one name.
@@ -57,6 +58,7 @@ pub(super) struct Semaphores {
     last_written: Token,
     /// Changes since the last `take_news`.
     news: News,
+    pub(super) caps: Caps,
 }
 
 /// The changes that can complete long polls.
@@ -109,7 +111,7 @@ impl Row {
     fn add_call(&mut self, call: Option<u64>) {
         match call {
             Some(call) if self.calls.contains(&call) => {}
-            Some(call) if (1..CALLS_MAX).contains(&self.calls.len()) => self.calls.push(call),
+            Some(call) if !self.calls.is_empty() => self.calls.push(call),
             Some(_) | None => self.calls.clear(),
         }
     }
@@ -191,7 +193,7 @@ impl Semaphores {
 
     /// Caches the permit count of a name; `None` if it is not a semaphore.
     fn know(&mut self, name: Bytes, permits: Option<u32>) {
-        if self.known.len() >= KNOWN_MAX {
+        if self.caps.is_reached(Cap::CachedPermits, self.known.len(), KNOWN_MAX) {
             self.known.clear();
         }
         self.known.insert(name, permits);
@@ -341,7 +343,9 @@ impl Semaphores {
         if !is_free && !waits {
             return Entered::Taken;
         }
-        if self.rows.len() >= ROWS_MAX || queue.is_some_and(|queue| queue.len() >= QUEUE_MAX) {
+        if self.caps.is_reached(Cap::Holders, self.rows.len(), ROWS_MAX)
+            || self.caps.is_reached(Cap::NameHolders, queue.map_or(0, Queue::len), QUEUE_MAX)
+        {
             return Entered::Full;
         }
         self.last = self.last.next();
@@ -378,6 +382,9 @@ impl Semaphores {
         }
         row.lease = row.lease.max(asked.lease);
         row.add_call(asked.calls.first().copied());
+        if self.caps.is_exceeded(Cap::HolderCalls, row.calls.len(), CALLS_MAX) {
+            row.calls.clear();
+        }
         self.touched.insert(token);
         let row = self.renew(token, now).expect("just found");
         match row.is_held {
@@ -452,7 +459,8 @@ impl Semaphores {
         if queue.is_none() && permits.is_none() {
             return None;
         }
-        let held = queue.iter().flat_map(|queue| &queue.held).take(HOLDERS_MAX);
+        let held = queue.iter().flat_map(|queue| &queue.held);
+        let held = self.caps.take(Cap::ListedHolders, held, HOLDERS_MAX);
         Some(SemaphoreInfo {
             name: String::from_utf8_lossy(name).into_owned(),
             kind,
@@ -476,13 +484,12 @@ impl Semaphores {
             .map(|(name, queue)| (queue.waiting.len(), name))
             .collect();
         busy.sort_by(|a, b| b.0.cmp(&a.0).then(a.1.cmp(b.1)));
-        busy.truncate(BUSIEST);
         let info = |(_, name): (usize, &Bytes)| {
             let permits = self.queues[name].permits;
             let info = self.info(name, Some(permits), 0).expect("the name has waiters");
             SemaphoreInfo { holders: Vec::new(), ..info }
         };
-        busy.into_iter().map(info).collect()
+        self.caps.take(Cap::BusiestNames, busy.into_iter(), BUSIEST).map(info).collect()
     }
 
     /// Returns the first names in use, starting at `from`. The leases of ephemeral keys are
@@ -495,7 +502,7 @@ impl Semaphores {
             info.holders.truncate(1);
             info
         };
-        infos.take(command::IN_USE_MAX).map(brief).collect()
+        self.caps.take(Cap::ListedNames, infos, command::IN_USE_MAX).map(brief).collect()
     }
 
     /// Asserts that the queues, the expiry order and the cache match the rows and the stored permit

@@ -12,6 +12,7 @@ use super::command::{
 use super::headers::are_headers;
 use super::id::{LogId, is_topic};
 use super::{Extras, Head, Topics};
+use crate::caps::Cap;
 use crate::ids::len_u64;
 use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::key;
@@ -144,7 +145,8 @@ impl<V: View> Applier<'_, V> {
     ) -> LogId {
         let (mut head, stamp) = (self.state.topics.head(topic), self.state.meta.stamp);
         let id = LogId { ms: head.ms.max(ms), seq: head.next };
-        self.blocks(topic).write(Mark { id, stamp, before: head.bytes }, bodies, headers);
+        let caps = self.state.caps.clone();
+        self.blocks(topic).write(Mark { id, stamp, before: head.bytes }, bodies, headers, &caps);
         head.ms = id.ms;
         head.next += len_u64(bodies.len());
         head.bytes += len_u64(bodies.iter().chain(headers).map(|part| part.len()).sum());
@@ -166,9 +168,12 @@ impl<V: View> Applier<'_, V> {
     /// record will become old enough to remove, so an idle topic causes no further Raft entries.
     pub(in crate::shard) fn collect_due(&mut self) -> Result<(), Stop> {
         let now = self.state.meta.stamp;
-        for _ in 0..COLLECTIONS_MAX {
+        for done in 0_usize.. {
             let due = self.state.topics.heads_due.first().filter(|&&(at, _)| at <= now);
             let Some((_, topic)) = due.cloned() else { break };
+            if self.state.caps.is_reached(Cap::Retentions, done, COLLECTIONS_MAX) {
+                break;
+            }
             let mut due = None;
             if let Some(retention) = self.state.topics.head(&topic).retention {
                 let aged = self.collect(&topic, retention.excess)?;

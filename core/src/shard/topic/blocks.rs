@@ -21,6 +21,7 @@ use super::headers::Headers;
 use super::id::{LogId, Position};
 use super::query::{Log, RecordPage};
 use crate::bounded;
+use crate::caps::{Cap, Caps};
 use crate::ids::len_u64;
 use crate::shard::apply::note;
 use crate::shard::command::show_name;
@@ -63,13 +64,19 @@ pub(super) struct Blocks<'a, V> {
 impl<V: View> Blocks<'_, V> {
     /// Writes records, starting at the position `first`. `headers` is either empty or has one
     /// element per record.
-    pub(super) fn write(&mut self, mut first: Mark, mut bodies: &[&[u8]], mut headers: &[&[u8]]) {
+    pub(super) fn write(
+        &mut self,
+        mut first: Mark,
+        mut bodies: &[&[u8]],
+        mut headers: &[&[u8]],
+        caps: &Caps,
+    ) {
         while !bodies.is_empty() {
             let (mut lengths, mut size) = (Vec::new(), 0);
             for (place, body) in bodies.iter().enumerate() {
                 let len = headers.get(place).map_or(0, |its| its.len()) + body.len();
                 size += len + 1;
-                if size > BLOCK_BYTES && place > 0 {
+                if place > 0 && caps.is_exceeded(Cap::BlockBytes, size, BLOCK_BYTES) {
                     break;
                 }
                 lengths.push(len);

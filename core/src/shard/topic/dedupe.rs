@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::command::{Dedupe, Receipt};
+use crate::caps::Cap;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::key;
 use crate::shard::partition::damaged;
@@ -47,7 +48,8 @@ impl<V: View> Applier<'_, V> {
 
     /// Removes a bounded number of the keys whose windows have ended, oldest first.
     pub(in crate::shard) fn expire_dedupe_keys(&mut self) -> Result<(), Stop> {
-        let (now, mut left) = (self.state.meta.stamp, REMOVED_MAX);
+        let (now, mut left) =
+            (self.state.meta.stamp, self.state.caps.get(Cap::DedupeKeys, REMOVED_MAX));
         while left > 0 {
             let due = self.state.topics.dedupes_due.first().filter(|&&(at, _)| at <= now);
             let Some((_, topic)) = due.cloned() else { break };
@@ -64,6 +66,8 @@ impl<V: View> Applier<'_, V> {
                 }
                 takes
             })?;
+            let has_more = head.extras.first_dedupe.is_some_and(|ends| ends <= now);
+            self.state.caps.note(Cap::DedupeKeys, has_more);
             left = left.saturating_sub(ended.len().max(SEARCH_COST));
             for (ends, name) in ended {
                 self.forget_key(&begin, ends, &name);

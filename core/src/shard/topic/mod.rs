@@ -55,6 +55,7 @@ pub(super) use read::{answer, locks_of};
 pub(super) use schedule::{Budget, is_scheduled};
 pub(super) use shared::is_step;
 
+use crate::caps::Caps;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::ops::{Bound, Range};
@@ -107,6 +108,7 @@ pub(super) struct Topics {
     /// The proc statistics; `None` until the first apply after a restart or a snapshot
     /// installation.
     tally: Option<Tally>,
+    pub(super) caps: Caps,
 }
 
 /// The metadata of one topic. If a topic has never had a record, its head is stored only while the

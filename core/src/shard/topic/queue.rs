@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use super::command::CLAIM_RECORDS_MAX;
 use super::{CLAIM, RETRY, UNACKED};
+use crate::caps::{Cap, Caps};
 use crate::shard::key::TOPIC;
 use crate::shard::records::Records;
 use crate::shard::state::COUNTER_MAX;
@@ -214,8 +215,8 @@ impl Queues {
 
     /// Removes and returns the oldest row of `unacked` if there are more than `UNACKED_MAX` rows.
     /// The caller must raise the floor of that claim's proc.
-    pub(super) fn forget_unacked(&mut self) -> Option<RowKey> {
-        if self.unacked_order.len() <= UNACKED_MAX {
+    pub(super) fn forget_unacked(&mut self, caps: &Caps) -> Option<RowKey> {
+        if !caps.is_exceeded(Cap::UnackedClaims, self.unacked_order.len(), UNACKED_MAX) {
             return None;
         }
         let (_, key) = self.unacked_order.pop_first()?;

@@ -16,6 +16,7 @@ use super::query::{
 };
 use super::shared::names;
 use super::{Head, Topics};
+use crate::caps::Cap;
 use crate::ids::len_u64;
 use crate::shard::key;
 use crate::shard::pending::Pending;
@@ -73,7 +74,8 @@ pub(in crate::shard) fn answer(
         },
         TopicQuery::Topics => {
             let later = topics.heads.range::<Bytes, _>((Bound::Excluded(topic), Bound::Unbounded));
-            let born = later.filter(|(_, head)| head.exists()).take(LISTED_MAX);
+            let born = later.filter(|(_, head)| head.exists());
+            let born = state.caps.take(Cap::ListedTopics, born, LISTED_MAX);
             TopicAnswer::Topics(born.map(|(topic, head)| head.info(topic)).collect())
         }
         TopicQuery::Procs { ref after } => {
@@ -218,7 +220,7 @@ impl Topics {
     fn procs_after(&self, topic: &[u8], name: &[u8]) -> impl Iterator<Item = (&Bytes, &Proc)> {
         let after = (topic.len() <= key::NAME_MAX).then(|| Bytes::from(key::name(topic, name)));
         let later = after.map(|after| self.procs.range((Bound::Excluded(after), Bound::Unbounded)));
-        later.into_iter().flatten().take(LISTED_MAX)
+        self.caps.take(Cap::ListedTopics, later.into_iter().flatten(), LISTED_MAX)
     }
 
     fn info(&self, both: &Bytes, proc: &Proc) -> ProcInfo {

@@ -13,6 +13,7 @@ use super::headers::are_headers;
 use super::id::ScheduleId;
 use super::ops::end_lock;
 use super::{Head, Topics};
+use crate::caps::{Cap, Caps};
 use crate::ids::{Revision, len_u64};
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::backup::first_number;
@@ -39,7 +40,12 @@ struct Front {
 
 impl Budget {
     /// The budget of one entry.
-    pub(in crate::shard) const ENTRY: Self = Self { rows: 1000, bytes: 1 << 20 };
+    pub(in crate::shard) fn of_entry(caps: &Caps) -> Self {
+        Self {
+            rows: caps.get(Cap::ScheduledRecords, 1000),
+            bytes: caps.get(Cap::ScheduledBytes, 1 << 20),
+        }
+    }
 }
 
 impl Due {
@@ -127,10 +133,12 @@ impl<V: View> Applier<'_, V> {
             return Ok(());
         }
         topics.sort();
-        let step = if topics.len() > TOPICS_MAX { len_u64(TOPICS_MAX) } else { 1 };
+        let most = self.state.caps.get(Cap::ScheduledTopics, TOPICS_MAX);
+        let is_over = self.state.caps.note(Cap::ScheduledTopics, topics.len() > most);
+        let step = if is_over { len_u64(most) } else { 1 };
         let turn = self.state.meta.index.0.wrapping_mul(step) % len_u64(topics.len());
         topics.rotate_left(crate::ids::len_usize(turn));
-        let topics: Vec<Bytes> = topics.into_iter().take(TOPICS_MAX).cloned().collect();
+        let topics: Vec<Bytes> = topics.into_iter().take(most).cloned().collect();
         for (place, topic) in topics.iter().enumerate() {
             if place > 0 && (self.budget.rows == 0 || self.budget.bytes == 0) {
                 break;
@@ -163,6 +171,12 @@ impl<V: View> Applier<'_, V> {
         self.budget.bytes = share.bytes.saturating_sub(bytes);
         head.extras.scheduled = head.extras.scheduled.saturating_sub(len_u64(rows));
         head.extras.first_scheduled = front.next;
+        if front.next.is_some_and(|next| next.due_ms <= wall_ms) {
+            let has_rows = rows < share.rows / shares;
+            self.state
+                .caps
+                .note(if has_rows { Cap::ScheduledBytes } else { Cap::ScheduledRecords }, true);
+        }
         self.state.topics.set_head(topic, head);
         let (mut headers, mut bodies) = (Vec::new(), Vec::new());
         for (id, row) in &front.rows {

@@ -19,9 +19,11 @@ use super::options::UNFINISHED_MAX;
 use super::proc::Proc;
 use super::query::Idle;
 use super::queue::{Open, Retry, RowKey};
+use crate::caps::Cap;
 use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::command::Outcome;
 use crate::shard::key;
+use crate::shard::state::State;
 use crate::shard::ttl::LIFE_MAX;
 use crate::store::View;
 
@@ -93,7 +95,7 @@ impl Topics {
     /// procs. A proc's *floor* is the highest claim number whose outcome it may have forgotten. All
     /// procs must be in `procs`.
     pub(super) fn raise_floors(&mut self) {
-        while let Some((both, number)) = self.queues.forget_unacked() {
+        while let Some((both, number)) = self.queues.forget_unacked(&self.caps) {
             if let Some(proc) = self.take_proc(&both) {
                 self.put_proc(both, proc.with_floor(number));
             }
@@ -128,12 +130,15 @@ impl Topics {
     /// starve it.
     pub(super) fn room_for_new(&self, both: &[u8]) -> u64 {
         let own = self.queues.load(both).total();
-        let in_shard = SHARD_RECORDS_MAX.saturating_sub(self.queues.records());
-        u64::from(UNFINISHED_MAX).saturating_sub(own).min(in_shard).max((own == 0).into())
+        let shard_max = self.caps.get(Cap::ShardRecords, SHARD_RECORDS_MAX);
+        let in_shard = shard_max.saturating_sub(self.queues.records());
+        let own_max = self.caps.get(Cap::ProcRecords, u64::from(UNFINISHED_MAX));
+        self.caps.note(Cap::ProcRecords, own >= own_max);
+        own_max.saturating_sub(own).min(in_shard).max((own == 0).into())
     }
 
     fn is_full(&self) -> bool {
-        self.queues.records() >= SHARD_RECORDS_MAX
+        self.caps.is_reached(Cap::ShardRecords, self.queues.records(), SHARD_RECORDS_MAX)
     }
 
     /// Wakes the consumers of all shared procs if the shard has just fallen below
@@ -180,7 +185,7 @@ impl<V: View> Applier<'_, V> {
     /// Fails a bounded number of the claims that have timed out.
     pub(in crate::shard) fn expire_claims(&mut self) {
         let now = self.state.meta.stamp;
-        for _ in 0..TIMEOUTS_MAX {
+        for _ in 0..self.state.caps.get(Cap::ClaimTimeouts, TIMEOUTS_MAX) {
             let Some(key) = self.state.topics.queues.first_overdue(now).cloned() else { return };
             let (topic, _) = names(&key.0);
             note(&mut self.trail, &key);
@@ -197,6 +202,8 @@ impl<V: View> Applier<'_, V> {
             }
             self.keep_proc(topic, self.state.topics.head(topic), key.0.clone(), Some(proc));
         }
+        let State { topics, caps, .. } = &*self.state;
+        caps.note(Cap::ClaimTimeouts, topics.queues.first_overdue(now).is_some());
     }
 
     /// Grants up to `claims` claims of up to `count` records each. Retries that are due come first,
@@ -258,11 +265,12 @@ impl<V: View> Applier<'_, V> {
     /// Shortens a range of records to fit in `CLAIM_BYTES_MAX`, but keeps at least one record.
     fn fitting(&mut self, topic: &[u8], seqs: Range<u64>) -> Result<Range<u64>, Stop> {
         let head = self.state.topics.head(topic);
-        if seqs.end - seqs.start == 1 || head.bytes - head.removed_bytes <= CLAIM_BYTES_MAX {
+        let bytes_max = self.state.caps.get(Cap::ClaimBytes, CLAIM_BYTES_MAX);
+        if seqs.end - seqs.start == 1 || head.bytes - head.removed_bytes <= bytes_max {
             return Ok(seqs);
         }
         let mut blocks = self.blocks(topic);
-        let limit = blocks.mark(seqs.start)?.before + CLAIM_BYTES_MAX;
+        let limit = blocks.mark(seqs.start)?.before + bytes_max;
         let after = if seqs.end == head.next { head.bytes } else { blocks.mark(seqs.end)?.before };
         if after <= limit {
             return Ok(seqs);
@@ -271,6 +279,7 @@ impl<V: View> Applier<'_, V> {
         // limit.
         let beyond = blocks.search(seqs.clone(), |mark| mark.before > limit)?;
         let crossing = beyond.map_or(seqs.end, |mark| mark.id.seq) - 1;
+        self.state.caps.note(Cap::ClaimBytes, true);
         Ok(seqs.start..crossing.max(seqs.start + 1))
     }
 

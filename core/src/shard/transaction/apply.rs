@@ -16,6 +16,7 @@ use super::command::{
 };
 use super::locks::{Claim, Name, Span, is_name};
 use super::records::{Decision, Part, RESERVED_BYTES};
+use crate::caps::Cap;
 use crate::ids::{Revision, SessionId, len_u64};
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::command::{Command, Outcome};
@@ -141,7 +142,8 @@ impl<V: View> Applier<'_, V> {
             }
             TransactionCommand::Reserve { partition, time } => {
                 let reserved = &mut transactions.reserved_partitions;
-                if reserved.len() < RESERVATIONS_MAX {
+                if !self.state.caps.is_reached(Cap::Reservations, reserved.len(), RESERVATIONS_MAX)
+                {
                     reserved.insert(partition.to_vec(), self.state.meta.stamp.saturating_add(time));
                 }
             }
@@ -186,8 +188,12 @@ impl<V: View> Applier<'_, V> {
         }
         let claims: Vec<Claim> = Claim::all(ops).collect();
         // Check locks first: a locked key may have a committed value that is not yet applied here.
-        if transactions.parts.len() >= OPEN_MAX
-            || transactions.bytes >= PARTS_BYTES_MAX
+        if self.state.caps.is_reached(Cap::Participants, transactions.parts.len(), OPEN_MAX)
+            || self.state.caps.is_reached(
+                Cap::ParticipantBytes,
+                transactions.bytes,
+                PARTS_BYTES_MAX,
+            )
             || transactions.meet_locks(&claims, self.state.meta.stamp)
             || claims.iter().any(|claim| transactions.is_reserved(claim))
         {
@@ -233,7 +239,7 @@ impl<V: View> Applier<'_, V> {
         if is_barred || txn.session != session || txn.group != self.state.meta.group {
             return Ok(TransactionOutcome::Aborted);
         }
-        if transactions.decisions.len() >= OPEN_MAX {
+        if self.state.caps.is_reached(Cap::Decisions, transactions.decisions.len(), OPEN_MAX) {
             return Ok(TransactionOutcome::Locked);
         }
         // An abort is not recorded. Each attempt has only one `Decide`, and the session applies
@@ -391,7 +397,8 @@ impl Transactions {
                 break;
             }
             lock_check = LockCheck::Waits;
-            if self.reserved_keys.len() < RESERVATIONS_MAX {
+            if !self.caps.is_reached(Cap::Reservations, self.reserved_keys.len(), RESERVATIONS_MAX)
+            {
                 self.reserved_keys.insert(cut(name).to_vec(), now.saturating_add(RESERVED_MAX));
             }
         }
@@ -432,7 +439,11 @@ impl Transactions {
                 self.wanted_keys.remove(&cut(name).to_vec());
             } else if self.locks.writer(name).is_none()
                 && self.locks.holders(name).next().is_some()
-                && self.wanted_keys.len() < RESERVATIONS_MAX
+                && !self.caps.is_reached(
+                    Cap::Reservations,
+                    self.wanted_keys.len(),
+                    RESERVATIONS_MAX,
+                )
             {
                 self.wanted_keys.insert(cut(name).to_vec(), now.saturating_add(WANTED));
             }

@@ -37,6 +37,7 @@ use self::records::{
     ABORTED, DECISION, Decision, PART, Part, RESERVED_KEY, RESERVED_PARTITION, Records, WANTED_KEY,
 };
 use super::key;
+use crate::caps::Caps;
 use crate::ids::{GroupId, SessionId, Token};
 
 /// The open transactions of one group.
@@ -68,6 +69,7 @@ pub(super) struct Transactions {
     /// The number of commands that each participant has blocked, by key.
     turned_away: BTreeMap<TxnId, BTreeMap<Name, u32>>,
     news: TransactionNews,
+    pub(super) caps: Caps,
 }
 
 /// The effects of one apply task on transactions, reported to the member that hosts the replica.

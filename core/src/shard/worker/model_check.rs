@@ -43,6 +43,7 @@ impl Clone for Worker<MemoryStore> {
             discarded: Vec::new(),
             written: (0, 0),
             failed: self.failed,
+            caps: self.caps.clone(),
         }
     }
 }

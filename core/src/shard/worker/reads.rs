@@ -12,6 +12,7 @@
 use alloc::vec::Vec;
 
 use super::{Stop, Worker, state_of};
+use crate::caps::Cap;
 use crate::ids::{GroupId, ReadId};
 use crate::shard::admission::{Peer, Read};
 use crate::shard::command::{Answer, Query};
@@ -249,7 +250,7 @@ impl<S: Store> Worker<S> {
         }
         self.oversized.retain(|&other| other != group);
         self.oversized.push_back(group);
-        if self.oversized.len() > OVERSIZED_MAX
+        if self.caps.is_exceeded(Cap::OversizedHistories, self.oversized.len(), OVERSIZED_MAX)
             && let Some(oldest) = self.oversized.pop_front()
             && let Some(state) = self.groups.get_mut(&oldest).and_then(|slot| slot.state.as_mut())
         {

@@ -18,6 +18,7 @@ use bytes::Bytes;
 
 use super::{Consumer, Place, ProcKey, REMEMBERED_MAX, Step, key, ops_of};
 use crate::call::{GivenOptions, Source};
+use crate::caps::Cap;
 use crate::shard::topic::command::{ProcOp, ProcRules};
 use crate::shard::topic::id::Offset;
 use crate::shard::topic::query::ProcStatus;
@@ -70,7 +71,7 @@ impl Consumer {
                 return self.repair(now, place, ops_of(proc, op));
             }
             *is_applied = true;
-            if self.applied.len() >= REMEMBERED_MAX {
+            if self.caps.is_reached(Cap::RememberedProcs, self.applied.len(), REMEMBERED_MAX) {
                 self.applied.clear();
             }
             let before = self.applied.insert(proc, options.clone());

@@ -18,6 +18,7 @@ use core::time::Duration;
 
 use super::{CallPurpose, Consumer, Place, ProcKey, REMEMBERED_MAX, Step, refusal_in};
 use crate::call::{Claimed, Delivery, Failure, Reply};
+use crate::caps::Cap;
 use crate::outstanding::Outstanding;
 use crate::shard::semaphore::command::countable;
 use crate::shard::topic::command::{
@@ -152,7 +153,9 @@ impl Consumer {
     /// Adds a call to the demand for a shared proc. `is_ready` is set if the call's own poll has
     /// just found records.
     pub(super) fn join(&mut self, key: DemandKey, place: Place, ahead: u32, is_ready: bool) {
-        if self.demands.len() >= REMEMBERED_MAX && !self.demands.contains_key(&key) {
+        if self.caps.is_reached(Cap::RememberedProcs, self.demands.len(), REMEMBERED_MAX)
+            && !self.demands.contains_key(&key)
+        {
             self.demands.retain(|_, demand| !demand.is_unused());
         }
         let demand = self.demands.entry(key.clone()).or_default();
