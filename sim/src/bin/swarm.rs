@@ -60,6 +60,9 @@ struct Args {
     /// Give every plan a client node, and let each client node connect to only one member
     #[arg(long)]
     single_connection: bool,
+    /// Lower limits and constants in every plan (by default, in one plan of eight)
+    #[arg(long, conflicts_with = "plan_file")]
+    small_limits: bool,
     /// Make members join and leave in every plan (by default, in one plan of three)
     #[arg(long, conflicts_with = "steady")]
     churn: bool,
@@ -106,6 +109,7 @@ fn main() -> io::Result<ExitCode> {
     let options = Options {
         aloud: args.aloud,
         calm: args.calm,
+        small_limits: args.small_limits,
         single_connection: args.single_connection,
         suite: match (args.churn, args.steady, args.torn, args.leases) {
             _ if args.replicas => Suite::Replicas,

@@ -121,6 +121,7 @@ impl Cluster {
         let kind = (plan.pace.clone(), plan.releases.clone());
         let sim = Sim::new(machines, plan.members + plan.spares, kind, plan.seed, aloud);
         sim.net.set_latency(plan.latency);
+        sim.use_limits(&plan.limits, &plan.caps);
         sim.oracle(|oracle| oracle.expect_shards(plan.shards));
         if plan.wild {
             sim.net.change_all(|_, _, link| link.wild = true);

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::call::Failure;
+use ring_core::caps::Caps;
 use ring_core::ids::{GroupId, LogIndex, len_u64};
 use ring_core::raft::message::Entry;
 use ring_core::registry::Table;
@@ -39,6 +40,7 @@ use crate::world::net::nanos;
 pub(super) struct Answers {
     /// How many shards the cluster has, or will have.
     pub(super) count: u32,
+    pub(super) caps: Caps,
     pub(super) shards: BTreeMap<GroupId, Shard>,
     known: BTreeMap<GroupId, Known>,
     /// Writes that were reported as definitely failed.
@@ -99,6 +101,11 @@ impl Oracle {
         self.answers.count = count;
     }
 
+    /// Sets the caps that the reference model follows.
+    pub(crate) fn expect_caps(&mut self, caps: Caps) {
+        self.answers.caps = caps;
+    }
+
     /// Records the known state of a partition's group when a client is about to make a call.
     #[must_use]
     pub fn on_question(&self, partition: &str, now: Nanos) -> Question {
@@ -113,7 +120,8 @@ impl Oracle {
 
     /// Applies an entry to the reference model when the first replica applies it.
     pub(super) fn apply_to_model(&mut self, group: GroupId, entry: &Entry) {
-        let shard = self.answers.shards.entry(group).or_default();
+        let Answers { shards, caps, .. } = &mut self.answers;
+        let shard = shards.entry(group).or_insert_with(|| Shard::default().with_caps(caps));
         if let Err(problem) = shard.apply(group, entry) {
             return self.fail("TRUTH", format!("{group} {}: {problem}", entry.index));
         }
@@ -355,7 +363,8 @@ fn sights_since<'a>(shard: &'a Shard, key: &Key, least: u64) -> impl Iterator<It
     let later = cells.iter().filter(move |cell| cell.revision > least);
     let first = shard.at(key.partition().as_bytes(), &name_of(key), least);
     let later = later.map(|cell| Some((cell.value.as_ref()?, cell.revision)));
-    std::iter::once(first).chain(later)
+    let is_hidden = shard.hidden(key.partition().as_bytes(), &name_of(key)).any(|it| it.0 > least);
+    std::iter::once(first).chain(later).chain(is_hidden.then_some(None))
 }
 
 /// Checks that a response matches its request, and was true at revision `least` or later.

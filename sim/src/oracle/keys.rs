@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ring_core::call::{KeyAction, Reply};
-use ring_core::shard::kv::command::{Expiry, KeyCommand};
+use ring_core::caps::Cap;
+use ring_core::shard::kv::command::{Expiry, KeyCommand, KeyError};
 use ring_core::shard::semaphore::command::SemaphoreOutcome;
 
 use super::Oracle;
@@ -87,6 +88,12 @@ impl Oracle {
         }
     }
 
+    /// Whether a shard has had no room for an expiring key, or for the lease of an ephemeral key.
+    pub(super) fn may_be_full(&self) -> bool {
+        let caps = [Cap::ExpiringKeys, Cap::Holders, Cap::NameHolders];
+        caps.into_iter().any(|cap| self.answers.caps.was_reached(cap))
+    }
+
     fn times_added(&self, partition: &str, by: i64) -> usize {
         let shard = self.answers.shard(self.home_of(partition));
         let cells = shard.map_or(&[][..], |shard| shard.cells(partition.as_bytes(), COUNTER));
@@ -133,6 +140,11 @@ impl Oracle {
             }
             (KeyAction::Write(command), Reply::Semaphore(SemaphoreOutcome::NotHeld)) => {
                 command.writes().any(|(.., expiry)| expiry == Expiry::WhileUp)
+            }
+            // The model has checked these refusals in the store's response.
+            (KeyAction::Write(_), Reply::Semaphore(SemaphoreOutcome::Full)) => self.may_be_full(),
+            (KeyAction::GetMany { .. }, Reply::KeyRefused(KeyError::TooLarge)) => {
+                self.answers.caps.was_reached(Cap::ManyBytes)
             }
             (KeyAction::GetMany { keys }, Reply::Values(values)) => during(keys).any(|revision| {
                 let said = values.iter().map(|found| found.as_ref().map(|(it, at)| (it, at.0)));

@@ -71,7 +71,7 @@ impl Oracle {
                 ));
             }
             self.groups.entry(group).or_default().ledger.push((Term(1), 0));
-            self.answers.shards.insert(group, shard);
+            self.answers.shards.insert(group, shard.with_caps(&self.answers.caps));
         }
         Ok(())
     }

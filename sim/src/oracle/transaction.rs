@@ -105,6 +105,7 @@ impl Oracle {
 
     /// Checks the outcome that a caller received.
     pub(crate) fn on_transaction_ended(&mut self, number: usize, ended: &Ended, now: Nanos) {
+        let may_be_full = self.may_be_full();
         let Transactions { calls, unanswered, acknowledged, reached, .. } = &mut self.transactions;
         unanswered.remove(&number);
         let call = &mut calls[number];
@@ -132,6 +133,10 @@ impl Oracle {
                 call.is_denied = true;
                 let mut ops = call.ops.iter();
                 ops.any(|(_, op)| matches!(op, Op::PutWith { expiry: Expiry::WhileUp, .. }))
+            }
+            Ended::Answered(Ok(Reply::Semaphore(SemaphoreOutcome::Full))) => {
+                call.is_denied = true;
+                may_be_full && call.ops.iter().any(|(_, op)| matches!(op, Op::PutWith { .. }))
             }
             Ended::Answered(Ok(_)) => false,
             Ended::Answered(Err(_)) | Ended::Refused(_) | Ended::Lost { .. } => {

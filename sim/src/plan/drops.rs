@@ -19,7 +19,7 @@ impl Plan {
         let machines = len_u64(self.members + self.spares + self.clients);
         let mut at = rng.below(2 * SECOND);
         while at < nanos(self.chaos) {
-            let kinds = if is_torn || rng.chance(1, 2) { &OF_CALLS } else { MessageKind::ALL };
+            let kinds = if is_torn || rng.chance(1, 2) { OF_CALLS } else { MessageKind::ALL };
             let receiver = rng.chance(1, 2).then(|| len_usize(rng.below(machines)));
             let fault = MessageDrop { kind: *pick(rng, kinds), receiver };
             let long = *pick(rng, &[200 * MS, SECOND, 2 * SECOND, 5 * SECOND]) + rng.below(SECOND);
@@ -32,7 +32,7 @@ impl Plan {
 }
 
 /// The frequent kinds for which a call waits. Replication continues without them.
-const OF_CALLS: [MessageKind; 10] = [
+const OF_CALLS: &[MessageKind] = &[
     MessageKind::Opened,
     MessageKind::Propose,
     MessageKind::Proposed,

@@ -5,8 +5,10 @@
 //! crashes, power cuts, pauses and network splits, even of all members at once, but only for part
 //! of the run. Disks are lost only for a minority of each group's replicas.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ring_core::caps::Cap;
 use ring_core::config::{Limits, Timers};
 use ring_core::ids::{ClusterId, GroupId, MemberId, len_u64, len_usize};
 use ring_core::registry::genesis::{Founder, Genesis};
@@ -25,6 +27,7 @@ mod bootstrap;
 mod churn;
 mod drops;
 mod faults;
+mod limits;
 mod mixed;
 mod outages;
 mod replicas;
@@ -79,6 +82,9 @@ pub struct Plan {
     pub timers: Timers,
     /// Limits of every node.
     pub limits: Limits,
+    /// The lowered constants of every node.
+    #[serde(default)]
+    pub caps: BTreeMap<Cap, u32>,
     /// The speeds and buffer sizes of the machines.
     pub pace: Pace,
     /// The range of message latencies.

@@ -73,6 +73,7 @@ impl fmt::Display for Plan {
             writeln!(f, "  {} groups of callers share names and tokens", w.sharers)?;
         }
         self.show_limits(f)?;
+        self.show_small_limits(f)?;
         if let Some(birth) = &self.birth {
             writeln!(f, "  peer discovery; join lists, starting with n1: {:?}", birth.told)?;
         }

@@ -178,6 +178,10 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
 
     fn usual_knobs(&mut self) {
         self.usual(&Limits::default(), |plan| &mut plan.limits);
+        self.attempt(|plan| plan.caps.clear());
+        for cap in self.plan.caps.clone().into_keys() {
+            self.attempt(|plan| plan.caps.retain(|other, _| *other != cap));
+        }
         self.usual(&Timers::default(), |plan| &mut plan.timers);
         self.attempt(|plan| {
             let simple = plan.birth.as_ref().map(|birth| Birth::star(birth.told.len()));

@@ -69,6 +69,7 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         replication,
         timers,
         limits,
+        caps: Default::default(),
         pace,
         latency: (Duration::from_micros(latency.0), Duration::from_micros(latency.1)),
         wild: rng.chance(1, 3),

@@ -263,6 +263,9 @@ impl World for SimWorld {
     }
 
     fn disconnect(&mut self, conn: ConnId) {
+        // A node closes a connection as soon as it is accepted only if it has too many handshakes.
+        let accepted_at = self.conns.get(&conn).and_then(|open| open.wire.accepted_at);
+        self.sim.tracker(|it| it.limits.reach_if("strangers", accepted_at == Some(self.now)));
         self.pump(conn);
         self.conns.remove(&conn);
     }

@@ -27,7 +27,9 @@ impl Leaks {
     pub(crate) fn on_turn(&self, me: usize, node: &Node, worker: Option<&Worker<SimStore>>) {
         if let Some(reports) = &mut *lock(&self.0) {
             let mut all = node.view().outstanding();
-            worker.inspect(|worker| worker.count_outstanding(&mut all));
+            if let Some(worker) = worker {
+                worker.count_outstanding(&mut all);
+            }
             reports.insert(me, all);
         }
     }

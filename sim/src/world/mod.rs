@@ -10,6 +10,7 @@
 //! | `host` | the implementation of core's `World` |
 //! | `reads`, `requests` | checks of store reads; requests between nodes |
 //! | [`message_kind`] | the kinds of message that a fault can drop |
+//! | `limits` | the lowered limits of a run |
 //! | `leaks` | the unfinished work of each node at the end of a run |
 //! | [`process`] | one node and its event loop |
 //! | [`release`] | nodes of earlier releases |
@@ -23,6 +24,7 @@ pub(crate) mod due;
 pub(crate) mod host;
 pub mod inbox;
 pub(crate) mod leaks;
+mod limits;
 pub mod machine;
 pub mod message_kind;
 pub mod net;

@@ -149,7 +149,8 @@ async fn boot(
         return None;
     }
     match Worker::new(machine.store.open(), &machine.config.limits) {
-        Ok((worker, store)) => {
+        Ok((mut worker, store)) => {
+            worker.set_caps(&sim.caps());
             let torn = log.tail.last.is_some_and(|last| {
                 let len = lock(&machine.disk).len(&segment_name(last));
                 len.is_some_and(|len| len > log.tail.last_len)
@@ -200,6 +201,7 @@ impl Process {
             Err(StartError::Config(error)) => panic!("the plan generates valid limits: {error}"),
             Err(StartError::Halt(halt)) => return Err(halt),
         };
+        node.set_caps(&sim.caps());
         node.place_with(crate::oracle::model::ring::placement_of);
         node.limit_format(format);
         let votes_from = now.instant + machine.config.timers.election_max;
@@ -338,6 +340,9 @@ impl Process {
             self.world.sim.oracle(|oracle| oracle.on_went_on(self.world.me, now, &runs));
         }
         self.wake_at = self.node.wakeup().map_or(Nanos::MAX, |wakeup| {
+            if wakeup.timer == ring_core::io::Timer::Transfer {
+                self.world.sim.tracker(|tracker| tracker.limits.reach_if("transfer_bytes", true));
+            }
             let at = lock(&self.machine().clock).true_time(wakeup.at);
             at.max(self.world.now + 1)
         });
@@ -705,6 +710,7 @@ impl Process {
                 }
                 Err(refused) => {
                     self.world.sim.tracker(|tracker| tracker.reach(CoveragePoint::CallRefused));
+                    self.world.sim.tracker(|tracker| tracker.limits.on_refused(&refused));
                     promise.end(Ended::Refused(refused));
                 }
             }

@@ -235,15 +235,16 @@ impl Traffic {
             patience: crate::world::net::nanos(patience),
             // A client node's requests need not be answered promptly: the client knows only the
             // members to which it is connected, and may not know of new members yet.
-            prompt: conduct.is_prompt() && !cancelled && me < sim.members,
+            prompt: conduct.is_prompt() && !cancelled && me < sim.members && !sim.limits_requests(),
             fails: matches!(conduct, Conduct::Fail(_)),
         };
         sim.oracle(|oracle| oracle.on_asking(number, asking));
         let streams = ways.iter().map(|&way| (String::from("s"), way)).collect();
         let route = String::from("r");
         let what = Request { target, kind, route, headers, body, streams, deadline };
-        let asked = node.request(now, request, what);
-        if asked.is_err() {
+        let asked = node.request(now, request, sim.oversize(number, what));
+        if let Err(refused) = asked {
+            sim.tracker(|tracker| tracker.limits.on_refused(&refused));
             let outcome = Asked::NotHandled;
             return sim.oracle(|oracle| oracle.on_outcome(number, outcome, sim.now()));
         }
@@ -426,7 +427,7 @@ impl Traffic {
             node.respond(handle, Err(Fault::Handler { code, text }));
             return;
         }
-        let ways: Vec<Way> = match streams > 0 && rng.chance(1, 2) {
+        let ways: Vec<Way> = match streams > 0 && !sim.limits_requests() && rng.chance(1, 2) {
             true => (0..1 + rng.below(2)).map(|_| a_way(rng)).collect(),
             false => Vec::new(),
         };

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ring_core::caps::Cap;
 use ring_core::ids::{LogIndex, Revision, len_u64};
 use ring_core::shard::command::{Expect, Outcome};
 use ring_core::shard::kv::command::{Expiry, KeyCommand, KeyError, Write};
@@ -18,6 +19,9 @@ impl Turn<'_> {
         partition: &Bytes,
         command: &KeyCommand<&[u8]>,
     ) -> Found<Outcome> {
+        if let KeyCommand::CompareAndSet { key, .. } | KeyCommand::Increment { key, .. } = command {
+            self.remove_hidden(content, partition, key);
+        }
         let keys = content.partitions.entry(partition.clone()).or_default();
         let writes = match command {
             KeyCommand::Put { key, value, expiry } => vec![(*key, Some(*value), *expiry)],
@@ -43,6 +47,12 @@ impl Turn<'_> {
         };
         if writes.iter().any(|(.., expiry)| content.has_ended(*expiry)) {
             return Ok(Outcome::Semaphore(SemaphoreOutcome::NotHeld));
+        }
+        if content.lacks_room(writes.iter().map(|(key, _, it)| (&partition[..], *key, *it))) {
+            return Ok(Outcome::Semaphore(SemaphoreOutcome::Full));
+        }
+        for (key, ..) in writes.iter().filter(|(.., expiry)| *expiry == Expiry::Keep) {
+            self.remove_hidden(content, partition, key);
         }
         self.revision += u64::from(!writes.is_empty());
         for (key, value, expiry) in writes {
@@ -73,6 +83,9 @@ impl Turn<'_> {
             Some((text, _)) => String::from_utf8_lossy(text).parse::<i64>(),
             None if content.has_ended(expiry) => {
                 return Outcome::Semaphore(SemaphoreOutcome::NotHeld);
+            }
+            None if content.lacks_room([(&partition[..], &key[..], expiry)]) => {
+                return Outcome::Semaphore(SemaphoreOutcome::Full);
             }
             None => Ok(0),
         };
@@ -128,6 +141,10 @@ impl Shard {
     ) -> bool {
         let revision = self.revision_at(applied);
         let value = |key: &Bytes| self.at(partition, key, revision);
+        let is_too_large = |keys: &[Bytes]| {
+            let bytes: usize = keys.iter().filter_map(value).map(|(v, _)| v.len()).sum();
+            bytes > self.content.caps.get(Cap::ManyBytes, 12 << 20)
+        };
         match (query, answer) {
             (KeyQuery::Ttl { key }, KeyAnswer::Ttl { ttl, stamp: said }) => {
                 *said == stamp
@@ -135,11 +152,9 @@ impl Shard {
             }
             (KeyQuery::Many { keys }, KeyAnswer::Values(values)) => {
                 let said = values.iter().map(|found| found.as_ref().map(|(v, at)| (v, at.0)));
-                keys.iter().map(value).eq(said)
+                keys.iter().map(value).eq(said) && !is_too_large(keys)
             }
-            (KeyQuery::Many { keys }, KeyAnswer::TooLarge) => {
-                keys.iter().filter_map(value).map(|(v, _)| v.len()).sum::<usize>() > 12 << 20
-            }
+            (KeyQuery::Many { keys }, KeyAnswer::TooLarge) => is_too_large(keys),
             (KeyQuery::Keys { from, to, limit }, KeyAnswer::Names { names, next }) => {
                 let due = self.range(partition, (from, to.as_deref()), false, revision);
                 let due = due.iter().map(|(key, ..)| *key);

@@ -15,6 +15,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ring_core::caps::{Cap, Caps};
 use ring_core::ids::{
     GroupId, LogIndex, Revision, Seq, SessionId, Term, Token, len_u64, len_usize,
 };
@@ -23,12 +24,14 @@ use ring_core::shard::command::{
     Answer, Changed, Command, Expect, Item, ItemOutcome, Outcome, Page, PartitionInfo, Payload,
     Query, Scan,
 };
+use ring_core::shard::kv::command::Expiry;
 use ring_core::shard::semaphore::command::SemaphoreOutcome;
 use ring_core::shard::topic::query::TopicAnswer;
 use ring_core::shard::ttl::Life;
 
 pub(super) mod backup;
 mod kv;
+mod limits;
 mod reshard;
 mod restore;
 pub(crate) mod ring;
@@ -74,6 +77,8 @@ pub(super) struct Shard {
     sessions: Vec<Session>,
     content: Content,
     ticks: Ticks,
+    /// By partition, key and the revision of a value: the revision from which the value was hidden.
+    hidden: BTreeMap<(Bytes, Bytes, u64), u64>,
     /// The number of applied commands that were resent after their session had expired.
     pub(super) strays: u64,
 }
@@ -88,6 +93,9 @@ struct Content {
     backups: Backups,
     /// Expiring keys, with their partitions.
     endings: Vec<(End, Bytes, Bytes)>,
+    /// The shard time, while expired keys are hidden.
+    hides_at: Option<u64>,
+    caps: Caps,
 }
 
 /// When a key expires. Expired keys are removed in this order and then by name, with shorter
@@ -116,6 +124,8 @@ struct Session {
     active: u64,
     is_over: bool,
     replies: Vec<Outcome>,
+    /// The number of replies, from the first, that the shard no longer stores.
+    discarded: usize,
     /// The caller no longer needs the replies to commands before this sequence number.
     wanted: Seq,
 }
@@ -223,6 +233,7 @@ impl Shard {
         let places = self.content.queues.open().count();
         self.content.queues.begin(index, payload.stamp);
         self.content.backups.begin(index, payload.stamp);
+        self.content.parts.expire(payload.stamp);
         turn.end_keys(&mut self.content)?;
         let Content { topics, parts, .. } = &mut self.content;
         topics.pass_time(payload.stamp, wall_ms, parts);
@@ -230,7 +241,9 @@ impl Shard {
         for item in &payload.items {
             due.push(match item {
                 Item::Open { .. } => {
+                    self.evict_session();
                     self.sessions.push(Session {
+                        discarded: 0,
                         active: payload.stamp,
                         is_over: false,
                         replies: Vec::new(),
@@ -248,6 +261,7 @@ impl Shard {
         // Expire the keys of leases that were just released.
         turn.end_keys(&mut self.content)?;
         self.revisions.push(turn.revision);
+        self.note_hidden_keys();
         if due.is_empty() {
             let Content { queues, topics, parts, .. } = &self.content;
             let has_effect =
@@ -276,6 +290,9 @@ impl Shard {
         session.active = turn.stamp;
         if seq.0 > next {
             return Ok(exactly(ItemOutcome::Gap { next: Seq(next) }));
+        }
+        if seq >= session.wanted && len_usize(seq.0) <= session.discarded {
+            return Ok(exactly(ItemOutcome::Forgotten));
         }
         if seq.0 < next {
             let reply = session.replies[len_usize(seq.0 - 1)].clone();
@@ -307,6 +324,7 @@ impl Shard {
         session.wanted = session.wanted.max(first.min(seq));
         session.replies.push(outcome.clone());
         self.commands.extend(owned(command).map(|command| (command, outcome.clone())));
+        self.discard_replies(len_usize(id.0 - 1));
         Ok(exactly(ItemOutcome::Done(outcome)))
     }
 
@@ -459,7 +477,8 @@ impl Shard {
 
     /// The value of a key at a revision, and the revision that set it.
     pub(super) fn at(&self, partition: &[u8], key: &[u8], revision: u64) -> Option<(&Bytes, u64)> {
-        present(self.cells(partition, key), revision)
+        let is_hidden = |at| self.hidden(partition, key).any(|it| it.0 <= revision && it.1 == at);
+        present(self.cells(partition, key), revision).filter(|(_, at)| !is_hidden(*at))
     }
 
     /// The keys in a range at a revision, each with its value and the revision that set it.
@@ -503,7 +522,7 @@ struct Turn<'a> {
 impl Turn<'_> {
     /// Removes expired keys, each at its own revision.
     fn end_keys(&mut self, content: &mut Content) -> Found {
-        let Content { partitions, queues, parts, endings, .. } = content;
+        let Content { partitions, queues, parts, endings, hides_at, caps, .. } = content;
         let is_over = |end: End| match end {
             End::With(token) => !queues.is_held(token),
             End::At(at) => at <= self.stamp,
@@ -515,7 +534,9 @@ impl Turn<'_> {
         over.sort_by_cached_key(|(end, partition, key)| {
             (*end, partition.len(), partition.clone(), key.clone())
         });
-        endings.extend(over.split_off(over.len().min(ENDED_MAX)));
+        let most = caps.get(Cap::ExpiredKeys, ENDED_MAX);
+        *hides_at = (over.len() > most && self.version >= 6).then_some(self.stamp);
+        endings.extend(over.split_off(over.len().min(most)));
         for (_, partition, key) in over {
             self.revision += 1;
             self.set(partitions.entry(partition).or_default(), key, None)?;
@@ -553,6 +574,11 @@ impl Turn<'_> {
             | Command::Batch { partition, .. }
             | Command::PutLiving { partition, .. } => data.slice_ref(partition),
         };
+        if let Command::Delete { key, .. } | Command::CompareAndSet { key, .. } = command {
+            self.remove_hidden(content, &partition, key);
+        }
+        let is_full = matches!(command, Command::PutLiving { key, .. }
+            if content.lacks_room([(&partition[..], *key, Expiry::After(Default::default()))]));
         let keys = content.partitions.entry(partition.clone()).or_default();
         let before = self.revision;
         let outcome = match command {
@@ -570,6 +596,9 @@ impl Turn<'_> {
                     Life::While(token) if content.queues.is_held(*token) => End::With(*token),
                     Life::While(_) => return Ok(Outcome::Semaphore(SemaphoreOutcome::NotHeld)),
                 };
+                if is_full {
+                    return Ok(Outcome::Semaphore(SemaphoreOutcome::Full));
+                }
                 let outcome = self.put(keys, key, value)?;
                 content.endings.retain(|(_, of, other)| (of, &other[..]) != (&partition, *key));
                 content.endings.push((end, partition, data.slice_ref(key)));

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use ring_core::caps::{Cap, Caps};
 use ring_core::ids::{Token, len_u64, len_usize};
 use ring_core::shard::semaphore::command::{
     Acquire, Holder, Kind, SemaphoreAnswer, SemaphoreCommand, SemaphoreInfo, SemaphoreOutcome,
@@ -37,6 +38,7 @@ pub(in crate::oracle) struct Queues {
     /// The index and the shard time of the entry that is being applied.
     index: u64,
     now: u64,
+    pub(super) caps: Caps,
 }
 
 /// A holder or a waiter.
@@ -344,6 +346,11 @@ impl Queues {
         if !is_free && !waits {
             return SemaphoreOutcome::Taken;
         }
+        if self.open.len() >= self.caps.get(Cap::Holders, 262_144)
+            || self.of(name).count() >= self.caps.get(Cap::NameHolders, 65_536)
+        {
+            return SemaphoreOutcome::Full;
+        }
         let copy = Bytes::copy_from_slice;
         let (name, holder, value) = (copy(name), copy(holder), copy(value));
         let place = self.places.len();
@@ -387,7 +394,8 @@ impl Queues {
         }
         known.lease = known.lease.max(lease);
         let calls = known.calls.take().zip(call).map(|(calls, call)| &calls | &[call].into());
-        known.calls = calls.filter(|calls| calls.len() <= CALLS_MAX);
+        known.calls =
+            calls.filter(|calls| calls.len() <= self.caps.get(Cap::HolderCalls, CALLS_MAX));
         self.renew(place);
         self.told(place)
     }
@@ -415,7 +423,7 @@ impl Queues {
                 let infos = self.sorted_names().filter_map(|name| self.info(name, index, 0));
                 let mut busy: Vec<_> = infos.filter(|info| info.waiting > 0).collect();
                 busy.sort_by_key(|info| std::cmp::Reverse(info.waiting));
-                busy.truncate(REPORTED_MAX.1);
+                busy.truncate(self.caps.get(Cap::BusiestNames, REPORTED_MAX.1));
                 busy.iter_mut().for_each(|info| info.holders.clear());
                 SemaphoreAnswer::Busiest(busy)
             }
@@ -423,7 +431,8 @@ impl Queues {
                 let names = self.sorted_names().filter(|name| *name >= from);
                 let infos = names.filter_map(|name| self.info(name, index, now));
                 let used = infos.filter(|it| it.kind != Kind::Life && it.active + it.waiting > 0);
-                let mut used: Vec<_> = used.take(IN_USE_MAX).collect();
+                let mut used: Vec<_> =
+                    used.take(self.caps.get(Cap::ListedNames, IN_USE_MAX)).collect();
                 used.iter_mut().for_each(|info| info.holders.truncate(1));
                 SemaphoreAnswer::InUse(used)
             }
@@ -469,7 +478,7 @@ impl Queues {
             waiting: count(&waiting),
             holders: held
                 .into_iter()
-                .take(REPORTED_MAX.0)
+                .take(self.caps.get(Cap::ListedHolders, REPORTED_MAX.0))
                 .map(|held| self.holder(held, now))
                 .collect(),
         })

@@ -2,17 +2,13 @@
 //! every claim, has no blocks or indexes, and finds each position by a linear scan. A *claim* gives
 //! one worker some records of a proc to process. *Shard time* is the timestamp in the shard's log
 //! entries.
-//!
-//! # Limits
-//!
-//! The model omits four limits that no workload reaches: the work per entry, the bytes per shared
-//! claim, the unfinished records per proc or shard, and the number of remembered unacked claims.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ring_core::caps::{Cap, Caps};
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::shard::topic::command::{
     Excess, Publish, Receipt, Retention, TopicCommand, TopicError, TopicOp, TopicOutcome,
@@ -27,6 +23,7 @@ use super::transaction::Parts;
 use crate::coverage::{CoveragePoint, Reached};
 
 mod answers;
+mod limits;
 mod procs;
 mod restore;
 mod schedule;
@@ -53,6 +50,11 @@ pub(in crate::oracle) struct Topics {
     /// The shard time of the current entry. `wall_ms` is its wall-clock time.
     stamp: u64,
     wall_ms: u64,
+    /// The scheduled records, and their bytes, that the current entry may still append.
+    budget: (usize, usize),
+    /// The remembered shared claims that ended without an ack, oldest first.
+    unacked: VecDeque<(ProcKey, u64)>,
+    pub(super) caps: Caps,
 }
 
 #[derive(Clone, Debug)]
@@ -151,16 +153,16 @@ impl Topics {
     /// before the entry's commands.
     pub(super) fn pass_time(&mut self, stamp: u64, wall_ms: u64, parts: &Parts) {
         (self.stamp, self.wall_ms) = (stamp, wall_ms);
-        let is_due = |at: Option<u64>| at.is_some_and(|at| at <= stamp);
-        let before = Arc::clone(&self.now);
-        for key in before.procs.keys() {
+        let records = self.caps.get(Cap::ScheduledRecords, 1000);
+        self.budget = (records, self.caps.get(Cap::ScheduledBytes, 1 << 20));
+        for (key, _) in Arc::clone(&self.now).procs.iter().filter(|(_, proc)| !proc.is_shared()) {
             self.time_out(key, parts);
         }
-        for (name, _) in before.topics.iter().filter(|(_, topic)| is_due(topic.swept_at)) {
-            self.sweep(name);
-        }
-        for (name, topic) in before.topics.iter().filter(|(_, topic)| is_due(topic.collected_at)) {
-            let Retention { excess, interval } = topic.retention.expect("it is due");
+        self.time_out_shared(parts);
+        self.sweep();
+        let due = self.due_topics(|topic| topic.collected_at);
+        for name in due.iter().take(self.caps.get(Cap::Retentions, 64)) {
+            let Retention { excess, interval } = self.topic(name).retention.expect("it is due");
             let removed = self.collect(name, excess);
             self.reached.add_if(CoveragePoint::LogsExpired, removed > 0);
             let first = self.now.kept(name).start;
@@ -356,6 +358,7 @@ impl Topics {
     /// Schedules the next retention pass for a topic that has changed. Removes the topic if it was
     /// never used and has no retention rule and no proc.
     fn on_changed(&mut self, name: &Bytes) {
+        self.limit_shared_procs();
         let (stamp, has_procs) = (self.stamp, self.procs_of(name).next().is_some());
         let topic = self.topic(name);
         let latest = topic.collected_at.unwrap_or(u64::MAX);

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use ring_core::caps::{Cap, Caps};
 use ring_core::ids::{SessionId, Token, len_u64};
 use ring_core::shard::command::{Command, Expect, Outcome};
 use ring_core::shard::kv::command::{Expiry, KeyCommand, Write};
@@ -26,6 +27,8 @@ pub(in crate::oracle) struct Parts {
     prepared: BTreeMap<TxnId, (u64, Vec<Op<Bytes>>)>,
     /// The changes that each prepared participant will apply if it commits.
     changes: BTreeMap<TxnId, Vec<Op<Bytes>>>,
+    /// The encoded size of each prepared participant.
+    sizes: BTreeMap<TxnId, usize>,
     /// The index of the entry that applied each participant.
     written_at: BTreeMap<TxnId, u64>,
     decided: BTreeSet<TxnId>,
@@ -40,6 +43,7 @@ pub(in crate::oracle) struct Parts {
     /// For each key that a blocked participant wants to write, the shard time until which new
     /// readers of that key are refused.
     wanted_keys: BTreeMap<(Bytes, Bytes), u64>,
+    pub(super) caps: Caps,
     /// Transaction steps that the oracle has not checked yet.
     pub(super) steps: Vec<Step>,
     pub(in crate::oracle) reached: Reached,
@@ -159,7 +163,8 @@ impl Parts {
         let oldest = keys.iter().filter_map(|key| self.locked_since(partition, key)).min();
         if oldest.is_some_and(|since| stamp < since + STUCK) {
             for key in keys {
-                if self.locked_since(partition, key).is_some() {
+                if self.locked_since(partition, key).is_some() && self.has_room(&self.reserved_keys)
+                {
                     let name = (Bytes::copy_from_slice(partition), Bytes::copy_from_slice(key));
                     self.reserved_keys.insert(name, stamp + KEY_RESERVED);
                 }
@@ -214,10 +219,28 @@ impl Parts {
             if !is_locked {
                 self.wanted_keys.remove(&(of.clone(), key.clone()));
             } else if !has_writer && self.locked_since(of, key).is_some() {
-                self.wanted_keys.insert((of.clone(), key.clone()), stamp + KEY_WANTED);
+                if self.has_room(&self.wanted_keys) {
+                    self.wanted_keys.insert((of.clone(), key.clone()), stamp + KEY_WANTED);
+                }
                 self.reached.add_if(CoveragePoint::SeekLocked, of.starts_with(CLAIMS));
             }
         }
+    }
+
+    /// Ends the reservations that have expired at this shard time.
+    pub(super) fn expire(&mut self, stamp: u64) {
+        self.reserved_keys.retain(|_, until| stamp < *until);
+        self.reserved_partitions.retain(|_, until| stamp < *until);
+        self.wanted_keys.retain(|_, until| stamp < *until);
+    }
+
+    fn has_room<K>(&self, reservations: &BTreeMap<K, u64>) -> bool {
+        reservations.len() < self.caps.get(Cap::Reservations, 4096)
+    }
+
+    fn is_full(&self) -> bool {
+        self.prepared.len() >= self.caps.get(Cap::Participants, 65_536)
+            || self.sizes.values().sum::<usize>() >= self.caps.get(Cap::ParticipantBytes, 64 << 20)
     }
 
     fn is_reserved(&self, op: &Op<Bytes>, stamp: u64) -> bool {
@@ -256,26 +279,16 @@ impl Turn<'_> {
                 TransactionOutcome::Locked
             }
             TransactionCommand::Prepare { txn, ops, .. } => {
-                let keys = as_keys(ops);
-                parts.note_wanted(&keys, self.stamp);
-                let is_reserved = keys.iter().any(|op| parts.is_reserved(op, self.stamp));
-                let reserved = is_reserved.then_some(TransactionOutcome::Locked);
-                let ended =
-                    content.reads_ended_key(ops, self.stamp).then_some(TransactionOutcome::Locked);
-                reserved
-                    .or_else(|| content.refusal(ops))
-                    .or(ended)
-                    .or_else(|| content.ended_lease(ops))
-                    .unwrap_or_else(|| {
-                        content.parts.prepared.insert(*txn, (self.stamp, keys));
-                        content.parts.changes.insert(*txn, ops.clone());
-                        TransactionOutcome::Prepared
-                    })
+                let encoded = postcard::to_allocvec(&Command::Transaction(placed.clone()));
+                self.prepare(content, *txn, ops, encoded.expect("it was decoded").len())
             }
             TransactionCommand::Decide { txn, ops, .. } => {
                 let bars = |bar: &TxnId| bar.session == session && bar.number >= txn.number;
                 let outcome = match txn.session != session || parts.barred.iter().any(bars) {
                     true => TransactionOutcome::Aborted,
+                    false if parts.decided.len() >= parts.caps.get(Cap::Decisions, 65_536) => {
+                        TransactionOutcome::Locked
+                    }
                     false => self.transact(content, ops)?,
                 };
                 if outcome == TransactionOutcome::Committed {
@@ -299,7 +312,9 @@ impl Turn<'_> {
                 TransactionOutcome::Done
             }
             TransactionCommand::Reserve { partition, time } => {
-                parts.reserved_partitions.insert(partition.clone(), self.stamp + time);
+                if parts.has_room(&parts.reserved_partitions) {
+                    parts.reserved_partitions.insert(partition.clone(), self.stamp + time);
+                }
                 TransactionOutcome::Done
             }
         };
@@ -312,8 +327,56 @@ impl Turn<'_> {
         })
     }
 
+    fn prepare(
+        &mut self,
+        content: &mut Content,
+        txn: TxnId,
+        ops: &[Op<Bytes>],
+        size: usize,
+    ) -> TransactionOutcome {
+        if content.parts.is_full() {
+            return TransactionOutcome::Locked;
+        }
+        let keys = as_keys(ops);
+        content.parts.note_wanted(&keys, self.stamp);
+        if keys.iter().any(|op| content.parts.is_reserved(op, self.stamp)) {
+            return TransactionOutcome::Locked;
+        }
+        let refusal = self.refusal(content, ops);
+        let ended = content.reads_ended_key(ops, self.stamp).then_some(TransactionOutcome::Locked);
+        if let Some(refusal) = refusal.or(ended).or_else(|| content.expiry_refusal(ops)) {
+            return refusal;
+        }
+        for (partition, key) in ops.iter().filter_map(written) {
+            self.remove_hidden(content, partition, key);
+        }
+        content.parts.prepared.insert(txn, (self.stamp, keys));
+        content.parts.changes.insert(txn, ops.to_vec());
+        content.parts.sizes.insert(txn, size);
+        TransactionOutcome::Prepared
+    }
+
+    /// The reason why a participant cannot be accepted, if any. Removes the hidden keys that its
+    /// conditions read.
+    fn refusal(&mut self, content: &mut Content, ops: &[Op<Bytes>]) -> Option<TransactionOutcome> {
+        if as_keys(ops).iter().any(|op| content.parts.is_locked(op)) {
+            return Some(TransactionOutcome::Locked);
+        }
+        if let Some(error) = ops.iter().find_map(|op| content.topics.refusal(op)) {
+            return Some(TransactionOutcome::Refused(error));
+        }
+        let (op, _) = (0..).zip(ops).find(|(_, op)| {
+            if let Op::Expect { partition, key, .. } = op {
+                self.remove_hidden(content, partition, key);
+            }
+            !content.holds(op)
+        })?;
+        Some(TransactionOutcome::Conflict { op })
+    }
+
     fn resolve(&mut self, content: &mut Content, txn: TxnId, commits: bool) -> Found {
         content.parts.prepared.remove(&txn);
+        content.parts.sizes.remove(&txn);
         let Some(ops) = content.parts.changes.remove(&txn) else { return Ok(()) };
         if commits {
             let has_ended = content.ended_lease(&ops).is_some();
@@ -325,7 +388,7 @@ impl Turn<'_> {
         // locked.
         for op in &ops {
             if let Op::Topic { topic, .. } = op {
-                content.topics.append_due(topic, &content.parts);
+                content.topics.append_due(topic, &content.parts, 1);
             }
         }
         Ok(())
@@ -333,8 +396,12 @@ impl Turn<'_> {
 
     fn transact(&mut self, content: &mut Content, ops: &[Op<Bytes>]) -> Found<TransactionOutcome> {
         content.parts.note_wanted(&as_keys(ops), self.stamp);
-        if let Some(refusal) = content.refusal(ops).or_else(|| content.ended_lease(ops)) {
+        if let Some(refusal) = self.refusal(content, ops).or_else(|| content.expiry_refusal(ops)) {
             return Ok(refusal);
+        }
+        let keeping = ops.iter().filter(|op| expiry_of(op) == Expiry::Keep);
+        for (partition, key) in keeping.filter_map(written) {
+            self.remove_hidden(content, partition, key);
         }
         self.change(content, ops).map(|()| TransactionOutcome::Committed)
     }
@@ -386,16 +453,12 @@ impl Content {
         })
     }
 
-    /// The reason why a participant cannot be accepted, if any.
-    fn refusal(&self, ops: &[Op<Bytes>]) -> Option<TransactionOutcome> {
-        if as_keys(ops).iter().any(|op| self.parts.is_locked(op)) {
-            return Some(TransactionOutcome::Locked);
-        }
-        if let Some(error) = ops.iter().find_map(|op| self.topics.refusal(op)) {
-            return Some(TransactionOutcome::Refused(error));
-        }
-        let (op, _) = (0..).zip(ops).find(|(_, op)| !self.holds(op))?;
-        Some(TransactionOutcome::Conflict { op })
+    fn expiry_refusal(&self, ops: &[Op<Bytes>]) -> Option<TransactionOutcome> {
+        let writes = ops
+            .iter()
+            .filter_map(|op| written(op).map(|(of, key)| (&of[..], &key[..], expiry_of(op))));
+        self.ended_lease(ops)
+            .or_else(|| self.lacks_room(writes).then_some(TransactionOutcome::Full))
     }
 
     fn ended_lease(&self, ops: &[Op<Bytes>]) -> Option<TransactionOutcome> {
@@ -415,6 +478,9 @@ impl Content {
             }
             Op::ExpectRange { partition, keys, revision, .. } => {
                 let inside = all.keys().filter(|key| covers(op, partition, key));
+                if inside.clone().any(|key| self.is_hidden(partition, key)) {
+                    return false;
+                }
                 let found: Vec<(Bytes, u64)> = inside.filter_map(|key| now(all, key)).collect();
                 len_u64(found.len()) == u64::from(*keys)
                     && found.iter().all(|(_, since)| *since <= revision.0)

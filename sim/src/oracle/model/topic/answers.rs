@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use std::ops::{Bound, Range};
 
 use bytes::Bytes;
+use ring_core::caps::Cap;
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::shard::topic::ProcCounts;
 use ring_core::shard::topic::command::TopicError;
@@ -112,6 +113,7 @@ impl Topics {
             TopicQuery::Find => state.names.get(topic).cloned().map_or(no_proc, TopicAnswer::Found),
             TopicQuery::Topics => {
                 let later = state.topics().filter(|name| *name > topic && state.exists(name));
+                let later = later.take(self.caps.get(Cap::ListedTopics, 256));
                 TopicAnswer::Topics(later.map(|name| self.info(state, name)).collect())
             }
             TopicQuery::Procs { ref after } => {
@@ -277,6 +279,7 @@ impl Topics {
             all.filter(|((of, name), _)| (of.len(), of, name) > (topic.len(), topic, after));
         let mut later: Vec<ProcStatus> = later.map(|(_, proc)| self.status(state, proc)).collect();
         later.sort_by_key(|status| status.info.topic.len());
+        later.truncate(self.caps.get(Cap::ListedTopics, 256));
         later
     }
 }

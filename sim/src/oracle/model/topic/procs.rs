@@ -137,6 +137,9 @@ impl Topics {
         {
             return Ok(open);
         }
+        if proc.queue.as_ref().is_some_and(|queue| id.number <= queue.floor) {
+            return Err(TopicError::Fenced);
+        }
         // A serial proc remembers the outcomes of its last 64 claims. Of the older claims, it
         // remembers only the last unacked one.
         let forgotten = if proc.is_shared() { 0 } else { next.number.saturating_sub(65) };
@@ -196,15 +199,13 @@ impl Topics {
         }
     }
 
-    /// Ends a proc's claims, backoff pause and subscription lease if they have expired.
+    /// Ends a serial proc's claim, backoff pause and subscription lease if they have expired.
     pub(super) fn time_out(&mut self, key: &ProcKey, parts: &Parts) {
         let (stamp, proc) = (self.stamp, &self.now.procs[key]);
         if proc.timeouts().all(|at| at > stamp) {
             return;
         }
-        if proc.is_shared() {
-            self.time_out_shared(key, parts);
-        } else if parts.pins(key) {
+        if parts.pins(key) {
             let Proc { claim_ends, lease_ends, pause_ends, .. } = self.proc(key);
             for at in [claim_ends, lease_ends, pause_ends].into_iter().flatten() {
                 *at = (stamp + SECOND).max(*at);
@@ -265,6 +266,9 @@ impl Topics {
         match proc.is_shared() {
             true => proc.end_shared(id.number, &claim, stamp, delay),
             false => proc.end_serial(&claim, stamp, delay),
+        }
+        if id.is_shared() && fate != Fate::Acked {
+            self.unacked.push_back((key.clone(), id.number));
         }
         self.reached.add_if(CoveragePoint::LogBuried, fate == Fate::Buried);
         self.reached.add_if(CoveragePoint::LetterMoved, fate == Fate::Moved && !claim.is_dead);
@@ -342,6 +346,7 @@ impl Topics {
 
     fn destroy(&mut self, key: &ProcKey) {
         self.orphan_claims(key);
+        self.unacked.retain(|(of, _)| of != key);
         self.state().procs.remove(key);
     }
 
@@ -386,7 +391,10 @@ impl Proc {
         }
         let has_new = self.info.next < end;
         let has_any = match &self.queue {
-            Some(queue) => queue.room() > 0 && (has_new || queue.due_retry(stamp).is_some()),
+            Some(queue) => {
+                let has_new = has_new && queue.room_for_new > 0;
+                queue.room() > 0 && (has_new || queue.due_retry(stamp).is_some())
+            }
             None => has_new && self.info.claim.is_none() && self.pause_ends.is_none(),
         };
         (!has_any).then_some(Idle::Nothing)

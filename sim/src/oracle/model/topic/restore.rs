@@ -83,6 +83,7 @@ impl Topics {
             proc.next_claim.number = raised(proc.next_claim.number - 1) + 1;
             (proc.first_claim, proc.pause_ends) = (proc.next_claim.number, None);
         }
+        self.unacked.clear();
         // Make every retention rule due, as if its topic had changed at shard time 0.
         let stamp = std::mem::take(&mut self.stamp);
         for name in Arc::clone(&self.now).topics.keys() {

@@ -1,6 +1,8 @@
 //! Scheduled records and deduplication keys.
 
 use bytes::Bytes;
+use ring_core::caps::Cap;
+use ring_core::ids::{len_u64, len_usize};
 use ring_core::shard::topic::command::{Dedupe, Due, Publish, Receipt};
 use ring_core::shard::topic::id::{LogId, ScheduleId};
 
@@ -8,28 +10,60 @@ use super::{Content, Parts, SECOND, State, Topics, first_number};
 use crate::coverage::CoveragePoint;
 
 impl Topics {
-    /// Appends the due records of all topics. This happens at the end of each entry.
+    /// Appends the due records of all topics, which share the entry's budget and take turns to be
+    /// first. This happens at the end of each entry.
     pub(in crate::oracle::model) fn append_all_due(&mut self, parts: &Parts) {
-        let waiting = self.now.topics.iter().filter(|(_, topic)| !topic.schedule.is_empty());
-        for topic in waiting.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
-            self.append_due(&topic, parts);
+        let due = self.now.topics().filter(|topic| self.has_due(topic)).cloned();
+        let (locked, mut due): (Vec<_>, Vec<_>) = due.partition(|topic| parts.locks_end(topic));
+        self.reached.add_times(CoveragePoint::ScheduleLocked, len_u64(locked.len()));
+        let most = self.caps.get(Cap::ScheduledTopics, 64);
+        let step = if due.len() > most { most } else { 1 };
+        let turn = (len_usize(self.index()) * step).checked_rem(due.len());
+        due.rotate_left(turn.unwrap_or(0));
+        due.truncate(most);
+        for (place, topic) in due.iter().enumerate() {
+            if place == 0 || self.budget.0.min(self.budget.1) > 0 {
+                self.append_due(topic, parts, due.len() - place);
+            }
         }
     }
 
-    /// Appends a topic's scheduled records that are due at the current entry's wall-clock time.
-    /// Does nothing while a prepared transaction locks the end of the topic.
-    pub(in crate::oracle::model) fn append_due(&mut self, topic: &Bytes, parts: &Parts) {
-        let wall_ms = self.wall_ms;
-        if wall_ms == 0 || self.now.schedule(topic).next().is_none_or(|id| id.due_ms > wall_ms) {
+    /// Appends a topic's scheduled records that are due at the current entry's wall-clock time: one,
+    /// and as many more as fit into one of `shares` equal shares of the budget. Does nothing while
+    /// a prepared transaction locks the end of the topic.
+    pub(in crate::oracle::model) fn append_due(
+        &mut self,
+        topic: &Bytes,
+        parts: &Parts,
+        shares: usize,
+    ) {
+        if !self.has_due(topic) {
             return;
         }
         if parts.locks_end(topic) {
             return self.reached.add(CoveragePoint::ScheduleLocked);
         }
-        let due = self.topic(topic).schedule.extract_if(.., |id, _| id.due_ms <= wall_ms);
-        let due = due.map(|(_, content)| content).collect();
+        let (wall_ms, (records, budget)) = (self.wall_ms, self.budget);
+        let (mut due, mut bytes) = (Vec::new(), 0);
+        while let Some(first) = self.topic(topic).schedule.first_entry() {
+            let (body, headers) = first.get();
+            let headers = postcard::to_allocvec(headers.encoded()).expect("bytes can be encoded");
+            let more = bytes + headers.len() + body.len();
+            let fits = due.len() < records / shares && more <= budget / shares;
+            if first.key().due_ms > wall_ms || !(fits || due.is_empty()) {
+                break;
+            }
+            due.push(first.remove());
+            bytes = more;
+        }
+        self.budget = (records.saturating_sub(due.len()), budget.saturating_sub(bytes));
         self.append(topic, None, due, true);
         self.reached.add(CoveragePoint::ScheduleAppended);
+    }
+
+    fn has_due(&self, topic: &[u8]) -> bool {
+        let first = self.now.schedule(topic).next();
+        self.wall_ms > 0 && first.is_some_and(|id| id.due_ms <= self.wall_ms)
     }
 
     /// The id that the next scheduled record gets, if it is committed at `ms`.
@@ -84,11 +118,23 @@ impl Topics {
         receipt
     }
 
-    /// Removes the expired deduplication keys. A sweep is due one second after the earliest expiry.
-    pub(super) fn sweep(&mut self, name: &Bytes) {
-        let (stamp, topic) = (self.stamp, self.topic(name));
-        topic.seen.retain(|_, (ends, _)| *ends > stamp);
-        topic.swept_at = topic.seen.values().map(|(ends, _)| ends + SECOND).min();
+    /// Removes a bounded number of expired deduplication keys, oldest first. A topic's sweep is due
+    /// one second after its earliest expiry, and costs at least as much as 16 keys.
+    pub(super) fn sweep(&mut self) {
+        let (stamp, mut left) = (self.stamp, self.caps.get(Cap::DedupeKeys, 1000_usize));
+        while left > 0
+            && let Some(name) = self.due_topics(|topic| topic.swept_at).first()
+        {
+            let topic = self.topic(name);
+            let mut ended: Vec<_> =
+                topic.seen.iter().map(|(key, it)| (it.0, key.clone())).collect();
+            ended.retain(|(ends, _)| *ends <= stamp);
+            ended.sort();
+            ended.truncate(left);
+            topic.seen.retain(|key, _| ended.iter().all(|(_, gone)| gone != key));
+            topic.swept_at = topic.seen.values().map(|(ends, _)| ends + SECOND).min();
+            left = left.saturating_sub(ended.len().max(16));
+        }
     }
 
     fn next_number(&self, topic: &Bytes, revision: u64) -> u64 {

@@ -20,6 +20,10 @@ pub(super) struct Queue {
     /// The open claims, by number.
     pub(super) open: BTreeMap<u64, Open>,
     pub(super) retries: Vec<Retry>,
+    /// How many new records the limits on unfinished records allow.
+    pub(super) room_for_new: u64,
+    /// The highest number of a forgotten claim that ended without an ack.
+    pub(super) floor: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -86,13 +90,11 @@ impl Topics {
         queues.flat_map(|queue| queue.retries.iter().map(|retry| retry.due))
     }
 
-    pub(super) fn time_out_shared(&mut self, key: &ProcKey, parts: &Parts) {
+    pub(super) fn time_out_shared(&mut self, parts: &Parts) {
         let stamp = self.stamp;
-        for id in self.now.procs[key].open_claims() {
+        for (key, number) in &self.overdue_claims() {
+            let id = ClaimId { number: *number, ..self.now.procs[key].next_claim };
             let open = self.queue(key).open.get_mut(&id.number).expect("the claim is open");
-            if open.ends > stamp {
-                continue;
-            }
             if parts.pins_claim(key, id) {
                 open.ends = stamp + SECOND;
                 self.reached.add(CoveragePoint::SharedPinned);
@@ -102,6 +104,7 @@ impl Topics {
                 self.reached.add(CoveragePoint::SharedTimedOut);
                 self.reached.add_if(CoveragePoint::ExtensionEnded, was_extended);
             }
+            self.on_changed(&key.0);
         }
     }
 
@@ -110,11 +113,15 @@ impl Topics {
         let timeout = proc.info.rules.reclaim_timeout.expect("a shared proc has a timeout");
         let mut grant = Grant { first: proc.next_claim, claims: 0, timeout };
         while grant.claims < claims && self.now.procs[key].idle(end, stamp).is_none() {
+            let next = self.now.procs[key].info.next;
+            let new = next..end.min(next + self.queue(key).room_for_new.min(count.into()));
+            let end = self.fitting_end(&key.0, new);
             let (seqs, attempts) = self.proc(key).next_records(end, stamp, count);
             let id = self.issue(key, seqs.clone(), attempts, holder);
             let open = Open { seqs, ends: stamp + timeout, was_extended: false };
             self.queue(key).open.insert(id.number, open);
             self.reached.add_if(CoveragePoint::RetryGranted, attempts > 0);
+            self.limit_shared_procs();
             grant.claims += 1;
         }
         let is_full = self.queue(key).room() == 0;
@@ -136,7 +143,7 @@ impl Topics {
         TopicOutcome::Done
     }
 
-    fn queue(&mut self, key: &ProcKey) -> &mut Queue {
+    pub(super) fn queue(&mut self, key: &ProcKey) -> &mut Queue {
         self.proc(key).queue.as_mut().expect("the proc is shared")
     }
 }
@@ -156,7 +163,8 @@ impl Proc {
     /// Whether this is a shared proc that has room for a claim, but has no retries and no new
     /// records. `end` is the end of the proc's topic.
     pub(in crate::oracle) fn awaits_records(&self, end: u64) -> bool {
-        let is_free = |queue: &Queue| queue.room() > 0 && queue.retries.is_empty();
+        let is_free =
+            |queue: &Queue| queue.room().min(queue.room_for_new) > 0 && queue.retries.is_empty();
         self.info.next >= end && self.queue.as_ref().is_some_and(is_free)
     }
 
