@@ -102,7 +102,8 @@ impl Record {
 pub fn read(path: &PathBuf) -> ByToken {
     let text = fs::read_to_string(path).expect("a member created the record file");
     let mut found = ByToken::new();
-    for line in text.lines() {
+    // A reader can see part of a line while another process appends it.
+    for line in text.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n')) {
         let words: Vec<&str> = line.split(' ').collect();
         let [what, member, token, id, attempt] = words[..] else { panic!("{line}") };
         let attempt = attempt.parse().expect("a number");
