@@ -15,6 +15,8 @@ mod leases;
 mod mixed;
 mod planted;
 mod replay;
+mod restarts;
+mod sharing;
 mod topics;
 mod torn;
 mod transactions;
