@@ -4,6 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use super::bootstrap::{self, DiscoveryState};
 use super::data_loss::Losses;
@@ -237,7 +238,11 @@ impl Node {
         if recovered.founded {
             self.restore_groups(now, recovered)?;
         }
-        if !closed {
+        if closed {
+            // This member can lead at once, but its peers have backed off while it was down. A peer
+            // without a link could not reach the groups that it leads.
+            self.dial_members(now, Duration::ZERO);
+        } else {
             self.suspect_own_data_loss(now);
         }
         for (id, loss) in forgotten {

@@ -285,17 +285,17 @@ impl Cluster {
 
     /// Restarts member `i` from this WAL state. All connections break.
     fn restart(&mut self, i: usize, log: Recovered) {
+        self.restart_from(i, Restored { log, ..Restored::default() });
+    }
+
+    /// Restarts member `i` with an empty store and otherwise this state. All connections break.
+    fn restart_from(&mut self, i: usize, restored: Restored) {
         let names: Vec<String> = (0..self.members.len()).map(|i| alloc::format!("m{i}")).collect();
         let config = config(&names, &names[i]);
         let (worker, store) = Worker::new(MemoryStore::new(), &config.limits).unwrap();
         self.next_request += 1;
-        let node = Node::new(
-            config,
-            Restored { log, store, ..Restored::default() },
-            self.next_request,
-            self.now,
-        )
-        .unwrap();
+        let node =
+            Node::new(config, Restored { store, ..restored }, self.next_request, self.now).unwrap();
         self.break_links(|_, _| true);
         let member = &mut self.members[i];
         member.node = node;

@@ -5,6 +5,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::mem;
+use core::time::Duration;
 
 use super::Node;
 use super::link::Links;
@@ -307,9 +308,14 @@ impl Node {
             }
             return;
         }
+        self.dial_members(now, self.config.timers.redial_max);
+    }
+
+    /// Dials the members with higher ids at once, and those with lower ids after `delay`.
+    pub(super) fn dial_members(&mut self, now: Instant, delay: Duration) {
         let others = self.members.iter().filter(|(id, _)| **id != self.me);
         for (&id, (_, address)) in others.filter(|(_, (_, address))| !address.is_empty()) {
-            let at = if id > self.me { now } else { now + self.config.timers.redial_max };
+            let at = if id > self.me { now } else { now + delay };
             self.links.add_target(at, Some(id), address.clone());
         }
     }

@@ -133,7 +133,7 @@ fn undisturbed_restart(plan: &mut Plan, rng: &mut Rng) -> Scheduled {
 
     let mut restart = rolling_restart(plan.members, rng);
     restart.down = restart.order.pop_if(|_| has_down);
-    restart.is_checked = true;
+    (restart.is_checked, restart.pause_max) = (true, Some(PAUSE_MAX));
     if rng.chance(1, 3) {
         start_older(plan, vec![*pick(rng, &EARLIER_FORMATS); plan.members]);
         restart.format = Some(CURRENT_FORMAT);
@@ -264,6 +264,8 @@ fn shutdowns(plan: &mut Plan, from: Nanos, rng: &mut Rng) -> Vec<Scheduled> {
 const STREAM: u64 = 461;
 /// The time before which an undisturbed rolling restart is the only fault.
 const UNDISTURBED: Nanos = 20 * SECOND;
+/// The longest write during that restart. It is well below the shortest election timeout.
+const PAUSE_MAX: Nanos = 200 * MS;
 
 #[cfg(test)]
 mod tests {

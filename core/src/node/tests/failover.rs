@@ -83,3 +83,21 @@ fn a_lost_link_is_dialled_at_once_unless_it_keeps_breaking() {
         assert_eq!(is_up, is_up_at_once);
     }
 }
+
+/// The peers of a member that was down have backed off, and would not dial it for up to a second.
+#[test]
+fn a_member_dials_all_peers_at_once_after_a_clean_shutdown() {
+    for closed in [true, false] {
+        let mut cluster = Cluster::start(3);
+        cluster.net.unlinked.insert(2);
+        cluster.break_links(|from, _| from == 2);
+        cluster.run(Duration::from_millis(2_500));
+
+        cluster.net.unlinked.clear();
+        cluster.restart_from(2, Restored { log: cluster.log_of(2), closed, ..Restored::default() });
+        cluster.settle();
+
+        let links = &cluster.members[2].node.links;
+        assert_eq!([1, 2].map(|peer| links.conn_of(MemberId(peer)).is_some()), [closed; 2]);
+    }
+}
