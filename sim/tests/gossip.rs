@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use sim::gossip::{Options, Report, World, config, measure};
+use sim::gossip::{Options, Report, World, config, measure, trial};
 
 fn small(seed: u64) -> Options {
     Options { crashes: 40, long: Duration::from_secs(1200), warm: 40, ..Options::new(20, seed) }
@@ -91,4 +91,11 @@ fn mass_restarts_settle() {
     }
     assert!(world.settle(Duration::from_secs(120)).is_some(), "all members see each other again");
     world.check();
+}
+
+#[test]
+fn random_trials_pass_all_checks() {
+    for seed in 0..20 {
+        assert_eq!(trial(seed), Ok(()), "seed {seed}");
+    }
 }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use serde_json::Value as Json;
-use sim::plan::{Fault, Plan, Scheduled, Who};
-use sim::swarm::{Class, Failure, Options, Report, Suite, run_plan, run_seed};
+use sim::plan::shrink::{shrink, size};
+use sim::plan::{Fault, Loss, Plan, Scheduled, Who};
+use sim::swarm::{Class, Failure, Options, Report, Suite, run_and_free, run_plan, run_seed};
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
@@ -85,3 +86,43 @@ fn data_of(report: &Report) -> Json {
 }
 
 const SECOND: u64 = 1_000_000_000;
+
+/// A real failure keeps its class when shrunk, and the saved result fails in the
+/// same way.
+#[test]
+fn a_real_failure_stays_what_it_was() {
+    let mut plan = Plan::steady(5);
+    plan.chaos = Duration::from_secs(8);
+    plan.faults.retain(|fault| fault.at < 8_000_000_000);
+    plan.limits.session_window = 0; // not valid: every process refuses it
+    let found = run_plan(&plan, &Options::default()).failure.expect("it panics");
+    assert_eq!(found.class, Class::Crash);
+    let alike = |plan: &Plan| {
+        let failure = run_plan(plan, &Options::default()).failure;
+        failure.is_some_and(|failure: Failure| failure.is_like(&found))
+    };
+
+    let small = shrink(&plan, 500, alike).plan;
+    assert!(small.faults.is_empty() && size(&small) < size(&plan), "{small}");
+    assert!(alike(&Plan::parse(&small.to_text()).expect("the text is a serialized plan")));
+}
+
+/// A run frees its state whether it passes, panics or times out, so one process can do
+/// thousands of runs.
+#[test]
+fn a_run_leaves_nothing_behind() {
+    let passing = Plan { chaos: Duration::from_secs(5), ..Plan::steady(1).calm() };
+    let mut panicking = passing.clone();
+    panicking.limits.append_entries = 0;
+    let mut stuck = passing.clone();
+    stuck.faults = (0..stuck.members)
+        .map(|m| Scheduled { at: 4_000_000_000, fault: Fault::Lose(m, Loss::Gone) })
+        .collect();
+
+    let ends = [None, Some(Class::Crash), Some(Class::Liveness)];
+    for (plan, end) in [passing, panicking, stuck].iter().zip(ends) {
+        let (report, is_freed) = run_and_free(plan);
+        assert_eq!(report.failure.as_ref().map(|failure| failure.class), end, "{report}");
+        assert!(is_freed, "{end:?}");
+    }
+}

@@ -320,15 +320,3 @@ impl Trial {
         self.world.split.is_none() && (0..self.members).all(running)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn random_trials_pass_all_checks() {
-        for seed in 0..20 {
-            assert_eq!(trial(seed), Ok(()), "seed {seed}");
-        }
-    }
-}

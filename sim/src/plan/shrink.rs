@@ -454,7 +454,6 @@ pub fn size(plan: &Plan) -> u64 {
 mod tests {
     use super::*;
     use crate::plan::Name;
-    use crate::swarm::{Class, Failure, Options, run_plan};
 
     fn cut_and_split(plan: &Plan) -> bool {
         let has = |wanted: fn(&Fault) -> bool| plan.faults.iter().any(|f| wanted(&f.fault));
@@ -521,25 +520,5 @@ mod tests {
         assert!((20..40).contains(&small.workload.rate), "{small}");
         let usual = Limits { segment_bytes: small.limits.segment_bytes, ..Limits::default() };
         assert_eq!(small.limits, usual);
-    }
-
-    /// End to end: a real failure keeps its class when shrunk, and the saved result fails in the
-    /// same way.
-    #[test]
-    fn a_real_failure_stays_what_it_was() {
-        let mut plan = Plan::steady(5);
-        plan.chaos = Duration::from_secs(8);
-        plan.faults.retain(|fault| fault.at < nanos(plan.chaos));
-        plan.limits.session_window = 0; // not valid: every process refuses it
-        let found = run_plan(&plan, &Options::default()).failure.expect("it panics");
-        assert_eq!(found.class, Class::Crash);
-        let alike = |plan: &Plan| {
-            let failure = run_plan(plan, &Options::default()).failure;
-            failure.is_some_and(|failure: Failure| failure.is_like(&found))
-        };
-
-        let small = shrink(&plan, 500, alike).plan;
-        assert!(small.faults.is_empty() && size(&small) < size(&plan), "{small}");
-        assert!(alike(&Plan::parse(&small.to_text()).expect("the text is a serialized plan")));
     }
 }

@@ -245,6 +245,13 @@ pub fn run_plan(plan: &Plan, options: &Options) -> Report {
     report
 }
 
+/// Runs a plan without a restore. Also returns whether the run has freed its shared state.
+#[must_use]
+pub fn run_and_free(plan: &Plan) -> (Report, bool) {
+    let (report, world) = run_world(plan, &Options::default(), &mut None);
+    (report, world.upgrade().is_none())
+}
+
 /// Runs a plan. Also returns a weak reference to the run's shared state, which should already be
 /// freed.
 fn run_world(
@@ -753,32 +760,6 @@ impl Failure {
                 let name = first.split(':').next().unwrap_or_default();
                 name.chars().filter(|c| !c.is_ascii_digit()).collect()
             }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::plan::{Fault, Loss, Scheduled};
-
-    /// A run frees its state whether it passes, panics or times out, so one process can do
-    /// thousands of runs.
-    #[test]
-    fn a_run_leaves_nothing_behind() {
-        let passing = Plan { chaos: Duration::from_secs(5), ..Plan::steady(1).calm() };
-        let mut panicking = passing.clone();
-        panicking.limits.append_entries = 0;
-        let mut stuck = passing.clone();
-        stuck.faults = (0..stuck.members)
-            .map(|m| Scheduled { at: 4_000_000_000, fault: Fault::Lose(m, Loss::Gone) })
-            .collect();
-
-        let ends = [None, Some(Class::Crash), Some(Class::Liveness)];
-        for (plan, end) in [passing, panicking, stuck].iter().zip(ends) {
-            let (report, world) = run_world(plan, &Options::default(), &mut None);
-            assert_eq!(report.failure.as_ref().map(|failure| failure.class), end, "{report}");
-            assert!(world.upgrade().is_none(), "{end:?}");
         }
     }
 }
