@@ -7,8 +7,10 @@ use std::sync::OnceLock;
 
 use crate::program::Program;
 
-/// Builds the libraries and returns their directory. Cargo runs once in each process; it does
-/// nothing if they are up to date.
+/// Builds the libraries and the command `ring`, and returns their directory.
+///
+/// `cargo test` does not build them for another package's tests, and stale files would give wrong
+/// results. Cargo therefore runs once in each process; it does nothing if they are up to date.
 ///
 /// # Panics
 /// When they cannot be built.
@@ -29,12 +31,12 @@ fn build_libraries() -> PathBuf {
     cargo
         // Build the whole workspace. Building only the libraries would select other features of
         // their dependencies, and recompile half of the workspace.
-        .args(["build", "--quiet", "--workspace", "--exclude", "sim", "--lib"])
+        .args(["build", "--quiet", "--workspace", "--exclude", "sim", "--lib", "--bin", "ring"])
         .args(["--profile", profile, "--target-dir"])
         .arg(built.parent().expect("the target directory"))
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
     let status = cargo.status().expect("cargo can be started");
-    assert!(status.success(), "the libraries of the workspace cannot be built");
+    assert!(status.success(), "the libraries or the command cannot be built");
     built.to_path_buf()
 }
 

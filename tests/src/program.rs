@@ -1,24 +1,24 @@
 //! A child process, with its output and exit status.
 
-use std::env;
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
 use std::os::unix::process::ExitStatusExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::library::libraries;
 use crate::{PATIENCE, lock};
 
 /// The command `ring`, built from this source, with log output off. It does not discover a running
 /// `ring dev` unless the test sets a home directory.
 #[must_use]
 pub fn ring() -> Command {
-    let mut command = Command::new(binary());
+    let mut command = Command::new(libraries().join("ring"));
     command
         .env_remove("RING_CONNECT")
         .env_remove("RING_KEYS")
@@ -387,36 +387,4 @@ fn describe(command: &Command) -> String {
     let program = Path::new(command.get_program()).file_name().unwrap_or_default();
     let words = command.get_args().map(|word| word.to_string_lossy());
     format!("{} {}", program.display(), words.collect::<Vec<_>>().join(" "))
-}
-
-/// The binary `ring`, built in the same target directory and with the same profile as these tests.
-///
-/// `cargo test` does not build it for another package's tests, and a stale binary would give wrong
-/// results, so cargo always runs; it does nothing if the binary is up to date. The build selects
-/// the whole workspace, so that dependencies have nearly the same features as in the tests and
-/// little is built twice.
-fn binary() -> &'static Path {
-    static BINARY: OnceLock<PathBuf> = OnceLock::new();
-    BINARY.get_or_init(|| {
-        let test = env::current_exe().expect("the test binary has a path");
-        let dir = test.ancestors().nth(2).expect("tests are in target/PROFILE/deps");
-        let binary = dir.join("ring");
-        let profile = dir.file_name().and_then(|name| name.to_str());
-        let profile = match profile {
-            Some("debug") | None => "dev",
-            Some(profile) => profile,
-        };
-        let target = dir.parent().expect("the target directory");
-        let mut cargo = Command::new(env!("CARGO"));
-        cargo
-            .args(["build", "--quiet", "--workspace", "--bin", "ring", "--profile", profile])
-            .arg("--target-dir")
-            .arg(target)
-            .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
-        eprintln!("building {} (profile {profile})", binary.display());
-        let built = cargo.status().expect("cargo can be started");
-        assert!(built.success(), "`cargo build --workspace --bin ring` failed");
-        assert!(binary.exists(), "{} was not built", binary.display());
-        binary
-    })
 }
