@@ -19,18 +19,17 @@ use crate::transactions::Transacts;
 pub(crate) fn build() -> Result<PathBuf, String> {
     let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let problem = |e: io::Error| format!("cannot build the command ring: {e}");
+    let ring = env::current_exe().map_err(problem)?.with_file_name("ring");
+    if !ring.ends_with("dist/ring") {
+        return Err(String::from("build this benchmark with `--profile dist`, as the command is"));
+    }
     let status = Command::new(cargo)
         .args(["build", "--quiet", "--profile", "dist", "--package", "ring-cli"])
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
         .status()
         .map_err(problem)?;
-    if !status.success() {
+    if !status.success() || !ring.exists() {
         return Err(String::from("cannot build the command ring"));
-    }
-    let own = env::current_exe().map_err(problem)?;
-    let ring = own.with_file_name("ring");
-    if !ring.exists() || !ring.ends_with("dist/ring") {
-        return Err(String::from("build this benchmark with `--profile dist`, as the command is"));
     }
     Ok(ring)
 }
