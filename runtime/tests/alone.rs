@@ -7,11 +7,7 @@ use libring::{
     Revision, WatchError,
 };
 
-use crate::common::{alone, quick};
-
-async fn memory() -> Node {
-    Node::open(Options { data: Data::Memory, ..quick() }).await.unwrap()
-}
+use crate::common::{alone, in_memory, quick};
 
 async fn value(partition: &Partition, key: &str) -> Option<Bytes> {
     partition.get(key.to_owned()).await.unwrap().map(|found| found.value)
@@ -27,7 +23,7 @@ async fn keys(partition: &Partition, range: Range) -> Vec<String> {
 
 #[tokio::test]
 async fn every_call_of_a_partition() {
-    let node = memory().await;
+    let node = in_memory().await;
     let p = node.partition("p");
     assert_eq!(p.get("a").await.unwrap(), None);
     let first = p.put("a", "1").await.unwrap();
@@ -153,7 +149,7 @@ async fn a_wal_that_is_compacted_many_times_loses_nothing() {
 
 #[tokio::test]
 async fn a_closed_node_answers_everyone() {
-    let node = memory().await;
+    let node = in_memory().await;
     let (other, p) = (node.clone(), node.partition("p"));
     let mut events = node.events();
     let calls: Vec<_> = (0..100)
@@ -205,7 +201,7 @@ async fn a_flood_is_refused() {
 
 #[tokio::test]
 async fn what_is_too_large_is_refused_with_its_limit() {
-    let node = memory().await;
+    let node = in_memory().await;
     let p = node.partition("p");
     for (key, value) in [(64 << 10, 8 << 20), (0, 0)] {
         p.put(vec![1; key], vec![2; value]).await.unwrap();
@@ -248,7 +244,7 @@ async fn a_member_whose_disk_fails_halts() {
 /// A caller that stops waiting loses its response, and the node keeps working.
 #[tokio::test]
 async fn futures_may_be_dropped_anywhere() {
-    let node = memory().await;
+    let node = in_memory().await;
     let p = node.partition("p");
     for n in 0..200_u64 {
         let wait = Duration::from_micros(n % 40);
@@ -288,7 +284,7 @@ async fn a_dropped_node_is_gone_at_once() {
 
 #[tokio::test]
 async fn a_watch_delivers_every_change_once_and_resumes_after_a_revision() {
-    let node = memory().await;
+    let node = in_memory().await;
     let p = node.partition("p");
     p.put("a", "0").await.unwrap();
     let mut watch = p.watch(Range::prefix("a")).await.unwrap();

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use libring::security::Role;
 use libring::{
-    Broken, Bytes, Data, Error, HandleError, HandlerError, Incoming, Node, Options, Request,
+    Broken, Bytes, Error, HandleError, HandlerError, Incoming, Node, Options, Request,
     RequestFailure, Response, STREAM_WINDOW, StreamReader, Waited, Way,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::common::keys::Authority;
-use crate::common::{client, close, linked, members, open_all, quick, until};
+use crate::common::{client, close, in_memory, linked, members, open_all, quick, until};
 
 /// A timeout that expires only if the test hangs.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -25,10 +25,6 @@ async fn three() -> Vec<Node> {
     let nodes = open_all(&members(3, None)).await;
     linked(&nodes, nodes.len(), LIMIT).await;
     nodes
-}
-
-async fn alone() -> Node {
-    Node::open(Options { data: Data::Memory, ..quick() }).await.unwrap()
 }
 
 /// A key that this member owns.
@@ -160,7 +156,7 @@ async fn the_largest_body_goes_both_ways() {
 
 #[tokio::test]
 async fn each_route_and_the_fallback_have_one_handler() {
-    let node = alone().await;
+    let node = in_memory().await;
     let ok = |_: Incoming| async { Ok("route") };
     node.handle("r", ok).unwrap();
     assert_eq!(node.handle("r", ok), Err(HandleError::Taken));
@@ -305,7 +301,7 @@ async fn a_request_that_no_member_can_handle_says_why_at_its_deadline() {
 
 #[tokio::test]
 async fn requests_end_when_their_node_is_closed() {
-    let node = alone().await;
+    let node = in_memory().await;
     let (begun, mut begins) = mpsc::unbounded_channel();
     let handler = move |incoming: Incoming| {
         let begun = begun.clone();
@@ -335,7 +331,7 @@ async fn requests_end_when_their_node_is_closed() {
 /// closes.
 #[tokio::test]
 async fn handlers_are_dropped_with_their_node() {
-    let node = alone().await;
+    let node = in_memory().await;
     let held = Arc::new(());
     let (kept, own) = (Arc::clone(&held), node.clone());
     let handler = move |_: Incoming| {
@@ -545,7 +541,7 @@ async fn an_abandoned_stream_breaks_at_its_other_end() {
 /// caller sees how each stream ended.
 #[tokio::test]
 async fn a_responses_streams_that_end_before_it_end_with_it() {
-    let node = alone().await;
+    let node = in_memory().await;
     let (told, mut tells) = mpsc::unbounded_channel();
     let handler = move |mut incoming: Incoming| {
         let told = told.clone();
@@ -687,7 +683,7 @@ async fn bodies_and_streams_go_over_tls() {
 fn handlers_go_on_when_the_runtime_of_their_program_does_not() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let node = runtime.block_on(async {
-        let node = alone().await;
+        let node = in_memory().await;
         echo(std::slice::from_ref(&node));
         node
     });
@@ -736,7 +732,7 @@ async fn handlers_in_order_are_called_in_the_order_of_the_requests() {
 
 #[tokio::test]
 async fn a_handler_in_order_that_panics_fails_its_request_only() {
-    let node = alone().await;
+    let node = in_memory().await;
     let handler = |incoming: Incoming| {
         assert!(incoming.body().is_empty(), "asked for");
         async { Ok("fine") }

@@ -103,6 +103,11 @@ pub(crate) async fn one(shards: u32) -> Node {
     Node::open(options).await.unwrap()
 }
 
+/// Opens a cluster of one in memory, with the [`quick`] options.
+pub(crate) async fn in_memory() -> Node {
+    Node::open(Options { data: Data::Memory, ..quick() }).await.unwrap()
+}
+
 pub(crate) async fn close(nodes: Vec<Node>) {
     for node in nodes {
         node.close().await.unwrap();
