@@ -78,9 +78,27 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         chaos: Duration::from_secs(*pick(&mut root.fork(6), &CHAOS)),
         faults: Vec::new(),
     };
-    plan.workload.rate = plan.workload.rate.min(keeps_up(&plan));
+    fit_workload(&mut plan, theme, &root);
+    let mut targeted_faults = Vec::new();
+    let mut rng = root.fork(57);
+    if plan.chaos >= OUTLASTING {
+        plan.clients = plan.clients.max(1);
+        plan.clocks.resize(plan.members + plan.clients, (0, 0));
+        targeted_faults = targeted::outlast(&mut plan, &mut rng);
+    } else if matches!(theme, Theme::Snapshots | Theme::Resets) {
+        targeted_faults = targeted::overtaken_snapshots(&plan, &mut rng);
+    } else if rng.chance(1, 12) {
+        targeted_faults = targeted::swaps(&plan, &mut rng);
+    }
+    plan.faults = faults(&plan, theme, targeted_faults, &mut root.fork(5));
+    plan
+}
+
+/// Adapts the workload to the theme, and to what the limits of the plan can carry.
+fn fit_workload(plan: &mut Plan, theme: Theme, root: &Rng) {
+    plan.workload.rate = plan.workload.rate.min(keeps_up(plan));
     let Limits { calls, reads, .. } = plan.limits;
-    if calls.min(reads) < WATCHED_CALLS || tells(&plan) < 4 * plan.workload.rate {
+    if calls.min(reads) < WATCHED_CALLS || tells(plan) < 4 * plan.workload.rate {
         // A watch is a waiting call, so a few watches would crowd out all other calls. Also, a
         // watcher that receives changes more slowly than they happen never catches up.
         plan.workload.watchers = 0;
@@ -96,25 +114,10 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
     // Under tighter limits, the calls of lease holders and TTL clients could use up a node's
     // capacity. The node would then correctly refuse the calls that check the final state.
     let room = 4096 + plan.workload.keepers * len_usize(plan.workload.padding);
-    if plan.limits.calls_bytes < room
-        || calls.min(reads) < HELD_CALLS
-        || keeps_up(&plan) < HELD_RATE
+    if plan.limits.calls_bytes < room || calls.min(reads) < HELD_CALLS || keeps_up(plan) < HELD_RATE
     {
         (plan.workload.holders, plan.workload.keepers) = (0, 0);
     }
-    let mut targeted_faults = Vec::new();
-    let mut rng = root.fork(57);
-    if plan.chaos >= OUTLASTING {
-        plan.clients = plan.clients.max(1);
-        plan.clocks.resize(plan.members + plan.clients, (0, 0));
-        targeted_faults = targeted::outlast(&mut plan, &mut rng);
-    } else if matches!(theme, Theme::Snapshots | Theme::Resets) {
-        targeted_faults = targeted::overtaken_snapshots(&plan, &mut rng);
-    } else if rng.chance(1, 12) {
-        targeted_faults = targeted::swaps(&plan, &mut rng);
-    }
-    plan.faults = faults(&plan, theme, targeted_faults, &mut root.fork(5));
-    plan
 }
 
 /// The highest rate, in operations per second, at which a joining replica can still catch up. Each

@@ -574,6 +574,17 @@ impl Turn<'_> {
             | Command::Batch { partition, .. }
             | Command::PutLiving { partition, .. } => data.slice_ref(partition),
         };
+        self.write(content, partition, command)
+    }
+
+    /// Applies a command that writes keys of one partition.
+    fn write(
+        &mut self,
+        content: &mut Content,
+        partition: Bytes,
+        command: &Command<&[u8]>,
+    ) -> Found<Outcome> {
+        let data = self.data;
         if let Command::Delete { key, .. } | Command::CompareAndSet { key, .. } = command {
             self.remove_hidden(content, &partition, key);
         }
@@ -588,7 +599,7 @@ impl Turn<'_> {
             | Command::Backup { .. }
             | Command::Key { .. }
             | Command::Proc { .. }
-            | Command::Topic { .. } => unreachable!("these commands were handled above"),
+            | Command::Topic { .. } => unreachable!("these commands write no keys"),
             Command::Put { key, value, .. } => self.put(keys, key, value)?,
             Command::PutLiving { key, value, life, .. } => {
                 let end = match life {
