@@ -263,7 +263,7 @@ fn quick_memory() -> Options {
 #[test]
 fn any_executor_will_do() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let node = runtime.block_on(memory());
+    let node = runtime.block_on(in_memory());
     let p = node.partition("p");
     let put = runtime.block_on(p.put("k", "v"));
     put.unwrap();

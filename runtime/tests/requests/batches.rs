@@ -6,7 +6,8 @@ use libring::{Call, HandlerError, Incoming, Node, Request, RequestFailure};
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
-use super::{LIMIT, alone, failure};
+use super::{LIMIT, failure};
+use crate::common::in_memory;
 
 /// Enough requests for several tasks.
 const COUNT: usize = 100;
@@ -37,7 +38,7 @@ async fn all_succeed(calls: Vec<Call>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_handler_that_blocks_its_thread_holds_up_no_other() {
     for blocker in [0, 1, COUNT / 2, COUNT - 1] {
-        let node = alone().await;
+        let node = in_memory().await;
         let release = Arc::new(Barrier::new(2));
         let released = Arc::clone(&release);
         let work = move |incoming: Incoming| {
@@ -57,7 +58,7 @@ async fn a_handler_that_blocks_its_thread_holds_up_no_other() {
 
 #[tokio::test]
 async fn handlers_that_wait_all_run_at_once() {
-    let node = alone().await;
+    let node = in_memory().await;
     let all = Arc::new(tokio::sync::Barrier::new(COUNT));
     let work = move |_: Incoming| {
         let all = Arc::clone(&all);
@@ -69,7 +70,7 @@ async fn handlers_that_wait_all_run_at_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handlers_that_block_in_place_all_run_at_once() {
-    let node = alone().await;
+    let node = in_memory().await;
     let all = Barrier::new(COUNT);
     let work = move |_: Incoming| {
         block_in_place(|| all.wait());
@@ -81,7 +82,7 @@ async fn handlers_that_block_in_place_all_run_at_once() {
 
 #[tokio::test]
 async fn a_panic_fails_its_own_request_only() {
-    let node = alone().await;
+    let node = in_memory().await;
     let work = |incoming: Incoming| {
         assert_ne!(incoming.body(), "0", "in the call");
         async move {
