@@ -70,6 +70,12 @@ impl<'a> View<'a> {
         self.0.links.connected()
     }
 
+    /// Whether a peer's link is a tunnel through a gateway.
+    #[must_use]
+    pub fn is_tunnelled(&self, peer: MemberId) -> bool {
+        self.0.links.conn_of(peer).is_some_and(ConnId::is_tunnel)
+    }
+
     /// Members by id, with name and address.
     pub fn members(&self) -> impl Iterator<Item = (MemberId, &'a String, &'a String)> + use<'a> {
         self.0.members.iter().map(|(&id, (name, address))| (id, name, address))

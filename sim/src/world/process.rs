@@ -331,7 +331,11 @@ impl Process {
         self.watch_memberships();
         self.watch_view();
         let reported = self.machine().config.watch_ring.then_some(self.world.placement.as_deref());
-        self.world.sim.oracle(|oracle| oracle.check_derived(self.world.me, &self.node, reported));
+        // In its last turn, a node does not remove itself from its own ring.
+        if !self.lifecycle.has_stopped {
+            let (me, node) = (self.world.me, &self.node);
+            self.world.sim.oracle(|oracle| oracle.check_derived(me, node, reported));
+        }
         self.watch_ring();
         self.check_heartbeats();
         self.world.sim.leaks.on_turn(self.world.me, &self.node, self.worker.as_ref());

@@ -172,13 +172,14 @@ impl ProcessFacts {
                 applied: replica.applied(),
             }
         });
+        let clients = view.connected().filter(|peer| peer.is_client() && !view.is_tunnelled(*peer));
         MemberStatus {
             member: view.me(),
             name: self.name.clone(),
             boot: view.boot(),
             uptime: nanos(now.since(self.started)),
             connected: view.connected().filter(|peer| !peer.is_client()).collect(),
-            clients: len_u64(view.connected().filter(|peer| peer.is_client()).count()),
+            clients: len_u64(clients.count()),
             log_bytes: self.segments.values().sum(),
             groups: groups.collect(),
             members: view.peers().map(|peer| (peer.id, peer.state)).collect(),

@@ -244,8 +244,13 @@ impl Oracle {
 
     /// Compares a reply as a whole with the reply that the evidence implies.
     fn check_whole(&mut self, open: &OpenCall, reply: &Reply) -> Found {
+        let lacks_lease = self.replies.may_lack_lease(open, reply);
         match &open.expected {
-            Expected::Write(command) => self.replies.check_write(open, command, Ok(reply)),
+            Expected::Write(command) => match self.replies.check_write(open, command, Ok(reply)) {
+                Err(_) if lacks_lease => self.replies.take_unapplied(open.group, command),
+                found => found,
+            },
+            Expected::Transaction(_) if lacks_lease => Ok(()),
             Expected::Read { query: _, is_local: false } => open.check_read(reply),
             Expected::Acquire { acquire, wait } => {
                 self.replies.check_not_granted(open, (acquire, *wait), reply)

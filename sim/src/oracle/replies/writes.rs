@@ -57,6 +57,20 @@ impl Replies {
         self.take_outcome(open, command, reports)
     }
 
+    /// Whether `reply` can report that a shard had no room for the node's own lease, which a write
+    /// of an ephemeral key needs. Several writes share one acquire, which may precede the call.
+    pub(super) fn may_lack_lease(&self, open: &OpenCall, reply: &Reply) -> bool {
+        let is_refused_acquire = |it: &Applied| {
+            matches!(
+                (&it.command, &it.outcome),
+                (Command::Semaphore(_), Outcome::Semaphore(SemaphoreOutcome::Full))
+            )
+        };
+        matches!(reply, Reply::Semaphore(SemaphoreOutcome::Full))
+            && open.call.action.may_hold()
+            && self.journal.iter().any(is_refused_acquire)
+    }
+
     /// Marks an application of `command` with a matching outcome as reported.
     pub(super) fn take_outcome(
         &mut self,

@@ -28,6 +28,8 @@ pub(super) struct Lifecycle {
     next_poll: Instant,
     /// Whether the node has accepted a call that may have acquired a lease or a claim.
     pub(super) may_hold: bool,
+    /// Whether the node has announced its departure, after which it has one last turn.
+    pub(super) has_stopped: bool,
     /// Whether a peer has offered the node a leadership during the shutdown.
     was_offered_leadership: bool,
     /// The current step of the shutdown, and its deadline.
@@ -157,6 +159,7 @@ impl Process {
         let is_sure = self.node.is_sure_of_its_log(now.instant);
         sim.oracle(|oracle| oracle.on_shutdown(me, self.node.view(), now.instant, is_sure));
         self.node.stop(now);
+        self.lifecycle.has_stopped = true;
         self.turn();
         let view = self.node.view();
         let led = view.groups().find(|(_, group)| group.raft().is_leader()).map(|(id, _)| id);
