@@ -12,6 +12,7 @@ mod cluster;
 mod explore;
 mod gossip;
 mod leases;
+mod limits;
 mod mixed;
 mod planted;
 mod replay;
