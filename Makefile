@@ -34,7 +34,8 @@ swarm:
 
 # Checks that the planted bugs are detected, all or some: make planted BUGS="R2 W6"
 planted:
-	cargo run -p sim --bin planted -- $(BUGS)
+	cargo build --workspace --bin planted
+	$(or $(CARGO_TARGET_DIR),target)/debug/planted $(BUGS)
 
 # Generates include/ring.h and include/ring.cdef.h from the sources of ffi.
 header:

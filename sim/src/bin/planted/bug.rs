@@ -19,7 +19,7 @@ pub(crate) struct Bug {
 /// The suite that must detect a bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Suite {
-    /// The seeds of `swarm`, with the flag of this name.
+    /// The seeds of `swarm`, with these flags.
     Swarm(&'static str),
     /// Random trials of small clusters of failure detectors.
     Gossip,
@@ -204,7 +204,7 @@ fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-const SUITES: [(&str, Suite); 11] = [
+const SUITES: [(&str, Suite); 12] = [
     ("steady", Suite::Swarm("--steady")),
     ("churn", Suite::Swarm("--churn")),
     ("replicas", Suite::Swarm("--replicas")),
@@ -214,6 +214,7 @@ const SUITES: [(&str, Suite); 11] = [
     ("topics", Suite::Swarm("--topics")),
     ("backups", Suite::Swarm("--backups")),
     ("mixed", Suite::Swarm("--mixed")),
+    ("limits", Suite::Swarm("--mixed --small-limits")),
     ("gossip", Suite::Gossip),
     ("core", Suite::Core),
 ];
