@@ -89,6 +89,7 @@ fn a_lost_link_is_dialled_at_once_unless_it_keeps_breaking() {
 fn a_member_dials_all_peers_at_once_after_a_clean_shutdown() {
     for closed in [true, false] {
         let mut cluster = Cluster::start(3);
+        cluster.run(Duration::from_secs(2));
         cluster.net.unlinked.insert(2);
         cluster.break_links(|from, _| from == 2);
         cluster.run(Duration::from_millis(2_500));
