@@ -66,8 +66,8 @@ impl Plan {
         if self.clients > 0 && rng.chance(1, 2) {
             self.limits.clients = self.clients;
         }
-        // Members that bootstrap by peer discovery or join are connected before they are registered,
-        // which counts against the same limit.
+        // Members that bootstrap by peer discovery or join are connected before they are
+        // registered, which counts against the same limit.
         if !self.churns()
             && self.birth.is_none()
             && self.workload.operators == 0

@@ -28,9 +28,9 @@ impl Topics {
         }
     }
 
-    /// Appends a topic's scheduled records that are due at the current entry's wall-clock time: one,
-    /// and as many more as fit into one of `shares` equal shares of the budget. Does nothing while
-    /// a prepared transaction locks the end of the topic.
+    /// Appends a topic's scheduled records that are due at the current entry's wall-clock time:
+    /// one, and as many more as fit into one of `shares` equal shares of the budget. Does nothing
+    /// while a prepared transaction locks the end of the topic.
     pub(in crate::oracle::model) fn append_due(
         &mut self,
         topic: &Bytes,
