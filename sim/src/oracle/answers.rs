@@ -143,18 +143,26 @@ impl Oracle {
         directory.is_none() || self.stored().any(|(stored, _)| stored == *table) || is_first()
     }
 
-    /// Checks the outcomes that a store reports for applied entries.
-    pub fn on_outcomes(&mut self, member: usize, now: Nanos, done: &StoreDone) {
-        let StoreDone::Applied { group, index, outcomes, digest: _, stamp, news } = done else {
-            return;
-        };
+    /// Checks what a store reports about its state after applied entries.
+    pub(crate) fn on_news(&mut self, member: usize, done: &StoreDone) {
+        let StoreDone::Applied { group, index, stamp, news, .. } = done else { return };
         let dropping = self.members[member].dropping.contains(group);
         let Some(shard) = self.answers.shards.get(group) else { return };
         if self.members[member].lost || dropping {
             return;
         }
         if let Err(problem) = shard.check_news(*index, *stamp, news) {
-            return self.fail("DERIVED", format!("{problem}, on {} in {group}", name(member)));
+            self.fail("DERIVED", format!("{problem}, on {} in {group}", name(member)));
+        }
+    }
+
+    /// Checks the outcomes that a store reports for applied entries.
+    pub fn on_outcomes(&mut self, member: usize, now: Nanos, done: &StoreDone) {
+        let StoreDone::Applied { group, index, outcomes, .. } = done else { return };
+        let dropping = self.members[member].dropping.contains(group);
+        let Some(shard) = self.answers.shards.get(group) else { return };
+        if self.members[member].lost || dropping {
+            return;
         }
         match shard.check_outcomes(*index, outcomes) {
             Ok(false) => {}

@@ -300,6 +300,7 @@ impl Process {
                 let sim = &self.world.sim;
                 sim.oracle(|oracle| {
                     oracle.on_done(self.world.me, done);
+                    oracle.on_news(self.world.me, done);
                     oracle.on_outcomes(self.world.me, self.world.now, done);
                 });
                 sim.tracker(|tracker| {
