@@ -10,10 +10,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tempfile::TempDir;
+use tests::PATIENCE;
 use tests::library::{compile, libraries};
 use tests::members::Members;
 use tests::ports::Ports;
-use tests::program::{Exit, Program, ring};
+use tests::program::{Program, ring};
 use tests::skip::skip;
 
 /// A program under `tests/c`, its arguments, and whether `RING_VALGRIND=some` includes it.
@@ -321,7 +322,10 @@ impl Place {
             "THIRD" => ports.address(2),
             argument => argument.to_owned(),
         }));
-        let exit: Exit = Program::spawn(command).wait_exit();
+        // These programs compute for many seconds, on cores that they share with other tests.
+        let program = Program::spawn(command);
+        let exit = program.exit_within(5 * PATIENCE);
+        let exit = exit.unwrap_or_else(|| panic!("{} hangs:\n{}", case.name, program.output()));
         assert_eq!(exit.code, Some(0), "{}: {exit:#?}", case.name);
     }
 
