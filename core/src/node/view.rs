@@ -71,6 +71,7 @@ impl<'a> View<'a> {
     }
 
     /// Whether a peer's link is a tunnel through a gateway.
+    #[doc(hidden)]
     #[must_use]
     pub fn is_tunnelled(&self, peer: MemberId) -> bool {
         self.0.links.conn_of(peer).is_some_and(ConnId::is_tunnel)
