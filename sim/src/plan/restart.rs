@@ -220,7 +220,7 @@ fn upgrade_steps(plan: &Plan, machine: usize, at: Nanos, rng: &mut Rng) -> Vec<S
 /// Makes a machine join, leave or crash at about the time at which the cluster could be upgraded
 /// without it.
 fn lag(plan: &mut Plan, machine: usize, upgraded: Nanos, rng: &mut Rng) -> Option<Scheduled> {
-    let (who, at) = (Who::Machine(machine), upgraded + rng.below(3 * SECOND / 2));
+    let (target, at) = (Who::Machine(machine), upgraded + rng.below(3 * SECOND / 2));
     let fault = match rng.below(4) {
         1.. if machine >= plan.begin() => {
             plan.faults.retain(|one| {
@@ -230,8 +230,8 @@ fn lag(plan: &mut Plan, machine: usize, upgraded: Nanos, rng: &mut Rng) -> Optio
             Fault::Churn(Change::Join(machine, Name::Own, (0..plan.members).collect()))
         }
         0 => return None,
-        1 | 2 if plan.churns() => Fault::Churn(Change::Leave(who, 1)),
-        _ => Fault::Crash(who, SECOND + rng.below(4 * SECOND)),
+        1 | 2 if plan.churns() => Fault::Churn(Change::Leave(target, 1)),
+        _ => Fault::Crash(target, SECOND + rng.below(4 * SECOND)),
     };
     Some(Scheduled { at, fault })
 }
@@ -240,22 +240,22 @@ fn lag(plan: &mut Plan, machine: usize, upgraded: Nanos, rng: &mut Rng) -> Optio
 /// some of which follow a crash so closely that the member may not vote yet.
 fn shutdowns(plan: &mut Plan, from: Nanos, rng: &mut Rng) -> Vec<Scheduled> {
     for scheduled in &mut plan.faults {
-        if let Fault::Crash(who @ (Who::Machine(_) | Who::Leader(_)), downtime) = scheduled.fault
+        if let Fault::Crash(target @ (Who::Machine(_) | Who::Leader(_)), downtime) = scheduled.fault
             && rng.chance(1, 2)
         {
-            scheduled.fault = Fault::Shutdown(who, downtime);
+            scheduled.fault = Fault::Shutdown(target, downtime);
         }
     }
     let machines = len_u64(plan.members + plan.spares + plan.clients);
     let mut faults = Vec::new();
     for _ in 0..3 {
-        let who = Who::Machine(len_usize(rng.below(machines)));
+        let target = Who::Machine(len_usize(rng.below(machines)));
         let at = from + rng.below(nanos(plan.chaos) - from);
         if rng.chance(1, 2) {
-            faults.push(Scheduled { at, fault: Fault::Crash(who, 10 * MS) });
+            faults.push(Scheduled { at, fault: Fault::Crash(target, 10 * MS) });
         }
         let at = at + 100 * MS + rng.below(3 * SECOND / 2);
-        faults.push(Scheduled { at, fault: Fault::Shutdown(who, downtime(rng)) });
+        faults.push(Scheduled { at, fault: Fault::Shutdown(target, downtime(rng)) });
     }
     faults
 }
