@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use libring::{Data, Detector, Event, Halt, Listening, Node, OpenError, Options};
+use libring::{Data, Detector, Event, Halt, Listening, Node, OpenError, Options, Timers};
 use tokio::sync::mpsc;
 
 use crate::exit::{Code, Stop, say};
@@ -288,7 +288,12 @@ fn options(common: &Common, args: &Serve) -> Result<Options, Stop> {
     timers.replace_after = args.replace_after.unwrap_or(timers.replace_after);
     if let Some(timeout) = args.election_timeout {
         timers.set_election_timeout(timeout).map_err(|error| {
-            args.origins.place(error.field, Stop::new(Code::Usage, error.to_string()))
+            let mut line = error.to_string();
+            if Timers::default().set_election_timeout(timeout / 1000).is_ok() {
+                let meant = timeout.as_secs();
+                line.push_str(&format!(". A bare number is seconds: did you mean {meant}ms?"));
+            }
+            args.origins.place(error.field, Stop::new(Code::Usage, line))
         })?;
     }
     Ok(Options {
@@ -338,6 +343,9 @@ fn announcement(options: &Options, listening: Option<&Listening>) -> String {
         line.push_str(", TLS");
     } else if options.secret.is_some() {
         line.push_str(", TLS with a shared secret");
+    }
+    if options.timers.election_min != Timers::default().election_min {
+        line.push_str(&format!(", election timeout {:?}", options.timers.election_min));
     }
     if let Some(listening) = listening {
         line.push_str(&format!("; it {listening}"));
@@ -471,10 +479,18 @@ mod tests {
         write("\nelection_timeout = 500\n");
         let line = refusal(&config);
         assert!(line.contains(".toml:2: configuration: election_timeout: 500s; 100ms"), "{line}");
+        assert!(line.ends_with("did you mean 500ms?"), "{line}");
         write("election_timeout = 0.5\n");
         let line = refusal(&config);
         assert!(line.contains("write election-timeout = \"500ms\""), "{line}");
         fs::remove_file(&path).expect("the temporary directory is writable");
+    }
+
+    #[test]
+    fn the_first_line_names_an_election_timeout_other_than_the_default() {
+        let line = |flags: &str| announcement(&options_of(flags).expect(flags), None);
+        let (usual, long) = ("ring serve --memory", "ring serve --memory --election-timeout 3s");
+        assert_eq!(line(long), line(usual) + ", election timeout 3s");
     }
 
     #[test]

@@ -69,6 +69,9 @@ fn parse(text: &str) -> Result<Duration, String> {
     loop {
         let (number, after) = split_while(rest, |c| c.is_ascii_digit());
         let (unit, after) = split_while(after.trim_start(), char::is_alphabetic);
+        if unit.is_empty() && after.starts_with('.') {
+            return Err(String::from("fractions are not allowed: write 1500ms instead of 1.5s"));
+        }
         if number.is_empty() || unit.is_empty() {
             return Err(String::from("not a time like 500ms, 10s, 2m, 1h30m or 7d"));
         }
@@ -125,6 +128,7 @@ mod tests {
         {
             assert!(parse_duration(wrong).is_err(), "{wrong}");
         }
+        assert!(parse_duration("0.5s").is_err_and(|problem| problem.starts_with("fractions")));
     }
 
     #[test]

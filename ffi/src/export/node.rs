@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use libring::{Data, Detector, OpenError, Options, Secret, Timers, Unready};
+use ring_core::ConfigError;
 use ring_core::ids::len_usize;
 
 use super::cq::{self, lend, ring_cq_t};
@@ -570,6 +571,10 @@ fn timers(o: &ring_options_t) -> Result<Timers, Fault> {
     if let Some(replace_after) = nanos(o.replace_after_ns) {
         timers.replace_after = replace_after;
     }
+    if o.election_timeout_ns < 0 {
+        let problem = format!("{} is negative; 0 selects the default", o.election_timeout_ns);
+        return Err(OpenError::Config(ConfigError { field: "election_timeout", problem }).into());
+    }
     if let Some(timeout) = nanos(o.election_timeout_ns) {
         timers.set_election_timeout(timeout).map_err(OpenError::Config)?;
     }
@@ -673,5 +678,13 @@ mod tests {
         assert_eq!(election_timers(size, 0), [500, 1000, 100]);
         let former = offset_of!(ring_options_t, election_timeout_ns);
         assert_eq!(election_timers(former, 150_000_000), [500, 1000, 100]);
+    }
+
+    #[test]
+    fn a_negative_election_timeout_is_refused() {
+        // SAFETY: the struct is valid for every bit pattern.
+        let zeroed: ring_options_t = unsafe { MaybeUninit::zeroed().assume_init() };
+        let fault = timers(&ring_options_t { election_timeout_ns: -1, ..zeroed }).unwrap_err();
+        assert!(format!("{fault:?}").contains("election_timeout: -1 is negative"), "{fault:?}");
     }
 }

@@ -115,6 +115,9 @@ pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
     text.activity(&Activity::of(shared).await?);
     let is_ready = u64::from(shared.readiness().is_ok());
     text.gauge("ring_readyz", "1 while the node has a majority and has caught up", is_ready);
+    let name = "ring_election_timeout_seconds";
+    text.head(name, "gauge", "The election timeout of this node");
+    text.sample(name, "", shared.options.timers.election_min.as_secs_f64());
     text.head("ring_build_info", "gauge", "Always 1; the label is the library's version");
     text.sample("ring_build_info", concat!("{version=\"", env!("CARGO_PKG_VERSION"), "\"}"), 1);
     Ok(text.0)
