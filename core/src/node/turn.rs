@@ -50,6 +50,10 @@ impl Reach for Reachable<'_> {
         let replica = self.groups.get(&group).filter(|group| !group.raft.is_cast_off());
         replica.map(|_| self.me)
     }
+
+    fn local_leader(&self, group: GroupId) -> Option<MemberId> {
+        Some(self.groups.get(&group)?.raft.leader()?.member)
+    }
 }
 
 impl Node {

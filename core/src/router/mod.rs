@@ -53,6 +53,10 @@ pub(crate) trait Reach {
     fn replicas(&self, group: GroupId) -> Vec<MemberId>;
     /// This node, if it has a replica of the group.
     fn local_replica(&self, group: GroupId) -> Option<MemberId>;
+    /// The leader according to this node's replica of the group.
+    fn local_leader(&self, _group: GroupId) -> Option<MemberId> {
+        None
+    }
 }
 
 /// All pending calls of a node.

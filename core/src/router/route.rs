@@ -376,6 +376,11 @@ impl Route {
             return true;
         }
         self.resend();
+        // A new route has missed the last `on_leader`. Its first choice would be the preferred
+        // leader, which stays connected for some seconds after a silent failure.
+        if self.turn == 0 {
+            self.leader = self.leader.or_else(|| reach.local_leader(group));
+        }
         let target = choose_replica(group, self.turn, self.leader, reach);
         self.target = target;
         target.is_some()

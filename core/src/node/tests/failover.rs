@@ -54,6 +54,17 @@ fn the_longer_log_is_elected_soon_whichever_is_first_in_turn() {
     }
 }
 
+/// The former leader is still connected, and is the shard's preferred leader.
+#[test]
+fn the_first_write_of_a_member_avoids_a_silent_former_leader() {
+    let (mut cluster, _, leader) = written();
+    cluster.net.isolated.insert(leader);
+    cluster.run(Duration::from_millis(2_500));
+    for member in [(leader + 1) % 3, (leader + 2) % 3] {
+        assert!(ends_within(&mut cluster, member, put("k", "w"), 100));
+    }
+}
+
 #[test]
 fn a_leader_that_a_majority_hears_stays() {
     let (mut cluster, _, leader) = written();
