@@ -35,6 +35,7 @@ fn every_seed_passes_while_the_number_of_replicas_changes() {
 /// - 29, 41, 65: a member leaves while another is lost, so the majority is gone; 88: a member
 ///   leaves before another's loss is detected.
 /// - 100: a replica's state is dropped before the WAL records the drop.
+/// - 1016: a replica keeps a partly received snapshot after entries have overtaken it.
 /// - 2000123, 2000634: requests are lost if they arrive while the peer's start counter (its number
 ///   of process starts) is being stored.
 /// - 4000048: a cluster is announced before it is durable.

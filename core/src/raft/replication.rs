@@ -126,6 +126,12 @@ impl Raft {
         }
     }
 
+    /// Forgets what a follower's new commit index has made obsolete.
+    fn forget_overtaken(&mut self) {
+        self.forget_ahead();
+        self.forget_overtaken_snapshot();
+    }
+
     pub(super) fn on_append(
         &mut self,
         now: Instant,
@@ -187,7 +193,7 @@ impl Raft {
             self.record_entries(fresh, fx);
         }
         self.commit = self.commit.max(commit.min(last_new));
-        self.forget_ahead();
+        self.forget_overtaken();
         self.send_when_durable(sender, Body::Accepted { index: last_new }, fx);
     }
 
@@ -207,7 +213,7 @@ impl Raft {
         // entry of another term may be a stale entry that reappeared when the WAL tail was lost.
         if self.log.term_at(beat.commit) == Some(self.term) {
             self.commit = self.commit.max(beat.commit);
-            self.forget_ahead();
+            self.forget_overtaken();
         }
         let answer = BeatAnswer { round: beat.round, last_index: self.log.last_index() };
         self.send(sender, Body::BeatAnswer(answer), fx);

@@ -31,6 +31,8 @@ pub(super) struct Sending {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Receiving {
     id: SnapshotId,
+    /// The last index in the snapshot.
+    index: LogIndex,
     from: Replica,
 }
 
@@ -218,7 +220,7 @@ impl Raft {
         match &mut self.receiving {
             Some(receiving) if receiving.id == install.id => receiving.from = sender,
             Some(_) | None if install.chunk == 0 => {
-                self.receiving = Some(Receiving { id: install.id, from: sender });
+                self.receiving = Some(Receiving { id: install.id, index, from: sender });
             }
             Some(_) | None => {
                 self.send(sender, Body::SnapshotNext { id: install.id, chunk: 0 }, fx);
@@ -227,6 +229,12 @@ impl Raft {
         }
         self.installing.begin(install.last);
         fx.installs.push(install);
+    }
+
+    /// Forgets a partly received snapshot once entries have overtaken it, for example those of a
+    /// new leader with a longer log. No further chunk of it would be accepted.
+    pub(super) fn forget_overtaken_snapshot(&mut self) {
+        self.receiving.take_if(|receiving| receiving.index <= self.commit);
     }
 
     /// Requests chunk `next` from the leader, after the store has written or ignored a chunk.

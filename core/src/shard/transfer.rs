@@ -307,12 +307,17 @@ impl Receiving {
     /// Rejects a delayed snapshot that would roll back applied entries.
     pub(super) fn check_newer(&self, applied: Option<LogIndex>) -> Result<(), String> {
         match applied {
-            Some(applied) if self.checker.meta.index <= applied => Err(format!(
+            Some(applied) if self.is_overtaken(applied) => Err(format!(
                 "the snapshot at {} is not newer than {applied}, which is applied here",
                 self.checker.meta.index
             )),
             Some(_) | None => Ok(()),
         }
+    }
+
+    /// Whether the entries up to `applied` include all that this snapshot holds.
+    pub(super) fn is_overtaken(&self, applied: LogIndex) -> bool {
+        self.checker.meta.index <= applied
     }
 
     /// Whether this is a duplicate of chunk 0, and no later chunk has been accepted.

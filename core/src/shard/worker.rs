@@ -373,6 +373,7 @@ impl<S: Store> Worker<S> {
         let closes = self.closing.iter().any(|closing| closing.group == group);
         assert!(!closes, "nothing is applied to a state that is being replaced");
         let outcomes = self.apply_and_pin(group, entries, answers, done)?;
+        self.discard_overtaken_snapshot(group);
         let state = state_of(&mut self.groups, group);
         let transactions = state.transactions.take_news(state.meta.stamp);
         let topic_ahead = state.topics.ahead.take().map(Box::new);
@@ -420,6 +421,17 @@ impl<S: Store> Worker<S> {
         state.touch();
         self.touched.push(group);
         slot.state = Some(state);
+    }
+
+    /// Frees a partly received snapshot that is no newer than the applied entries. Its sender may
+    /// be gone, so no later chunk would free it.
+    fn discard_overtaken_snapshot(&mut self, group: GroupId) {
+        let Some(slot) = self.groups.get_mut(&group) else { return };
+        let Some(state) = &slot.state else { return };
+        if let Some(receiving) = slot.receiving.take_if(|it| it.is_overtaken(state.meta.index)) {
+            self.garbage.push_back(epoch_range(group, receiving.epoch));
+            self.discarded.push(receiving.endings);
+        }
     }
 
     /// Drops a group. Its pointer is kept, with no current epoch, so that epochs are never reused.

@@ -70,6 +70,17 @@ fn a_repeated_chunk_does_not_end_the_closing() {
     raft.check();
 }
 
+#[test]
+fn an_unfinished_snapshot_is_forgotten_once_entries_overtake_it() {
+    let mut raft = three(2, &[]);
+    step(&mut raft, at(0), from(2, 2, snapshot(0, false)));
+    let entries: Vec<_> = (1..=5).map(|index| entry(index, 2)).collect();
+    step(&mut raft, at(0), from(2, 2, append((0, 0), 4, entries)));
+    assert!(raft.receiving.is_some());
+    step(&mut raft, at(0), from(2, 2, append((5, 2), 5, Vec::new())));
+    assert!(raft.receiving.is_none());
+}
+
 /// A stale snapshot does not replace newer committed entries (mutation R19 in `sim/planted`).
 #[test]
 fn a_late_snapshot_is_not_installed() {

@@ -139,13 +139,28 @@ fn a_snapshot_never_rolls_back_applied_entries() {
         shard.command(seq, &put("mine", "v")); // now at the snapshot's index
     }
 
-    let problem = refused(&mut shard.worker, install(1, last, chunks.last().unwrap(), true));
-    assert!(problem.contains("not newer than i10"), "{problem}");
+    let end = install(1, last, chunks.last().unwrap(), true);
+    assert_eq!(run(&mut shard.worker, [end]), staged(1, 0), "the earlier chunks were discarded");
     let problem = refused(&mut shard.worker, install(2, 0, &chunks[0], false));
     assert!(problem.contains("not newer than i10"), "{problem}");
 
     assert_eq!(model::contents(&mut shard.worker).len(), 1);
     assert_eq!(shard.worker.store().len(), 4, "the refused snapshot is dropped");
+}
+
+#[test]
+fn an_unfinished_snapshot_is_deleted_once_entries_overtake_it() {
+    let chunks = chunks(&mut sender().worker, 1);
+    let (mut shard, mut twin) = (Shard::with_session(), Shard::with_session());
+    for (chunk, data) in (0..3).zip(&chunks) {
+        run(&mut shard.worker, [install(1, chunk, data, false)]);
+    }
+    for seq in 1..=9 {
+        assert!(shard.worker.store().len() > twin.worker.store().len(), "before {seq}");
+        shard.command(seq, &put("mine", "v"));
+        twin.command(seq, &put("mine", "v"));
+    }
+    assert_eq!(shard.worker.store().len(), twin.worker.store().len());
 }
 
 #[test]
