@@ -571,9 +571,13 @@ impl Node {
         for assignment in steps {
             self.with_group(now, assignment.group, |group, fx| {
                 let present = group.raft.membership().clone();
+                // The order may count on a member whose failure the registry had not yet detected.
+                let round = group.note_order(assignment.order);
                 let is_ready = |replica| {
                     replica == group.raft.id()
-                        || (group.has_caught_up(replica) && group.raft.hears(now, replica))
+                        || (group.has_caught_up(replica)
+                            && group.raft.hears(now, replica)
+                            && group.raft.has_responded_after(replica, round))
                 };
                 let (Step::Learn(next) | Step::Switch(next)) =
                     assignment.next_step(&present, is_ready)

@@ -280,6 +280,18 @@ impl Raft {
         replica == self.id() || heard.is_some_and(|since| since < self.settings.election_max)
     }
 
+    /// The last heartbeat round that this replica has started as leader, or 0.
+    pub(crate) fn heartbeat_round(&self) -> u64 {
+        let State::Leader(leader) = &self.state else { return 0 };
+        leader.round
+    }
+
+    /// Whether this replica is the leader, and `replica` has responded to a round after `round`.
+    pub(crate) fn has_responded_after(&self, replica: ReplicaId, round: u64) -> bool {
+        let State::Leader(leader) = &self.state else { return false };
+        leader.progress.get(&replica).is_some_and(|progress| progress.round > round)
+    }
+
     /// Sends `TimeoutNow` to the target of a transfer as soon as it has the whole log.
     pub(super) fn drive_transfer(&mut self, fx: &mut Effects) {
         let last = self.log.last_index();

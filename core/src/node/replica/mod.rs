@@ -71,6 +71,9 @@ pub(crate) struct Group {
     /// Reads that wait for an index to be handed to the store.
     reads: BTreeMap<(LogIndex, ReadId), Query>,
     trail: Option<Trail>,
+    /// The term and order of the last [`note_order`](Self::note_order), and the last heartbeat
+    /// round that had started when they were new.
+    order_seen: Option<((Term, u64), u64)>,
 }
 
 /// Recent samples of the commit index, taken by the leader of one term.
@@ -143,7 +146,16 @@ impl Group {
             confirming: BTreeSet::new(),
             reads: BTreeMap::new(),
             trail: None,
+            order_seen: None,
         }
+    }
+
+    /// Notes on a leader that the registry has ordered a membership. Returns the last heartbeat
+    /// round that had started when this leader first saw the order.
+    pub(crate) fn note_order(&mut self, order: u64) -> u64 {
+        let key = (self.raft.term(), order);
+        self.order_seen.take_if(|(seen, _)| *seen != key);
+        self.order_seen.get_or_insert((key, self.raft.heartbeat_round())).1
     }
 
     /// Samples the commit index on a leader at intervals of `span`, for `has_caught_up`. Runs on

@@ -452,6 +452,26 @@ fn a_leave_that_would_lose_the_majority_is_refused() {
     cluster.assert_reads(1, "w");
 }
 
+/// The registry orders the shards onto two members, one of which has just failed silently. A shard
+/// that followed this order could never commit again.
+#[test]
+fn an_order_waits_for_a_voter_that_failed_just_before_it() {
+    for failed in 1..3 {
+        let mut cluster = Cluster::alone();
+        cluster.join("m1");
+        cluster.join("m2");
+        cluster.run(Duration::from_secs(30));
+        let leaving = 3 - failed;
+        cluster.net.isolated.insert(failed);
+        cluster.members[leaving].node.leave(false);
+        cluster.run(Duration::from_secs(5));
+        for group in &GROUPS[1..] {
+            assert_eq!(cluster.voters(*group), cluster.ids(&[0, 1, 2]), "{group}");
+        }
+        cluster.call(0, put("k", "v")).unwrap();
+    }
+}
+
 /// Without a majority, a leave cannot be decided, even if forced. The request to leave is refused
 /// within seconds, and the member does not leave unexpectedly when the others return.
 #[test]
