@@ -250,6 +250,10 @@ impl Node {
         let before = self.alive.unlinked.len();
         self.alive.unlinked.retain(|_, until| *until > now);
         self.alive.is_due |= self.alive.unlinked.len() < before;
+        // The detector emits no event when it adds or forgets a member that is not present. Either
+        // changes whether the link decides.
+        let is_stale = |peer: &Peer| peer.state.is_present() != self.is_alive(peer.id);
+        self.alive.is_due |= self.alive.was_touched && self.alive.peers().any(is_stale);
         if mem::take(&mut self.alive.is_due) {
             let registered = self.view().registered();
             self.count_alive(&registered);

@@ -55,6 +55,52 @@ impl Cluster {
         }
         cluster
     }
+
+    /// Creates a failure detector without a node, which joins through `member`.
+    fn detector(&self, id: MemberId, member: usize) -> Membership {
+        let (own, now) = (datagram_address(900), self.now.instant);
+        let profile = Profile {
+            name: "stranger".to_string(),
+            datagram: own,
+            stream: own,
+            weight: 1,
+            tags: Vec::new(),
+        };
+        let cluster = self.members[member].node.view().genesis().unwrap().cluster;
+        let (config, restored) = (membership::Config::new(cluster), Incarnation::default());
+        let mut detector =
+            Membership::new(config, id, profile, restored, Rng::new(5), now).unwrap();
+        detector.on_persisted(now, detector.incarnation());
+        detector.join(now, &[datagram_address(member)]);
+        detector
+    }
+
+    /// Exchanges datagrams between such a detector and `member`, whose other outputs are lost.
+    /// Returns the changes that the member has reported.
+    fn exchange(&mut self, detector: &mut Membership, member: usize) -> Vec<MemberChange> {
+        let (own, theirs) = (datagram_address(900), datagram_address(member));
+        let node = &mut self.members[member].node;
+        let mut changes = Vec::new();
+        for _ in 0..5 {
+            let mut effects = Gossiped::default();
+            detector.flush(&mut effects);
+            for (_, bytes) in effects.datagrams {
+                node.handle(self.now, Input::Datagram { from: own, bytes });
+            }
+            let mut out = Outbox::new();
+            node.flush(self.now, &mut out);
+            for output in out.outputs() {
+                match output {
+                    Output::Datagram { to, bytes } if *to == own => {
+                        detector.on_datagram(self.now.instant, theirs, bytes);
+                    }
+                    Output::Event(Event::Member { change, .. }) => changes.push(*change),
+                    _ => {}
+                }
+            }
+        }
+        changes
+    }
 }
 
 const ALL: [MemberId; 3] = [MemberId(1), MemberId(2), MemberId(3)];
@@ -215,41 +261,11 @@ fn a_clean_shutdown_is_announced() {
 fn a_stranger_that_gossips_does_not_count() {
     let mut cluster = Cluster::start(3);
     cluster.run(SECOND * 5);
-    let genesis = cluster.members[0].node.view().genesis().unwrap().clone();
-    let (own, theirs) = (datagram_address(900), datagram_address(0));
-    let (id, now) = (MemberId::joiner(77), cluster.now.instant);
-    let profile = Profile {
-        name: "stranger".to_string(),
-        datagram: own,
-        stream: own,
-        weight: 1,
-        tags: Vec::new(),
-    };
-    let config = membership::Config::new(genesis.cluster);
-    let restored = Incarnation::default();
-    let mut stranger = Membership::new(config, id, profile, restored, Rng::new(5), now).unwrap();
-    stranger.on_persisted(now, stranger.incarnation());
-    stranger.join(now, &[theirs]);
-    let node = &mut cluster.members[0].node;
-    for _ in 0..5 {
-        let mut effects = Gossiped::default();
-        stranger.flush(&mut effects);
-        for (_, bytes) in effects.datagrams {
-            node.handle(cluster.now, Input::Datagram { from: own, bytes });
-        }
-        let mut out = Outbox::new();
-        node.flush(cluster.now, &mut out);
-        for output in out.outputs() {
-            if let Output::Datagram { to, bytes } = output
-                && *to == own
-            {
-                stranger.on_datagram(now, theirs, bytes);
-            }
-            assert!(!matches!(output, Output::Event(Event::Member { .. })), "{output:?}");
-        }
-    }
+    let id = MemberId::joiner(77);
+    let mut stranger = cluster.detector(id, 0);
+    assert_eq!(cluster.exchange(&mut stranger, 0), []);
     assert_eq!(
-        node.view().gossip().unwrap().state(id),
+        cluster.members[0].node.view().gossip().unwrap().state(id),
         Some(State::Alive),
         "the detector accepted the gossip"
     );
@@ -339,6 +355,21 @@ fn links_decide_for_members_that_do_not_gossip() {
     assert_eq!(cluster.alive(0), ALL);
     assert_eq!(cluster.alive(2), ALL);
     assert_eq!(cluster.reported(0, MemberId(3)), [MemberChange::Joined]);
+}
+
+/// The first gossip about a connected member says that it has left.
+#[test]
+fn a_departure_overrides_the_link() {
+    let mut cluster = Cluster::some_gossip(&[true, true, false]);
+    cluster.run(SECOND * 10);
+    let mut third = cluster.detector(MemberId(3), 1);
+    cluster.exchange(&mut third, 1);
+    third.leave(cluster.now.instant);
+    cluster.exchange(&mut third, 1);
+    cluster.run(SECOND * 3);
+    assert_eq!(cluster.members[0].node.view().gossip().unwrap().state(ALL[2]), Some(State::Left));
+    assert_eq!(cluster.alive(0), ALL[..2]);
+    assert_eq!(cluster.reported(0, ALL[2]), [MemberChange::Joined, MemberChange::Left]);
 }
 
 /// A member that is known only by its link stays alive during a disconnection, until the minimum
