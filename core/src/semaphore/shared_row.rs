@@ -16,6 +16,7 @@ use alloc::vec::Vec;
 use super::{Lease, Leases, Stage, Undo};
 use crate::call::Failure;
 use crate::ids::{GroupId, RequestId, Token};
+use crate::shard::semaphore::CALLS_MAX;
 use crate::shard::semaphore::command::SemaphoreCommand;
 use crate::time::Instant;
 
@@ -91,6 +92,3 @@ impl Lease {
         Some(Vec::from([MergedCall { request: self.origin?, id, keep: self.acquire_request.keep }]))
     }
 }
-
-/// The maximum number of calls that a shard records in a row.
-const CALLS_MAX: usize = 16;

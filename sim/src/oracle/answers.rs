@@ -143,14 +143,17 @@ impl Oracle {
         directory.is_none() || self.stored().any(|(stored, _)| stored == *table) || is_first()
     }
 
+    /// The reference model of a shard, unless the member's replica may differ from it.
+    fn model_for(&self, member: usize, group: GroupId) -> Option<&Shard> {
+        let member = &self.members[member];
+        let may_differ = member.lost || member.dropping.contains(&group);
+        self.answers.shards.get(&group).filter(|_| !may_differ)
+    }
+
     /// Checks what a store reports about its state after applied entries.
     pub(crate) fn on_news(&mut self, member: usize, done: &StoreDone) {
         let StoreDone::Applied { group, index, stamp, news, .. } = done else { return };
-        let dropping = self.members[member].dropping.contains(group);
-        let Some(shard) = self.answers.shards.get(group) else { return };
-        if self.members[member].lost || dropping {
-            return;
-        }
+        let Some(shard) = self.model_for(member, *group) else { return };
         if let Err(problem) = shard.check_news(*index, *stamp, news) {
             self.fail("DERIVED", format!("{problem}, on {} in {group}", name(member)));
         }
@@ -159,11 +162,7 @@ impl Oracle {
     /// Checks the outcomes that a store reports for applied entries.
     pub fn on_outcomes(&mut self, member: usize, now: Nanos, done: &StoreDone) {
         let StoreDone::Applied { group, index, outcomes, .. } = done else { return };
-        let dropping = self.members[member].dropping.contains(group);
-        let Some(shard) = self.answers.shards.get(group) else { return };
-        if self.members[member].lost || dropping {
-            return;
-        }
+        let Some(shard) = self.model_for(member, *group) else { return };
         match shard.check_outcomes(*index, outcomes) {
             Ok(false) => {}
             Ok(true) => {

@@ -502,6 +502,13 @@ impl Oracle {
         Some(places.find(|(_, place)| place.name == name && place.holder == holder)?.0)
     }
 
+    /// Whether more calls have shared a place than its shard records, so that none can be
+    /// withdrawn.
+    pub(crate) fn has_too_many_calls(&self, name: &str, token: Token) -> bool {
+        let shard = self.answers.shard(self.home_of_name(name));
+        shard.and_then(|shard| shard.queues().place(token)).is_some_and(|it| it.has_too_many_calls)
+    }
+
     /// Ends a holder's claims, because a transaction is about to release its lease.
     pub(crate) fn on_lease_transacted(&mut self, holder: &Bytes) {
         self.leases.claims.retain(|claim| claim.seeker.1 != holder);

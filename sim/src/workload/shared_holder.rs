@@ -207,11 +207,13 @@ impl Round {
         if may_keep || may_be_older || !self.is_quiet {
             return;
         }
-        // A lease that is left behind would outlast the shorter limit.
-        let limit = if may_hold { self.lease + EXPIRY_MAX } else { self.lease * 2 / 3 };
-        let end = self.sim.now() + nanos(limit);
+        let start = self.sim.now();
         while let Some(token) = self.sim.oracle(|oracle| oracle.token_of(&self.name, HOLDER)) {
-            if self.sim.now() > end {
+            let may_stay = self.sim.oracle(|oracle| oracle.has_too_many_calls(&self.name, token));
+            // A lease that is left behind would outlast the shorter limit.
+            let limit =
+                if may_hold || may_stay { self.lease + EXPIRY_MAX } else { self.lease * 2 / 3 };
+            if self.sim.now() > start + nanos(limit) {
                 return self.fail(format!("a lease outlives its callers: {token} after {limit:?}"));
             }
             self.sim.time.sleep(POLL).await;

@@ -39,7 +39,7 @@ const QUEUE_MAX: usize = 65_536;
 /// The maximum number of holders and waiters in a group.
 const ROWS_MAX: usize = 262_144;
 /// The maximum number of call ids that a row records.
-const CALLS_MAX: usize = 16;
+pub(crate) const CALLS_MAX: usize = 16;
 
 /// All semaphores of a group that have holders or waiters.
 #[derive(Clone, Debug, Default)]

@@ -52,6 +52,8 @@ pub(in crate::oracle) struct Place {
     /// The acquire calls that can still be withdrawn. `None` means that withdrawing an acquire call
     /// cannot end the place.
     calls: Option<BTreeSet<u64>>,
+    /// More calls have shared the place than a shard records, so none of them can be withdrawn.
+    pub(in crate::oracle) has_too_many_calls: bool,
     /// The place's state after each entry that changed the place.
     stages: Vec<(u64, Stage)>,
     /// The shard time at which the lease ends unless it is released; `None` if it was never held.
@@ -362,6 +364,7 @@ impl Queues {
             want,
             lease,
             calls,
+            has_too_many_calls: false,
             stages: Vec::new(),
             held_until: None,
         });
@@ -394,8 +397,9 @@ impl Queues {
         }
         known.lease = known.lease.max(lease);
         let calls = known.calls.take().zip(call).map(|(calls, call)| &calls | &[call].into());
-        known.calls =
-            calls.filter(|calls| calls.len() <= self.caps.get(Cap::HolderCalls, CALLS_MAX));
+        let calls_max = self.caps.get(Cap::HolderCalls, CALLS_MAX);
+        known.has_too_many_calls |= calls.as_ref().is_some_and(|calls| calls.len() > calls_max);
+        known.calls = calls.filter(|_| !known.has_too_many_calls);
         self.renew(place);
         self.told(place)
     }

@@ -107,6 +107,7 @@ impl Oracle {
             let can_undo = machines.is_some_and(|all| all.iter().all(|machine| now.runs[*machine]));
             let mut calls = leases.calls.values().filter_map(|asked| asked.what.as_ref());
             if !can_undo
+                || place.has_too_many_calls
                 || leases.acquires.excused.contains(&seeker)
                 || leases.is_reported(&seeker.0, token)
                 || calls.any(|wish| wish.seeker == seeker && matches!(wish.kind, Kind::Acquire(_)))
