@@ -5,13 +5,9 @@
 //! have applied the same entries. All data is then read once more, and the checkers check the
 //! client history. Finally the clients stop, and no node may be left with unfinished work.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
 use std::panic::AssertUnwindSafe;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use madsim::runtime::{Handle, NodeHandle, Runtime};
 use madsim::task::NodeId;
@@ -50,6 +46,7 @@ mod restored;
 mod semaphore;
 mod show;
 mod suite;
+mod threads;
 mod timeline;
 mod topic;
 mod transaction;
@@ -59,6 +56,8 @@ use backup::Operators;
 use semaphore::hold;
 pub use show::commands;
 pub use suite::Suite;
+use threads::run_bounded;
+pub use threads::{run_many, run_plans};
 use topic::TopicUsers;
 use transaction::Transactors;
 
@@ -213,24 +212,13 @@ pub fn shrink_plan(
     tries_max: usize,
     mut each: impl FnMut(&Plan, Option<&Failure>),
 ) -> Option<(Failure, Shrunk)> {
-    let found = run_bounded(plan).failure?;
+    let found = run_bounded(plan.clone(), &Options::default()).failure?;
     let shrunk = shrink(plan, tries_max, |plan| {
-        let failure = run_bounded(plan).failure;
+        let failure = run_bounded(plan.clone(), &Options::default()).failure;
         each(plan, failure.as_ref());
         failure.is_some_and(|failure| failure.is_like(&found))
     });
     Some((found, shrunk))
-}
-
-/// Runs a plan on its own thread, which is leaked if the run never ends.
-fn run_bounded(plan: &Plan) -> Report {
-    let (sender, receiver) = mpsc::channel();
-    let mine = plan.clone();
-    std::thread::spawn(move || {
-        // The receiver is gone if the run timed out.
-        let _ = sender.send(run_plan(&mine, &Options::default()));
-    });
-    receiver.recv_timeout(HUNG_AFTER).unwrap_or_else(|_| Report::hung(plan.clone()))
 }
 
 /// Runs a plan. If the plan's clients take backups, a second run follows, on a cluster that is
@@ -269,8 +257,11 @@ fn run_world(
     // Copy the timeline before ending the tasks, because ending a task also ends its calls.
     let timeline = lock(&remains).sim.as_ref().map(|sim| sim.timeline(TimelineRecorder::timeline));
     let mut timeline = timeline.flatten();
-    let buried = panics::catch(AssertUnwindSafe(|| bury(&runtime, &remains)));
-    buried.expect("killed tasks do not run again");
+    // After a panic, the tasks that were ready run once more before they are killed. Each may fail
+    // the same assertion, which ends that task.
+    while let Err(panic) = panics::catch(AssertUnwindSafe(|| bury(&runtime, &remains))) {
+        assert!(result.is_err(), "a task failed after the run had ended: {panic}");
+    }
     *restore_source = lock(&remains).restore_source.take();
     let remains = lock(&remains);
     // If the oracle found a violation just before the panic, that violation is more informative
@@ -650,65 +641,6 @@ fn broken(violation: Violation) -> Failure {
 fn stuck(stuck: Stuck) -> Failure {
     Failure { class: Class::Liveness, problem: stuck.0 }
 }
-
-/// Runs many seeds on `jobs` threads, and passes each report to `each` until `each` returns false.
-/// A run whose simulated time stops advancing counts as a failure, and its thread is leaked.
-pub fn run_many(
-    seeds: Range<u64>,
-    jobs: usize,
-    options: &Options,
-    mut each: impl FnMut(Report) -> bool,
-) {
-    let next = Arc::new(AtomicU64::new(seeds.start));
-    let (sender, receiver) = mpsc::channel();
-    for _ in 0..jobs.max(1) {
-        let (next, sender, options) = (Arc::clone(&next), sender.clone(), options.clone());
-        std::thread::spawn(move || {
-            loop {
-                let seed = next.fetch_add(1, Ordering::Relaxed);
-                if seed >= seeds.end || sender.send(News::Begun(seed)).is_err() {
-                    return;
-                }
-                if sender.send(News::Ended(Box::new(run_seed(seed, &options)))).is_err() {
-                    return;
-                }
-            }
-        });
-    }
-    drop(sender);
-    let mut running: BTreeMap<u64, Instant> = BTreeMap::new();
-    loop {
-        match receiver.recv_timeout(Duration::from_secs(1)) {
-            Ok(News::Begun(seed)) => {
-                running.insert(seed, Instant::now());
-            }
-            Ok(News::Ended(report)) => {
-                running.remove(&report.plan.seed);
-                if !each(*report) {
-                    return;
-                }
-            }
-            Err(RecvTimeoutError::Disconnected) => return,
-            Err(RecvTimeoutError::Timeout) => {}
-        }
-        let hung = running.iter().find(|(_, begun)| begun.elapsed() > HUNG_AFTER);
-        if let Some(seed) = hung.map(|(seed, _)| *seed) {
-            running.remove(&seed);
-            if !each(Report::hung(options.plan_of(seed))) || running.is_empty() {
-                return;
-            }
-        }
-    }
-}
-
-/// A message from a worker thread.
-enum News {
-    Begun(u64),
-    Ended(Box<Report>),
-}
-
-/// The real time after which a run counts as hung. A normal run takes about a second.
-const HUNG_AFTER: Duration = Duration::from_secs(120);
 
 impl Report {
     fn hung(plan: Plan) -> Self {

@@ -13,6 +13,7 @@
 //! | `limits` | the lowered limits of a run |
 //! | `leaks` | the unfinished work of each node at the end of a run |
 //! | [`process`] | one node and its event loop |
+//! | `progress` | the time of a run, for the thread that detects a hang |
 //! | [`release`] | nodes of earlier releases |
 //! | [`trace`] | the hash of a run, and its latest events |
 //! | [`timeline`] | leaders, faults and calls over time, for the run's HTML page |
@@ -29,6 +30,7 @@ pub mod machine;
 pub mod message_kind;
 pub mod net;
 pub mod process;
+pub(crate) mod progress;
 pub(crate) mod reads;
 pub mod release;
 pub(crate) mod requests;

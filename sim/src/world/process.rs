@@ -34,6 +34,7 @@ use crate::world::clock::Nanos;
 use crate::world::due::{Due, Timed};
 use crate::world::host::SimWorld;
 use crate::world::inbox::{Delivery, Look, Submission};
+use crate::world::progress::Progress;
 use crate::world::reads::StoreReads;
 use crate::world::release::limit_handshake;
 use crate::world::requests::{RequestTask, Traffic};
@@ -288,6 +289,7 @@ impl Process {
     /// Runs one turn: passes all pending inputs to the node, and carries out its outputs.
     fn turn(&mut self) {
         self.world.now = self.world.sim.now();
+        Progress::report(self.world.now);
         let now = lock(&self.machine().clock).now(self.world.now);
         self.gather();
         let mut inputs = std::mem::take(&mut self.scratch.inputs);
