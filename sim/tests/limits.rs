@@ -1,61 +1,76 @@
 //! Plans that lower the limits and constants of core. `swarm --small-limits` runs more seeds.
 
-use sim::coverage::Table;
-use sim::swarm::{Options, Suite, run_seed};
+use std::time::Duration;
 
-/// Runs pass while they are at their lowered limits. A new limit fails this test until a seed
+use ring_core::config::Limits;
+use sim::coverage::Table;
+use sim::plan::Plan;
+use sim::swarm::{Options, Suite, run_plans};
+
+/// Runs pass while they are at their lowered limits. A new limit fails this test until a plan
 /// reaches it.
+///
+/// A change to core changes what each seed reaches. If the chosen plans then miss a limit, the test
+/// searches further seeds, and `--nocapture` shows those that are worth adding to `SEEDS`.
 #[test]
 fn lowered_limits_are_reached() {
+    let further = (0..60).flat_map(|seed| SUITES.map(|suite| (suite, seed)));
+    let seeds = SEEDS.into_iter().chain(further.filter(|seed| !SEEDS.contains(seed)));
+    let plans = seeds.map(|(suite, seed)| {
+        Options { suite, small_limits: true, ..Options::default() }.plan_of(seed)
+    });
+    let plans = [slow_snapshots(), competing_scans()].into_iter().chain(plans);
     let mut table = Table::default();
-    for (suite, seed) in SEEDS {
-        let report = run_seed(seed, &Options { suite, small_limits: true, ..Options::default() });
+    let mut missed: Vec<String> = table.missed_limits().collect();
+    run_plans(plans, 2, &Options::default(), |report| {
         assert!(report.passed() && report.unchecked.is_empty(), "{report}");
         table.add(&report.reached);
-    }
-    assert_eq!(table.missed_limits().collect::<Vec<_>>(), NOT_REACHED);
+        let before = std::mem::replace(&mut missed, table.missed_limits().collect());
+        if missed != before {
+            eprintln!("seed {} reaches a new limit; still missed: {missed:?}", report.plan.seed);
+        }
+        !missed.is_empty()
+    });
+    assert!(missed.is_empty(), "not reached: {missed:?}");
 }
 
-const SEEDS: [(Suite, u64); 12] = [
-    (Suite::Churn, 0),
-    (Suite::Churn, 1),
-    (Suite::Leases, 0),
-    (Suite::Leases, 1),
-    (Suite::Leases, 3),
-    (Suite::Mixed, 0),
-    (Suite::Mixed, 2),
-    (Suite::Mixed, 3),
-    (Suite::Steady, 0),
-    (Suite::Steady, 2),
-    (Suite::Topics, 0),
-    (Suite::Transactions, 1),
-];
+/// Generated plans seldom combine a low transfer rate with snapshots of many chunks.
+fn slow_snapshots() -> Plan {
+    let mut plan = Plan::mixed(0);
+    (plan.limits.transfer_bytes, plan.limits.chunk_bytes) = (4 << 10, 256);
+    plan
+}
 
-/// The limits that none of these seeds reaches.
-const NOT_REACHED: [&str; 25] = [
-    "Decisions",
-    "ShardRecords",
-    "ScheduledTopics",
-    "Retentions",
-    "BusiestNames",
-    "KeyPageBytes",
-    "PartitionSeeks",
-    "ManyBytes",
-    "MeasuredKeys",
-    "LongReads",
-    "BatchKeys",
-    "append_bytes",
-    "append_entries",
-    "appends_in_flight",
-    "calls",
-    "calls_bytes",
-    "clients",
-    "cursors",
-    "headers_bytes",
-    "history_bytes",
-    "reads",
-    "scan_bytes",
-    "strangers",
-    "transfer_bytes",
-    "watch_bytes",
+/// Scans of many pages overlap on one member, and take each other's cursor.
+fn competing_scans() -> Plan {
+    let mut plan = Plan::steady(1).calm();
+    plan.chaos = Duration::from_secs(5);
+    plan.limits = Limits { cursors: 1, scan_keys: 1, ..Limits::default() };
+    let workload = &mut plan.workload;
+    (workload.mix, workload.rate, workload.watchers) = ([0, 1, 0, 0, 0, 0, 1], 200, 0);
+    plan
+}
+
+const SUITES: [Suite; 5] =
+    [Suite::Churn, Suite::Leases, Suite::Mixed, Suite::Steady, Suite::Topics];
+
+const SEEDS: [(Suite, u64); 18] = [
+    (Suite::Churn, 11),
+    (Suite::Churn, 16),
+    (Suite::Leases, 25),
+    (Suite::Mixed, 2),
+    (Suite::Mixed, 4),
+    (Suite::Mixed, 13),
+    (Suite::Mixed, 26),
+    (Suite::Mixed, 27),
+    (Suite::Mixed, 28),
+    (Suite::Steady, 12),
+    (Suite::Steady, 53),
+    (Suite::Steady, 54),
+    (Suite::Steady, 58),
+    (Suite::Steady, 59),
+    (Suite::Steady, 108),
+    (Suite::Topics, 17),
+    (Suite::Topics, 23),
+    (Suite::Topics, 49),
 ];

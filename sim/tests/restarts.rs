@@ -1,29 +1,13 @@
 //! Readiness, clean shutdowns, rolling restarts, and upgrades of members with different releases.
 
-use sim::coverage::{CoveragePoint, Table};
-use sim::plan::{Fault, Plan};
-use sim::swarm::{Options, run_plan};
+use sim::coverage::CoveragePoint;
+use sim::plan::Plan;
 
-/// Runs the first `count` plans, which must pass and together reach the `required` points.
-fn run(plans: impl Iterator<Item = Plan>, count: usize, required: &[CoveragePoint]) {
-    let mut table = Table::default();
-    for plan in plans.take(count) {
-        let report = run_plan(&plan, &Options::default());
-        assert!(report.passed() && report.unchecked.is_empty(), "{report}");
-        table.add(&report.reached);
-    }
-    let missed: Vec<_> = table.missed().filter(|point| required.contains(point)).collect();
-    assert!(missed.is_empty(), "not reached: {missed:?}");
-}
+use crate::common::plans::pass_and_reach;
 
 /// Members restart one by one as each becomes ready, and no write fails.
 #[test]
 fn a_rolling_restart_fails_no_write() {
-    let is_checked = |plan: &Plan| {
-        plan.faults
-            .iter()
-            .any(|scheduled| matches!(&scheduled.fault, Fault::RollingRestart(it) if it.is_checked))
-    };
     let required = [
         CoveragePoint::CleanShutdown,
         CoveragePoint::CleanStart,
@@ -31,7 +15,10 @@ fn a_rolling_restart_fails_no_write() {
         CoveragePoint::RestartWithVoterDown,
         CoveragePoint::ReadyAfterCrash,
     ];
-    run((0..1_000).map(Plan::steady).filter(is_checked), 4, &required);
+    pass_and_reach(
+        (0..1_000).map(Plan::steady).filter(Plan::has_checked_restart).take(4),
+        &required,
+    );
 }
 
 /// The cluster's format waits for every registered member, and readiness stays truthful, while
@@ -51,5 +38,5 @@ fn the_format_waits_for_the_last_older_member() {
         CoveragePoint::UnreadyNoLeader,
     ];
     let plans = (0..1_000).map(Plan::churning).filter(|plan| plan.releases.has_older_members());
-    run(plans, 8, &required);
+    pass_and_reach(plans.take(8), &required);
 }

@@ -1,19 +1,14 @@
 //! Callers that share holder names, tokens, proc names, claims and deduplication keys.
 
-use sim::coverage::{CoveragePoint, Table};
+use sim::coverage::CoveragePoint;
 use sim::plan::Plan;
-use sim::swarm::{Options, run_plan};
+
+use crate::common::plans::pass_and_reach;
 
 /// Calls that share a name or a token overlap on one node and on several, and every caller gets the
 /// outcome of its own call.
 #[test]
 fn overlapping_calls_pass() {
-    let mut table = Table::default();
-    for plan in (0..).map(Plan::mixed).filter(|plan| plan.workload.sharers > 0).take(3) {
-        let report = run_plan(&plan, &Options::default());
-        assert!(report.passed(), "{report}");
-        table.add(&report.reached);
-    }
     let required = [
         CoveragePoint::HolderOnOne,
         CoveragePoint::HolderOnTwo,
@@ -29,5 +24,6 @@ fn overlapping_calls_pass() {
         CoveragePoint::ReplicationRead,
         CoveragePoint::TtlRead,
     ];
-    assert!(table.missed().all(|point| !required.contains(&point)), "{table}");
+    let plans = (0..).map(Plan::mixed).filter(|plan| plan.workload.sharers > 0);
+    pass_and_reach(plans.take(3), &required);
 }

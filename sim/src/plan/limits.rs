@@ -34,7 +34,7 @@ impl Plan {
         }
         // A page must hold the longest key, and only the key users' own keys are known to be short.
         if !self.workload.is_mixed && rng.chance(1, 2) {
-            self.caps.insert(Cap::KeyPageBytes, 4);
+            self.caps.insert(Cap::KeyPageBytes, 2);
         }
         self.lower_sizes(rng);
         self.lower_peers(rng);
@@ -72,6 +72,8 @@ impl Plan {
             && self.birth.is_none()
             && self.workload.operators == 0
             && rng.chance(1, 2)
+            // A restarted member would reject some of its peers, and their redial is a pause.
+            && !self.has_checked_restart()
         {
             self.limits.strangers = 1;
         }
@@ -97,7 +99,8 @@ fn lower_requests(limits: &mut Limits, rng: &mut Rng) {
         2 => limits.streams = 3,
         _ => return,
     }
-    (limits.body_bytes, limits.headers_bytes) = (256 << 10, 64);
+    // Not 64 bytes: a refusal with that limit is attributed to the number of headers.
+    (limits.body_bytes, limits.headers_bytes) = (256 << 10, 100);
 }
 
 type Values = &'static [(Cap, &'static [u32])];

@@ -367,6 +367,13 @@ impl Plan {
         serde_json::to_string_pretty(self).expect("a plan has only plain data")
     }
 
+    /// Whether the plan has a rolling restart during which no write may fail or pause.
+    #[must_use]
+    pub fn has_checked_restart(&self) -> bool {
+        let mut faults = self.faults.iter().map(|scheduled| &scheduled.fault);
+        faults.any(|fault| matches!(fault, Fault::RollingRestart(restart) if restart.is_checked))
+    }
+
     /// True when no group loses more disks than the design tolerates.
     #[must_use]
     pub fn is_within_budget(&self) -> bool {

@@ -195,6 +195,7 @@ impl SimWorld {
             (false, false) => Decoding::Stream(Box::new(Decoder::accepted())),
         };
         let conn = Conn {
+            accepted_at: (!wire.dialled).then_some(self.now),
             wire,
             encoder: Encoder::new(),
             decoding,
@@ -264,7 +265,7 @@ impl World for SimWorld {
 
     fn disconnect(&mut self, conn: ConnId) {
         // A node closes a connection as soon as it is accepted only if it has too many handshakes.
-        let accepted_at = self.conns.get(&conn).and_then(|open| open.wire.accepted_at);
+        let accepted_at = self.conns.get(&conn).and_then(|open| open.accepted_at);
         self.sim.tracker(|it| it.limits.reach_if("strangers", accepted_at == Some(self.now)));
         self.pump(conn);
         self.conns.remove(&conn);
@@ -464,6 +465,8 @@ impl World for SimWorld {
 /// One connection of a process.
 pub(crate) struct Conn {
     wire: Wire,
+    /// The time of the turn that received the connection, if the peer dialled it.
+    accepted_at: Option<Nanos>,
     encoder: Encoder,
     decoding: Decoding,
     flight: Arc<AtomicUsize>,

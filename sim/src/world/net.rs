@@ -180,8 +180,6 @@ pub(crate) struct Wire {
     pub(crate) peer: usize,
     pub(crate) wild: bool,
     pub(crate) dialled: bool,
-    /// When the connection was accepted, if the peer dialled it.
-    pub(crate) accepted_at: Option<Nanos>,
 }
 
 /// The initial retransmission timeout of a tame link.
@@ -459,8 +457,7 @@ pub(crate) async fn accept(sim: Arc<Sim>, me: usize, endpoint: Endpoint) {
         if peer >= sim.machines.len() {
             continue;
         }
-        let (wild, accepted_at) = (sim.net.link(peer, me).wild, Some(sim.now()));
-        let wire = Wire { sender, peer, wild, dialled: false, accepted_at };
+        let wire = Wire { sender, peer, wild: sim.net.link(peer, me).wild, dialled: false };
         let conn = sim.machines[me].inbox.connected(wire, None);
         madsim::task::spawn(receive(Arc::clone(&sim), me, peer, conn, receiver));
     }
@@ -493,8 +490,7 @@ pub(crate) async fn dial(
     let Ok((sender, receiver)) = endpoint.connect1(address).await else {
         return inbox.push(Delivery::DialFailed { dial });
     };
-    let wire =
-        Wire { sender, peer, wild: sim.net.link(me, peer).wild, dialled: true, accepted_at: None };
+    let wire = Wire { sender, peer, wild: sim.net.link(me, peer).wild, dialled: true };
     let conn = inbox.connected(wire, Some(dial));
     receive(Arc::clone(&sim), me, peer, conn, receiver).await;
 }

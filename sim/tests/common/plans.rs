@@ -1,10 +1,23 @@
-//! Replays saved plans (configurations and fault schedules) as regression tests.
+//! Runs chosen or saved plans (configurations and fault schedules).
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use sim::coverage::{CoveragePoint, Table};
 use sim::plan::Plan;
-use sim::swarm::{Options, run_plan};
+use sim::swarm::{Options, run_plans};
+
+/// Runs plans, which must pass and together reach the `required` points.
+pub(crate) fn pass_and_reach(plans: impl Iterator<Item = Plan> + Send, required: &[CoveragePoint]) {
+    let mut table = Table::default();
+    run_plans(plans, 2, &Options::default(), |report| {
+        assert!(report.passed() && report.unchecked.is_empty(), "{report}");
+        table.add(&report.reached);
+        true
+    });
+    let missed: Vec<_> = table.missed().filter(|point| required.contains(point)).collect();
+    assert!(missed.is_empty(), "not reached: {missed:?}");
+}
 
 /// Runs every plan in `tests/plans` whose name begins with `kind`. Plans are saved rather than
 /// seeds, because a seed's plan changes with the generator.
@@ -18,12 +31,16 @@ pub(crate) fn every_plan_passes(kind: &str) {
     let mut files: Vec<PathBuf> = files.filter(is_kind).collect();
     files.sort();
     assert!(!files.is_empty(), "no plan in {} is for {kind}", folder.display());
-    for path in files {
-        let text = fs::read_to_string(&path).expect("the plan file can be read");
-        let plan = Plan::parse(&text).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
-        let report = run_plan(&plan, &Options::default());
+    let plans = files.iter().map(|path| {
+        let text = fs::read_to_string(path).expect("the plan file can be read");
+        (path, Plan::parse(&text).unwrap_or_else(|e| panic!("{}: {e}", path.display())))
+    });
+    let saved: Vec<(&PathBuf, Plan)> = plans.collect();
+    run_plans(saved.iter().map(|(_, plan)| plan.clone()), 2, &Options::default(), |report| {
+        let (path, _) = saved.iter().find(|(_, plan)| *plan == report.plan).expect("it was saved");
         let replay = format!("swarm --plan-file {}", path.display());
         assert!(report.passed(), "{report}\nreplay: {replay}");
         assert!(report.unchecked.is_empty(), "{replay}: {:?}", report.unchecked);
-    }
+        true
+    });
 }
