@@ -317,8 +317,8 @@ impl Members {
         }
     }
 
-    /// The metrics of a running member, by their Prometheus names including labels. The sums
-    /// of histograms, which are not whole numbers, are left out.
+    /// The metrics of a running member, by their Prometheus names including labels. Values
+    /// in seconds, which are not whole numbers, are left out.
     ///
     /// # Panics
     /// When the member serves no metrics, which requires [`Members::with_metrics`].
@@ -333,7 +333,8 @@ impl Members {
         socket.read_to_string(&mut answer).expect("the response is text");
         let (_, body) = answer.split_once("\r\n\r\n").expect("the response has a header");
         let samples = body.lines().filter(|line| !line.starts_with('#'));
-        let samples = samples.filter(|line| !line.contains("_seconds_sum"));
+        let is_seconds = |line: &str| line.contains("_seconds_sum") || line.contains("_seconds ");
+        let samples = samples.filter(|line| !is_seconds(line));
         let sample = |line: &str| {
             let (name, value) = line.rsplit_once(' ').expect("a name and a value");
             (name.to_owned(), value.parse().expect("a whole number"))
