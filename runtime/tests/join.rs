@@ -543,10 +543,24 @@ async fn a_copy_of_a_running_member_halts() {
 #[tokio::test]
 async fn a_copy_that_is_put_back_catches_up() {
     let dir = tempfile::tempdir().unwrap();
-    let options = members(3, Some(dir.path()));
+    let mut options = members(3, Some(dir.path()));
+    // Only a leader that received the acknowledgements can detect their loss. So another member
+    // must lead a shard, and must remain its leader on a busy machine.
+    for member in &mut options {
+        member.timers.set_election_timeout(Duration::from_secs(1)).unwrap();
+    }
     let mut nodes = open_all(&options).await;
-    // Use several shards, so that another member leads some of them.
     let partitions: Vec<String> = (0..16).map(|n| format!("p{n}")).collect();
+    until("another member leads a shard", LIMIT, async || {
+        for partition in &partitions {
+            let leader = nodes[0].partition(partition).info().await.unwrap().leader;
+            if leader.is_some_and(|leader| leader != nodes[2].whoami()) {
+                return true;
+            }
+        }
+        false
+    })
+    .await;
     let write = async |node: &Node, value: &'static str| {
         for partition in &partitions {
             node.partition(partition).put("k", value).await.unwrap();
