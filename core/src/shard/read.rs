@@ -269,7 +269,9 @@ impl<S: Store> Reader<S> {
         match cursor {
             Some(cursor) if items.is_empty() => return Continue(Job::Page { id, cursor, limit }),
             Some(cursor) => self.cursors.insert(id, Cursor { page: cursor.page + 1, ..cursor }),
-            None => {}
+            // An earlier copy of a scan's first query may have left a cursor. The node forgets the
+            // scan after its last page, and would never close that cursor.
+            None => self.close(id),
         }
         Break(Answer::Page(Page { items, more, revision }))
     }

@@ -74,6 +74,17 @@ fn pages_come_from_one_snapshot_while_writes_go_on() {
 }
 
 #[test]
+fn a_repeated_scan_that_fits_one_page_closes_the_earlier_cursor() {
+    let mut shard = shard_with(3);
+    assert!(page(&mut shard.worker, scan_of("", None, false, 2, 7)).unwrap().more);
+    shard.apply(0, vec![item(1, 4, 4, &delete("k03"))]);
+
+    assert!(!page(&mut shard.worker, scan_of("", None, false, 2, 7)).unwrap().more);
+
+    assert_eq!(page(&mut shard.worker, next(7, 1, 3, 2)), None);
+}
+
+#[test]
 fn a_page_has_its_bounds_and_at_least_one_key() {
     let mut shard = shard_with(9);
     let worker = &mut shard.worker;
