@@ -650,9 +650,12 @@ impl Oracle {
                 wish.is_some_and(|w| w.seeker == seeker && matches!(w.kind, Kind::Acquire(_)))
             });
             let is_held = matches!(place.stage(), Stage::Held { .. });
-            let has_left = leases.left.get(&seeker).is_some_and(|left| {
-                left.at >= quiet && !(left.has_failed && leases.is_reported(&seeker.0, token))
-            });
+            let outlives_failure =
+                || place.has_too_many_calls || leases.is_reported(&seeker.0, token);
+            let has_left = leases
+                .left
+                .get(&seeker)
+                .is_some_and(|left| left.at >= quiet && !(left.has_failed && outlives_failure()));
             if !(waits && is_held || has_left) {
                 continue;
             }
