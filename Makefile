@@ -12,7 +12,8 @@ verify:
 # of each feature, and the checks of the source tree. Selecting the workspace keeps the features of
 # dependencies as in `cargo test --workspace`, so that both share one build.
 SEARCHES = model_check:: _any_turn a_loss_at_each_step ranges_are_merged every_flipped_byte \
-	damage_is_reported the_disk_store_matches
+	damage_is_reported the_disk_store_matches for_an_hour outage_of_any_length \
+	agree_on_what_moves moves_little_more every_schedule
 quick:
 	cargo test --workspace --exclude sim --exclude ring-ffi-test-ops --lib -- \
 		--quiet $(SEARCHES:%=--skip %)
