@@ -126,7 +126,8 @@ class Ring {
       if (this.#isStopped || !this.#node) return;
       if (!node || this.#former) continue;
       this.#read();
-      if (this.#isBehind || this.#lacksMeta()) continue;
+      // A client's ring is empty until it has received the registry, or reached an initial member.
+      if (this.#live.size === 0 || this.#isBehind || this.#lacksMeta()) continue;
       const me = this.#live.has(this.#me) ? this.#member.address : ''; // a client is in no ring
       const options = { timeout: Math.max(end - performance.now(), 1) };
       const agrees = async (/** @type {bigint} */ id) => {

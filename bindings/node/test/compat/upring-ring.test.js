@@ -74,6 +74,16 @@ describe('the ring of upring', { concurrency: 4 }, () => {
     assert.deepEqual(first.peers(), []);
   });
 
+  test('a client whose base has joined later has peers when it is up', async (t) => {
+    const [, second] = await bootTwo(t);
+    // The registry usually arrives before the client looks at its ring, so try many clients.
+    for (let round = 0; round < 100; round++) {
+      const client = await boot(t, second, { client: true });
+      assert.notDeepEqual(client.peers(), []);
+      await close(client);
+    }
+  });
+
   test('all nodes agree on the owner of a string, a Buffer and a hash', async (t) => {
     const members = (await bootTwo(t)).map(answerWithId);
     const client = await boot(t, members[0], { client: true });
