@@ -61,7 +61,7 @@ fn unless_hung<T: Send + 'static>(
         // The receiver is gone if the run was reported as hung.
         let _ = sender.send(run());
     });
-    let mut second = 0;
+    let mut changes = 0;
     loop {
         match receiver.recv_timeout(timeout) {
             Ok(result) => return Some(result),
@@ -69,7 +69,7 @@ fn unless_hung<T: Send + 'static>(
                 panic::resume_unwind(thread.join().expect_err("only a panic prevents the send"));
             }
             Err(RecvTimeoutError::Timeout) => {
-                if mem::replace(&mut second, progress.second()) == second {
+                if mem::replace(&mut changes, progress.changes()) == changes {
                     return None;
                 }
             }
@@ -78,8 +78,9 @@ fn unless_hung<T: Send + 'static>(
 }
 
 /// The real time without progress after which a run counts as hung. The duration of the whole run
-/// has no limit, because it depends on the machine's load.
-const HUNG_AFTER: Duration = Duration::from_secs(60);
+/// has no limit, because it depends on the machine's load. One simulated second can take about a
+/// second of CPU time, and on a busy machine a thread may get only a fiftieth of a core.
+const HUNG_AFTER: Duration = Duration::from_secs(120);
 
 #[cfg(test)]
 mod tests {
