@@ -46,6 +46,11 @@ impl Disk {
     /// It cannot be unmounted or mounted.
     pub fn power_on(&self) -> Result<(), String> {
         run(Command::new("umount").arg(&self.place))?;
+        // A mount namespace that another test has created meanwhile keeps the dead file system
+        // alive, and mounting the same file would return it. So mount a copy.
+        let copy = self.image.with_extension("copy");
+        run(Command::new("cp").arg("--sparse=always").arg(&self.image).arg(&copy))?;
+        fs::rename(&copy, &self.image).map_err(|e| format!("{}: {e}", copy.display()))?;
         mount(&self.image, &self.place)
     }
 }
