@@ -452,11 +452,15 @@ fn runtime(name: &str, threads: usize, logger: &Logger) -> Result<Runtime, OpenE
 
 /// A watchdog that fails overdue calls and requests if the core thread is stuck. It needs no timer
 /// while none is in flight.
+///
+/// Each round fails only what was overdue in the previous round. After a pause of the whole
+/// process, core thus has a round's time to end the calls itself.
 async fn watch_core(shared: Weak<Shared>, requests: Weak<Requests>) {
     let Some(began) = shared.upgrade().map(|shared| Arc::clone(&shared.calls.began)) else {
         return;
     };
     let mut is_idle = true;
+    let mut checked = ring_core::time::Instant(0);
     loop {
         if is_idle {
             began.notified().await;
@@ -465,8 +469,9 @@ async fn watch_core(shared: Weak<Shared>, requests: Weak<Requests>) {
         let (Some(shared), Some(requests)) = (shared.upgrade(), requests.upgrade()) else {
             return;
         };
-        shared.calls.fail_overdue();
-        requests.fail_overdue();
+        shared.calls.fail_overdue(checked);
+        requests.fail_overdue(checked);
+        checked = shared.clock.instant();
         is_idle = shared.calls.is_empty() && requests.is_empty();
     }
 }

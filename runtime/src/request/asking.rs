@@ -30,8 +30,8 @@ struct Waiting {
     guard: Instant,
 }
 
-/// Core is considered stuck if a request is still open this long after its deadline.
-const GUARD: Duration = Duration::from_secs(2);
+/// A request is overdue if it is still open this long after its deadline.
+const GUARD: Duration = Duration::from_secs(1);
 
 impl PendingRequests {
     /// Registers a request. Returns the receiver for its result, and whether the request is the

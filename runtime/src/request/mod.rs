@@ -435,9 +435,9 @@ impl Requests {
         self.asking.is_empty()
     }
 
-    /// Fails the requests that core has not ended in time. See [`PendingRequests`].
-    pub(crate) fn fail_overdue(&self) {
-        self.asking.fail_overdue(self.shared.clock.instant());
+    /// Fails the requests that were overdue at the time `checked`. See [`PendingRequests`].
+    pub(crate) fn fail_overdue(&self, checked: ring_core::time::Instant) {
+        self.asking.fail_overdue(checked);
     }
 
     fn call_handler(&self, target: Target, request: Request) -> Result<Call, Error> {

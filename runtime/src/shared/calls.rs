@@ -292,10 +292,16 @@ impl Calls {
         let waiting = table.waiting.get_mut(&request)?;
         let (answer, write, cancel) = (waiting.answer.take()?, waiting.write, waiting.cancel);
         drop(table);
+        self.cancel(request, cancel);
+        Some((answer, write))
+    }
+
+    /// Makes core release whatever a call has obtained or will obtain, since no caller will receive
+    /// it.
+    fn cancel(&self, request: RequestId, cancel: Option<fn(RequestId) -> Action>) {
         if let Some(cancel) = cancel {
             drop(self.begin("", cancel(request), DETACHED_TIMEOUT, Box::new(|_, _| ())));
         }
-        Some((answer, write))
     }
 
     /// Handles a result that no caller received. If the result contains a claim, releases the
@@ -341,6 +347,9 @@ impl Calls {
                     failures.push((waiting.operation, error));
                 }
                 ready.push((waiting.answer, request, answer));
+            } else {
+                // The watchdog has failed this call.
+                ready.push((None, request, answer));
             }
         }
         drop(table); // A waker may run arbitrary code.
@@ -374,12 +383,13 @@ impl Calls {
         self.table.lock().waiting.is_empty()
     }
 
-    /// Fails overdue calls. A call is overdue only if the core thread is stuck.
-    pub(crate) fn fail_overdue(&self) {
+    /// Fails and cancels the calls that were overdue at the time `checked`. A call is overdue only
+    /// if the core thread is stuck.
+    pub(crate) fn fail_overdue(&self, checked: Instant) {
         let now = self.clock.instant();
         let mut table = self.table.lock();
         let late: Vec<(RequestId, Waiting)> =
-            table.waiting.extract_if(|_, waiting| waiting.guard < now).collect();
+            table.waiting.extract_if(|_, waiting| waiting.guard < checked).collect();
         table.failed += len_u64(late.len());
         for (_, waiting) in &late {
             table.on_ended(waiting, now);
@@ -388,9 +398,10 @@ impl Calls {
         if !late.is_empty() {
             tracing::error!(calls = late.len(), "the core thread does not answer: calls cancelled");
         }
-        for (request, Waiting { answer, write, .. }) in late {
+        for (request, Waiting { answer, write, cancel, .. }) in late {
             let failure = if write { Failure::OutcomeUnknown } else { Failure::Deadline };
             if let Some(answer) = answer {
+                self.cancel(request, cancel);
                 answer(request, Err(failure.into()));
             }
         }
@@ -475,8 +486,8 @@ pub(crate) fn wrong<T>(reply: &Reply) -> Result<T, Error> {
 const DETACHED_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a closing node tries to release its leases and claims.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The core thread is considered stuck if a call is still open this long after its deadline.
-const GUARD: Duration = Duration::from_secs(2);
+/// A call is overdue if it is still open this long after its deadline.
+const GUARD: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests;

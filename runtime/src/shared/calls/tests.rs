@@ -1,5 +1,6 @@
 use bytes::Bytes;
 use ring_core::call::Consistency;
+use ring_core::shard::semaphore::command::Want;
 
 use super::*;
 
@@ -70,17 +71,43 @@ fn a_result_for_an_unknown_call_is_dropped() {
 fn a_call_without_a_result_times_out_after_its_deadline() {
     let calls = calls(1, 100);
     let write = calls.call("p", put(1), Duration::ZERO).unwrap();
-    calls.fail_overdue();
+    calls.fail_overdue(calls.clock.instant());
     assert_eq!(full(calls.call("p", get(), DEADLINE)), 1, "the guard time has not passed");
-    calls.table.lock().waiting.values_mut().for_each(|w| w.guard = Instant(0));
-    calls.fail_overdue();
+    calls.fail_overdue(calls.clock.instant() + GUARD * 2);
     assert_eq!(write.blocking_recv().unwrap(), Err(Failure::OutcomeUnknown.into()));
 
     let read = calls.call("p", get(), DEADLINE).unwrap();
-    calls.table.lock().waiting.values_mut().for_each(|w| w.guard = Instant(0));
-    calls.fail_overdue();
+    calls.fail_overdue(calls.clock.instant() + DEADLINE + GUARD * 2);
     assert_eq!(read.blocking_recv().unwrap(), Err(Failure::Deadline.into()));
     assert_eq!(calls.table.lock().bytes, 0);
+}
+
+/// The action of the last call that reached the inbox.
+fn last_action(calls: &Calls) -> Action {
+    let mut items = Vec::new();
+    calls.inbox.take(&mut items, None);
+    let Some(Item::Call { call, .. }) = items.pop() else { panic!("a call") };
+    call.action
+}
+
+#[test]
+fn an_overdue_acquire_is_cancelled() {
+    let calls = calls(1, 100);
+    let acquire = Action::Semaphore(SemaphoreAction::Acquire {
+        holder: Bytes::from("a"),
+        want: Want::Exclusive,
+        lease: DEADLINE,
+        wait: DEADLINE,
+        keep: true,
+        value: Bytes::new(),
+    });
+    let result = calls.call("lock", acquire, DEADLINE).unwrap();
+    let request = last_request(&calls);
+
+    calls.fail_overdue(calls.clock.instant() + DEADLINE + GUARD * 2);
+
+    assert_eq!(result.blocking_recv().unwrap(), Err(Failure::Deadline.into()));
+    assert_eq!(last_action(&calls), Action::Semaphore(SemaphoreAction::Cancel(request)));
 }
 
 #[test]
