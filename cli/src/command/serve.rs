@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use libring::{Data, Detector, Event, Halt, Listening, Node, OpenError, Options, Timers};
-use tokio::sync::mpsc;
 
 use crate::exit::{Code, Stop, say};
 use crate::flags::time::parse_duration;
 use crate::flags::{Common, Log, Origins, parse_header, parse_member, secret};
 use crate::output::events::{self, Leaders, Names, Repeats};
+use crate::output::feed::Feed;
 use crate::output::report::Report;
 use crate::output::{self};
 use crate::process::{Signals, raise_descriptor_limit, read_keys};
@@ -136,7 +136,7 @@ pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
         report.line("stopped", format!("{node_name} stopped before its cluster came up"));
         return Ok(());
     };
-    let node = node.map_err(|e| args.origins.place_open(&e, Stop::open(&what, &e)))?;
+    let (node, events) = node.map_err(|e| args.origins.place_open(&e, Stop::open(&what, &e)))?;
     report.line(
         "up",
         format!(
@@ -154,7 +154,7 @@ pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
     }
 
     let ended = tokio::select! {
-        ended = follow_one(&node, &node_name, &mut report) => ended,
+        ended = follow_one(&node, events, &node_name, &mut report) => ended,
         () = signals.stop() => None,
     };
     if let Some(halt) = ended {
@@ -196,45 +196,39 @@ async fn await_own_name(options: &Options, timeout: Duration) -> Option<Listenin
 const NAME_TIMEOUT: Duration = Duration::from_secs(30);
 const NAME_RETRY: Duration = Duration::from_millis(250);
 
-/// Opens a member, and meanwhile reports peer discovery and refused connections. Returns `None` if
-/// a signal interrupted the open.
+/// Opens a member, and meanwhile reports peer discovery and refused connections. Returns the member
+/// and its further events, or `None` if a signal interrupted the open.
 async fn open(
     options: Options,
     signals: &mut Signals,
     report: &mut Report,
-) -> Option<Result<Node, OpenError>> {
-    let (emit, mut received) = mpsc::unbounded_channel();
+) -> Option<Result<(Node, Feed), OpenError>> {
     let node_name = options.name.clone();
-    let listener = move |event| {
+    let mut repeats = Repeats::default();
+    let on_event = |event: Event| {
         let is_shown = matches!(
             event,
             Event::PeerRefused { .. } | Event::ChangeRefused { .. } | Event::Gathering { .. }
         );
-        if is_shown {
-            // Ignore a send error: the receiver is dropped once the member is up.
-            let _: Result<(), mpsc::error::SendError<Event>> = emit.send(event);
+        if is_shown && let Some(line) = repeats.line(&node_name, &event, &Names::default()) {
+            report.event(&line);
         }
     };
-    let mut opening = std::pin::pin!(Node::open_listening(options, listener));
-    let mut repeats = Repeats::default();
-    loop {
-        tokio::select! {
-            biased;
-            Some(event) = received.recv() => {
-                if let Some(line) = repeats.line(&node_name, &event, &Names::default()) {
-                    report.event(&line);
-                }
-            }
-            opened = &mut opening => return Some(opened),
-            () = signals.stop() => return None,
-        }
+    tokio::select! {
+        biased;
+        opened = Feed::open(options, on_event) => Some(opened),
+        () = signals.stop() => None,
     }
 }
 
 /// Prints a member's events until it halts. Returns `None` if the member has left the cluster.
-async fn follow_one(node: &Node, node_name: &str, report: &mut Report) -> Option<Halt> {
+async fn follow_one(
+    node: &Node,
+    mut events: Feed,
+    node_name: &str,
+    report: &mut Report,
+) -> Option<Halt> {
     let mut names = Names::of(&node.members());
-    let mut events = node.events();
     let mut leaders = Leaders::default();
     let mut repeats = Repeats::default();
     loop {
@@ -254,8 +248,6 @@ async fn follow_one(node: &Node, node_name: &str, report: &mut Report) -> Option
         match event {
             None => return Some(node.halted().await),
             Some(Event::LeaderChanged { group, term, leader }) => leaders.note(group, term, leader),
-            // `run` has already printed a line for this event.
-            Some(Event::Up { .. }) => {}
             Some(event) => {
                 if let Event::DirectoryChanged { table } = &event {
                     names = Names::of_table(table);
@@ -336,7 +328,10 @@ fn announcement(options: &Options, listening: Option<&Listening>) -> String {
     let mut line =
         format!("starting member \"{}\" of cluster \"{}\"", options.name, options.cluster);
     match &options.data {
-        Data::Dir(dir) => line.push_str(&format!(", data in {}", dir.display())),
+        Data::Dir(dir) => {
+            let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.clone());
+            line.push_str(&format!(", data in {}", dir.display()));
+        }
         Data::Memory => line.push_str(", data in memory only"),
     }
     if options.keys.is_some() {

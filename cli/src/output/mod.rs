@@ -1,6 +1,7 @@
 //! Output formatting: stdout, tables, escaped bytes, and numbers with units.
 
 pub(crate) mod events;
+pub(crate) mod feed;
 pub(crate) mod report;
 
 use std::io::{self, ErrorKind, Write};

@@ -9,6 +9,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::exit::{Code, Stop};
+use crate::output::feed::Feed;
 
 /// All members of the cluster, whether they run or not.
 #[derive(Debug)]
@@ -60,7 +61,7 @@ impl Members {
         while let Some(opened) = opening.join_next().await {
             nodes.push(opened.map_err(failed)??);
         }
-        let slot = |(options, node): (Options, Node)| {
+        let slot = |(options, node): (Options, (Node, Feed))| {
             let state = watch::Sender::new(follow(&options.name, node, &news));
             (options.name.clone(), Slot { options, state })
         };
@@ -151,8 +152,8 @@ impl Slot {
     }
 }
 
-async fn open(options: &Options) -> Result<Node, Stop> {
-    let opened = Node::open(options.clone()).await;
+async fn open(options: &Options) -> Result<(Node, Feed), Stop> {
+    let opened = Feed::open(options.clone(), drop).await;
     opened.map_err(|e| Stop::open(&format!("member \"{}\"", options.name), &e))
 }
 
@@ -162,9 +163,8 @@ async fn close(name: String, node: Node, follower: AbortHandle) -> Result<(), St
 }
 
 /// Starts the task that forwards a member's events, and reports if the member halts.
-fn follow(name: &str, node: Node, news: &mpsc::Sender<News>) -> State {
+fn follow(name: &str, (node, mut events): (Node, Feed), news: &mpsc::Sender<News>) -> State {
     let (node_name, followed, news) = (String::from(name), node.clone(), news.clone());
-    let mut events = node.events();
     let follower = tokio::spawn(async move {
         let halt = loop {
             let event = tokio::select! {
