@@ -13,6 +13,7 @@
 pub(crate) mod clean_shutdown;
 pub(crate) mod quarantine;
 pub(crate) mod readahead;
+mod stray;
 mod unfinished;
 
 pub(crate) use unfinished::Unfinished;
@@ -39,6 +40,7 @@ impl Directory {
     /// Opens or creates a data directory. A directory that holds unrelated files is never written
     /// to.
     pub(crate) fn open(path: &Path) -> Result<Self, OpenError> {
+        stray::warn(path);
         create_private(path).map_err(OpenError::directory(path, "create"))?;
         let path = path.canonicalize().map_err(OpenError::directory(path, "find"))?;
         let marked = path.join(MARKER).try_exists();

@@ -20,6 +20,7 @@ pub(crate) struct Unfinished(Directory);
 impl Unfinished {
     /// Opens a directory that is new, empty or unfinished. Returns `None` if it has other contents.
     pub(crate) fn open(path: &Path) -> Result<Option<Self>, OpenError> {
+        super::stray::warn(path);
         create_private(path).map_err(OpenError::directory(path, "create"))?;
         let path = path.canonicalize().map_err(OpenError::directory(path, "find"))?;
         let is_ours = path.join(MARKER).exists() || path.join(UNFINISHED).is_file();
