@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -204,6 +205,12 @@ fn a_command_that_cannot_start_costs_no_attempt() {
     let missing = "topic work t p --shared --max-reclaims 1 -- /nonexistent/command";
     cluster.run(missing).refused(127, &["cannot run"]);
     cluster.run("topic work t p -- /").refused(126, &["cannot run"]);
+    for (script, problem) in [("#!/bin/sh\r\n", "CRLF"), ("#!/no/sh -e\n", "\"/no/sh\" does not")] {
+        let path = cluster.0.dir().join("job.sh");
+        fs::write(&path, script).expect("the temporary directory can be written");
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o700)).expect("the file is ours");
+        cluster.run("topic work t p -- ./job.sh").refused(127, &["its interpreter", problem]);
+    }
     assert_eq!(cluster.proc(["lag", "pending"]), json!([1, 0]));
     assert_eq!(cluster.work("--until-done", "echo $RING_ATTEMPTS").wait_exit().ok(), "0\n");
 }

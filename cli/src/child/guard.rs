@@ -34,7 +34,7 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{sleep, timeout};
 
 use crate::child::countdown::{Notice, Schedule, ToHolder, now};
-use crate::child::platform;
+use crate::child::{interpreter, platform};
 use crate::exit::{Code, Stop};
 
 /// The program name under which a guard runs.
@@ -80,9 +80,12 @@ async fn guard(mut words: impl Iterator<Item = OsString>) -> Result<(), Stop> {
 
     let spawned = Command::new(&program).args(words).stdin(stdin).spawn();
     let command = spawned.map_err(|error| {
-        let code = if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 };
-        let program = program.display();
-        Stop::new(Code::Ended(code), format!("cannot run \"{program}\": {error}"))
+        let (code, problem) = match error.kind() == io::ErrorKind::NotFound {
+            true => (127, interpreter::problem(&program)),
+            false => (126, None),
+        };
+        let problem = problem.unwrap_or_else(|| error.to_string());
+        Stop::new(Code::Ended(code), format!("cannot run \"{}\": {problem}", program.display()))
     })?;
     holder.notify(Notice::Started);
     let command = Pid::from_child(&command);

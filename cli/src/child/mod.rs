@@ -8,6 +8,7 @@
 
 pub(crate) mod countdown;
 pub(crate) mod guard;
+mod interpreter;
 pub(crate) mod job;
 mod platform;
 
