@@ -115,6 +115,10 @@ fn parse_in(
 ) -> Result<Cli, Stop> {
     let cli_of = |matches: &ArgMatches| Cli::from_arg_matches(matches).map_err(|e| refusal(&e));
     let typed = matches(words.clone())?;
+    let commit = typed.subcommand_matches("topic").and_then(|it| it.subcommand_matches("commit"));
+    if let Some(warning) = commit.and_then(crate::command::topic::typos::warning) {
+        exit::say(&warning);
+    }
     let Some(typed_serve) = typed.subcommand_matches("serve") else { return cli_of(&typed) };
     let variables = Variables::read(environment, &serve_command(), typed_serve)?;
     variables.warnings.iter().for_each(|line| exit::say(line));

@@ -26,7 +26,7 @@ pub(super) struct Variables {
     /// The id of each flag that a variable sets or switches off, and that variable's name.
     pub(super) origins: Vec<(String, String)>,
     pub(super) limits: Vec<Setting>,
-    /// One line for each variable that is probably misspelled.
+    /// One line for each variable whose name or value is probably a mistake.
     pub(super) warnings: Vec<String>,
 }
 
@@ -93,13 +93,22 @@ impl Variables {
             true => text.split(',').map(str::trim).collect(),
             false => vec![text],
         };
+        let flag = |value: &str| format!("--{long}={value}");
         for value in values {
-            let (flag, wrong) = (format!("--{long}={value}"), |why| format!("{value:?}: {why}"));
+            let wrong = |why| format!("{value:?}: {why}");
             if id == LIMITS {
                 self.limits.push(Setting::parse(value).map_err(wrong)?);
-            } else {
-                check(&flag, id, value).map_err(wrong)?;
-                self.words.push(flag.into());
+                continue;
+            }
+            // Paths and names may end with a blank, so trim only a value that is invalid otherwise.
+            let is_valid = check(&flag(value), id, value).is_ok();
+            let value = if is_valid { value } else { value.trim() };
+            check(&flag(value), id, value).map_err(wrong)?;
+            self.words.push(flag(value).into());
+            // The library checks the path of the data directory, however it was given.
+            if let Some(stray) = stray_syntax(value).filter(|_| id != "data") {
+                let name = name_of(arg);
+                self.warnings.push(format!("{name}: the value {value:?} includes {stray}"));
             }
         }
         Ok(())
@@ -119,6 +128,18 @@ impl Variables {
         }
         self.warnings.push(line);
         Ok(())
+    }
+}
+
+/// Names the syntax of an env file that has stayed in a value, as it does with
+/// `docker run --env-file`.
+fn stray_syntax(value: &str) -> Option<&'static str> {
+    if value.trim_start().starts_with(['"', '\'']) {
+        Some("its quotes")
+    } else if value.contains(" #") || value.contains("\t#") {
+        Some("a comment")
+    } else {
+        (value.trim() != value).then_some("a blank or a line ending")
     }
 }
 
@@ -244,5 +265,39 @@ mod tests {
         assert!(read.words.is_empty(), "{read:?}");
         let warning = "RING_ADVERTIZE: unknown variable; did you mean RING_ADVERTISE?";
         assert_eq!(read.warnings, [warning]);
+    }
+
+    fn read_one(name: &str, value: &str) -> Variables {
+        let typed = args::matches(words("")).expect("no flags");
+        let typed = typed.subcommand_matches("serve").expect("the subcommand is `serve`");
+        Variables::read([(name.into(), value.into())], &serve_command(), typed).expect(value)
+    }
+
+    #[test]
+    fn numbers_times_and_switches_are_trimmed_but_names_are_not() {
+        for (name, value, flag) in [
+            ("RING_SHARDS", "8 ", "--shards=8"),
+            ("RING_WEIGHT", " 2\r", "--weight=2"),
+            ("RING_MEMORY", "True\r", "--memory"),
+            ("RING_NAME", "a ", "--name=a "),
+            ("RING_DATA", "d ", "--data=d "),
+        ] {
+            assert_eq!(read_one(name, value).words, [flag]);
+        }
+    }
+
+    #[test]
+    fn likely_mistakes_cause_a_warning() {
+        for (name, value, expected) in [
+            ("RING_NAME", "\"a\"", "includes its quotes"),
+            ("RING_CLUSTER", "'shop'", "includes its quotes"),
+            ("RING_NAME", "a # the first", "includes a comment"),
+            ("RING_CLUSTER", "shop\r", "includes a blank or a line ending"),
+            ("RING_DATA_DIR", "d", "did you mean RING_DATA?"),
+            ("RING_CLUSTER_NAME", "shop", "did you mean RING_CLUSTER?"),
+        ] {
+            let warnings = read_one(name, value).warnings;
+            assert!(matches!(&warnings[..], [one] if one.contains(expected)), "{warnings:?}");
+        }
     }
 }

@@ -67,12 +67,13 @@ impl Target {
         if !common.connect.is_empty() {
             let wrong = |e| Stop::new(Code::Usage, format!("--connect (or RING_CONNECT): {e}"));
             let addresses = common.connect.iter().map(|text| parse_address(text));
+            let variable = std::env::var("RING_CLUSTER").ok().filter(|name| !name.is_empty());
             return Ok(Self {
                 addresses: addresses.collect::<Result<_, _>>().map_err(wrong)?,
                 single_connection: common.single_connection,
-                cluster: named.unwrap_or_else(|| Options::default().cluster),
+                cluster: named.or(variable).unwrap_or_else(|| Options::default().cluster),
                 keys: common.keys.clone(),
-                secret: secret::read(common)?,
+                secret: secret::read_for_client(common)?,
                 dev: None,
             });
         }

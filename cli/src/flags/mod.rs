@@ -65,7 +65,7 @@ pub(crate) struct Common {
 
 /// Parses the environment variable of a boolean flag. An empty variable counts as unset.
 pub(crate) fn parse_switch(text: &str) -> Result<bool, &'static str> {
-    match text {
+    match text.trim().to_ascii_lowercase().as_str() {
         "true" | "1" => Ok(true),
         "false" | "0" | "" => Ok(false),
         _ => Err("expected true, false, 1 or 0"),

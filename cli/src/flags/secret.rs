@@ -14,22 +14,34 @@ use crate::flags::Common;
 /// The environment variable that holds the secret itself. No flag takes the secret directly,
 /// because other users can read a command line.
 pub(crate) const VARIABLE: &str = "RING_SECRET";
+const FILE_VARIABLE: &str = "RING_SECRET_FILE";
 
 /// Reads the secret from `--secret-file`. If neither that flag nor keys are given, falls back to
 /// `RING_SECRET`.
 pub(crate) fn read(common: &Common) -> Result<Option<Secret>, Stop> {
-    let (source, secret) = match (&common.secret_file, env::var_os(VARIABLE)) {
-        (Some(path), _) => {
-            let source = format!("--secret-file {}", path.display());
-            let bytes = read_file(path).map_err(|e| wrong(&source, &e.to_string()))?;
-            (source, Secret::new(bytes))
-        }
+    match (&common.secret_file, env::var_os(VARIABLE)) {
+        (Some(path), _) => from_file("--secret-file", path).map(Some),
         (None, Some(value)) if common.keys.is_none() => {
-            (String::from(VARIABLE), Secret::new(value.as_bytes()))
+            Secret::new(value.as_bytes()).map(Some).map_err(|error| wrong(VARIABLE, &error.problem))
         }
-        (None, _) => return Ok(None),
-    };
-    secret.map(Some).map_err(|error| wrong(&source, &error.problem))
+        (None, _) => Ok(None),
+    }
+}
+
+/// Like [`read`], but falls back to `RING_SECRET_FILE`, so that a client works in the environment
+/// of a member.
+pub(crate) fn read_for_client(common: &Common) -> Result<Option<Secret>, Stop> {
+    let path = env::var_os(FILE_VARIABLE).filter(|path| !path.is_empty() && common.keys.is_none());
+    match (read(common)?, path) {
+        (None, Some(path)) => from_file(FILE_VARIABLE, Path::new(&path)).map(Some),
+        (secret, _) => Ok(secret),
+    }
+}
+
+fn from_file(setting: &str, path: &Path) -> Result<Secret, Stop> {
+    let source = format!("{setting} {}", path.display());
+    let bytes = read_file(path).map_err(|e| wrong(&source, &e.to_string()))?;
+    Secret::new(bytes).map_err(|error| wrong(&source, &error.problem))
 }
 
 /// Reads a file, but stops once it is too long for a secret: the path may name an endless device.

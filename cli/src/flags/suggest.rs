@@ -25,9 +25,11 @@ fn distance(one: &str, other: &str) -> usize {
 }
 
 /// Key names of other programs, each with its equivalent here.
-const OTHER_WORDS: [(&str, &str); 9] = [
+const OTHER_WORDS: [(&str, &str); 11] = [
     ("address", "listen"),
     ("bind", "listen"),
+    ("cluster-name", "cluster"),
+    ("data-dir", "data"),
     ("dir", "data"),
     ("nodes", "member"),
     ("peers", "member"),

@@ -3,7 +3,7 @@
 //! All flags share one syntax. They differ in their upper limit, and in whether zero and a number
 //! without a unit are allowed. The library checks lower limits.
 
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ring_core::shard::semaphore::command::LEASE_MAX;
 use ring_core::shard::ttl::LIFE_MAX;
@@ -37,11 +37,35 @@ pub(crate) fn parse_age(text: &str) -> Result<Duration, String> {
     parse(text)
 }
 
-/// Parses a UTC date and time in RFC 3339 format. The time zone is required, so that a local time
-/// is not mistaken for UTC.
+/// Parses a date and time in RFC 3339 format. The time zone is required, so that a local time is not
+/// mistaken for UTC.
 pub(crate) fn parse_date(text: &str) -> Result<SystemTime, &'static str> {
-    let date = humantime::parse_rfc3339(text.trim());
-    date.map_err(|_| "not a date in UTC like 2030-01-31T08:00:00Z, which `date -u +%FT%TZ` prints")
+    let date = rfc_3339(&text.trim().to_ascii_uppercase().replacen(' ', "T", 1)).ok_or(
+        "not a date with a time zone, like 2030-01-31T08:00:00Z in UTC or \
+         2030-01-31T09:00:00+01:00, which `date -Iseconds` prints",
+    )?;
+    if date < UNIX_EPOCH + YEAR_3000 { Ok(date) } else { Err("must be before the year 3000") }
+}
+
+fn rfc_3339(text: &str) -> Option<SystemTime> {
+    if text.ends_with('Z') {
+        return humantime::parse_rfc3339(text).ok();
+    }
+    let (local, zone) = text.split_at(text.rfind(['+', '-'])?);
+    let local = humantime::parse_rfc3339(&format!("{local}Z")).ok()?;
+    let digits = zone[1..].replacen(':', "", 1);
+    let number: u64 = digits.parse().ok().filter(|_| digits.len() == 4)?;
+    let (hours, minutes) = (number / 100, number % 100);
+    let offset = Duration::from_secs((hours * 60 + minutes) * 60);
+    let date = if zone.starts_with('+') { local - offset } else { local + offset };
+    (hours < 24 && minutes < 60).then_some(date.max(UNIX_EPOCH))
+}
+
+/// Whether a word could be the rest of a time that contains a blank, as in `30 m` or `1h 30m`.
+pub(crate) fn is_time_or_unit(word: &str) -> bool {
+    let unit = word.to_ascii_lowercase();
+    let is_spelled_out = UNIT_WORDS.contains(&unit.trim_end_matches('s'));
+    is_spelled_out || UNITS.iter().any(|(name, _)| *name == unit) || parse_age(word).is_ok()
 }
 
 /// A whole number of seconds, which may be zero.
@@ -101,7 +125,10 @@ fn at_most(time: Duration, max: Duration) -> Result<Duration, String> {
 /// Each unit with its length in milliseconds.
 const UNITS: [(&str, u64); 5] =
     [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", DAY * 1_000)];
+const UNIT_WORDS: [&str; 8] = ["sec", "second", "min", "minute", "hr", "hour", "day", "week"];
 const DAY: u64 = 86_400;
+/// The time from 1970 to 3000. The library refuses later dates.
+const YEAR_3000: Duration = Duration::from_secs(376_200 * DAY);
 /// The longest duration, a century. Adding it to a clock reading cannot overflow.
 const TIME_MAX: Duration = Duration::from_secs(36_500 * DAY);
 
@@ -129,6 +156,25 @@ mod tests {
             assert!(parse_duration(wrong).is_err(), "{wrong}");
         }
         assert!(parse_duration("0.5s").is_err_and(|problem| problem.starts_with("fractions")));
+    }
+
+    #[test]
+    fn a_date_needs_a_time_zone_and_may_have_any() {
+        let expected = UNIX_EPOCH + Duration::from_secs(1_896_076_800);
+        for text in [
+            "2030-01-31T08:00:00Z",
+            "2030-01-31t08:00:00z ",
+            "2030-01-31T09:00:00+01:00",
+            "2030-01-31 13:45:00+05:45",
+            "2030-01-30T22:00:00.000-1000",
+        ] {
+            assert_eq!(parse_date(text), Ok(expected), "{text}");
+        }
+        for text in ["2030-01-31", "2030-01-31T08:00:00", "2030-01-31T08:00:00+01:60", "+01:00"] {
+            assert!(parse_date(text).is_err_and(|problem| problem.contains("time zone")), "{text}");
+        }
+        assert!(parse_date("2999-12-31T23:59:59Z").is_ok());
+        assert_eq!(parse_date("3000-01-01T00:00:00Z"), Err("must be before the year 3000"));
     }
 
     #[test]

@@ -30,7 +30,7 @@ pub(crate) struct RecordFlags {
     /// Schedule the records: append them after this time
     #[arg(long, value_name = "TIME", value_parser = parse_wait)]
     delay: Option<Duration>,
-    /// Schedule the records for a date in UTC, like 2030-01-31T08:00:00Z
+    /// Schedule the records for a date with a time zone, like 2030-01-31T08:00:00Z
     #[arg(long, value_name = "DATE", value_parser = parse_date, conflicts_with = "delay")]
     at: Option<SystemTime>,
 }

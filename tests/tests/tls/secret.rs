@@ -68,6 +68,23 @@ fn a_file_and_the_variable_agree_and_no_output_holds_the_secret() {
 }
 
 #[test]
+fn a_client_works_in_the_environment_of_a_member() {
+    let user = User::with_secret();
+    let address = user.ports.address(0);
+    let start = |line: String| {
+        let mut command = user.command(&line);
+        command.env("RING_CLUSTER", "shop").env("RING_SECRET_FILE", "shop.secret");
+        Program::spawn(command)
+    };
+    let member = start(format!("serve --memory --listen {address}"));
+    drop(member.wait_line(" is up: "));
+
+    let put = format!("--connect {address} --timeout 1h kv put k v");
+    start(put.clone()).wait_exit().ok();
+    start(format!("{put} --cluster other")).wait_exit().refused(3, &["its name is \"shop\""]);
+}
+
+#[test]
 fn keys_win_over_the_variable() {
     let user = User::new();
     user.run("keys new k --member one --client ops").ok();

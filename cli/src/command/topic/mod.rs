@@ -6,6 +6,7 @@ mod input;
 mod options;
 mod procs;
 mod record;
+pub(crate) mod typos;
 mod work;
 
 pub(crate) use procs::{json_of as json_of_proc, table as table_of_procs};
