@@ -56,6 +56,10 @@ test('the quick start prints the documented output', async (t) => {
   assert.equal(await run(t, PROGRAMS[0]), 'ada: countess\nhello, Ada\n');
 });
 
+test("the example of the package's README runs", async (t) => {
+  assert.equal(await run(t, programsOf('bindings/node/README.md')[0]), 'send the report\n');
+});
+
 test('the programs with leases print the documented output', async (t) => {
   assert.equal(await run(t, PROGRAMS[2]), 'one of five\nalone, with token 1\n');
   assert.equal(await run(t, PROGRAMS[3]), '10.0.0.1:80 leads\nnobody leads\n');

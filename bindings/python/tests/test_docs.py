@@ -35,6 +35,12 @@ def test_the_quick_start_of_a_member() -> None:
     assert (ended.stdout, ended.stderr) == ("ada: countess, revision 1\nhello, Ada\n", "")
 
 
+def test_the_example_of_the_readme() -> None:
+    [program] = programs_of((CHECKOUT / "bindings/python/README.md").read_text())
+    ended = run_python(program)
+    assert (ended.stdout, ended.stderr) == ("send the report\n", "")
+
+
 def test_the_synchronous_quick_start() -> None:
     ended = run_python(blocks("Without an event loop")[0])
     assert (ended.stdout, ended.stderr) == ("ada is countess\nhello, Ada\n", "")
