@@ -136,12 +136,16 @@ export interface Found {
   value: Buffer;
   revision: Revision;
 }
+export interface JsonOptions {
+  /** Returns integers beyond 2^53 as bigints. By default they are rounded, with a warning. */
+  bigint?: boolean | undefined;
+}
 /** Non-enumerable methods that decode the `value` of a result. */
 export interface Decodable {
   /** The value as UTF-8 text. */
   text(): string;
   /** The value, parsed as JSON. */
-  json(): any;
+  json(options?: JsonOptions): any;
 }
 export interface FoundLocal extends Partial<Found>, Partial<Decodable> {
   /**
@@ -329,7 +333,7 @@ export interface Message extends AsyncIterable<Buffer> {
   readonly streams: { [name: string]: Duplex };
   bytes(): Promise<Buffer>;
   text(): Promise<string>;
-  json(): Promise<any>;
+  json(options?: JsonOptions): Promise<any>;
 }
 
 /** A promise of a response, with the streams that the request opened. */

@@ -1,4 +1,4 @@
-import type { Bytes, CallOptions, Headers, JsonValue, RingError } from './index.js';
+import type { Bytes, CallOptions, Headers, JsonOptions, JsonValue, RingError } from './index.js';
 
 /** The id of a record: `{ms}-{seq}`. */
 export type LogId = string;
@@ -245,7 +245,7 @@ export class Log {
   /** All headers in order, with their values as bytes. */
   readonly rawHeaders: [name: string, value: Buffer][];
   text(): string;
-  json(): any;
+  json(options?: JsonOptions): any;
 }
 
 /** An ordered, replicated sequence of records. Created by `node.topic(name)`. */

@@ -6,6 +6,8 @@
 const { isUint8Array, isArrayBufferView, isAnyArrayBuffer } = require('node:util/types');
 const { warnOnce } = require('./warn.js');
 
+const LONE_SURROGATE = /\p{Surrogate}/u;
+
 const NO_TTL = 'set `ttl` in a put, a compare-and-set, an increment, or a change of a batch';
 const NO_DEDUPE = 'only `topic.commit` and `topic.commitAll` deduplicate';
 /**
@@ -66,7 +68,8 @@ function wrong(field, wanted, value) {
  * @returns {string | Uint8Array}
  */
 function bytes(field, value) {
-  if (typeof value === 'string' || isUint8Array(value)) return value;
+  if (typeof value === 'string') return text(field, value);
+  if (isUint8Array(value)) return value;
   if (isArrayBufferView(value))
     return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
   if (isAnyArrayBuffer(value)) return new Uint8Array(value);
@@ -79,8 +82,11 @@ function bytes(field, value) {
  * @returns {string}
  */
 function text(field, value) {
-  if (typeof value === 'string') return value;
-  throw wrong(field, 'a string', value);
+  if (typeof value !== 'string') throw wrong(field, 'a string', value);
+  if (LONE_SURROGATE.test(value)) {
+    warnOnce(`${field.replace(/\d+/, '')}: a lone surrogate is not Unicode, and becomes U+FFFD`);
+  }
+  return value;
 }
 
 /**

@@ -6,6 +6,7 @@
 const { Stream } = require('node:stream');
 const types = require('node:util/types');
 const check = require('./check.js');
+const { warnOnce } = require('./warn.js');
 
 /** Built-in types whose content is not in enumerable properties, so JSON would drop it. */
 const OPAQUE = new Set(
@@ -13,6 +14,8 @@ const OPAQUE = new Set(
     .split(' ')
     .map((name) => `[object ${name}]`),
 );
+/** The types for which `JSON.stringify` writes no value. */
+const OMITTED = new Set(['undefined', 'function', 'symbol']);
 
 /**
  * @param {unknown} value
@@ -32,11 +35,13 @@ function toJson(value) {
   // `JSON.stringify` has already rejected cycles, so the search terminates.
   const found = findInside(value);
   if (found) throw unencodable(`body${found.path}`, found.value, found.remedy);
+  if (isInvalidDate(value)) warnOnce('body: an invalid Date is written as null');
   return json;
 }
 
 /**
- * The first value inside an object or array that JSON cannot represent.
+ * The first value inside an object or array whose content JSON would drop. Also warns about values
+ * that become `null`.
  * @param {any} parent
  * @returns {{ path: string, value: unknown, remedy: string } | undefined}
  */
@@ -44,12 +49,34 @@ function findInside(parent) {
   if (!isEncodedByKeys(parent) || types.isTypedArray(parent)) return undefined;
   for (const key of Array.isArray(parent) ? parent.keys() : Object.keys(parent)) {
     const value = parent[key];
+    warnOfNull(key, value);
     const remedy = remedyFor(value);
     const found = remedy ? { path: '', value, remedy } : findInside(value);
     if (!found) continue;
     return { ...found, path: `${typeof key === 'number' ? `[${key}]` : `.${key}`}${found.path}` };
   }
   return undefined;
+}
+
+/**
+ * @param {string | number} key
+ * @param {unknown} value
+ */
+function warnOfNull(key, value) {
+  const isElement = typeof key === 'number';
+  let what;
+  if (typeof value === 'number') what = Number.isFinite(value) ? undefined : `${value}`;
+  else if (typeof value === 'object') what = isInvalidDate(value) ? 'an invalid Date' : undefined;
+  // An object omits such a property, but an array must keep its length.
+  else if (isElement && OMITTED.has(typeof value)) what = `of type ${typeof value}`;
+  if (!what) return;
+  const where = isElement ? 'an element of an array' : JSON.stringify(key);
+  warnOnce(`body: ${where} is ${what}, which JSON writes as null`);
+}
+
+/** @param {unknown} value */
+function isInvalidDate(value) {
+  return value !== null && types.isDate(value) && Number.isNaN(value.getTime());
 }
 
 /**

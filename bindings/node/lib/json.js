@@ -1,6 +1,8 @@
 // @ts-check
 'use strict';
 
+const { fromJson } = require('./decode.js');
+
 /**
  * Quotes the numbers in a JSON text that JavaScript would round, such as ids.
  * @param {string} json
@@ -85,9 +87,12 @@ function valueText() {
   return this.value.toString();
 }
 
-/** @this {{ value: Buffer }} */
-function valueJson() {
-  return JSON.parse(this.value.toString());
+/**
+ * @this {{ value: Buffer }}
+ * @param {import('../index.js').JsonOptions} [options]
+ */
+function valueJson(options) {
+  return fromJson(this.value.toString(), options);
 }
 
 exports.decodable = decodable;

@@ -4,6 +4,7 @@
 
 const { isArrayBufferView, isAnyArrayBuffer } = require('node:util/types');
 const check = require('./check.js');
+const { fromJson } = require('./decode.js');
 const { toJson } = require('./encode.js');
 const { textsOf } = require('./fields.js');
 
@@ -45,8 +46,9 @@ class Log {
     return this.body.toString();
   }
 
-  json() {
-    return JSON.parse(this.body.toString());
+  /** @param {import('../index.js').JsonOptions} [options] */
+  json(options) {
+    return fromJson(this.body.toString(), options);
   }
 }
 

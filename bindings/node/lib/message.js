@@ -6,6 +6,7 @@ const { Readable } = require('node:stream');
 const { isAnyArrayBuffer, isGeneratorObject } = require('node:util/types');
 const addon = require('./addon.js');
 const check = require('./check.js');
+const { fromJson } = require('./decode.js');
 const { toJson } = require('./encode.js');
 const { readFields, readHeader, readId, readNumber, textsOf } = require('./fields.js');
 const { RingStream } = require('./stream.js');
@@ -96,9 +97,9 @@ class Message {
     return (await this.bytes()).toString();
   }
 
-  /** @returns {Promise<any>} */
-  async json() {
-    return JSON.parse(await this.text());
+  /** @param {import('../index.js').JsonOptions} [options] */
+  async json(options) {
+    return fromJson(await this.text(), options);
   }
 }
 
@@ -110,7 +111,7 @@ class Message {
  */
 function toBody(value) {
   if (value === undefined || value === null) return {};
-  if (typeof value === 'string') return { whole: value };
+  if (typeof value === 'string') return { whole: check.text('body', value) };
   if (typeof value === 'object') {
     if (ArrayBuffer.isView(value) || isAnyArrayBuffer(value))
       return { whole: check.bytes('body', value) };

@@ -7,6 +7,7 @@ const { constants } = require('./addon.js');
 const check = require('./check.js');
 const { toHeaders } = require('./fields.js');
 const { toBody } = require('./log.js');
+const { warnOnce } = require('./warn.js');
 
 const { RING_WHILE_UP, RING_KEEP_TTL, RING_DELAYED } = constants;
 
@@ -65,8 +66,11 @@ function deliveryOf(options) {
   const time = isDate(at) ? at.getTime() : at;
   if (typeof time !== 'number' || !(time >= 0 && time <= Number.MAX_SAFE_INTEGER))
     throw check.wrong('at', 'a valid Date, or milliseconds since 1970', at);
-  if (!isDate(at) && time > 0 && time < AT_MIN)
-    throw check.invalid(`at: expected milliseconds since 1970, got ${time}, which may be seconds`);
+  if (time > 0 && time < AT_MIN) {
+    const problem = `expected milliseconds since 1970, got ${time}, which may be seconds`;
+    if (!isDate(at)) throw check.invalid(`at: ${problem}`);
+    warnOnce('at: a Date before 1973 is due at once; `new Date` takes milliseconds, or use `delay`');
+  }
   // The library reads 0 as "not scheduled".
   return { flags: 0, at: Math.max(1, Math.ceil(time)), headers };
 }

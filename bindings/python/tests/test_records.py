@@ -36,6 +36,13 @@ async def test_headers_reach_every_reader_and_a_record_remains_a_pair() -> None:
     assert pickle.loads(pickle.dumps(log)).headers == copy.deepcopy(log).headers == stored
 
 
+async def test_a_duration_as_the_due_time_causes_a_warning() -> None:
+    async with one() as node:
+        with pytest.warns(RuntimeWarning, match="due at once.*`delay`"):
+            await node.topic("t").commit("early", at=3600)
+        assert (await anext(node.topic("t").tail(limit=1))).body == b"early"
+
+
 async def test_a_scheduled_record_appears_when_it_is_due_unless_cancelled() -> None:
     async with one() as node:
         topic, due = node.topic("t"), datetime.now(UTC).replace(microsecond=0) + timedelta(days=1)

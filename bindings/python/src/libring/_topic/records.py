@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import math
 import struct
+import warnings
 from collections.abc import Iterable, Mapping
 from dataclasses import KW_ONLY, dataclass
 from datetime import datetime
@@ -205,6 +206,13 @@ def to_ms(at: Moment) -> int:
         raise TypeError(f"at: expected a datetime or seconds since 1970, not {type(at).__name__}")
     if not 0 <= at < YEAR_3000:
         raise ValueError(f"at: {at} is not a time from 1970 to 2999, in seconds since 1970")
+    if 0 < at < YEAR_1973:
+        warnings.warn(
+            "at: a time before 1973 is due at once; `at` takes seconds since 1970, as from"
+            " time.time(), and `delay` takes a duration",
+            RuntimeWarning,
+            stacklevel=1,
+        )
     return max(1, math.ceil(round(at * 1000, 3)))
 
 
@@ -238,5 +246,7 @@ HEADERS_BYTES_MAX: Final = 8 << 10
 # The upper limit for due times, in seconds since 1970. It catches a timestamp that was given in
 # milliseconds by mistake.
 YEAR_3000: Final = 32_503_680_000
+# An earlier due time is probably a duration, or a reading of the monotonic clock.
+YEAR_1973: Final = 94_694_400
 # NaN is refused, because it is not valid JSON and other languages could not read it.
 ENCODER: Final = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False)
