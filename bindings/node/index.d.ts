@@ -27,7 +27,10 @@ export type LogLevel = 'error' | 'warn' | 'info' | 'debug' | 'trace';
  * with its data in `ring-data`.
  */
 export interface Options {
-  /** This member's own name, one of `members`. Default: `one`. */
+  /**
+   * This member's own name, one of `members`. Default: `one`. A client may have any name, by
+   * default its host name and process id.
+   */
   name?: string | undefined;
   /** The cluster's name. Default: `ring`. */
   cluster?: string | undefined;
@@ -44,7 +47,7 @@ export interface Options {
   expect?: number | undefined;
   /** The address at which other nodes reach this member. */
   advertise?: string | undefined;
-  /** This member's relative share of keys and shards, 1 to 65,535. Default: 1. */
+  /** This member's relative share of keys and shards, 0 to 65,535. Default: 1. */
   weight?: number | undefined;
   /** Application metadata about this member. */
   tags?: { [name: string]: string } | undefined;
@@ -160,8 +163,16 @@ export interface Item extends Found {
 
 /** When a key expires. At most one option may be set. */
 export interface Expiry {
-  /** The key expires after this many milliseconds, unless it is written again. Up to ten years. */
+  /**
+   * The key expires after this many milliseconds, unless it is written again. Up to ten years. Time
+   * in which the shard has no leader does not count.
+   */
   ttl?: number | undefined;
+  /**
+   * The key expires at this time, by the clock of its shard's leader, even if the cluster was
+   * stopped meanwhile. A number means milliseconds since 1970.
+   */
+  expiresAt?: Date | number | undefined;
   /**
    * Makes the key ephemeral: it is deleted when this node closes, or when the node has been dead or
    * disconnected for ten seconds. A `leaseLost` event without a name means that the key must be put
@@ -239,6 +250,8 @@ export interface PartitionInfo {
   shard: number;
   /** The members assigned to the shard. A new replica may still be catching up. */
   replicas: MemberId[];
+  /** The members whose replicas vote now. Until all members run 0.4.0, empty during a move. */
+  voters: MemberId[];
   leader: MemberId | undefined;
   keys: number;
   bytes: number;

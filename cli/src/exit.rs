@@ -100,9 +100,8 @@ impl Stop {
             | Error::Track(_)
             | Error::Key(_)
             | Error::Failed(Failure::Malformed) => Code::Refused,
-            Error::Failed(Failure::OutcomeUnknown | Failure::Closed { maybe: true }) => {
-                Code::Unknown
-            }
+            Error::Failed(Failure::OutcomeUnknown | Failure::Closed { maybe: true })
+            | Error::Incomplete(_) => Code::Unknown,
             Error::Failed(
                 Failure::Deadline
                 | Failure::Locked

@@ -14,6 +14,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
+use core::time::Duration;
 
 use crate::ids::{ConnId, GroupId, LogSeq, RequestId, SegmentId};
 use crate::request::Effect;
@@ -88,7 +89,42 @@ pub enum Input {
     },
     /// The store thread has finished a task.
     Store(StoreDone),
+    /// Bulk data is arriving, whether or not it has completed a message. [`ProgressMeter`] decides
+    /// when to send this input. Without it, a slow link counts as silent during a large message.
+    Progress {
+        /// The connection.
+        conn: ConnId,
+    },
 }
+
+/// Counts the bytes that arrive on one connection, for [`Input::Progress`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ProgressMeter {
+    bytes: usize,
+    next: Instant,
+}
+
+impl ProgressMeter {
+    /// Counts bytes that were read. Returns true if the node must be sent [`Input::Progress`]. The
+    /// clock is read only after several kilobytes, which pings and heartbeats take long to reach.
+    pub fn on_read(&mut self, bytes: usize, now: impl FnOnce() -> Instant) -> bool {
+        self.bytes = self.bytes.saturating_add(bytes);
+        if self.bytes < PROGRESS_BYTES {
+            return false;
+        }
+        self.bytes = 0;
+        let now = now();
+        let is_due = now >= self.next;
+        if is_due {
+            self.next = now + PROGRESS_INTERVAL;
+        }
+        is_due
+    }
+}
+
+const PROGRESS_BYTES: usize = 4 << 10;
+/// Half of the shortest `election_max`, so that even the shortest timeout sees every transfer.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An action that a node requests from the world. Outputs must be executed in order.
 #[derive(Clone, Debug, PartialEq)]

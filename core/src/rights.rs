@@ -175,6 +175,7 @@ impl Right {
             Message::Hello(_)
             | Message::Ping
             | Message::Pong
+            | Message::Receiving
             | Message::TableVersion(_)
             | Message::AskStatus { leave: Leave::No, .. }
             | Message::RequestsTaken { .. }
@@ -216,6 +217,8 @@ impl Right {
             | Message::ChangeRefused(_)
             | Message::Sync(_)
             | Message::Replication(_)
+            | Message::Offer { .. }
+            | Message::OfferResponse { .. }
             | Message::Version(_) => Self::Admin,
         }
     }

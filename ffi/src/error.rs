@@ -67,6 +67,7 @@ pub(crate) fn code_of(error: &Error) -> ring_status_t {
         Error::Topic(error) => code_of_topic(*error),
         Error::Denied(_) => status::RING_DENIED,
         Error::Conflict(_) => status::RING_CONFLICT,
+        Error::Incomplete(_) => status::RING_OUTCOME_UNKNOWN,
     }
 }
 

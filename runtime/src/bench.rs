@@ -62,6 +62,7 @@ impl LogThread {
                     Item::Input(Input::LogFailed { problem }) => return Err(problem),
                     // A standalone WAL thread never sends these items.
                     Item::Connected { .. }
+                    | Item::Drain(_)
                     | Item::Messages { .. }
                     | Item::Disconnected { .. }
                     | Item::Store(_)

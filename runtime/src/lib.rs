@@ -113,6 +113,8 @@ mod topic;
 mod transaction;
 mod wal;
 
+pub use crate::error::incomplete::Incomplete;
+pub use crate::partition::keys::expires_at;
 pub use bytes::Bytes;
 pub use error::operation::Operation;
 pub use error::proc_warnings::{explain_disabled, explain_ignored_offset};

@@ -381,7 +381,11 @@ impl Gathered {
             // The key keeps the expiry of the transaction's earlier write.
             Expiry::Keep if self.changes.contains_key(&place) => {}
             Expiry::Never => drop(self.expiries.remove(&place)),
-            Expiry::After(_) | Expiry::WhileUp | Expiry::Keep | Expiry::Lease(_) => {
+            Expiry::After(_)
+            | Expiry::At(_)
+            | Expiry::WhileUp
+            | Expiry::Keep
+            | Expiry::Lease(_) => {
                 self.expiries.insert(place.clone(), expiry);
             }
         }

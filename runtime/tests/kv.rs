@@ -1,13 +1,14 @@
 //! Expiries, counters, operations on many keys and listings of partitions, over real sockets.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use libring::backup::Control;
 use libring::{
     Bytes, Change, Error, Expect, Expiry, KeyError, Node, Range, Refused, Token, Ttl, Write,
 };
 use tokio::task::JoinSet;
 
-use crate::common::{members, one, open_all};
+use crate::common::{alone, members, one, open_all, until};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -130,4 +131,25 @@ async fn partitions_are_listed_in_pages() {
     assert_eq!(all, names);
     let refused = node.partitions_page("", Some(""), 1).await;
     assert!(matches!(refused, Err(Error::Refused(Refused::Invalid { .. }))));
+}
+
+#[tokio::test]
+async fn a_key_expires_at_its_time_while_its_node_is_closed_and_in_a_backup() {
+    let (dir, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (file, node) = (copy.path().join("backup"), Node::open(alone(dir.path())).await.unwrap());
+    let (p, soon) = (node.partition("p"), SystemTime::now() + Duration::from_millis(300));
+    p.put_until("session", "s", soon + HOUR).await.unwrap();
+    p.put_until("code", "c", soon).await.unwrap();
+    node.backup(&file, Control::default()).await.unwrap();
+    node.close().await.unwrap();
+    drop(p);
+    until("the code's time has come", HOUR, async || SystemTime::now() > soon + HOUR / 3_600_000)
+        .await;
+
+    let node = Node::open(alone(dir.path())).await.unwrap();
+    assert_eq!(node.partition("p").get("code").await, Ok(None));
+    node.partition("p").clear().await.unwrap();
+    node.partition("p").restore(&file, Default::default(), Control::default()).await.unwrap();
+    assert_eq!(node.partition("p").get("code").await, Ok(None));
+    assert!((HOUR / 2..=HOUR).contains(&left(&node, "p", "session").await));
 }

@@ -406,8 +406,10 @@ async fn a_replay_stops_at_a_letter_without_a_source_until_it_has_a_destination(
     dead.commit("b").await.unwrap();
     dead.commit_with("c", from_jobs).await.unwrap();
 
+    let Err(Error::Incomplete(partly)) = dead.replay(None).await else { panic!("not in part") };
+    assert_eq!((partly.done, text(&node, "jobs").await), (300, "a".repeat(300)));
+    invalid(Err::<(), _>(partly.cause), "without the header dead.topic");
     invalid(dead.replay(None).await, "without the header dead.topic");
-    assert_eq!(text(&node, "jobs").await, "a".repeat(300));
     invalid(dead.replay(Some("dead")).await, "the same topic");
     invalid(dead.replay(Some("no name")).await, "a topic's name");
     assert_eq!(dead.replay(Some("other")).await, Ok(2));

@@ -743,3 +743,38 @@ async fn a_handler_in_order_that_panics_fails_its_request_only() {
     assert_eq!(code, HandlerError::PANICKED);
     assert_eq!(node.request("k", Request::new("r")).await.unwrap().body, "fine");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_closing_member_finishes_running_handlers_and_passes_new_requests_on() {
+    let mut nodes = three().await;
+    echo(&nodes);
+    let closing = nodes.pop().unwrap();
+    let (key, name) = (key_of(&closing), name_of(&closing));
+    let (began, mut begun) = mpsc::unbounded_channel();
+    let slow = move |incoming: Incoming| {
+        let (finish, finished) = tokio::sync::oneshot::channel::<()>();
+        began.send(finish).unwrap();
+        async move {
+            finished.await?;
+            incoming.other_partition("p").unwrap().put("k", "v").await?;
+            Ok("done")
+        }
+    };
+    closing.handle("slow", slow).unwrap();
+    let (caller, owned) = (nodes[0].clone(), key.clone());
+    let running =
+        tokio::spawn(async move { caller.request(owned, Request::new("slow").once()).await });
+    let finish = begun.recv().await.unwrap();
+
+    let closed = tokio::spawn(closing.close_within(LIMIT));
+    until("another member responds", LIMIT, async || {
+        let response = nodes[0].request(key.clone(), Request::new("echo").once()).await.unwrap();
+        response.headers[0].1 != name.as_bytes()
+    })
+    .await;
+    assert!(!closed.is_finished());
+    finish.send(()).unwrap();
+    assert_eq!(running.await.unwrap().unwrap().body, "done");
+    closed.await.unwrap().unwrap();
+    close(nodes).await;
+}

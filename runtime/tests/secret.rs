@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use libring::security::Role;
 use libring::{Data, Node, OpenError, Options, Secret};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
 use crate::common::heard::Heard;
@@ -155,4 +156,22 @@ async fn options_that_do_not_go_with_a_secret_are_named() {
 fn debug_output_does_not_depend_on_the_secret() {
     let shown = |secret| format!("{:?}", with(secret, quick()));
     assert_eq!(shown(SECRET), shown("x"));
+}
+
+#[tokio::test]
+async fn the_outage_of_a_member_that_has_accepted_the_secret_is_not_blamed_on_it() {
+    let (member, _, client) = alone().await;
+    let address = client.join[0].clone();
+    let client = Node::open(with(SECRET, client)).await.unwrap();
+    member.close().await.unwrap();
+    // A proxy in front of the member accepts connections, and then closes them.
+    let proxy = tokio::net::TcpListener::bind(address).await.unwrap();
+    for _ in 0..3 {
+        let (mut socket, _) = proxy.accept().await.unwrap();
+        socket.shutdown().await.unwrap();
+        let _ = socket.read_to_end(&mut Vec::new()).await;
+    }
+    let error = client.partition("p").with_deadline(Duration::from_millis(100)).get("k").await;
+    let why = client.diagnostics().explain(&error.unwrap_err());
+    assert!(client.connections().unsecured > 0 && !why.contains("secret"), "{why}");
 }

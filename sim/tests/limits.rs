@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ring_core::caps::Cap;
 use ring_core::config::Limits;
 use sim::coverage::Table;
 use sim::plan::Plan;
@@ -19,7 +20,7 @@ fn lowered_limits_are_reached() {
     let plans = seeds.map(|(suite, seed)| {
         Options { suite, small_limits: true, ..Options::default() }.plan_of(seed)
     });
-    let plans = [slow_snapshots(), competing_scans()].into_iter().chain(plans);
+    let plans = [crowded_reads(), slow_snapshots(), competing_scans()].into_iter().chain(plans);
     let mut table = Table::default();
     let mut missed: Vec<String> = table.missed_limits().collect();
     run_plans(plans, 2, &Options::default(), |report| {
@@ -51,15 +52,28 @@ fn competing_scans() -> Plan {
     plan
 }
 
+/// Reads of many keys reach a slow store together with reads that use up the budget of its run.
+fn crowded_reads() -> Plan {
+    let mut plan = Plan::steady(1).calm();
+    (plan.chaos, plan.pace.store) = (Duration::from_secs(10), 20_000_000);
+    plan.caps.extend([(Cap::MeasuredKeys, 2), (Cap::RunBytes, 256)]);
+    let workload = &mut plan.workload;
+    (workload.key_users, workload.watchers) = (8, 0);
+    (workload.mix, workload.rate, workload.padding) = ([4, 1, 0, 0, 0, 0, 4], 200, 2048);
+    plan
+}
+
 const SUITES: [Suite; 5] =
     [Suite::Churn, Suite::Leases, Suite::Mixed, Suite::Steady, Suite::Topics];
 
-const SEEDS: [(Suite, u64); 18] = [
+const SEEDS: [(Suite, u64); 21] = [
     (Suite::Churn, 11),
     (Suite::Churn, 16),
+    (Suite::Leases, 11),
     (Suite::Leases, 25),
     (Suite::Mixed, 2),
     (Suite::Mixed, 4),
+    (Suite::Mixed, 11),
     (Suite::Mixed, 13),
     (Suite::Mixed, 26),
     (Suite::Mixed, 27),
@@ -70,6 +84,7 @@ const SEEDS: [(Suite, u64); 18] = [
     (Suite::Steady, 58),
     (Suite::Steady, 59),
     (Suite::Steady, 108),
+    (Suite::Topics, 11),
     (Suite::Topics, 17),
     (Suite::Topics, 23),
     (Suite::Topics, 49),

@@ -3,7 +3,7 @@
 use sim::coverage::CoveragePoint;
 use sim::plan::Plan;
 
-use crate::common::plans::pass_and_reach;
+use crate::common::plans::{pass_and_reach, pass_until_reached};
 
 /// Members restart one by one as each becomes ready, and no write fails.
 #[test]
@@ -34,9 +34,10 @@ fn the_format_waits_for_the_last_older_member() {
         CoveragePoint::OlderMemberRefused,
         CoveragePoint::RestartUnderFaults,
         CoveragePoint::ReadyAgain,
+        CoveragePoint::OfferDeclined,
         CoveragePoint::UnreadyNoMajority,
         CoveragePoint::UnreadyNoLeader,
     ];
     let plans = (0..1_000).map(Plan::churning).filter(|plan| plan.releases.has_older_members());
-    pass_and_reach(plans.take(8), &required);
+    pass_until_reached(plans.take(60), 8, &required);
 }

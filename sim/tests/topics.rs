@@ -1,7 +1,7 @@
 //! Topics and procs (durable consumers) under faults. `swarm --topics` runs more seeds.
 
 use sim::coverage::{CoveragePoint, Table};
-use sim::swarm::{Options, Suite, run_many};
+use sim::swarm::{Options, Suite, run_plans};
 
 use crate::common;
 
@@ -10,7 +10,11 @@ use crate::common;
 #[test]
 fn every_seed_passes() {
     let mut table = Table::default();
-    run_many(0..26, 2, &Options { suite: Suite::Topics, ..Options::default() }, |report| {
+    let options = Options { suite: Suite::Topics, ..Options::default() };
+    // Only a cluster of format 5 refuses the calls of job queues, and few plans have one.
+    let plans = (26..).map(|seed| options.plan_of(seed));
+    let older = plans.filter(|plan| plan.releases.members.contains(&5)).take(2);
+    run_plans((0..26).map(|seed| options.plan_of(seed)).chain(older), 2, &options, |report| {
         assert!(report.passed() && report.unchecked.is_empty(), "{report}");
         table.add(&report.reached);
         true
@@ -44,6 +48,7 @@ fn every_seed_passes() {
         CoveragePoint::CancelledLate,
         CoveragePoint::ScheduleDeleted,
         CoveragePoint::Incremented,
+        CoveragePoint::WallTtlRead,
         CoveragePoint::LeaseEndedInDoubt,
         CoveragePoint::CallTooNew,
         CoveragePoint::TxnMoreShards,

@@ -379,6 +379,12 @@ static ring_op_t on_partition(uint16_t code) {
   if (code == RING_OP_BATCH) return op;
   op.lease_ns = write_options().ttl_ns;
   op.more_flags = write_options().flags;
+  if (raw("at_ms")) {
+    static ring_write_options_t single;
+    single = write_options();
+    op.write_options = &single;
+    op.n_write_options = 1;
+  }
   return op;
 }
 

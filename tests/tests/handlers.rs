@@ -86,7 +86,8 @@ fn befall(
     }
     let began = Instant::now();
     let interrupted = under_way(&record, &name);
-    assert!(!interrupted.is_empty(), "{fault:?} came while no handler ran");
+    let is_clean = matches!(fault, Fault::Close);
+    assert_eq!(interrupted.is_empty(), is_clean, "only a close lets handlers finish: {fault:?}");
     for echo in &mut open {
         runtime.block_on(echo.breaks(fault));
     }

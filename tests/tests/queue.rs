@@ -209,7 +209,8 @@ fn a_command_that_cannot_start_costs_no_attempt() {
         let path = cluster.0.dir().join("job.sh");
         fs::write(&path, script).expect("the temporary directory can be written");
         fs::set_permissions(&path, fs::Permissions::from_mode(0o700)).expect("the file is ours");
-        cluster.run("topic work t p -- ./job.sh").refused(127, &["its interpreter", problem]);
+        let work = format!("topic work t p -- {}", path.display());
+        cluster.run(&work).refused(127, &["its interpreter", problem]);
     }
     assert_eq!(cluster.proc(["lag", "pending"]), json!([1, 0]));
     assert_eq!(cluster.work("--until-done", "echo $RING_ATTEMPTS").wait_exit().ok(), "0\n");

@@ -218,9 +218,7 @@ fn a_member_with_wrong_keys_is_rejected_and_does_no_harm() {
     c.wait_exit().refused(2, &["give each member its own"]);
 
     let c = user.serve("c", "");
-    drop(a.wait_line(
-        "closed the connection in the TLS handshake: does it have keys, as this node does?",
-    ));
+    drop(a.wait_line("it does not speak TLS: give it keys"));
     drop(c.wait_line("it speaks TLS and this node has no keys: give this node the cluster's keys"));
     client("kv put k 3").ok();
     c.kill();

@@ -284,6 +284,13 @@ static void serve(void) {
   release(done);
 }
 
+/* Passes new requests on to other members, so that running handlers can finish before a close. */
+static void drain(void) {
+  ring_event_t done = call(ring_op(RING_OP_DRAIN));
+  must(done.status == RING_OK, "drain");
+  release(done);
+}
+
 /* Asks to leave the cluster. This member stays, because no other member can take its data. */
 static void leave(void) {
   ring_event_t done = call(ring_op(RING_OP_LEAVE));
@@ -515,6 +522,7 @@ int main(void) {
   tell(RING_OP_METRICS);
   join();
   leave();
+  drain();
 
   must(ring_node_close(node, queue, 99, -1) == RING_OK, "ring_node_close");
   for (int closed = 0; !closed;) {

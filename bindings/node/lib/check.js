@@ -16,8 +16,12 @@ const NO_DEDUPE = 'only `topic.commit` and `topic.commitAll` deduplicate';
  */
 const UNSUPPORTED = new Map([
   ['ttl', NO_TTL],
+  ['expiresAt', NO_TTL.replace('ttl', 'expiresAt')],
   ['EX', `${NO_TTL}, in milliseconds`],
   ['PX', NO_TTL],
+  ...['expires_at', 'expireAt', 'EXAT', 'PXAT'].map(
+    (name) => /** @type {const} */ ([name, 'the option is called `expiresAt`']),
+  ),
   ['delay', 'only a record can be scheduled, with its own `delay` or `at`'],
 ]);
 /**

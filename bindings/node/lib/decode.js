@@ -29,8 +29,8 @@ function fromJson(text, options) {
 }
 
 /**
- * The reviver of Node.js 20 receives a number only after it is rounded. So this function first turns
- * each unsafe integer into a string, with a prefix that the text cannot contain.
+ * The reviver of Node.js 20 receives a number only after it is rounded. So this function first
+ * turns each unsafe integer into a string, with a prefix that the text cannot contain.
  * @param {string} text valid JSON
  */
 function withBigints(text) {

@@ -29,6 +29,7 @@ const WORDS = {
   METRICS: ['metrics'],
   JOIN: ['join'],
   SERVE: ['serve'],
+  DRAIN: ['drain'],
   ACQUIRE: ['acquire', 'of'],
   RENEW: ['renew', 'of a lease on'],
   RELEASE: ['release', 'of a lease on'],
@@ -50,7 +51,7 @@ const WORDS = {
   CLAIM: ['claim', 'from proc'],
   ACK: ['ack', 'of claim'],
   RECLAIM: ['reclaim', 'of claim'],
-  GIVE_BACK: ['return', 'of claim'],
+  GIVE_BACK: ['give-back', 'of claim'],
   PROC_INSPECT: ['inspect', 'of proc'],
   PROC_DISABLE: ['disable', 'of proc'],
   PROC_RESUME: ['resume', 'of proc'],
@@ -97,6 +98,24 @@ function isNamed(text) {
   return /^[a-z -]+ ".*"( and others)?: /.test(text);
 }
 
+/**
+ * Returns an error handler for a call that is made of other operations. It replaces the name of the
+ * failed operation with the name of the call, and throws the error again.
+ * @param {string} name
+ * @returns {(error: any) => never}
+ */
+function failAs(name) {
+  return (error) => {
+    if (error?.outcomeUnknown !== undefined && isNamed(error.message)) {
+      const message = error.message.replace(/^(list of procs|[a-z-]+)/, name);
+      error.stack = error.stack?.replace(error.message, () => message);
+      error.message = message;
+    }
+    throw error;
+  };
+}
+
 exports.describe = describe;
+exports.failAs = failAs;
 exports.isNamed = isNamed;
 exports.nameOf = nameOf;

@@ -12,7 +12,11 @@ const { RingError } = require('./error.js');
 const { Incoming } = require('./incoming.js');
 const { BODY } = require('./message.js');
 
-const { RING_OP_HANDLE, RING_REST, RING_CONFLICT } = addon.constants;
+const { RING_OP_DRAIN, RING_OP_HANDLE, RING_REST, RING_CONFLICT } = addon.constants;
+
+const DRAIN = { op: RING_OP_DRAIN, flags: 0, read: () => {} };
+/** The longest delay that `setTimeout` accepts. */
+const TIMER_MAX = 2 ** 31 - 1;
 
 /** @typedef {import('./calls.js').Calls} Calls */
 /** @typedef {import('./record.js').Record} Record */
@@ -79,6 +83,8 @@ class Handlers {
   #routes = new Map();
   /** Requests that await a response. @type {Map<bigint, Incoming>} */
   #open = new Map();
+  /** Called when no request awaits a response any more. */
+  #onIdle = () => {};
 
   /**
    * @param {import('./node.js').RingNode} node
@@ -145,13 +151,37 @@ class Handlers {
     );
   }
 
+  /** Whether a request awaits a response. */
+  get isBusy() {
+    return this.#open.size > 0;
+  }
+
+  /**
+   * Passes new requests on to other members, and waits until the running handlers have responded.
+   * @param {number} timeout milliseconds
+   */
+  async drain(timeout) {
+    this.#calls.ask(DRAIN);
+    /** @type {NodeJS.Timeout | undefined} */
+    let timer;
+    await new Promise((resolve) => {
+      this.#onIdle = () => resolve(undefined);
+      timer = setTimeout(resolve, Math.min(timeout, TIMER_MAX));
+    });
+    clearTimeout(timer);
+  }
+
+  /** @param {bigint} id */
+  #end(id) {
+    this.#open.delete(id);
+    if (!this.isBusy) this.#onIdle();
+  }
+
   /** @param {Record} record */
   onRequest(record) {
     const id = record.id;
     const request = new Incoming(this.#node, this.#calls, record);
-    const response = new Answer(this.#calls, id, request.streams[BODY], () =>
-      this.#open.delete(id),
-    );
+    const response = new Answer(this.#calls, id, request.streams[BODY], () => this.#end(id));
     this.#open.set(id, request);
     const handler = this.#find(request);
     if (handler) this.#handle(handler, request, response);
@@ -165,7 +195,7 @@ class Handlers {
    */
   onGone(id, isOver) {
     const request = this.#open.get(id);
-    if (isOver) this.#open.delete(id);
+    if (isOver) this.#end(id);
     if (request) safely(() => request.giveUp());
   }
 

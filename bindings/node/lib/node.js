@@ -593,8 +593,8 @@ class RingNode extends Topics {
   }
 
   /**
-   * Closes the node once the calls in flight have completed or `timeout` has passed. Closing is
-   * idempotent.
+   * Closes the node once the running handlers and the calls in flight have completed, or `timeout`
+   * has passed. A member passes new requests on to other members. Closing is idempotent.
    * @param {{ timeout?: number }} [options]
    * @returns {Promise<void>}
    */
@@ -618,6 +618,12 @@ class RingNode extends Topics {
   async #close(timeout) {
     const calls = this.#calls;
     const closed = new Promise((resolve) => (this.#onClosed = resolve));
+    if (this.#handlers.isBusy) {
+      const began = performance.now();
+      // Running handlers keep their leases. The drain fails only on a node that has halted.
+      await this.#handlers.drain(timeout === -1 ? calls.timeout : timeout).catch(() => {});
+      if (timeout !== -1) timeout = Math.max(1, timeout - (performance.now() - began));
+    }
     for (const end of calls.consumers) end(GIVE_BACK_TIME);
     const status = addon.closeNode(calls.queue, timeout);
     if (status !== RING_OK) {

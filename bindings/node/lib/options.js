@@ -2,13 +2,14 @@
 'use strict';
 // Validates a node's options, and converts them to the form that the addon takes.
 
+const { hostname } = require('node:os');
 const addon = require('./addon.js');
 const check = require('./check.js');
 const limits = require('./limits.js');
 const { checkTransport } = require('./transport.js');
 
 const { RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD } = addon.constants;
-const { RING_SINGLE_CONNECTION } = addon.constants;
+const { RING_SINGLE_CONNECTION, RING_ZERO_WEIGHT } = addon.constants;
 
 /** Log levels. A level's number is its index plus 1. */
 const LEVELS = ['error', 'warn', 'info', 'debug', 'trace'];
@@ -47,9 +48,6 @@ function secret(field, value) {
   throw check.invalid(`${field}: empty; generate one with \`openssl rand -hex 32\``);
 }
 
-const upTo65535 = (/** @type {string} */ field, /** @type {unknown} */ value) =>
-  check.positive(field, value, 0xffff);
-
 /**
  * Numeric options and their checks, in the order in which src/node.c reads them.
  */
@@ -60,8 +58,10 @@ const NUMBERS = {
   maxInflight: check.positive,
   timeout: check.milliseconds,
   openTimeout: check.milliseconds,
-  weight: upTo65535,
-  expect: upTo65535,
+  weight: (/** @type {string} */ field, /** @type {unknown} */ value) =>
+    check.count(field, value, 0xffff),
+  expect: (/** @type {string} */ field, /** @type {unknown} */ value) =>
+    check.positive(field, value, 0xffff),
   replaceAfter: check.milliseconds,
   electionTimeout: check.milliseconds,
   probeInterval: check.milliseconds,
@@ -139,6 +139,8 @@ function read(given) {
   let flags = 0;
   for (const [field, [when, flag]] of Object.entries(FLAGS))
     if (of(field, check.flag) === when) flags |= flag;
+  if (options.weight === 0) flags |= RING_ZERO_WEIGHT;
+  if (options.client && options.name === undefined) options.name = `${hostname()}:${process.pid}`;
   const log = toLog(options.log);
   const numbers = Object.entries(NUMBERS).map(([field, test]) => of(field, test) ?? 0);
   if (numbers[numbers.length - 1] === 0 || !log.write) numbers[numbers.length - 1] = log.level;

@@ -9,7 +9,7 @@ const { Scan, Watch, sourceOf, timeOf } = require('./pages.js');
 const { decodable, toIds, withJson } = require('./json.js');
 const { request } = require('./requests.js');
 const { warnOnce } = require('./warn.js');
-const { EXPIRY, expiryOf, flattenWrites } = require('./writes.js');
+const { EXPIRY, expiryOf, flattenExpiry, flattenWrites } = require('./writes.js');
 
 const { RING_NOT_FOUND, RING_CONFLICT, RING_OK } = addon.constants;
 const { RING_OP_GET, RING_OP_PUT, RING_OP_DELETE, RING_OP_CAS, RING_OP_BATCH, RING_OP_INFO } =
@@ -86,12 +86,14 @@ const INFO = {
       applied_term: appliedTerm,
       leader,
       replicas,
+      voters,
       ...info
     } = JSON.parse(toIds(record.text()));
     return withJson({
       ...info,
       appliedTerm,
       replicas: replicas.map(BigInt),
+      voters: voters.map(BigInt),
       leader: leader === null ? undefined : BigInt(leader),
     });
   },
@@ -105,7 +107,7 @@ const CAS = {
   options: WRITE_OPTIONS,
 };
 const CHANGE = ['type', 'key', 'value', ...EXPIRY];
-const NO_EXPIRY = 'a key that is deleted cannot have `ttl`, `whileUp` or `keepTtl`';
+const NO_EXPIRY = 'a key that is deleted cannot have `ttl`, `expiresAt`, `whileUp` or `keepTtl`';
 
 /** A named, ordered map of bytes to bytes, replicated. */
 class Partition {
@@ -162,7 +164,7 @@ class Partition {
   }
 
   /**
-   * Sets a key: permanently, for `ttl` milliseconds, or while this node is up.
+   * Sets a key: permanently, for `ttl` milliseconds, until `expiresAt`, or while this node is up.
    * @param {Bytes} key
    * @param {Bytes} value
    * @param {PutOptions} [options]
@@ -176,7 +178,7 @@ class Partition {
       this.name,
       check.bytes('key', key),
       check.bytes('value', value),
-      expiry && { lease: expiry.ttl },
+      expiry && flattenExpiry(expiry),
     );
   }
 
@@ -188,12 +190,13 @@ class Partition {
    * @returns {Promise<any>} the sum, in the type of `by`
    */
   async increment(key, by = 1, options = undefined) {
-    const { ttl, whileUp, ...rest } = check.callOptions(options, ['ttl', 'whileUp']);
+    const given = check.callOptions(options, ['ttl', 'expiresAt', 'whileUp']);
+    const { ttl, expiresAt, whileUp, ...rest } = given;
     if (typeof by === 'bigint' ? BigInt.asIntN(64, by) !== by : !Number.isSafeInteger(by))
       throw check.wrong('by', 'a safe integer, or a bigint of 64 bits', by);
-    const expiry = expiryOf({ ttl, whileUp });
+    const expiry = expiryOf({ ttl, expiresAt, whileUp });
     const operation = { op: RING_OP_INCREMENT, flags: (expiry?.flags ?? 0) << 16, read: sumOf };
-    const [name, more] = [this.name, { amount: BigInt(by), lease: expiry?.ttl }];
+    const [name, more] = [this.name, { amount: BigInt(by), ...flattenExpiry(expiry) }];
     const sum = await this.#calls.run(operation, rest, name, check.bytes('key', key), '', more);
     if (typeof by === 'bigint') return sum;
     // Warn instead of throwing, because the increment has already taken effect.
@@ -244,7 +247,7 @@ class Partition {
   async compareAndSet(key, expect, value, options) {
     const expiry = expiryOf(options);
     if (expiry && value === undefined) throw check.invalid(`options: ${NO_EXPIRY}`);
-    const more = { ...check.expectation(expect), lease: expiry?.ttl };
+    const more = { ...check.expectation(expect), ...flattenExpiry(expiry) };
     const flags = ('value' in expect ? RING_IF_VALUE : 0) | (value === undefined ? RING_REMOVE : 0);
     const operation = { ...CAS, flags: flags | ((expiry?.flags ?? 0) << 16) };
     const set = value === undefined ? undefined : check.bytes('value', value);

@@ -10,6 +10,7 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { constants } = require('./addon.js');
 const check = require('./check.js');
 const { Claim } = require('./claim.js');
+const { failAs } = require('./describe.js');
 const { safely } = require('./dispatch.js');
 const { RingError } = require('./error.js');
 const { BACKGROUND } = require('./origin.js');
@@ -295,7 +296,7 @@ async function processor(calls, name, options, handler) {
     }
   } catch (error) {
     for (const runner of runners) runner.close();
-    throw error;
+    failAs('node.processor: setup')(error);
   }
   return new Processor(calls, work, procs, runners);
 }

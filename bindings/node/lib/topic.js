@@ -4,6 +4,7 @@
 
 const { constants } = require('./addon.js');
 const check = require('./check.js');
+const { failAs } = require('./describe.js');
 const { WORD, readHeaders, readWord } = require('./fields.js');
 const { toCamel } = require('./json.js');
 const { Log, idsOf, toBody } = require('./log.js');
@@ -181,7 +182,7 @@ class Topic {
 
   /** Returns the number of stored records. @param {CallOptions} [options] */
   async length(options) {
-    return this.#calls.run(LENGTH, options, this.name);
+    return this.#calls.run(LENGTH, options, this.name).catch(failAs('length'));
   }
 
   /**

@@ -21,12 +21,12 @@ const { RING_WHILE_UP, RING_KEEP_TTL, RING_DELAYED } = constants;
  * @property {(string | Uint8Array)[]} [headers] alternating names and values
  */
 
-const EXPIRY = ['ttl', 'whileUp', 'keepTtl'];
+const EXPIRY = ['ttl', 'expiresAt', 'whileUp', 'keepTtl'];
 const DELIVERY = ['headers', 'delay', 'at'];
 const LOG = ['topic', 'body', ...DELIVERY];
 /**
- * A positive `at` below this value is rejected, because it is probably in seconds. The value
- * corresponds to the year 1973 in milliseconds, and to the year 5138 in seconds.
+ * A positive point in time below this value is rejected, because it is probably in seconds. The
+ * value corresponds to the year 1973 in milliseconds, and to the year 5138 in seconds.
  */
 const AT_MIN = 1e11;
 
@@ -38,14 +38,16 @@ const AT_MIN = 1e11;
  */
 function expiryOf(options, path = '') {
   if (options === undefined || options === null) return undefined;
-  const { ttl, whileUp = false, keepTtl = false } = options;
-  if (ttl === undefined && whileUp === false && keepTtl === false) return undefined;
+  const { ttl, expiresAt, whileUp = false, keepTtl = false } = options;
+  const isTimed = ttl !== undefined || expiresAt !== undefined;
+  if (!isTimed && whileUp === false && keepTtl === false) return undefined;
   const flags =
     (check.flag(`${path}whileUp`, whileUp) ? RING_WHILE_UP : 0) |
     (check.flag(`${path}keepTtl`, keepTtl) ? RING_KEEP_TTL : 0);
-  const isSet = [ttl !== undefined, whileUp, keepTtl];
+  const isSet = [ttl !== undefined, expiresAt !== undefined, whileUp, keepTtl];
   const [first, second] = EXPIRY.filter((_, place) => isSet[place]);
   if (second) throw check.invalid(`${path}${first}: cannot be combined with \`${second}\``);
+  if (expiresAt !== undefined) return { flags, at: timeOf(`${path}expiresAt`, expiresAt, 'ttl') };
   return { flags, ttl: ttl === undefined ? 0 : check.milliseconds(`${path}ttl`, ttl) };
 }
 
@@ -63,16 +65,36 @@ function deliveryOf(options) {
   if (at === undefined && delay === undefined) return headers && { flags: 0, headers };
   if (at === undefined) return { flags: RING_DELAYED, delay: check.time('delay', delay), headers };
   if (delay !== undefined) throw check.invalid('delay: cannot be combined with `at`');
-  const time = isDate(at) ? at.getTime() : at;
+  return { flags: 0, at: timeOf('at', at, 'delay'), headers };
+}
+
+/**
+ * Checks a point in time, and returns it in milliseconds since 1970.
+ * @param {string} field
+ * @param {unknown} given
+ * @param {string} relative the option that takes a duration instead
+ */
+function timeOf(field, given, relative) {
+  const time = isDate(given) ? given.getTime() : given;
   if (typeof time !== 'number' || !(time >= 0 && time <= Number.MAX_SAFE_INTEGER))
-    throw check.wrong('at', 'a valid Date, or milliseconds since 1970', at);
+    throw check.wrong(field, 'a valid Date, or milliseconds since 1970', given);
   if (time > 0 && time < AT_MIN) {
     const problem = `expected milliseconds since 1970, got ${time}, which may be seconds`;
-    if (!isDate(at)) throw check.invalid(`at: ${problem}`);
-    warnOnce('at: a Date before 1973 is due at once; `new Date` takes milliseconds, or use `delay`');
+    if (!isDate(given)) throw check.invalid(`${field}: ${problem}`);
+    const remedy = `\`new Date\` takes milliseconds, or use \`${relative}\``;
+    warnOnce(`${field}: a Date before 1973 is due at once; ${remedy}`);
   }
-  // The library reads 0 as "not scheduled".
-  return { flags: 0, at: Math.max(1, Math.ceil(time)), headers };
+  // The library reads 0 as "none".
+  return Math.max(1, Math.ceil(time));
+}
+
+/**
+ * Encodes the time at which the key of a single write expires. Its flags belong to the operation.
+ * @param {Write | undefined} expiry
+ * @returns {import('./calls.js').More}
+ */
+function flattenExpiry(expiry) {
+  return expiry?.at ? { writes: flattenWrites([expiry]) } : { lease: expiry?.ttl };
 }
 
 /**
@@ -111,5 +133,6 @@ exports.DELIVERY = DELIVERY;
 exports.EXPIRY = EXPIRY;
 exports.deliveryOf = deliveryOf;
 exports.expiryOf = expiryOf;
+exports.flattenExpiry = flattenExpiry;
 exports.flattenLogs = flattenLogs;
 exports.flattenWrites = flattenWrites;

@@ -17,6 +17,7 @@ const rangeOf = (args) => ({
 /** @param {Args} args */
 const expiryOf = (args) => ({
   ttl: args.number('ttl_ms'),
+  expiresAt: args.number('at_ms'),
   whileUp: args.has('while_up'),
   ...(args.has('keep_ttl') ? { keepTtl: true } : {}),
 });

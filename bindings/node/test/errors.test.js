@@ -18,7 +18,7 @@ test('a wrong option is a TypeError that names the field', async () => {
     members: ['nowhere'],
     join: 4701,
     expect: 1.5,
-    weight: 0,
+    weight: -1,
     tags: { role: 1 },
     listen: 4701,
     data: null,

@@ -106,3 +106,27 @@ test('invalid key operations change nothing', async (t) => {
     await assert.rejects(async () => call(), { code: 'RING_INVALID', message });
   assert.equal((await p.get('k')).revision, revision);
 });
+
+test('expiresAt takes a Date or milliseconds, and excludes the other expiries', async (t) => {
+  const p = (await openOne(t)).partition('p');
+  await p.put('date', '1', { expiresAt: new Date(Date.now() + HOUR) });
+  await p.increment('number', 1, { expiresAt: Date.now() + HOUR });
+  for (const key of ['date', 'number'])
+    assert.equal(Math.round(((await p.ttl(key))?.left ?? 0) / HOUR), 1);
+  await assert.rejects(p.put('k', '', { expiresAt: 1_900_000_000 }), /expiresAt: .* may be seconds/);
+  await assert.rejects(p.put('k', '', { expiresAt: new Date(NaN) }), /expiresAt: /);
+  await assert.rejects(p.put('k', '', { expiresAt: 1e15 }), /after the year 2999/);
+  await assert.rejects(p.put('k', '', { ttl: 1, expiresAt: 0 }), /ttl: cannot be combined/);
+  await assert.rejects(p.put('k', '', /** @type {any} */ ({ expireAt: 0 })), /called `expiresAt`/);
+  await assert.rejects(p.delete('k', /** @type {any} */ ({ expiresAt: 0 })), /expiresAt/);
+});
+
+test('relative times count from the moment at which the program receives them', async (t) => {
+  const node = await openOne(t);
+  const p = node.partition('p');
+  await p.put('k', 'v', { ttl: HOUR });
+  const left = p.ttl('k');
+  // Block the event loop. The library completes the call meanwhile.
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000);
+  assert.ok(((await left)?.left ?? HOUR) < HOUR - 900);
+});

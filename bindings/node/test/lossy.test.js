@@ -44,7 +44,7 @@ test('json() warns when it rounds an integer, and can return it as a bigint', as
   for (const source of sources) assert.deepEqual(await source?.json({ bigint: true }), exact);
   assert.deepEqual(seen(), []);
 
-  assert.equal((await sources[0]?.json()).id, Number(ID));
+  assert.equal((await sources[0]?.json())?.id, Number(ID));
   assert.match(seen().join(), /rounded; pass \{ bigint: true \}/);
 });
 

@@ -3,6 +3,7 @@
 // No option is ignored silently.
 
 const assert = require('node:assert/strict');
+const { hostname } = require('node:os');
 const { test } = require('node:test');
 const { open } = require('../index.js');
 const { neighbours, openOne, warnings } = require('./nodes.js');
@@ -168,4 +169,18 @@ test('`join` may be a string, headers a Map, and results are JSON', async (t) =>
   const ids = [json[0][0].id, json[1].member, json[2].replicas[0], json[3][0]];
   assert.deepEqual(ids, Array(4).fill(String(member.whoami())));
   assert.ok(!Object.keys(status).includes('toJSON'));
+});
+
+test('a weight may be 0, and an unnamed client is named after its process', async (t) => {
+  const optionsOf = neighbours(t);
+  const first = optionsOf('a');
+  await openOne(t, first);
+  const light = await openOne(t, { ...optionsOf('b'), join: [first.listen], weight: 0 });
+  assert.equal(light.members().find((member) => member.name === 'b')?.weight, 0);
+
+  const client = await open({ client: true, join: [first.listen] });
+  t.after(() => client.close());
+  assert.notEqual(client.owner('k'), undefined);
+  const lease = await client.lock('l').acquire();
+  assert.ok(lease.holder.startsWith(`${hostname()}:${process.pid}/`));
 });

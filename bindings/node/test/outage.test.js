@@ -11,7 +11,7 @@ test("the library's text names the call and its subject once", async (t) => {
   const node = await openOne(t);
   const long = node.partition('users').put('k'.repeat(65 << 10), '');
   await assert.rejects(long, { message: /^put in "users": key is/ });
-  await assert.rejects(node.topic('jobs').length(), { message: /^info of topic "jobs": [^"]*$/ });
+  await assert.rejects(node.topic('jobs').length(), { message: /^length of topic "jobs": [^"]*$/ });
   await assert.rejects(node.request('k', 'greet'), { message: /^request to route "greet": / });
   await node.lock('door').acquire();
   const taken = { code: 'RING_TAKEN', message: /^acquire of lock "door": [^"]*$/ };

@@ -77,7 +77,7 @@ class Args:
     def expiry(self) -> dict[str, Any]:
         """The options for each key that a call sets."""
         flags = {name: True for name in ("while_up", "keep_ttl") if self.has(name)}
-        return {"ttl": self.seconds("ttl_ms"), **flags}
+        return {"ttl": self.seconds("ttl_ms"), "expires_at": self.seconds("at_ms"), **flags}
 
     def record(self) -> dict[str, Any]:
         """The options for each record that a call adds."""

@@ -75,7 +75,7 @@ def test_the_pipeline_of_the_page_about_topics() -> None:
 def test_the_programs_of_the_key_value_guide() -> None:
     page = (CHECKOUT / "docs/guide/kv.md").read_text()
     ends = [(ended.stdout, ended.stderr) for ended in map(run_python, programs_of(page))]
-    assert ends == [("visits: 1\n", ""), ("call 1 of 100\n", "")]
+    assert ends == [("visits: 1\n", ""), ("call 1 of 100\n", ""), ("accepted\n", "")]
 
 
 def test_the_workers_of_the_guide_to_job_queues() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -114,3 +115,25 @@ def test_keys_work_without_an_event_loop() -> None:
         assert p.get_many(["a"]) == [p.get("a")] and node.partitions() == ["p"]
         assert [item.text() for item in p.scan().to_list()] == ["3"]
         assert (p.delete_range(start="b"), p.clear()) == (0, 1)
+
+
+async def test_expires_at_takes_a_datetime_or_seconds() -> None:
+    async with one() as node:
+        p, now = node.partition("p"), datetime.now(UTC)
+        await p.put("a", "1", expires_at=now + timedelta(minutes=10))
+        await p.increment("b", expires_at=now.timestamp() + 1200)
+        assert [await minutes(p, key) for key in "ab"] == [10, 20]
+        with pytest.raises(ValueError, match="expires_at: this datetime has no time zone"):
+            await p.put("a", "1", expires_at=now.replace(tzinfo=None))
+        with pytest.raises(ValueError, match="expires_at: .* in seconds since 1970"):
+            await p.put("a", "1", expires_at=now.timestamp() * 1000)
+        with pytest.raises(TypeError, match="either `ttl` or `expires_at`"):
+            await p.put("a", "1", ttl=1, expires_at=now)
+        with pytest.raises(ValueError, match="300 may be a duration"):
+            await p.put("a", "1", expires_at=300)
+
+
+async def test_info_names_the_voters_and_keeps_its_length() -> None:
+    async with one() as node:
+        info = await node.partition("p").info()
+        assert (info.voters, info.leader, len(info)) == ([node.whoami()], node.whoami(), 8)

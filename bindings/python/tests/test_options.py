@@ -31,7 +31,7 @@ from libring._native.log import LogReader
         ({"members": {"a": 1}}, TypeError, "members: .*int"),
         ({"join": [7]}, TypeError, "join: .*int"),
         ({"tags": {"a": 1}}, TypeError, "tags: .*int"),
-        ({"weight": 0}, ValueError, "weight: 0"),
+        ({"weight": -1}, ValueError, "weight: -1"),
         ({"weight": "1"}, TypeError, "weight: expected int"),
         ({"expect": 1 << 16}, ValueError, "expect: 65536"),
         ({"timeout": "1"}, TypeError, "timeout: .*str"),

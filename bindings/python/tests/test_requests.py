@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import re
 from collections.abc import AsyncIterator
 from contextlib import suppress
@@ -124,7 +125,6 @@ async def test_a_handler_is_notified_of_a_cancellation_while_its_node_closes() -
         await began.wait()
         closing = asyncio.create_task(member.close())
         await until(lambda: not member.readiness())
-        await member.status()  # completes after the handler's removal
         pending.cancel()
         await closing
 
@@ -361,3 +361,37 @@ async def test_requests_reach_their_handlers_in_order() -> None:
             *(client.request("k", route, str(at), timeout=60) for at, route in enumerate(routes))
         )
     assert seen == list(range(len(routes)))
+
+
+async def test_a_closing_member_finishes_its_handlers_and_begins_no_others() -> None:
+    async with member_and_client() as (member, client):
+        began, may_end = asyncio.Event(), asyncio.Event()
+
+        @member.handle("slow")
+        async def slow(request: Request) -> str:
+            began.set()
+            await may_end.wait()
+            return "done"
+
+        running = asyncio.create_task(client.request("k", "slow", once=True))
+        await began.wait()
+        closing = asyncio.create_task(member.close())
+        await until(lambda: member.readiness().reason == "stopping")
+        began.clear()
+        with pytest.raises((RingTimeout, libring.OutcomeUnknown)):  # there is no other member
+            await client.request("k", "slow", timeout=1)
+        assert not began.is_set()
+        may_end.set()
+        assert (await running).text() == "done"
+        await closing
+
+
+async def test_a_request_with_an_invalid_argument_leaves_no_future_behind() -> None:
+    async with one() as node:
+        before = sum(isinstance(it, asyncio.Future) for it in gc.get_objects())
+        wrong: Any = 7
+        for _ in range(100):
+            with pytest.raises(TypeError, match="route"):
+                await node.request("k", wrong)
+        gc.collect()
+        assert sum(isinstance(it, asyncio.Future) for it in gc.get_objects()) < before + 50

@@ -8,8 +8,8 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::PathBuf;
 
-/// Describes the first line of `program`, if that is a script. Call it after the system has reported
-/// that the program does not exist.
+/// Describes the first line of `program`, if that is a script. Call it after the system has
+/// reported that the program does not exist.
 pub(super) fn problem(program: &OsStr) -> Option<String> {
     let mut line = Vec::new();
     let script = File::open(find(program)?).ok()?;

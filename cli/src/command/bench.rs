@@ -390,7 +390,7 @@ fn error_kind(error: &Error) -> &'static str {
         Error::Request(failure) if failure.is_outcome_unknown() => "outcome unknown",
         Error::Request(_) => "request failed",
         Error::Failed(Failure::Deadline) => "deadline, did not happen",
-        Error::Failed(Failure::OutcomeUnknown) => "outcome unknown",
+        Error::Failed(Failure::OutcomeUnknown) | Error::Incomplete(_) => "outcome unknown",
         Error::Failed(Failure::Interrupted) => "interrupted",
         Error::Failed(Failure::Older) => "older members",
         Error::Failed(Failure::Locked) | Error::Conflict(_) => "transactions",

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use crate::command::majority::await_majority;
 use crate::command::status::health::{self, RECOVER};
-use crate::connect::connect;
+use crate::connect::connect_as_admin;
 use crate::exit::{Code, Stop, say};
 use crate::flags::Common;
 use crate::output::{self, events};
@@ -333,7 +333,7 @@ fn silent(node: &Node, member: &Member) -> Stop {
 /// Connects a client, and waits up to the timeout for a member to send it the registry.
 pub(crate) async fn connect_and_learn(common: &Common) -> Result<Node, Stop> {
     let time_limit = common.timeout_or(Duration::from_secs(3));
-    let node = connect(common, time_limit).await?;
+    let node = connect_as_admin(common, time_limit).await?;
     await_registry(&node, time_limit).await;
     Ok(node)
 }

@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::command::majority::await_majority;
 use crate::command::members::{LOOK, await_registry, away, here, names};
 use crate::command::status::health;
-use crate::connect::connect;
+use crate::connect::connect_as_admin;
 use crate::exit::{Code, Stop};
 use crate::flags::Common;
 use crate::output;
@@ -27,7 +27,7 @@ pub(crate) struct Replicas {
 /// replicas have moved.
 pub(crate) async fn run(common: &Common, args: &Replicas) -> Result<(), Stop> {
     let time_limit = common.timeout_or(Duration::from_secs(10));
-    let node = connect(common, time_limit).await?;
+    let node = connect_as_admin(common, time_limit).await?;
     let asked = match args.number {
         Some(number) => node.set_replication(number).await.map(|()| number),
         None => node.read_replication().await,

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use libring::{Node, OpenError, Options, Secret, parse_address};
+use ring_core::config::ADMIN_CLIENT;
 use tokio::net::{TcpStream, UnixStream};
 
 use crate::connect::dev_state::Found;
@@ -32,6 +33,12 @@ pub(crate) async fn connect(common: &Common, deadline: Duration) -> Result<Node,
     Target::of(common)?.connect(deadline).await
 }
 
+/// Like [`connect`], for a short command that administers the cluster. Members admit a few such
+/// clients beyond their limit.
+pub(crate) async fn connect_as_admin(common: &Common, deadline: Duration) -> Result<Node, Stop> {
+    Target::of(common)?.connect_as(ADMIN_CLIENT.into(), deadline).await
+}
+
 /// The name of this process as a client and as a lease holder: its host name and process id.
 pub(crate) fn this_process() -> String {
     let machine = rustix::system::uname();
@@ -41,8 +48,12 @@ pub(crate) fn this_process() -> String {
 impl Target {
     /// Connects as a client. `deadline` limits both the connection and each call.
     pub(crate) async fn connect(&self, deadline: Duration) -> Result<Node, Stop> {
+        self.connect_as(this_process(), deadline).await
+    }
+
+    async fn connect_as(&self, name: String, deadline: Duration) -> Result<Node, Stop> {
         let options = Options {
-            name: this_process(),
+            name,
             cluster: self.cluster.clone(),
             client: true,
             single_connection: self.single_connection,

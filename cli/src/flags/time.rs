@@ -37,11 +37,11 @@ pub(crate) fn parse_age(text: &str) -> Result<Duration, String> {
     parse(text)
 }
 
-/// Parses a date and time in RFC 3339 format. The time zone is required, so that a local time is not
-/// mistaken for UTC.
+/// Parses a date and time in RFC 3339 format. The time zone is required, so that a local time is
+/// not mistaken for UTC.
 pub(crate) fn parse_date(text: &str) -> Result<SystemTime, &'static str> {
     let date = rfc_3339(&text.trim().to_ascii_uppercase().replacen(' ', "T", 1)).ok_or(
-        "not a date with a time zone, like 2030-01-31T08:00:00Z in UTC or \
+        "not a date with a time zone and seconds, like 2030-01-31T08:00:00Z in UTC or \
          2030-01-31T09:00:00+01:00, which `date -Iseconds` prints",
     )?;
     if date < UNIX_EPOCH + YEAR_3000 { Ok(date) } else { Err("must be before the year 3000") }

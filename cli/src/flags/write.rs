@@ -9,14 +9,17 @@ use libring::{CommitOptions, Expiry, Headers, Refused};
 
 use crate::flags::time::{parse_date, parse_ttl, parse_wait};
 
-/// The TTL of the keys that a write sets.
+/// The expiry of the keys that a write sets.
 #[derive(Debug, Args)]
 pub(crate) struct TtlFlags {
     /// Remove the key after this time, unless it is written again
     #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
     ttl: Option<Duration>,
+    /// Remove the key at a date with a time zone, like 2030-01-31T08:00:00Z
+    #[arg(long, value_name = "DATE", value_parser = parse_date, conflicts_with = "ttl")]
+    expires_at: Option<SystemTime>,
     /// Keep the expiry that the key has
-    #[arg(long, conflicts_with = "ttl")]
+    #[arg(long, conflicts_with_all = ["ttl", "expires_at"])]
     keep_ttl: bool,
 }
 
@@ -37,8 +40,13 @@ pub(crate) struct RecordFlags {
 
 impl TtlFlags {
     pub(crate) fn expiry(&self) -> Expiry {
-        if self.keep_ttl { Expiry::Keep } else { self.ttl.map_or(Expiry::Never, Expiry::After) }
+        if self.keep_ttl { Expiry::Keep } else { timed_expiry(self.ttl, self.expires_at) }
     }
+}
+
+/// The expiry that `--ttl` or `--expires-at` sets.
+pub(crate) fn timed_expiry(ttl: Option<Duration>, at: Option<SystemTime>) -> Expiry {
+    ttl.map(Expiry::After).or(at.map(libring::expires_at)).unwrap_or(Expiry::Never)
 }
 
 impl RecordFlags {

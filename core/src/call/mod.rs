@@ -389,8 +389,10 @@ pub enum Reply {
     Info {
         /// The statistics.
         info: PartitionInfo,
-        /// The members that hold replicas.
+        /// The members that hold replicas, or will once the current move has ended.
         replicas: Vec<MemberId>,
+        /// The members whose replicas vote now. Before format 7, it is empty during a move.
+        voters: Vec<MemberId>,
         /// The leader, if known.
         leader: Option<MemberId>,
     },
@@ -554,6 +556,7 @@ impl Action {
         match self {
             // Before version 2 a node holds no leases, so these actions have nothing to release.
             Self::Semaphore(SemaphoreAction::ReleaseAll | SemaphoreAction::Cancel(_)) => 1,
+            Self::Key(KeyAction::Write(command)) => command.since(),
             Self::Key(_) | Self::Semaphore(SemaphoreAction::InUse { .. }) => 6,
             Self::PutLiving { .. } | Self::Semaphore(_) => 2,
             Self::Transaction(TransactionAction::Commit { ops }) => {

@@ -213,6 +213,12 @@ impl Default for Detector {
     }
 }
 
+/// The name of the clients that administer a cluster, such as `ring status`. A member admits
+/// [`ADMIN_CLIENTS_MAX`] of them beyond [`Limits::clients`]. The name grants no permission.
+pub const ADMIN_CLIENT: &str = "ring-admin";
+/// See [`ADMIN_CLIENT`].
+pub const ADMIN_CLIENTS_MAX: usize = 4;
+
 const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(10);
 const PING_TIMEOUT_MIN: Duration = Duration::from_millis(1);
 

@@ -56,7 +56,7 @@ impl<P> Client<P> {
                 self.router.on_proposed(now, group, session, outcomes, out);
             }
             Message::Answer { call, result } => {
-                self.router.on_answer(now, from, call, result, out, |_| (Vec::new(), None));
+                self.router.on_answer(now, from, call, result, out, |_| Default::default());
             }
             other => panic!("unexpected message from a group: {other:?}"),
         }

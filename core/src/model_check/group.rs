@@ -109,7 +109,7 @@ impl Group {
                 let until = now + WATCH_WAIT;
                 let pending_query = PendingQuery { query: query.clone(), asker: from, call, until };
                 self.pending_queries.insert(read, pending_query);
-                self.run(StoreTask::Read { read, group, peer: None, query }, send);
+                self.run(StoreTask::Read { read, group, peer: None, query, wall_ms: 0 }, send);
             }
             other => panic!("unexpected message from a client: {other:?}"),
         }

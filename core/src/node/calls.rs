@@ -46,6 +46,13 @@ impl Node {
         if self.genesis.is_none() && self.config.client {
             return Err(Refused::Invalid { what: "a call before the cluster is known" });
         }
+        if let Action::Status { member } | Action::Leave { member, .. } = call.action
+            && member.is_client()
+        {
+            return Err(Refused::Invalid {
+                what: "a call about a node that is a client, not a member: give the id of a member",
+            });
+        }
         if let Action::Transaction(TransactionAction::Open { shard })
         | Action::Backup { shard, .. }
         | Action::Semaphore(SemaphoreAction::InUse { shard, .. })

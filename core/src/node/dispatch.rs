@@ -1,13 +1,13 @@
 //! Message dispatch: checks that the sender may send a message, and routes it to its handler.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use super::Node;
 use crate::ids::{ConnId, GroupId, MemberId, ReplicaId};
 use crate::io::Output;
-use crate::raft::message::{Body, Replica};
+use crate::raft::message::{Body, Message as RaftMessage, Replica};
+use crate::router::KnownGroup;
 use crate::time::Instant;
 use crate::wire::message::{AskError, BeatOf, Leave, Message};
 
@@ -74,6 +74,8 @@ impl Node {
                 | Message::Leave { .. }
                 | Message::Settled { .. }
                 | Message::Sync(_)
+                | Message::Offer { .. }
+                | Message::OfferResponse { .. }
                 | Message::Gather(_)
         );
         if of_member && (from.is_client() || self.config.client) {
@@ -100,6 +102,15 @@ impl Node {
         writes.then_some("a client wrote to the registry")
     }
 
+    fn on_raft_message(&mut self, now: Instant, from: MemberId, message: RaftMessage) {
+        let (id, term) = (message.group, message.term);
+        let is_transfer = matches!(message.body, Body::TimeoutNow);
+        self.with_group(now, id, |group, fx| group.raft.on_message(now, from, message, fx));
+        if is_transfer {
+            self.on_timeout_now(from, id, term);
+        }
+    }
+
     pub(super) fn on_peer_message(&mut self, now: Instant, from: MemberId, message: Message) {
         if let Some(what) = self.breach(from, &message) {
             self.peer_fault(Some(from), what);
@@ -107,8 +118,9 @@ impl Node {
         }
         match message {
             // A handshake message is a duplicate or late here, because the handshake is complete.
-            // `on_heard` has already counted a `Pong`.
-            Message::Hello(_) | Message::Welcome(_) | Message::Refuse(_) | Message::Pong => {}
+            Message::Hello(_) | Message::Welcome(_) | Message::Refuse(_) => {}
+            // `on_heard` has already noted these messages.
+            Message::Pong | Message::Receiving => {}
             // `on_message` handles these messages, because their handling depends on the connection
             // that they arrived on.
             Message::Tunnel { .. }
@@ -120,13 +132,10 @@ impl Node {
             Message::Founding(report) => self.on_bootstrap_report(now, from, &report),
             Message::Gather(report) => self.on_discovery_report(now, from, *report),
             Message::Raft(message) if self.is_void(from, message.group, message.from) => {}
-            Message::Raft(message) => {
-                if matches!(message.body, Body::TimeoutNow) {
-                    self.on_leadership_offered(message.group);
-                }
-                self.with_group(now, message.group, |group, fx| {
-                    group.raft.on_message(now, from, message, fx);
-                });
+            Message::Raft(message) => self.on_raft_message(now, from, message),
+            Message::Offer { group, term } => self.on_offer(now, from, group, term),
+            Message::OfferResponse { group, term, fitness } => {
+                self.on_offer_response(now, from, (group, term), fitness);
             }
             Message::Beats(heartbeats) => {
                 for beat in heartbeats {
@@ -195,7 +204,10 @@ impl Node {
         // such a hint would cause a retry loop.
         let linked = hint.filter(|&hint| self.links.conn_of(hint).is_some());
         if let (Some(leader), None) = (hint, linked) {
-            self.links.miss_leader(now, leader);
+            self.links.hurry(now, leader);
+        }
+        if let Some(tunnel) = hint.and_then(|leader| self.links.need_leader(now, leader)) {
+            self.ping(now, tunnel);
         }
         self.router.on_not_leader(now, from, group, linked);
     }
@@ -229,26 +241,18 @@ impl Node {
         call: u64,
         result: Result<crate::shard::command::Answer, AskError>,
     ) {
-        let (genesis, router) = (&self.genesis, &self.router);
-        let described = match &result {
-            Ok(crate::shard::command::Answer::Info(info)) => Some(info.group),
-            Ok(crate::shard::command::Answer::Compacted { .. }) => router.group_of_ask(call),
-            Ok(_) | Err(_) => None,
+        let (table, genesis) = (&self.table, &self.genesis);
+        let local = &self.groups;
+        let describe = |id| {
+            let assigned = table.as_ref().and_then(|table| table.group(id));
+            let first = || genesis.as_ref().map_or(Vec::new(), |g| g.membership(id).voters);
+            let voters = assigned.map_or_else(first, |assignment| assignment.voters.clone());
+            let mut replicas: Vec<MemberId> = voters.iter().map(|r| r.member).collect();
+            replicas.sort_unstable();
+            let leader = local.get(&id).and_then(|group| group.raft.leader());
+            let is_settled = assigned.is_none_or(|assignment| assignment.settled);
+            KnownGroup { replicas, is_settled, leader: leader.map(|leader| leader.member) }
         };
-        let known: BTreeMap<GroupId, (Vec<MemberId>, Option<MemberId>)> = match described {
-            Some(id) => {
-                let local = self.groups.get(&id).and_then(|group| group.raft.leader());
-                let leader = local.map(|leader| leader.member).or_else(|| router.leader(id));
-                let assigned = self.table.as_ref().and_then(|table| table.group(id));
-                let first = || genesis.as_ref().map_or(Vec::new(), |g| g.membership(id).voters);
-                let voters = assigned.map_or_else(first, |assignment| assignment.voters.clone());
-                let mut replicas: Vec<MemberId> = voters.iter().map(|r| r.member).collect();
-                replicas.sort_unstable();
-                BTreeMap::from([(id, (replicas, leader))])
-            }
-            None => BTreeMap::new(),
-        };
-        let describe = |group| known.get(&group).cloned().unwrap_or_default();
         self.router.on_answer(now, from, call, result, &mut self.outputs.0, describe);
     }
 }

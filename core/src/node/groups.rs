@@ -15,7 +15,7 @@ use crate::ids::{GroupId, LogIndex, LogSeq, MemberId, ReadId, ReplicaId, Snapsho
 use crate::io::Output;
 use crate::raft::message::{Body, Membership, Message as RaftMessage};
 use crate::raft::{Durable, Effects, ProposeRefused, Raft, Settings};
-use crate::registry::genesis::{Genesis, Layout};
+use crate::registry::genesis::Layout;
 use crate::shard::command::{ItemOutcome, show_name};
 use crate::shard::task::{News, StoreTask};
 use crate::store::StoreState;
@@ -31,8 +31,6 @@ const APPLY_BYTES: usize = 1 << 20;
 /// Once this many acknowledgements wait for one WAL batch, further duplicate acknowledgements are
 /// dropped.
 const HELD_MAX: usize = 256;
-/// Maximum number of transfers to preferred leaders that are started at once.
-const HAND_OVERS: usize = 4;
 
 /// An empty `Effects` whose allocations are reused by the next step.
 #[derive(Clone, Debug, Default)]
@@ -473,37 +471,6 @@ impl Node {
         self.persist.memory_mark = counted;
         self.persist.settling = true;
         self.on_wal_compacted();
-    }
-
-    /// Transfers leadership to the members that the placement prefers, a few groups at a time, and
-    /// only where the target can take over immediately.
-    pub(super) fn hand_over(&mut self, now: Instant) {
-        let mut successors = Vec::new();
-        let filling = self.members_being_filled();
-        let first = self.genesis.as_ref().filter(|_| self.table.is_none()).map(Genesis::layout);
-        for (&id, group) in &self.groups {
-            let preferred = self.preferred_leader(id, first.as_ref());
-            let preferred = preferred.filter(|&member| member != self.me);
-            let Some(member) = preferred.filter(|_| group.raft.is_leader()) else { continue };
-            let Some(replica) = group.raft.membership().on_member(member) else { continue };
-            let is_free = self.links.conn_of(member).is_some() && !filling.contains(&member);
-            if is_free && group.raft.could_hand_over(replica.id) {
-                successors.push((id, replica.id));
-            }
-            if self.caps.is_reached(Cap::LeaderTransfers, successors.len(), HAND_OVERS) {
-                break;
-            }
-        }
-        for (id, successor) in successors {
-            self.transfer_leadership(now, id, successor);
-        }
-    }
-
-    /// Starts a leadership transfer that [`Raft::could_hand_over`] allows.
-    pub(super) fn transfer_leadership(&mut self, now: Instant, id: GroupId, to: ReplicaId) {
-        self.with_group(now, id, |group, fx| {
-            group.raft.transfer(now, to, fx).expect("the caller has checked `could_hand_over`");
-        });
     }
 
     /// A group's preferred leader, from the registry or else from the initial layout.

@@ -7,6 +7,7 @@ use alloc::format;
 use bytes::Bytes;
 
 use super::calls::within;
+use super::topic::YEAR_3000_MS;
 use super::{Node, semaphore};
 use crate::call::{KeyAction, KeyLife};
 use crate::config::Limits;
@@ -139,7 +140,10 @@ pub(super) fn check_expiry(expiry: Expiry) -> Result<(), Refused> {
     match expiry {
         Expiry::After(time) => semaphore::check_life(KeyLife::For(time)),
         Expiry::Lease(_) => Err(Refused::Invalid { what: "an expiry with a lease: use WhileUp" }),
-        Expiry::Never | Expiry::WhileUp | Expiry::Keep => Ok(()),
+        Expiry::At(YEAR_3000_MS..) => Err(Refused::Invalid {
+            what: "an expiry after the year 2999: check the unit of the time",
+        }),
+        Expiry::Never | Expiry::WhileUp | Expiry::Keep | Expiry::At(_) => Ok(()),
     }
 }
 

@@ -341,7 +341,7 @@ impl Node {
         }
     }
 
-    fn announce_departure(&mut self, now: Instant) {
+    pub(super) fn announce_departure(&mut self, now: Instant) {
         if let Some(gossip) = &mut self.alive.gossip {
             gossip.leave(now);
             self.alive.is_leaving = true;
@@ -372,6 +372,10 @@ impl Node {
     /// Whether a registered member is alive, as far as this node knows now.
     pub(super) fn is_alive(&self, id: MemberId) -> bool {
         match self.alive.opinion(id) {
+            // A closing member keeps its keys in its own ring, for the handlers that still run.
+            Some(_) if id == self.me && self.requests.is_stopping() => {
+                self.departure != Departure::Left
+            }
             Some((state, _)) => state.is_present(),
             None => id == self.me || self.is_linked(id),
         }

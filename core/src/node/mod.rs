@@ -44,7 +44,8 @@
 //! | `transaction.rs` | runs the steps of transactions |
 //! | `topic.rs` | calls on topics and procs |
 //! | `readiness.rs` | whether the node has a majority and has caught up |
-//! | `stopping.rs` | transfers leaderships before a clean shutdown |
+//! | `offers.rs` | transfers leadership, after asking whether the target is ready |
+//! | `stopping.rs` | moves requests and leaderships away before a clean shutdown |
 //! | `turn.rs` | ends a turn: timers, the WAL batch, outgoing messages |
 //! | `view.rs` | read-only accessors |
 
@@ -58,6 +59,7 @@ mod kv;
 mod link;
 mod membership;
 mod names;
+mod offers;
 mod peers;
 mod rate_limit;
 mod readiness;
@@ -121,6 +123,7 @@ use data_loss::Losses;
 use group_set::GroupSet;
 use link::Links;
 use membership::Alive;
+use offers::Offers;
 use reads::{OpenScan, Reads};
 use replica::Group;
 use replication::Replicating;
@@ -202,6 +205,7 @@ pub struct Node {
     outputs: Pending,
     next_heartbeat: Instant,
     next_hand_over: Instant,
+    offers: Offers,
     reads: Reads,
     responses: Responses,
     next_read: ReadId,
@@ -257,7 +261,7 @@ pub struct Node {
     consumer: Consumer,
     subscriptions: Subscriptions,
     versions: Versions,
-    /// The wall-clock time of the last turn. It is used only to stamp Raft entries.
+    /// The wall-clock time of the current or the last turn. It stamps Raft entries and reads.
     wall_ms: u64,
     caps: Caps,
 }
@@ -352,6 +356,7 @@ struct Persist {
 impl Node {
     /// Processes one input from the world. Never fails and never blocks.
     pub fn handle(&mut self, now: Now, input: Input) {
+        self.wall_ms = now.wall_ms;
         let now = now.instant;
         if self.halted {
             return;
@@ -362,6 +367,7 @@ impl Node {
             Input::Message { conn, message } => self.on_message(now, conn, message),
             Input::Disconnected { conn } => self.on_disconnected(now, conn),
             Input::Sent { conn } => self.on_sent(now, conn),
+            Input::Progress { conn } => self.on_progress(now, conn),
             Input::Datagram { from, bytes } => self.on_datagram(now, from, &bytes),
             // Expired timers are handled at the end of every turn.
             Input::Wakeup => {}

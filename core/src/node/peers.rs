@@ -126,6 +126,18 @@ impl Node {
         }
     }
 
+    /// Limits this node to one dial per address at a time. By default, a client without a link
+    /// dials a seed again if the seed is slow to respond.
+    pub fn dial_one_at_a_time(&mut self) {
+        self.links.redials_early = false;
+    }
+
+    pub(super) fn on_progress(&mut self, now: Instant, conn: ConnId) {
+        if self.links.on_progress(now, conn) {
+            self.outputs.0.push(Output::Send { conn, message: Message::Receiving });
+        }
+    }
+
     /// Sends a ping on a connection.
     pub(super) fn ping(&mut self, now: Instant, conn: ConnId) {
         self.links.on_pinged(now, conn);

@@ -16,7 +16,8 @@
 //! 4. *The replica may vote.* After a crash it does not vote for one election timeout.
 //!
 //! Until a member is ready for the first time, it also waits for the replicas that the registry has
-//! assigned to it. After that, a new replica affects readiness only once it is a voter. Otherwise,
+//! assigned to it to catch up. It does not wait for their promotion to voters, which may depend on
+//! a third member. After that, a new replica affects readiness only once it is a voter. Otherwise,
 //! when one member fails, all the members that take over its replicas would become unready at the
 //! same time.
 
@@ -148,8 +149,8 @@ impl Node {
         Err(Unready::CatchingUp { group: id })
     }
 
-    /// Checks that this member has a voting replica in each group in which the registry has made it
-    /// a voter. If this member has lost an earlier data directory, also checks that the replicas in
+    /// Checks that this member has a replica in each group in which the registry has made it a
+    /// voter. If this member has lost an earlier data directory, also checks that the replicas in
     /// that directory have been replaced.
     fn check_assignments(&self) -> Result<(), Unready> {
         let Some(table) = &self.table else { return Ok(()) };
@@ -165,10 +166,11 @@ impl Node {
             let Some(replica) = voters.find(|voter| voter.member == self.me) else { continue };
             let raft = self.groups.get(&assignment.group).map(|group| &group.raft);
             // A joint configuration still needs a majority of the outgoing voters.
-            let votes = raft.is_some_and(|raft| {
-                raft.id() == replica.id && raft.is_voter() && !raft.membership().is_joint()
+            let has_joined = raft.filter(|raft| raft.id() == replica.id).is_some_and(|raft| {
+                let membership = raft.membership();
+                !membership.is_joint() && membership.on_member(self.me) == Some(*replica)
             });
-            if !votes {
+            if !has_joined {
                 return Err(Unready::CatchingUp { group: assignment.group });
             }
         }

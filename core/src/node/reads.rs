@@ -97,8 +97,10 @@ impl Node {
     }
 
     pub(super) fn read_from_store(&mut self, read: ReadId, group: GroupId, query: Query) {
-        let peer = self.reads.get(read).map(|read| read.asker).filter(|&asker| asker != self.me);
-        self.outputs.0.push(Output::Store(StoreTask::Read { read, group, peer, query }));
+        let pending = self.reads.get(read);
+        let peer = pending.map(|read| read.asker).filter(|&asker| asker != self.me);
+        let wall_ms = if pending.is_some_and(|read| read.is_local) { 0 } else { self.wall_ms };
+        self.outputs.0.push(Output::Store(StoreTask::Read { read, group, peer, query, wall_ms }));
     }
 
     /// Handles the read index that a read must wait for.

@@ -126,6 +126,7 @@ impl Node {
             Ask::Read => {
                 let request = self.own_call(Purpose::ReadTable);
                 self.read_registry(now, request, deadline);
+                self.router.exempt(request);
             }
             Ask::Write { value, on } => {
                 let request = self.own_call(Purpose::WriteTable);
@@ -133,6 +134,7 @@ impl Node {
                 let (partition, key) = (PARTITION.into(), KEY.into());
                 let command = Command::CompareAndSet { partition, key, expect, value };
                 self.router.write(now, request, deadline, group, &command);
+                self.router.exempt(request);
             }
         }
     }

@@ -94,6 +94,12 @@ impl Node {
         self.requests.respond(handle, result)
     }
 
+    /// Ends an incoming request without a response, because the node is about to stop. The caller
+    /// continues as after a crash of this node.
+    pub fn abandon_request(&mut self, handle: HandleId) {
+        self.requests.abandon(handle);
+    }
+
     /// Writes to a stream, and ends it if `last` is set. Does nothing if the stream has ended.
     ///
     /// # Errors

@@ -12,6 +12,7 @@
 //! connection makes progress, so callers move away from a stuck replica. Callers older than
 //! protocol version 6 do not support `Pending`; each replica that they try runs the query once.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::mem;
@@ -20,7 +21,7 @@ use super::Node;
 use crate::ids::{ConnId, MemberId, ReadId};
 use crate::io::Output;
 use crate::outstanding::Outstanding;
-use crate::shard::command::{Answer, WATCH_WAIT};
+use crate::shard::command::{Answer, Description, WATCH_WAIT};
 use crate::shard::is_large;
 use crate::shard::task::StoreTask;
 use crate::time::{Instant, nanos};
@@ -52,6 +53,15 @@ impl Node {
             && let Some(group) = self.groups.get(&read.group).filter(|group| group.raft.is_leader())
         {
             answer.advance(group.stamp_now(now));
+        }
+        if let Answer::Info(info) = &answer
+            && self.versions.cluster.min(self.version_of(asker)) >= 7
+            && let Some(raft) = self.groups.get(&read.group).map(|group| &group.raft)
+        {
+            let voters = raft.membership().all_voters().map(|voter| voter.member);
+            let voters = BTreeSet::from_iter(voters).into_iter().collect();
+            let (info, leader) = (info.clone(), raft.leader().map(|leader| leader.member));
+            answer = Answer::Described(Box::new(Description { info, leader, voters }));
         }
         if let Some(cursor) = read.cursor {
             self.on_page_done(now, asker, cursor, &answer);

@@ -16,8 +16,8 @@ use crate::io::Output;
 use crate::semaphore::{AcquireRequest, CallPurpose, Ephemeral, Step, Undo};
 use crate::shard::command::{Command, Query};
 use crate::shard::semaphore::command::{
-    HOLDER_BYTES_MAX, HOLDER_VALUE_MAX, LEASE_MAX, LEASE_MIN, SemaphoreCommand, SemaphoreOutcome,
-    SemaphoreQuery, Want,
+    HOLDER_BYTES_MAX, HOLDER_VALUE_MAX, LEASE_MAX, LEASE_MIN, PLACE, SemaphoreCommand,
+    SemaphoreOutcome, SemaphoreQuery, Want,
 };
 use crate::shard::ttl::{LIFE_MAX, Life};
 use crate::time::{Instant, nanos};
@@ -56,9 +56,19 @@ impl Node {
                     ..6 => Undo::without_call_ids(&self.config.name, &holder, keep),
                     6.. => Undo::Withdraw(self.rng.next()),
                 };
+                let is_provisional = self.versions.cluster >= 7 && lease > PLACE && !wait.is_zero();
                 let lease = nanos(lease);
-                let acquire_request =
-                    AcquireRequest { name, holder, want, lease, value, wait, keep, undo };
+                let acquire_request = AcquireRequest {
+                    name,
+                    holder,
+                    want,
+                    lease,
+                    value,
+                    wait,
+                    keep,
+                    undo,
+                    is_provisional,
+                };
                 self.leases.acquire(now, Some(request), deadline, group, acquire_request);
             }
             SemaphoreAction::Renew { holder, token, lease } => {

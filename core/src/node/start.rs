@@ -176,6 +176,7 @@ impl Node {
             ready_due: true,
             has_been_ready: false,
             stopping: None,
+            offers: Default::default(),
             requests: Requests::new(me, boot, &config.limits, rng.fork(3)),
             ring: RingView::new(me, config.limits.tracks),
             ring_due: false,
@@ -271,6 +272,7 @@ impl Node {
 fn links(config: &Config, me: MemberId) -> Links {
     let clients = if config.client { 0 } else { config.limits.clients };
     let mut links = Links::new(config.timers.clone(), config.limits.strangers, clients);
+    links.redials_early = config.client;
     if config.single_connection {
         links.use_gateway(me.0);
     }

@@ -13,9 +13,12 @@ mod basics;
 mod bootstrap;
 mod copies;
 mod election_timeout;
+mod expiry;
 mod failover;
+mod failover_budget;
 mod membership;
 mod names;
+mod offers;
 mod readiness;
 mod registry;
 mod requests;
@@ -57,6 +60,8 @@ struct Member {
     effects: Vec<crate::request::Effect>,
     /// While set, appended batches are not stored.
     disk_stalls: bool,
+    /// While this is `Some`, the store's tasks wait here.
+    stalled_tasks: Option<Vec<StoreTask>>,
     /// The member's wall clock, which advances only if a test sets it.
     wall_ms: u64,
 }
@@ -74,6 +79,7 @@ impl Member {
             events: Vec::new(),
             effects: Vec::new(),
             disk_stalls: false,
+            stalled_tasks: None,
             wall_ms: 0,
         }
     }
@@ -347,7 +353,10 @@ impl Cluster {
             carry_out(&mut member.outbox, &mut world);
             let (deliver, tasks) = (world.deliver, world.tasks);
             let mut done = Vec::new();
-            member.worker.run(tasks, &mut done);
+            match &mut member.stalled_tasks {
+                Some(stalled) => stalled.extend(tasks),
+                None => member.worker.run(tasks, &mut done),
+            }
             member.inputs.extend(done.into_iter().map(Input::Store));
             if !member.disk_stalls
                 && let Some(last) = member.appended.last()

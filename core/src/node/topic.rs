@@ -336,4 +336,4 @@ fn demand(holds: bool, what: &'static str) -> Result<(), Refused> {
 const SOURCES_MAX: usize = 1024;
 /// The limit for due times. A larger value was almost certainly given in a unit smaller than
 /// milliseconds by mistake.
-const YEAR_3000_MS: u64 = 32_503_680_000_000;
+pub(super) const YEAR_3000_MS: u64 = 32_503_680_000_000;

@@ -186,7 +186,8 @@ impl Transfers {
 impl Node {
     /// The members that are still receiving the data for a new replica of one of this member's
     /// groups. Leadership is not transferred to them, because their store is busy with snapshots
-    /// and would delay callers.
+    /// and would delay callers. Only members that take no offers are judged by this list, which
+    /// includes the learners that have caught up.
     pub(super) fn members_being_filled(&self) -> BTreeSet<MemberId> {
         let mut members = BTreeSet::new();
         for assignment in self.table.iter().flat_map(|table| &table.groups) {

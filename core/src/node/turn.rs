@@ -67,6 +67,7 @@ impl Node {
             self.drive_replication_calls(now);
             self.expire_early(now);
             self.drive_rounds(now);
+            self.drive_offers(now);
             self.drive_resignation(now);
             self.settle(now);
             self.load_next_chunk(now);

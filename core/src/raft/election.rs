@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use super::message::{Body, EntryBody, Replica};
 use super::{Effects, Leader, Raft, State};
-use crate::ids::{LogIndex, ReplicaId, Term};
+use crate::ids::{LogIndex, MemberId, ReplicaId, Term};
 use crate::time::Instant;
 
 impl Raft {
@@ -47,8 +47,11 @@ impl Raft {
     }
 
     /// Prevents all further campaigns, because this replica's member is about to stop. The replica
-    /// still votes.
+    /// still votes. A sole voter keeps campaigning, because no other replica could lead instead.
     pub(crate) fn stop_campaigning(&mut self) {
+        if self.membership().has_quorum(|id| id == self.id()) {
+            return;
+        }
         self.campaigns = false;
         if matches!(self.state, State::PreCandidate { .. }) {
             self.state = State::Follower;
@@ -261,6 +264,22 @@ impl Raft {
             && self.commit >= leader.term_start
             && self.membership().voters.iter().any(|voter| voter.id == to)
             && self.holds(to, self.commit)
+    }
+
+    /// Ends a leadership transfer to this replica, so that proposals are accepted again.
+    pub(crate) fn cancel_transfer(&mut self, to: ReplicaId) {
+        if let State::Leader(leader) = &mut self.state {
+            leader.transfer.take_if(|transfer| transfer.to == to);
+        }
+    }
+
+    /// Whether a `TimeoutNow` from this member would make this replica campaign.
+    pub(crate) fn would_take_over(&self, now: Instant, from: MemberId) -> bool {
+        self.leader.is_some_and(|leader| leader.member == from)
+            && self.is_voter()
+            && self.campaigns
+            && !self.is_cast_off()
+            && self.may_stand(now, &mut Effects::default())
     }
 
     /// Whether this replica is the leader and `replica` is known to have its log up to `upto`.

@@ -31,7 +31,7 @@ impl Membership {
     }
 
     /// All voters. A replica in both sets of a joint configuration appears twice.
-    pub(super) fn all_voters(&self) -> impl Iterator<Item = &Replica> {
+    pub(crate) fn all_voters(&self) -> impl Iterator<Item = &Replica> {
         self.voters.iter().chain(&self.outgoing)
     }
 

@@ -86,6 +86,8 @@ const PATIENCE: Duration = Duration::from_millis(500);
 const LINE_MAX: usize = SKIPPED_MAX;
 /// Initial backoff after all candidates have been tried. It doubles with each round.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// A stopping member fails its own request after this number of rounds without a taker.
+const STOPPING_ROUNDS: u32 = 5;
 /// Maximum backoff.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -392,6 +394,11 @@ impl Requests {
     /// Sends a request to the next candidate.
     fn attempt(&mut self, now: Instant, request: RequestId, reach: &impl Reach) {
         let asked = self.callers.requests.get_mut(&request).expect("a due request exists");
+        // Members that stop together would otherwise wait for each other until the deadline.
+        if self.server.is_stopping() && asked.rounds >= STOPPING_ROUNDS {
+            let failure = Failure::Closed { maybe: asked.maybe };
+            return self.fail(request, failure, Broken::Closed);
+        }
         let choice = asked.choose(now, reach);
         if choice == Choice::Wait {
             let patience = asked.patience;

@@ -30,6 +30,8 @@ pub(super) struct Server {
     running: usize,
     /// The total size in bytes of the requests being handled and of the queued responses.
     bytes: usize,
+    /// Set while the node shuts down: the id of the first request that it does not wait for.
+    drains_before: Option<HandleId>,
 }
 
 /// One request that is being handled.
@@ -59,6 +61,10 @@ impl Server {
 
     pub(super) fn len(&self) -> usize {
         self.running
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.drains_before.is_some()
     }
 
     pub(super) fn has(&self, handle: HandleId) -> bool {
@@ -125,6 +131,29 @@ impl Server {
 }
 
 impl Requests {
+    /// Sends all further requests on to other members, apart from one-way requests, which their
+    /// callers do not repeat.
+    pub(crate) fn drain(&mut self) {
+        self.server.drains_before.get_or_insert(HandleId(self.server.next));
+    }
+
+    /// Whether [`Self::drain`] has been called.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.server.is_stopping()
+    }
+
+    /// Whether a request from before [`Self::drain`] is still being handled, and is still wanted.
+    pub(crate) fn is_draining(&self) -> bool {
+        let mut earlier =
+            self.server.drains_before.into_iter().flat_map(|end| self.server.handled.range(..end));
+        earlier.any(|(_, it)| it.deadline.is_some() && (it.caller.is_some() || it.one_way))
+    }
+
+    /// Forgets a request without a response.
+    pub(crate) fn abandon(&mut self, handle: HandleId) {
+        self.end_handling(handle, Broken::Request);
+    }
+
     pub(super) fn on_ask(
         &mut self,
         now: Instant,
@@ -155,7 +184,15 @@ impl Requests {
     /// holds.
     fn admit(&self, ask: &Ask, reach: &impl Reach) -> Result<usize, Fault> {
         let bytes = check_ask(&self.limits, ask)?;
+        let is_stopping = self.server.is_stopping();
         match &ask.target {
+            // No other member would get a one-way request.
+            Target::Key(key) if is_stopping && ask.kind != Kind::OneWay => {
+                let line = reach.owners(key, ask.skipped.len() + 2);
+                let is_next =
+                    |member: &MemberId| *member != self.me && !ask.skipped.contains(member);
+                return Err(Fault::NotOwner { hint: line.into_iter().find(is_next) });
+            }
             Target::Member(member) if *member == self.me => {}
             Target::Member(member) => return Err(Fault::NotOwner { hint: Some(*member) }),
             Target::Key(key) => {
@@ -172,6 +209,9 @@ impl Requests {
                     return Err(Fault::NotOwner { hint: leader });
                 }
             }
+        }
+        if is_stopping && ask.kind != Kind::OneWay {
+            return Err(Fault::Busy);
         }
         if !self.server.is_serving {
             return Err(Fault::NoRoute);
@@ -300,6 +340,8 @@ impl Requests {
             Err(Fault::Handler { code, text }) => {
                 Err(Fault::Handler { code, text: cut_off(text, TEXT_BYTES_MAX) })
             }
+            // The caller's next attempt is sent on.
+            Err(Fault::NoRoute) if self.server.is_stopping() => Err(Fault::Busy),
             Err(
                 fault @ (Fault::NoRoute
                 | Fault::NotOwner { .. }

@@ -8,7 +8,7 @@ use super::{At, Lane, PAUSE, Reach, Route, Router, choose_replica, leader_of};
 use crate::call::{Failure, Reply};
 use crate::ids::{CursorId, GroupId, MemberId, RequestId, Revision};
 use crate::io::Output;
-use crate::shard::command::{Answer, Page, Query, WATCH_WAIT};
+use crate::shard::command::{Answer, Description, Page, Query, WATCH_WAIT};
 use crate::shard::kv::command::KeyError;
 use crate::shard::kv::query::KeyAnswer;
 use crate::shard::semaphore::command::SemaphoreQuery;
@@ -53,6 +53,23 @@ pub(super) enum What {
         /// Whether the member is also requested to leave.
         leave: Leave,
     },
+    /// Completes the reply to an `Info` query with the leader from the responder's status. Before
+    /// cluster version 7, the response itself names no leader.
+    Leader {
+        member: MemberId,
+        reply: Box<Reply>,
+    },
+}
+
+/// The node's own knowledge of a group.
+#[derive(Default)]
+pub(crate) struct KnownGroup {
+    /// The members to which the registry assigns voters, in ascending order.
+    pub(crate) replicas: Vec<MemberId>,
+    /// Whether those members are the current voters.
+    pub(crate) is_settled: bool,
+    /// The leader according to this node's replica.
+    pub(crate) leader: Option<MemberId>,
 }
 
 /// An open scan.
@@ -212,15 +229,18 @@ impl Router {
                     wait = PAUSE;
                 }
             }
+            What::Leader { member, .. } if ask.target.is_none() && reach.is_connected(*member) => {
+                ask.target = Some(*member);
+                send.push((*member, Message::AskStatus { call: id, leave: Leave::No }));
+            }
+            What::Leader { reply, .. } => {
+                let (request, reply) = (ask.request, Reply::clone(reply));
+                self.asks.remove(&id);
+                return self.end_call(request, Ok(reply), out);
+            }
         }
         ask.due = now + wait;
         self.ask_due.insert((ask.due, id));
-    }
-
-    /// The group that a pending query is for.
-    pub(crate) fn group_of_ask(&self, id: u64) -> Option<GroupId> {
-        let What::Query { group, .. } = self.asks.get(&id)?.what else { return None };
-        Some(group)
     }
 
     /// Handles the response to a query.
@@ -231,7 +251,7 @@ impl Router {
         id: u64,
         result: Result<Answer, AskError>,
         out: &mut Vec<Output>,
-        describe: impl Fn(GroupId) -> (Vec<MemberId>, Option<MemberId>),
+        describe: impl Fn(GroupId) -> KnownGroup,
     ) {
         let Some(ask) = self.asks.get_mut(&id) else { return };
         let is_backup = matches!(ask.what, What::Query { query: Query::Backup { .. }, .. });
@@ -240,7 +260,7 @@ impl Router {
         // Each replica keeps its own history of changes, and a restarted replica may lack changes
         // that another still has.
         if let (Ok(Answer::Compacted { .. }), What::Query { group, .. }) = (&result, &ask.what) {
-            let (replicas, _) = describe(*group);
+            let replicas = describe(*group).replicas;
             ask.compacted += 1;
             if replicas.len() > 1 && ask.compacted <= replicas.len() {
                 result = Err(AskError::NotReplica);
@@ -280,8 +300,21 @@ impl Router {
         let result = match answer {
             Answer::Value(value) => Ok(Reply::Value(value)),
             Answer::Info(info) => {
-                let (replicas, leader) = describe(info.group);
-                Ok(Reply::Info { info, replicas, leader })
+                let KnownGroup { replicas, is_settled, leader } = describe(info.group);
+                let voters = if is_settled { replicas.clone() } else { Vec::new() };
+                let reply = Reply::Info { info, replicas, voters, leader };
+                if leader.is_none() {
+                    let what = What::Leader { member: from, reply: Box::new(reply) };
+                    self.asks.insert(id, Ask { what, target: None, due: now, ..ask });
+                    self.ask_due.insert((now, id));
+                    return;
+                }
+                Ok(reply)
+            }
+            Answer::Described(description) => {
+                let Description { info, leader, voters } = *description;
+                let replicas = describe(info.group).replicas;
+                Ok(Reply::Info { info, replicas, voters, leader })
             }
             Answer::Changes { changes, upto } => Ok(Reply::Changes { changes, upto }),
             Answer::Compacted { first } => Ok(Reply::Compacted { first }),
@@ -332,6 +365,7 @@ impl Router {
             }
             // Only gets and scans are sent as local reads, so these responses are unexpected.
             Answer::Info(_)
+            | Answer::Described(_)
             | Answer::Changes { .. }
             | Answer::Compacted { .. }
             | Answer::Semaphore(_)
@@ -368,7 +402,7 @@ impl Router {
                 self.cursors.remove(cursor);
                 None
             }
-            What::Query { .. } | What::Status { .. } => None,
+            What::Query { .. } | What::Status { .. } | What::Leader { .. } => None,
         }
     }
 
@@ -376,7 +410,19 @@ impl Router {
     pub(crate) fn on_status(&mut self, id: u64, status: Box<MemberStatus>, out: &mut Vec<Output>) {
         if let Some(ask) = self.asks.remove(&id) {
             self.ask_due.remove(&(ask.due, id));
-            self.end_call(ask.request, Ok(Reply::Status(status)), out);
+            let reply = match ask.what {
+                What::Leader { mut reply, .. } => {
+                    if let Reply::Info { info, leader, .. } = &mut *reply {
+                        let group = status.groups.iter().find(|it| it.group == info.group);
+                        *leader = group.and_then(|group| group.leader);
+                    }
+                    *reply
+                }
+                What::Query { .. } | What::Page { .. } | What::Status { .. } => {
+                    Reply::Status(status)
+                }
+            };
+            self.end_call(ask.request, Ok(reply), out);
         }
     }
 }

@@ -42,6 +42,7 @@ use crate::rng::Rng;
 use crate::shard::command::Command;
 use crate::time::Instant;
 use crate::wire::message::Message;
+pub(crate) use ask::KnownGroup;
 use ask::{Ask, Cursor};
 use route::{Lane, Route, Session, encode};
 
@@ -63,6 +64,8 @@ pub(crate) trait Reach {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Router {
     timers: Timers,
+    /// The calls that do not count towards the limits.
+    exempt: Vec<RequestId>,
     calls_max: usize,
     calls_bytes_max: usize,
     window_max: usize,
@@ -111,6 +114,7 @@ impl Router {
         let next_ask = rng.next() >> 2;
         Self {
             timers,
+            exempt: Vec::new(),
             calls_max: limits.calls,
             calls_bytes_max: limits.calls_bytes,
             window_max: usize::try_from(limits.session_window).unwrap_or(usize::MAX),
@@ -135,12 +139,20 @@ impl Router {
         core::mem::take(&mut self.own)
     }
 
+    /// Excludes an open call from the limits, because the application has not caused it. Only a few
+    /// such calls may be open.
+    pub(crate) fn exempt(&mut self, request: RequestId) {
+        self.exempt.extend(self.calls.contains_key(&request).then_some(request));
+    }
+
     /// The limit that a call of this size would exceed, if any.
     pub(crate) fn full(&self, bytes: usize) -> Option<(&'static str, usize)> {
-        if self.calls.len() >= self.calls_max {
+        let calls = self.calls.len() - self.exempt.len();
+        let exempt_bytes: usize = self.exempt.iter().map(|it| self.calls[it].bytes).sum();
+        if calls >= self.calls_max {
             return Some(("the call table", self.calls_max));
         }
-        if !self.calls.is_empty() && self.calls_bytes + bytes > self.calls_bytes_max {
+        if calls > 0 && self.calls_bytes - exempt_bytes + bytes > self.calls_bytes_max {
             return Some(("the call buffer", self.calls_bytes_max));
         }
         None
@@ -177,6 +189,7 @@ impl Router {
     ) {
         let Some(call) = self.calls.remove(&request) else { return };
         self.calls_bytes -= call.bytes;
+        self.exempt.retain(|exempt| *exempt != request);
         self.deadlines.remove(&(call.deadline, request));
         if request.is_internal() {
             self.own.push((request, result));

@@ -15,6 +15,8 @@
 //! 3. If a queue place expires, the acquire is repeated at the end of the queue. If the semaphore
 //!    was destroyed meanwhile, it is not recreated, and the caller learns that the semaphore does
 //!    not exist.
+//! 4. A waiter may die before its turn. If its lease is longer than its place, it therefore asks
+//!    for a provisional grant, and repeats the acquire to confirm the grant before it reports it.
 
 mod ephemeral;
 mod shared_row;
@@ -111,6 +113,8 @@ pub(crate) struct AcquireRequest {
     /// Whether this node renews the lease.
     pub(crate) keep: bool,
     pub(crate) undo: Undo,
+    /// Whether a grant after a wait must be confirmed. Needs cluster version 7.
+    pub(crate) is_provisional: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -317,6 +321,7 @@ impl Leases {
             wait: PLACE,
             keep: true,
             undo: Undo::Release,
+            is_provisional: false,
         };
         let lease = self.acquire(now, None, now + PLACE, group, acquire_request);
         let early = Vec::from([Early { request, deadline, write }]);
@@ -404,10 +409,15 @@ impl Leases {
     }
 
     fn on_turn(&mut self, now: Instant, id: u64, result: Result<Reply, Failure>) {
-        let Some(lease) = self.all.get(&id) else { return };
+        let Some(lease) = self.all.get_mut(&id) else { return };
         let Stage::Waiting(token) = lease.stage else { return };
         let Ok(Reply::SemaphoreAnswer(answer)) = result else { return };
         match *answer {
+            SemaphoreAnswer::Held { .. } if lease.acquire_request.is_provisional => {
+                lease.acquire_request.want = lease.acquire_request.want.without_creating();
+                let deadline = lease.deadline;
+                self.ask(now, id, deadline);
+            }
             SemaphoreAnswer::Held { ends } => self.hold(now, id, token, ends),
             SemaphoreAnswer::Over => self.ask_again(now, id),
             SemaphoreAnswer::Waiting
@@ -754,6 +764,13 @@ impl Leases {
             self.lives.values().map(|lives| lives.early.len()).sum(),
         );
     }
+}
+
+/// The longest outage that an automatically renewed lease survives, if it begins just before a
+/// renewal.
+#[cfg(test)]
+pub(crate) fn outage_max(lease: Duration) -> Duration {
+    countable(crate::time::nanos(lease)) - (lease / 10).min(MARGIN_MAX) - lease / 3
 }
 
 /// The minimum time for which a release is retried.

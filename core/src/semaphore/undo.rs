@@ -53,9 +53,12 @@ impl Undo {
 impl AcquireRequest {
     /// The command that performs this acquire.
     pub(super) fn command(&self) -> SemaphoreCommand<Bytes> {
-        let Self { name, holder, want, lease, value, wait, keep: _, undo } = self.clone();
+        let Self { name, holder, want, lease, value, wait, undo, .. } = self.clone();
         let acquire = Acquire { name, holder, want, lease, waits: !wait.is_zero(), value };
         match undo {
+            Undo::Withdraw(call) if self.is_provisional => {
+                SemaphoreCommand::AcquireProvisional { acquire, call }
+            }
             Undo::Withdraw(call) => SemaphoreCommand::AcquireOnce { acquire, call },
             Undo::Release | Undo::LeaveQueue => SemaphoreCommand::Acquire(acquire),
         }

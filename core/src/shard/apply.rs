@@ -16,6 +16,7 @@ use bytes::Bytes;
 use twox_hash::XxHash64;
 
 use super::command::{Command, Item, ItemOutcome, Outcome, Payload};
+use super::last_changes::LastChanges;
 use super::pending::Pending;
 use super::session::Turn;
 use super::state::State;
@@ -27,7 +28,7 @@ use crate::raft::message::{Entry, EntryBody, Membership};
 use crate::store::{StoreError, View};
 
 /// The newest payload version that this library applies. It also applies all earlier versions.
-pub const PAYLOAD_VERSION: u8 = 6;
+pub const PAYLOAD_VERSION: u8 = 7;
 
 /// A fatal apply error: the store failed, or this library cannot decode an entry. The member halts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -148,12 +149,16 @@ impl<'a, V: View> Applier<'a, V> {
         self.state.topics.wake_retries(meta.stamp, payload.stamp);
         meta.stamp = meta.stamp.max(payload.stamp);
         meta.version = meta.version.max(payload.version);
+        if meta.version >= 7 {
+            self.state.last_changes.get_or_insert_with(|| LastChanges::new(meta.revision));
+        }
         self.trail.extend_from_slice(&meta.stamp.to_be_bytes());
         self.state.sessions.expire(meta.stamp, &meta.rules, &mut self.gone);
         self.state.transactions.expire(meta.stamp);
         self.state.backups.expire(meta.stamp);
         self.expire_semaphores();
         self.has_hidden_keys = self.expire_keys() && self.state.hides_expired();
+        self.expire_due_keys();
         self.expire_procs();
         self.expire_claims();
         self.expire_dedupe_keys()?;
@@ -168,6 +173,7 @@ impl<'a, V: View> Applier<'a, V> {
         // If this entry released any leases, expire their ephemeral keys now instead of in the next
         // entry.
         self.expire_keys();
+        self.expire_due_keys();
         self.state.transactions.on_sessions_gone(&self.gone);
         Ok(())
     }

@@ -21,7 +21,7 @@ use super::topic::id::LogId;
 use super::topic::query::{TopicAnswer, TopicQuery};
 use super::transaction::command::{Op, OpenTransactions, TransactionCommand, TransactionOutcome};
 use super::ttl::Life;
-use crate::bounded::{self, CHANGES_MAX, PAGE_KEYS_MAX};
+use crate::bounded::{self, CHANGES_MAX, MEMBERS_MAX, PAGE_KEYS_MAX};
 use crate::ids::{CursorId, GroupId, LogIndex, MemberId, Revision, Seq, SessionId, Term};
 
 /// The data of a shard's Raft entry: all items that the leader has collected since its previous
@@ -211,6 +211,7 @@ impl<B: AsRef<[u8]>> Command<B> {
             Self::Semaphore(
                 SemaphoreCommand::AcquireOnce { .. } | SemaphoreCommand::Withdraw { .. },
             ) => 6,
+            Self::Semaphore(SemaphoreCommand::AcquireProvisional { .. }) => 7,
             Self::Semaphore(_) | Self::PutLiving { .. } => 2,
             Self::Transaction(
                 TransactionCommand::Transact { ops }
@@ -219,7 +220,8 @@ impl<B: AsRef<[u8]>> Command<B> {
             ) => ops.iter().map(Op::since).fold(3, u8::max),
             Self::Transaction(_) => 3,
             Self::Topic { topic, command } => command.since().max(name_since(topic.as_ref())),
-            Self::Key { .. } | Self::Proc { .. } => 6,
+            Self::Key { command, .. } => command.since(),
+            Self::Proc { .. } => 6,
             Self::Backup { .. } => 5,
         }
     }
@@ -504,6 +506,22 @@ pub enum Answer {
     },
     /// The response to a query about keys or partitions.
     Key(Box<KeyAnswer>),
+    /// As `Info`, with the replica's view of its group. A member sends it only in a cluster of
+    /// version 7 or later, because a gateway must be able to decode it too.
+    Described(Box<Description>),
+}
+
+/// The statistics of a partition, and the state of its group.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Description {
+    /// The statistics.
+    pub info: PartitionInfo,
+    /// The leader, if the replica knows it.
+    pub leader: Option<MemberId>,
+    /// The members whose replicas vote, in ascending order.
+    #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
+    pub voters: Vec<MemberId>,
 }
 
 /// A change of a key.

@@ -6,15 +6,14 @@
 //! reads from a *backlog*, a separate list of the changes in its key range (`watches.rs`).
 
 use alloc::collections::VecDeque;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use twox_hash::XxHash64;
 
 use super::command::Changed;
+use super::last_changes::LastChanges;
 use crate::config::Limits;
-use crate::ids::{Revision, len_u64, len_usize};
+use crate::ids::{Revision, len_usize};
 use crate::time::nanos;
 
 /// The retained changes of a group.
@@ -24,17 +23,13 @@ pub(super) struct History {
     bytes: usize,
     /// Every change from this revision on is retained.
     first: Revision,
-    /// The revision at which the history began.
-    begun: Revision,
-    /// The revision of each partition's newest evicted change, indexed by a hash of the partition's
-    /// name. The list is empty until the first eviction.
-    forgotten: Vec<Revision>,
+    /// The changes that were evicted, or that preceded the history.
+    forgotten: LastChanges,
     /// The buffer from which short `Past::text` values are allocated. Changes are evicted in order,
     /// so they can share allocations.
     chunk: BytesMut,
 }
 
-const FORGOTTEN_SLOTS: usize = 1024;
 const CHUNK: usize = 2 << 10;
 /// The maximum length in bytes of a `Past::text` that is allocated from the shared buffer. A longer
 /// text has its own allocation, so that little of the buffer is wasted.
@@ -113,10 +108,11 @@ impl Past {
 }
 
 impl History {
-    /// Creates an empty history that starts after `revision`.
-    pub(super) fn new(revision: Revision) -> Self {
-        let (changes, forgotten, chunk) = Default::default();
-        Self { changes, bytes: 0, first: revision.next(), begun: revision, forgotten, chunk }
+    /// Creates an empty history that starts after `revision`. `forgotten` bounds the earlier
+    /// changes.
+    pub(super) fn new(revision: Revision, forgotten: LastChanges) -> Self {
+        let (changes, chunk) = Default::default();
+        Self { changes, bytes: 0, first: revision.next(), forgotten, chunk }
     }
 
     /// Appends a change.
@@ -163,8 +159,7 @@ impl History {
             if !is_excess && !is_old && !is_part {
                 return;
             }
-            self.forgotten.resize(FORGOTTEN_SLOTS, Revision(0));
-            self.forgotten[slot(oldest.partition())] = oldest.revision;
+            self.forgotten.note(oldest.partition(), oldest.revision);
             self.first = oldest.revision.next();
             self.bytes -= oldest.bytes();
             self.changes.pop_front();
@@ -182,8 +177,7 @@ impl History {
 
     /// Whether every change of a partition after a revision is retained.
     pub(super) fn covers(&self, partition: &[u8], after: Revision) -> bool {
-        let forgotten = self.forgotten.get(slot(partition)).copied().unwrap_or_default();
-        after >= self.begun.max(forgotten)
+        after >= self.forgotten.of(partition)
     }
 
     /// The changes after a revision, in order.
@@ -192,22 +186,24 @@ impl History {
     }
 }
 
-fn slot(partition: &[u8]) -> usize {
-    len_usize(XxHash64::oneshot(0, partition) % len_u64(FORGOTTEN_SLOTS))
-}
-
 #[cfg(test)]
 mod tests {
+    use alloc::vec::Vec;
+
     use super::*;
 
     fn memory() -> Memory {
         Memory::new(&Limits { history_time: Duration::from_secs(10), ..Limits::default() })
     }
 
+    fn empty_after(revision: Revision) -> History {
+        History::new(revision, LastChanges::new(revision))
+    }
+
     /// Returns a history of revisions 1 to 6, one second apart. Revision 3 is in partition `q`, and
     /// the others are in `p`.
     fn history() -> History {
-        let mut history = History::new(Revision(0));
+        let mut history = empty_after(Revision(0));
         for revision in 1..=6 {
             let partition: &[u8] = if revision == 3 { b"q" } else { b"p" };
             history.push((Revision(revision), revision * 1_000_000_000), partition, b"k", None);
@@ -221,7 +217,7 @@ mod tests {
 
     #[test]
     fn a_revision_is_evicted_whole_unless_it_is_kept() {
-        let mut history = History::new(Revision(6));
+        let mut history = empty_after(Revision(6));
         for key in 0..9 {
             history.push((Revision(7), 0), b"p", &[key], Some(b"v"));
         }
@@ -252,6 +248,6 @@ mod tests {
         let first_covered =
             |partition: &[u8]| (0..).find(|&after| history.covers(partition, Revision(after)));
         assert_eq!([b"p", b"q", b"r"].map(|name| first_covered(name)), [5, 3, 0].map(Some));
-        assert!(!History::new(Revision(6)).covers(b"r", Revision(5)), "before the history began");
+        assert!(!empty_after(Revision(6)).covers(b"r", Revision(5)), "before the history began");
     }
 }

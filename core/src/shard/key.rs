@@ -20,6 +20,8 @@
 //! | `02 group:4 epoch:4 0b len:1 topic:len generation:8 due:8 number:8` | a scheduled record |
 //! | `02 group:4 epoch:4 0c len:1 topic:len generation:8 00 key` | a deduplication key's receipt |
 //! | `02 group:4 epoch:4 0c len:1 topic:len generation:8 01 end:8 key` | empty: that key's expiry |
+//! | `02 group:4 epoch:4 0d ms:8 len:1 name:len key` | empty: the key expires at this wall time |
+//! | `02 group:4 epoch:4 0e` | the group's [`LastChanges`](super::last_changes::LastChanges) |
 //!
 //! An *epoch* numbers one copy of a group's state; each installed snapshot gets a new epoch. The
 //! keys of an epoch form one contiguous range, and so do the keys of each partition in that epoch.
@@ -39,7 +41,7 @@ pub(super) const REVISION: usize = 8;
 /// The maximum length of a partition name in bytes. The length is stored in one byte.
 pub(super) const NAME_MAX: usize = 255;
 
-/// The constants from here to `DEDUPE` are the possible first bytes of a suffix.
+/// The constants from here to `LAST_CHANGES` are the possible first bytes of a suffix.
 pub(super) const META: u8 = 0;
 pub(super) const SESSION: u8 = 1;
 pub(super) const DATA: u8 = 2;
@@ -53,6 +55,11 @@ pub(super) const END: u8 = 9;
 pub(super) const BOUND: u8 = 10;
 pub(super) const SCHEDULE: u8 = 11;
 pub(super) const DEDUPE: u8 = 12;
+pub(super) const WALL_END: u8 = 13;
+pub(super) const LAST_CHANGES: u8 = 14;
+
+/// The kinds of expiry rows.
+pub(super) const EXPIRIES: [u8; 3] = [END, BOUND, WALL_END];
 
 const POINTER: u8 = 1;
 const STATE: u8 = 2;
@@ -225,6 +232,7 @@ pub(super) fn end_begin(end: End) -> [u8; 9] {
     let (kind, number) = match end {
         End::At(at) => (END, at),
         End::With(token) => (BOUND, token.0),
+        End::Wall(ms) => (WALL_END, ms),
     };
     let mut suffix = [kind; 9];
     suffix[1..].copy_from_slice(&number.to_be_bytes());
@@ -239,6 +247,7 @@ pub(super) fn split_end(suffix: &[u8]) -> Option<(End, &[u8])> {
     match begin[0] {
         END => Some((End::At(number), both)),
         BOUND => Some((End::With(Token(number)), both)),
+        WALL_END => Some((End::Wall(number), both)),
         _ => None,
     }
 }
@@ -287,6 +296,7 @@ mod tests {
         assert_eq!(holder(Token(258)), *b"\x05\0\0\0\0\0\0\x01\x02");
         assert_eq!(end_begin(End::At(258)), *b"\x09\0\0\0\0\0\0\x01\x02");
         assert_eq!(end_begin(End::With(Token(3))), *b"\x0a\0\0\0\0\0\0\0\x03");
+        assert_eq!(end_begin(End::Wall(258)), *b"\x0d\0\0\0\0\0\0\x01\x02");
         assert_eq!(name(b"ab", b"key"), b"\x02abkey");
         assert_eq!(block(&prefix, b"ab", 258)[PREFIX..], *b"\x07\x02ab\0\0\0\0\0\0\x01\x02");
         let pointer = Pointer { current: Epoch(1), next: Epoch(2) };
@@ -302,7 +312,7 @@ mod tests {
         assert_eq!(session_id(&session(SessionId(9))), Some(SessionId(9)));
         assert_eq!(pointer_group(&pointer(GroupId(7))), Some(GroupId(7)));
         assert_eq!(holder_token(&holder(Token(9))), Some(Token(9)));
-        for end in [End::At(9), End::With(Token(9))] {
+        for end in [End::At(9), End::With(Token(9)), End::Wall(9)] {
             let both = name(b"name", b"key");
             let suffix = [&end_begin(end)[..], &both].concat();
             assert_eq!(split_end(&suffix), Some((end, &both[..])));

@@ -40,6 +40,7 @@
 //! | `admission`, `size` | response budgets, and the reads that wait for them |
 //! | `waits` | queries that wait for a change |
 //! | `history`, `watches` | recent changes; the watched ranges and their backlogs |
+//! | `last_changes` | a durable bound on each partition's last change |
 //! | `transfer` | sends a group's state to another replica, and installs it |
 //! | `worker` | runs tasks in order, and collects their writes into one batch |
 //!
@@ -85,6 +86,7 @@ mod admission;
 mod apply;
 mod history;
 mod key;
+mod last_changes;
 mod partition;
 mod pending;
 mod read;

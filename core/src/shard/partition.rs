@@ -81,7 +81,7 @@ impl<V: View> Applier<'_, V> {
         partition: &[u8],
         key: &[u8],
     ) -> Result<Option<(Revision, Bytes)>, Stop> {
-        if self.has_hidden_keys {
+        if self.may_have_expired() {
             self.expire_key(&key::name(partition, key));
         }
         let full = self.key(partition, key);
@@ -115,6 +115,9 @@ impl<V: View> Applier<'_, V> {
     ) {
         let stamp = self.state.meta.stamp;
         self.state.history.push((revision, stamp), partition, key, value);
+        if let Some(last_changes) = &mut self.state.last_changes {
+            last_changes.note(partition, revision);
+        }
         let begin = key::data_begin(partition).expect("the name was checked");
         let key = [&self.state.prefix[..], &begin, partition, key];
         let revision = key::value_begin(revision);

@@ -131,7 +131,8 @@ impl<S: Store> Reader<S> {
                 None => Break(Answer::NoCursor),
             },
             Query::Key { partition, query } => {
-                let answer = kv::answer(state, store, pending, (partition, query), self.step_keys)?;
+                let asked = (&partition[..], &**query, read.wall_ms);
+                let answer = kv::answer(state, store, pending, asked, self.step_keys)?;
                 Break(Answer::Key(Box::new(answer)))
             }
             Query::Transactions => {

@@ -47,6 +47,7 @@ impl Answer {
             Self::Topic(answer) => size_of_val(&**answer) + topic(answer),
             Self::Key(answer) => keys(answer),
             Self::Pairs { pairs, .. } => pairs.len(),
+            Self::Described(it) => size_of_val(&**it) + size_of_val(&*it.voters),
             Self::NoCursor | Self::Info(_) | Self::Compacted { .. } => 0,
         }
     }

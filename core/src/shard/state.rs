@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::apply::PAYLOAD_VERSION;
 use super::backup::{Backup, Backups};
 use super::history::History;
+use super::last_changes::LastChanges;
 use super::pending::Pending;
 use super::semaphore::command::Kind;
 use super::semaphore::{Row, Semaphores};
@@ -93,6 +94,8 @@ pub(super) struct State {
     pub(super) backups: Backups,
     /// Recent changes, for watches.
     pub(super) history: History,
+    /// `None` before entry version 7.
+    pub(super) last_changes: Option<LastChanges>,
     /// The prefix of the group's keys.
     pub(super) prefix: [u8; key::PREFIX],
     pub(super) epoch: Epoch,
@@ -160,6 +163,12 @@ impl State {
         state.load_all(view, key::BACKUP, "a backup", |state, suffix, value| {
             Backup::decode(suffix, value).map(|(id, backup)| state.backups.all.restore(id, backup))
         })?;
+        state.load_all(view, key::LAST_CHANGES, "the last changes", |state, _, value| {
+            let found = LastChanges::decode(value, state.meta.revision)?;
+            state.history = History::new(state.meta.revision, found.clone());
+            state.last_changes = Some(found);
+            Some(())
+        })?;
         state.next_expired(); // Postpones locked keys, so that `is_expiring` is exact.
         Ok(state)
     }
@@ -212,7 +221,7 @@ impl State {
     }
 
     fn load_endings(&mut self, view: &impl View) -> Result<(), StoreError> {
-        for kind in [key::END, key::BOUND] {
+        for kind in key::EXPIRIES {
             self.load_all(view, kind, "an expiry row", |state, suffix, _| {
                 let (end, key) = key::split_end(suffix)?;
                 state.endings.restore(end, Bytes::copy_from_slice(key));
@@ -254,6 +263,12 @@ impl State {
             .min()
     }
 
+    /// The wall-clock time at which the next scheduled record is due or the next key expires.
+    pub(super) fn wall_due(&self) -> Option<u64> {
+        let key = self.due_keys(u64::MAX).next().map(|(at, _)| at);
+        self.schedule_due().into_iter().chain(key).min()
+    }
+
     /// Marks the state as changed. Returns true on the first call after the state was last written.
     pub(super) fn touch(&mut self) -> bool {
         !core::mem::replace(&mut self.touched, true)
@@ -276,7 +291,10 @@ impl State {
         };
         self.transactions.write(&mut put);
         self.backups.all.write(&mut put);
-        self.topics.write(put);
+        self.topics.write(&mut put);
+        if let Some(last_changes) = &self.last_changes {
+            put(Vec::from([key::LAST_CHANGES]), Some(last_changes.encode()));
+        }
         let meta = Bytes::from(self.meta.encode());
         pending.push(key::join(&prefix, &[key::META]), Some(meta));
     }
@@ -296,6 +314,7 @@ impl State {
         {
             assert_eq!(self.meta, stored.meta, "the stored metadata");
             assert_eq!(*self.backups.all, *stored.backups.all, "the stored backups");
+            assert_eq!(self.last_changes, stored.last_changes, "the stored last changes");
             self.sessions.check_stored(&stored.sessions);
             self.semaphores.check_stored(&stored.semaphores);
             self.endings.check_stored(&stored.endings);
@@ -312,7 +331,8 @@ impl State {
             transactions: Transactions::default(),
             topics: Topics::default(),
             backups: Backups::default(),
-            history: History::new(meta.revision),
+            history: History::new(meta.revision, LastChanges::new(meta.revision)),
+            last_changes: None,
             prefix: key::epoch(meta.group, epoch),
             meta,
             epoch,

@@ -51,6 +51,9 @@ pub enum StoreTask {
         peer: Option<MemberId>,
         /// The query.
         query: Query,
+        /// This member's wall clock in milliseconds since 1970. The read waits for the removal of
+        /// the keys that expire by this time. 0 for a read that may be stale.
+        wall_ms: u64,
     },
     /// Cancels a read. Answered with [`StoreDone::Cancelled`] if the read is still deferred.
     /// Nothing happens otherwise.
@@ -250,8 +253,8 @@ pub struct News {
     pub version: u8,
     /// The shard time of the next expiry or timeout. The leader must propose an entry then.
     pub due: Option<u64>,
-    /// The wall-clock time, in milliseconds since 1970, at which the next scheduled record is due.
-    /// The leader must propose an entry then.
+    /// The wall-clock time, in milliseconds since 1970, at which the next scheduled record is due
+    /// or the next key expires by the wall clock. The leader must propose an entry then.
     pub schedule_due: Option<u64>,
     /// Whether anything has expired but is not yet removed: keys, consumers' claims on records, or
     /// deduplication keys. If so, the next entry should follow at once.

@@ -17,6 +17,7 @@ use twox_hash::XxHash64;
 
 use super::backup::Backup;
 use super::key;
+use super::last_changes::LastChanges;
 use super::lru::Lru;
 use super::partition::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use super::pending::Pending;
@@ -292,7 +293,7 @@ impl Receiving {
         }
         let prefix = key::epoch(head.group, self.epoch);
         self.checker.accept(pairs, |suffix, value| {
-            if matches!(suffix.first(), Some(&(key::END | key::BOUND)))
+            if suffix.first().is_some_and(|kind| key::EXPIRIES.contains(kind))
                 && let Some((end, name)) = key::split_end(suffix)
             {
                 self.endings.restore(end, Bytes::copy_from_slice(name));
@@ -429,8 +430,15 @@ impl Checker {
                 Row::decode(value).ok_or("a damaged holder")?;
                 if token <= self.last_token { Ok(()) } else { Err("an unissued token") }
             }
-            Some(&(key::END | key::BOUND)) => {
+            Some(&(key::WALL_END | key::LAST_CHANGES)) if self.meta.version < 7 => {
+                Err("an unknown kind")
+            }
+            Some(&(key::END | key::BOUND | key::WALL_END)) => {
                 key::split_end(suffix).map(|_| ()).ok_or("a damaged expiry row")
+            }
+            Some(&key::LAST_CHANGES) if suffix.len() == 1 => {
+                let found = LastChanges::decode(value, self.meta.revision);
+                found.map(|_| ()).ok_or("damaged last changes")
             }
             Some(_) | None => Err("an unknown kind"),
         }

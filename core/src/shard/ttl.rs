@@ -10,6 +10,14 @@
 //! entries, and no read returns those keys. From entry version 6 on, a get reports such a key as
 //! absent, and a command removes the key before reading it. Other reads wait for the removal
 //! (`shard/transaction/blocked_reads.rs`).
+//!
+//! # Expiry by the wall clock
+//!
+//! From entry version 7 on, a key may expire at a wall-clock time. It is *due* in an entry whose
+//! clock has reached that time, and only such an entry removes it. The state keeps no wall clock,
+//! so a clock that was ahead affects no later key. A due key is never hidden, because the next
+//! entry's clock may be earlier and would bring it back. Instead, a linearizable read waits for the
+//! removal of the keys that are due by its member's clock.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -48,6 +56,8 @@ pub(super) enum End {
     At(u64),
     /// When this lease ends.
     With(Token),
+    /// At this wall-clock time, in milliseconds since 1970.
+    Wall(u64),
 }
 
 /// Why a shard refuses a write with an expiry.
@@ -124,7 +134,7 @@ impl Endings {
         }
         match self.order.first() {
             Some((End::At(at), _)) => Some(*at),
-            Some((End::With(_), _)) | None => None,
+            Some((End::With(_) | End::Wall(_), _)) | None => None,
         }
     }
 
@@ -216,9 +226,30 @@ impl State {
         let has_ended = |end: &End| match *end {
             End::At(at) => at <= self.meta.stamp,
             End::With(token) => !self.semaphores.is_held(token),
+            End::Wall(_) => false,
         };
-        self.endings.keys.get(name).is_some_and(has_ended)
-            && self.transactions.locks.holders(name).next().is_none()
+        self.endings.keys.get(name).is_some_and(has_ended) && !self.is_locked(name)
+    }
+
+    /// Whether a key is due at this wall-clock time, and is not locked. A time of 0 means that
+    /// there is no clock.
+    pub(super) fn is_due(&self, name: &[u8], wall_ms: u64) -> bool {
+        matches!(self.endings.of(name), Some(End::Wall(at)) if at.max(1) <= wall_ms)
+            && !self.is_locked(name)
+    }
+
+    /// The keys for which `is_due` is true, with their times, earliest first.
+    pub(super) fn due_keys(&self, wall_ms: u64) -> impl Iterator<Item = (u64, &Bytes)> {
+        let all = self.endings.order.range((End::Wall(0), Bytes::new())..);
+        let due = all.map_while(move |(end, name)| match *end {
+            End::Wall(at) => (at.max(1) <= wall_ms).then_some((at, name)),
+            End::At(_) | End::With(_) => None,
+        });
+        due.filter(|(_, name)| !self.is_locked(name))
+    }
+
+    fn is_locked(&self, name: &[u8]) -> bool {
+        self.transactions.locks.holders(name).next().is_some()
     }
 
     /// Whether commands treat an expired key as absent, so that a get may also report the key as
@@ -250,10 +281,31 @@ impl<V: View> Applier<'_, V> {
         self.state.caps.note(Cap::ExpiredKeys, has_more)
     }
 
-    /// Removes an expired key now, without waiting for `expire_keys`. The key is removed only if a
-    /// get may have reported it as absent.
+    /// Removes a bounded number of the keys that are due by the entry's wall clock.
+    pub(super) fn expire_due_keys(&mut self) {
+        let due = self.state.due_keys(self.wall_ms).map(|(_, name)| name.clone());
+        let due: Vec<Bytes> = self.state.caps.take(Cap::ExpiredKeys, due, REMOVED_MAX).collect();
+        due.iter().for_each(|name| self.remove_expired(name));
+    }
+
+    /// Whether `has_expired` can be true of any key.
+    pub(super) fn may_have_expired(&self) -> bool {
+        self.has_hidden_keys || self.state.due_keys(self.wall_ms).next().is_some()
+    }
+
+    /// Whether commands must treat a key as absent, because a get may have reported it so or
+    /// because it is due.
+    pub(super) fn has_expired(
+        state: &State,
+        (has_hidden, wall_ms): (bool, u64),
+        name: &[u8],
+    ) -> bool {
+        (has_hidden && state.is_expired(name)) || state.is_due(name, wall_ms)
+    }
+
+    /// Removes a key now if it has expired, without waiting for `expire_keys`.
     pub(super) fn expire_key(&mut self, name: &[u8]) {
-        if self.has_hidden_keys && self.state.is_expired(name) {
+        if Self::has_expired(self.state, (self.has_hidden_keys, self.wall_ms), name) {
             self.remove_expired(name);
         }
     }
@@ -299,11 +351,12 @@ impl<V: View> Applier<'_, V> {
                 Expiry::Lease(token) if !semaphores.is_held(token) => {
                     return Err(ExpiryRefusal::LeaseEnded);
                 }
-                Expiry::After(_) | Expiry::Lease(_) if is_near_limit => {
+                Expiry::After(_) | Expiry::At(_) | Expiry::Lease(_) if is_near_limit => {
                     let name = key::name(partition, key);
                     added.extend(endings.of(&name).is_none().then_some(name));
                 }
                 Expiry::After(_)
+                | Expiry::At(_)
                 | Expiry::Lease(_)
                 | Expiry::Never
                 | Expiry::Keep
@@ -323,7 +376,7 @@ impl<V: View> Applier<'_, V> {
         expiries: impl IntoIterator<Item = (&'k [u8], &'k [u8], Expiry)>,
     ) {
         for (partition, key, expiry) in expiries {
-            if self.has_hidden_keys && expiry == Expiry::Keep {
+            if expiry == Expiry::Keep && self.may_have_expired() {
                 self.expire_key(&key::name(partition, key));
             }
         }
@@ -343,6 +396,7 @@ impl<V: View> Applier<'_, V> {
             Expiry::Never => return self.write(partition, key, value, revision),
             Expiry::Keep => return self.write_value(partition, key, value, revision),
             Expiry::After(time) => End::At(self.state.meta.stamp.saturating_add(nanos(time))),
+            Expiry::At(ms) => End::Wall(ms),
             Expiry::Lease(token) => End::With(token),
             Expiry::WhileUp => unreachable!("a command without its lease is malformed"),
         };
@@ -381,7 +435,7 @@ pub(super) fn is_life(life: Life) -> bool {
 pub(super) fn is_expiry(expiry: Expiry) -> bool {
     match expiry {
         Expiry::After(time) => u64::try_from(time.as_nanos()).map(Life::For).is_ok_and(is_life),
-        Expiry::Never | Expiry::Keep | Expiry::Lease(_) => true,
+        Expiry::Never | Expiry::Keep | Expiry::At(_) | Expiry::Lease(_) => true,
         Expiry::WhileUp => false,
     }
 }

@@ -289,8 +289,8 @@ impl<S: Store> Worker<S> {
             StoreTask::Apply { group, entries, answers } => {
                 return self.apply(group, &entries, answers, done);
             }
-            StoreTask::Read { read, group, peer, query } => {
-                return self.read(Read { id: read, group, peer, query }, Turn::New, done);
+            StoreTask::Read { read, group, peer, query, wall_ms } => {
+                return self.read(Read { id: read, group, peer, query, wall_ms }, Turn::New, done);
             }
             StoreTask::CancelRead { read, group } => {
                 self.cancel_read(read, group);
@@ -378,7 +378,7 @@ impl<S: Store> Worker<S> {
         let transactions = state.transactions.take_news(state.meta.stamp);
         let topic_ahead = state.topics.ahead.take().map(Box::new);
         let procs = state.topics.count_procs(&state.prefix, &self.store, &mut self.pending)?;
-        let (version, due, schedule_due) = (state.meta.version, state.due(), state.schedule_due());
+        let (version, due, schedule_due) = (state.meta.version, state.due(), state.wall_due());
         let is_expiring = state.is_expiring() || state.topics.is_behind(state.meta.stamp);
         let answer = StoreDone::Applied {
             group,

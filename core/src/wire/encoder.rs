@@ -254,6 +254,9 @@ impl Message {
             | Self::Version(_)
             | Self::RequestsTaken { .. }
             | Self::StreamCredit { .. }
+            | Self::Offer { .. }
+            | Self::OfferResponse { .. }
+            | Self::Receiving
             | Self::Ping
             | Self::Pong => true,
             Self::Tunnel { item, .. } => match item {

@@ -220,6 +220,39 @@ pub enum Message {
         /// The contents.
         item: Tunneled,
     },
+    /// A leader asks whether the receiver could take over a group now. Since version 7.
+    Offer {
+        /// The group.
+        group: GroupId,
+        /// The leader's term.
+        term: Term,
+    },
+    /// The response to an `Offer`, or to a `TimeoutNow` that was ignored. Since version 7.
+    OfferResponse {
+        /// The group.
+        group: GroupId,
+        /// The term of the offer.
+        term: Term,
+        /// Whether the sender could take over.
+        fitness: Fitness,
+    },
+    /// The receiver's bytes keep arriving at the sender, although a `Ping` may be stuck behind
+    /// them. It is never sent through a tunnel. Since version 7.
+    Receiving,
+}
+
+/// Whether a member could take over the leadership of a group. Add variants only at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Fitness {
+    /// It would win the election, and serve calls at once.
+    Ready,
+    /// It would win the election, but its store has a backlog.
+    Behind,
+    /// It would not campaign, or does not reach a majority of the voters.
+    Unable,
+    /// It is shutting down.
+    Stopping,
 }
 
 const _: () = assert!(size_of::<Message>() <= 128, "box large, infrequent variants");
@@ -470,4 +503,4 @@ pub struct GroupStatus {
 /// The lowest protocol version that this library supports.
 pub const VERSION_MIN: u16 = 1;
 /// The highest protocol version that this library supports.
-pub const VERSION_MAX: u16 = 6;
+pub const VERSION_MAX: u16 = 7;

@@ -17,8 +17,8 @@ use crate::error::Fault;
 use crate::header::status::{self, ring_status_t};
 use crate::header::types::{
     RING_CLIENT, RING_DOWN, RING_HOLD, RING_INSECURE, RING_MEMORY, RING_NO_GOSSIP,
-    RING_SINGLE_CONNECTION, RING_UP, ring_bytes_t, ring_error_t, ring_event_t, ring_id_t,
-    ring_op_t, ring_options_t, ring_pair_t,
+    RING_SINGLE_CONNECTION, RING_UP, RING_ZERO_WEIGHT, ring_bytes_t, ring_error_t, ring_event_t,
+    ring_id_t, ring_op_t, ring_options_t, ring_pair_t,
 };
 use crate::node::Handle;
 use crate::node::logger::{Free, Log, LogFn};
@@ -200,11 +200,12 @@ pub unsafe extern "C" fn ring_node_cancel_open(events: *mut ring_cq_t) -> ring_s
 
 /// Starts a graceful shutdown. The node accepts no new operations. It cancels scans, watches,
 /// handlers, key tracking, backup jobs, topic reads (ranges and tails), and any operation that
-/// waits for a claim or for procs (durable consumers). It responds to delivered requests with
-/// RING_CODE_DROPPED. Other operations run to completion, or end with the node after `timeout_ns`
-/// (negative: no limit beyond each operation's deadline). Then streams are reset, all data is
-/// written, and RING_EV_CLOSED arrives in `cq` with `tag`; it is the node's last event in any
-/// queue. A closed member does not leave the cluster: it is down until it is opened again.
+/// waits for a claim or for procs (durable consumers). Requests that the host has not drained go to
+/// other members, and the callers of unanswered ones continue as after a crash; to answer those
+/// first, use RING_OP_DRAIN. Other operations run to completion, or end with the node after
+/// `timeout_ns` (negative: no limit beyond each operation's deadline). Then streams are reset, all
+/// data is written, and RING_EV_CLOSED arrives in `cq` with `tag`; it is the node's last event in
+/// any queue. A closed member does not leave the cluster: it is down until it is opened again.
 /// Ownership: ring_node_free() is still required. Call it after RING_EV_CLOSED, or earlier to stop
 /// the node at once.
 /// Threads: any, but not in callbacks, and also during other calls on the node; does not block.
@@ -343,7 +344,7 @@ pub unsafe extern "C" fn ring_node_readiness(
     let check = |handle: &Arc<Handle>| {
         handle.node.liveness()?;
         // ring_node_close() waits for the operations in flight before it stops the node.
-        if handle.closing.load(Ordering::SeqCst) {
+        if handle.closing.load(Ordering::SeqCst) || handle.draining.load(Ordering::SeqCst) {
             return Err(Unready::Stopping.into());
         }
         Ok(handle.node.readiness()?)
@@ -482,7 +483,7 @@ pub unsafe extern "C" fn ring_stream_reset(
 /// Every view in `o` meets the requirements of [`raw::bytes`].
 unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), Fault> {
     let known = RING_CLIENT | RING_MEMORY | RING_INSECURE | RING_NO_GOSSIP | RING_HOLD;
-    let unknown = o.flags & !(known | RING_SINGLE_CONNECTION);
+    let unknown = o.flags & !(known | RING_SINGLE_CONNECTION | RING_ZERO_WEIGHT);
     if unknown != 0 {
         return Err(Fault::invalid(format!("ring_options_t: unknown flags {unknown:#x}")));
     }
@@ -505,7 +506,7 @@ unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), 
         Data::Dir(PathBuf::from(dir))
     };
     let weight = match u16::try_from(o.weight) {
-        Ok(0) => defaults.weight,
+        Ok(0) if o.flags & RING_ZERO_WEIGHT == 0 => defaults.weight,
         Ok(weight) => weight,
         Err(_) => return Err(Fault::invalid(format!("weight: {}; at most 65,535", o.weight))),
     };

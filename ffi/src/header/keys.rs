@@ -3,7 +3,7 @@
 
 use super::types::ring_pair_t;
 
-/// The options of one change in a batch, step in a transaction, or record for a topic: see
+/// The options of one write, change in a batch, step in a transaction, or record for a topic: see
 /// `write_options` of ring_op_t. A zeroed struct sets no option. Options that do not apply to the
 /// element are refused.
 #[repr(C)]
@@ -18,8 +18,9 @@ pub struct ring_write_options_t {
     /// For a record: the delay after which the record is appended, at most 10 years. The delay is
     /// rounded up to milliseconds. 0: the record is not scheduled, unless RING_DELAYED is set.
     pub delay_ns: i64,
-    /// For a record: schedules it for this time, in milliseconds since 1970; 0: none. It cannot be
-    /// combined with a delay.
+    /// A time in milliseconds since 1970, by the clock of the shard's leader; 0: none. A put's key
+    /// expires then, and can have no other expiry. A record is scheduled for then, and can have no
+    /// delay.
     pub at_ms: u64,
     /// For a record: its headers, at most 8 KiB. Names are UTF-8, distinct and not empty.
     pub headers: *const ring_pair_t,

@@ -249,9 +249,11 @@ pub const RING_MEMBER_UPDATED: u64 = 6;
 pub struct ring_options_t {
     /// sizeof(ring_options_t), set by ring_options_init().
     pub size: u32,
-    /// RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD, RING_SINGLE_CONNECTION.
+    /// RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD, RING_SINGLE_CONNECTION,
+    /// RING_ZERO_WEIGHT.
     pub flags: u32,
-    /// This member's own name, one of `members`; empty: "one".
+    /// This member's own name, one of `members`; empty: "one". A client may have any name; empty:
+    /// its host name and process id.
     pub name: ring_bytes_t,
     /// The cluster's name; empty: "ring".
     pub cluster: ring_bytes_t,
@@ -290,7 +292,7 @@ pub struct ring_options_t {
     /// `members`, or `listen`.
     pub advertise: ring_bytes_t,
     /// This member's share of the shards and keys, relative to the other members' weights, up to
-    /// 65,535; 0: 1.
+    /// 65,535; 0: 1, unless RING_ZERO_WEIGHT is set.
     pub weight: u32,
     /// Must be 0.
     pub reserved2: u32,
@@ -390,6 +392,8 @@ pub const RING_HOLD: u32 = 16;
 /// With RING_CLIENT: the client connects to only one member, which forwards its messages to the
 /// other members. The client moves to another member if that one fails or is slow.
 pub const RING_SINGLE_CONNECTION: u32 = 32;
+/// A `weight` of 0 means 0: the member gets no share of the shards and keys.
+pub const RING_ZERO_WEIGHT: u32 = 64;
 
 /// One change of a batch.
 #[repr(C)]
@@ -531,7 +535,8 @@ pub struct ring_op_t {
     pub max_bytes: u64,
     /// The options of each element of `changes`, `steps` or `logs`, in the same order. If this
     /// array has a single entry, that entry applies to every change, step or record, including a
-    /// record that RING_OP_COMMIT takes from `value`.
+    /// record that RING_OP_COMMIT takes from `value`, and the key of RING_OP_PUT, RING_OP_CAS or
+    /// RING_OP_INCREMENT.
     pub write_options: *const crate::header::keys::ring_write_options_t,
     /// The number of write options: 0, 1, or the number of changes, steps or records.
     pub n_write_options: usize,
@@ -640,7 +645,7 @@ pub const RING_OP_TRACK: u16 = 15;
 pub const RING_OP_REPLICA: u16 = 16;
 /// Returns statistics of `partition`. It counts the keys, which is slow for a large partition.
 /// DONE: `a` is the revision of its shard, `b` the number of keys, `data` a JSON object: shard,
-/// replicas, leader, keys, bytes, revision, applied, applied_term.
+/// replicas, voters, leader, keys, bytes, revision, applied, applied_term.
 pub const RING_OP_INFO: u16 = 17;
 /// Returns this node's metrics. DONE: `data` is in the Prometheus text format, version 0.0.4. See
 /// `metrics` of ring_options_t.
@@ -653,6 +658,10 @@ pub const RING_OP_JOIN: u16 = 19;
 /// Declares that all handlers are registered, which ends the effect of RING_HOLD. Completes
 /// immediately, like RING_OP_OWNERS.
 pub const RING_OP_SERVE: u16 = 20;
+/// Prepares for ring_node_close(): this member leaves the hash ring, and the requests that the host
+/// has not drained go to other members. All else works as before, so that the host can finish its
+/// running handlers. There is no way back. DONE: at once.
+pub const RING_OP_DRAIN: u16 = 63;
 
 /// Acquires a permit of semaphore `partition`. With RING_EXCLUSIVE or RING_SHARED it acquires a
 /// lock instead, and with RING_LEAD the leadership of an election. The operation waits up to

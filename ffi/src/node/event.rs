@@ -65,11 +65,12 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
         }
         Ok(Reply::Value(found)) => value(event, found),
         Ok(Reply::Local { found, age }) => Event { b: staleness(age), ..value(event, found) },
-        Ok(Reply::Info { info, replicas, leader }) => {
-            let replicas: Vec<u64> = replicas.iter().map(|member| member.0).collect();
+        Ok(Reply::Info { info, replicas, voters, leader }) => {
+            let ids = |members: Vec<MemberId>| Vec::from_iter(members.iter().map(|id| id.0));
             let data = json!({
                 "shard": info.group.0,
-                "replicas": replicas,
+                "replicas": ids(replicas),
+                "voters": ids(voters),
                 "leader": leader.map(|member| member.0),
                 "keys": info.keys,
                 "bytes": info.bytes,

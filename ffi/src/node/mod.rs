@@ -48,7 +48,8 @@ use crate::header::types::{RING_EV_CLOSED, RING_EV_DONE};
 use crate::op::backup::Jobs;
 use crate::op::pager::Pager;
 use crate::op::request::handler::Route;
-use crate::op::{Listed, Op, There, What, answered, member_or_self};
+use crate::op::{Listed, Op, There, What, answered};
+use crate::queue::ageing::Time;
 use crate::queue::sink::{OneEvent, Sink, Target};
 use crate::queue::{Event, Queue, User};
 use crate::sys::guard;
@@ -59,6 +60,8 @@ pub(crate) struct Handle {
     forks: u32,
     pub(crate) node: Node,
     in_flight: AtomicUsize,
+    /// Set by RING_OP_DRAIN. Operations are still accepted, so that handlers can finish.
+    pub(crate) draining: AtomicBool,
     pub(crate) closing: AtomicBool,
     /// Makes the closing thread stop waiting for operations in flight.
     hurry: AtomicBool,
@@ -134,6 +137,7 @@ impl Handle {
             forks: guard::forks(),
             node,
             in_flight: AtomicUsize::new(0),
+            draining: AtomicBool::new(false),
             closing: AtomicBool::new(false),
             hurry: AtomicBool::new(false),
             turn: Mutex::new(()),
@@ -210,6 +214,8 @@ impl Handle {
         timeout: Option<Duration>,
     ) -> Result<(), Fault> {
         let mut closer = lock(&self.closer);
+        // Core must begin to drain before the first request is declined, or the request would fail.
+        self.node.drain();
         if self.closing.swap(true, Ordering::SeqCst) {
             return Err(Fault::closed());
         }
@@ -231,6 +237,13 @@ impl Handle {
             }
         }
         Ok(())
+    }
+
+    /// Sends new and undrained requests to other members.
+    fn drain(&self) {
+        self.node.drain();
+        self.draining.store(true, Ordering::SeqCst);
+        self.withdraw_waiting_requests();
     }
 
     /// Stops the node at once and waits until it has stopped. All operations in flight end.
@@ -364,11 +377,9 @@ impl Handle {
             What::Loop(work) => return self.begin_loop((tag, partition, timeout), work, sink),
             What::Hold(hold) => return self.begin_hold((tag, partition, timeout), *hold, sink),
             What::Contended => return self.begin_contended((tag, timeout), sink),
-            What::Status(member) => {
-                Action::Status { member: member_or_self(member, self.node.whoami())? }
-            }
+            What::Status(member) => Action::Status { member: member.unwrap_or(self.node.whoami()) },
             What::Leave { member, force } => {
-                Action::Leave { member: member_or_self(member, self.node.whoami())?, force }
+                Action::Leave { member: member.unwrap_or(self.node.whoami()), force }
             }
             What::Ask(query) => {
                 let listed = |m: Member| {
@@ -394,8 +405,12 @@ impl Handle {
             What::Track(key, awaited) => return self.begin_track(tag, key, awaited, sink),
             What::Join(address) => return self.begin_join((tag, timeout), address, sink),
             What::Metrics => return self.begin_metrics((tag, timeout), sink),
-            What::Serve => {
-                self.node.serve();
+            What::Serve | What::Drain => {
+                if matches!(op.what, What::Serve) {
+                    self.node.serve();
+                } else {
+                    self.drain();
+                }
                 sink.push(Event { tag, kind: RING_EV_DONE, ..Event::default() });
                 self.end_one();
                 return Ok(0);
@@ -430,10 +445,7 @@ impl Handle {
         }
         let callback = move |request: RequestId, answer| match (answer, holder) {
             (Ok(Reply::Held { token, until }), Some(holder)) => {
-                let left = this.node.note_held(holder.clone(), token, until);
-                let b = u64::try_from(left.as_nanos()).unwrap_or(u64::MAX);
-                let (id, a, data) = (request.0, token.0, holder);
-                sink.push(Event { tag, id, kind: RING_EV_DONE, a, b, data, ..Event::default() });
+                sink.push(this.held((tag, request.0), holder, token, until));
                 this.end_one();
             }
             (answer, _) => this.end(tag, request, answer, &sink),
@@ -476,7 +488,15 @@ impl Handle {
             {
                 failed(tag, id, &self.fault(error))
             }
-            answer => done(tag, id, answer),
+            answer => {
+                let is_local = matches!(answer, Ok(Reply::Local { .. }));
+                let is_ttl = matches!(answer, Ok(Reply::Ttl(Some(_))));
+                let mut event = done(tag, id, answer);
+                if is_local || is_ttl {
+                    event.keep_current(if is_local { Time::AgeInB } else { Time::LeftInA });
+                }
+                event
+            }
         }
     }
 

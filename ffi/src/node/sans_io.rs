@@ -35,7 +35,7 @@ use crate::header::status;
 use crate::header::types::RING_EV_DONE;
 use crate::op::scan::Paging;
 use crate::op::topic::{self, Ending, answers};
-use crate::op::{Listed, LocalQuery, Op, There, What, answered, member_or_self};
+use crate::op::{Listed, LocalQuery, Op, There, What, answered};
 use crate::queue::Event;
 
 /// A member and its pending effects.
@@ -181,11 +181,11 @@ impl Machine {
                 return Err(Fault::new(status::RING_UNSUPPORTED, text));
             }
             What::Status(member) => {
-                let member = member_or_self(member, self.node.view().me())?;
+                let member = member.unwrap_or(self.node.view().me());
                 (Action::Status { member }, None)
             }
             What::Leave { member, force } => {
-                let member = member_or_self(member, self.node.view().me())?;
+                let member = member.unwrap_or(self.node.view().me());
                 (Action::Leave { member, force }, None)
             }
             What::Join(address) => {
@@ -204,6 +204,7 @@ impl Machine {
             | What::Respond(_)
             | What::Handle(_)
             | What::Serve
+            | What::Drain
             | What::Track(..) => {
                 let text =
                     "a sans-IO member has no requests, handlers or tracks: open a node for that";

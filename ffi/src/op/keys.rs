@@ -11,7 +11,7 @@ use ring_core::shard::kv::query::MANY_KEYS_MAX;
 use ring_core::time::nanos;
 
 use super::check_flags;
-use super::options::{WriteOptions, expiry};
+use super::options::WriteOptions;
 use crate::error::Fault;
 use crate::header::keys::{RING_OP_GET_MANY, RING_OP_INCREMENT, RING_OP_TTL};
 use crate::header::status;
@@ -31,9 +31,11 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<Action, Fault> {
     // SAFETY: guaranteed by the caller.
     let copy = |view, what| unsafe { raw::bytes(view, what) }.map(Bytes::copy_from_slice);
     let (key, value) = (|| copy(op.key, "key"), || copy(op.value, "value"));
+    // SAFETY: guaranteed by the caller.
+    let expiry = |ttl_ns| unsafe { WriteOptions::read(op, 1) }?.of_single(op, ttl_ns);
     Ok(match op.op {
         // For a put, a negative TTL means no TTL, as in release 0.2.0.
-        RING_OP_PUT => put(key()?, value()?, expiry(op.more_flags, op.lease_ns.max(0))?),
+        RING_OP_PUT => put(key()?, value()?, expiry(op.lease_ns.max(0))?),
         RING_OP_DELETE => Action::Delete { key: key()? },
         RING_OP_CAS => {
             let expect = match op.flags & RING_IF_VALUE {
@@ -41,7 +43,7 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<Action, Fault> {
                 _ => Expect::Value(Some(copy(op.compare, "compare")?)),
             };
             let value = (op.flags & RING_REMOVE == 0).then(value).transpose()?;
-            match (key()?, value, expiry(op.more_flags, op.lease_ns)?) {
+            match (key()?, value, expiry(op.lease_ns)?) {
                 (key, value, Expiry::Never) => Action::CompareAndSet { key, expect, value },
                 (key, Some(value), expiry) => {
                     write(KeyCommand::CompareAndSet { key, expect, value, expiry })
@@ -53,7 +55,7 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<Action, Fault> {
         RING_OP_BATCH => batch(unsafe { read_changes(op)? }),
         RING_OP_TTL => Action::Key(KeyAction::Ttl { key: key()? }),
         RING_OP_INCREMENT => {
-            let expiry = expiry(op.more_flags, op.lease_ns)?;
+            let expiry = expiry(op.lease_ns)?;
             write(KeyCommand::Increment { key: key()?, by: op.amount, expiry })
         }
         RING_OP_GET_MANY => {
@@ -94,7 +96,9 @@ fn put(key: Bytes, value: Bytes, expiry: Expiry) -> Action {
         Expiry::Never => Action::Put { key, value },
         Expiry::After(time) => Action::PutLiving { key, value, life: KeyLife::For(time) },
         Expiry::WhileUp => Action::PutLiving { key, value, life: KeyLife::WithNode },
-        Expiry::Keep | Expiry::Lease(_) => write(KeyCommand::Put { key, value, expiry }),
+        Expiry::Keep | Expiry::At(_) | Expiry::Lease(_) => {
+            write(KeyCommand::Put { key, value, expiry })
+        }
     }
 }
 

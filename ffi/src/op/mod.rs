@@ -60,14 +60,14 @@ use crate::header::types::{
     RING_AFTER, RING_BY_HAND, RING_CODE_DROPPED, RING_CODE_PANICKED, RING_CODE_TOO_LARGE,
     RING_DOWN, RING_ERROR, RING_EV_DONE, RING_EXCLUSIVE, RING_FORCE, RING_LEAD, RING_LOCAL,
     RING_NEXT, RING_ONCE, RING_ONE_WAY, RING_OP_ACQUIRE, RING_OP_BATCH, RING_OP_CAS,
-    RING_OP_CLUSTER_ID, RING_OP_CREATE, RING_OP_DESTROY, RING_OP_GET, RING_OP_HANDLE,
-    RING_OP_HOLDERS, RING_OP_INFO, RING_OP_JOIN, RING_OP_LEAVE, RING_OP_MEMBERS, RING_OP_METRICS,
-    RING_OP_OBSERVE, RING_OP_OWNERS, RING_OP_PUT, RING_OP_RELEASE, RING_OP_RENEW, RING_OP_REPLICA,
-    RING_OP_REPLICATION, RING_OP_REQUEST, RING_OP_RESPOND, RING_OP_SCAN, RING_OP_SERVE,
-    RING_OP_SET_REPLICATION, RING_OP_SLOT_OWNERS, RING_OP_STATUS, RING_OP_TRACK, RING_OP_TRANSACT,
-    RING_OP_WATCH, RING_PREFIX, RING_REST, RING_REVERSE, RING_SHARED, RING_STREAMS, RING_TO_LEADER,
-    RING_TO_MEMBER, RING_TRY, RING_UP, RING_WHILE_UP, RING_WITH_CLIENTS, ring_bytes_t, ring_op_t,
-    ring_pair_t, ring_stream_t,
+    RING_OP_CLUSTER_ID, RING_OP_CREATE, RING_OP_DESTROY, RING_OP_DRAIN, RING_OP_GET,
+    RING_OP_HANDLE, RING_OP_HOLDERS, RING_OP_INFO, RING_OP_JOIN, RING_OP_LEAVE, RING_OP_MEMBERS,
+    RING_OP_METRICS, RING_OP_OBSERVE, RING_OP_OWNERS, RING_OP_PUT, RING_OP_RELEASE, RING_OP_RENEW,
+    RING_OP_REPLICA, RING_OP_REPLICATION, RING_OP_REQUEST, RING_OP_RESPOND, RING_OP_SCAN,
+    RING_OP_SERVE, RING_OP_SET_REPLICATION, RING_OP_SLOT_OWNERS, RING_OP_STATUS, RING_OP_TRACK,
+    RING_OP_TRANSACT, RING_OP_WATCH, RING_PREFIX, RING_REST, RING_REVERSE, RING_SHARED,
+    RING_STREAMS, RING_TO_LEADER, RING_TO_MEMBER, RING_TRY, RING_UP, RING_WHILE_UP,
+    RING_WITH_CLIENTS, ring_bytes_t, ring_op_t, ring_pair_t, ring_stream_t,
 };
 use crate::queue::Event;
 use crate::sys::raw;
@@ -111,6 +111,7 @@ pub(crate) enum What {
     Metrics,
     /// Declares that all handlers are registered.
     Serve,
+    Drain,
     #[cfg(feature = "test-ops")]
     Echo(Bytes),
     /// Panics in the call.
@@ -131,7 +132,7 @@ impl What {
             Self::Loop(_) => false,
             Self::Topic(call) => call.wait().is_some(),
             Self::Call(_) | Self::Status(_) | Self::Leave { .. } | Self::Ask(_) => false,
-            Self::Join(_) | Self::Metrics | Self::Serve | Self::Contended => false,
+            Self::Join(_) | Self::Metrics | Self::Serve | Self::Drain | Self::Contended => false,
             #[cfg(feature = "test-ops")]
             Self::Echo(_) | Self::PanicHere | Self::PanicThere => false,
         }
@@ -258,6 +259,7 @@ impl Op<'_> {
             What::Join(address) => Operation::on("join of", address),
             What::Metrics => Operation::new("metrics"),
             What::Serve => Operation::new("serve"),
+            What::Drain => Operation::new("drain"),
             #[cfg(feature = "test-ops")]
             What::Echo(_) | What::PanicHere | What::PanicThere => Operation::new("test"),
         }
@@ -293,8 +295,8 @@ fn check_fields(op: &ring_op_t) -> Result<(), Fault> {
         RING_OP_INCREMENT => RING_WHILE_UP,
         other => topic::read::flags_of(other),
     };
-    let takes_lease = matches!(op.op, RING_OP_ACQUIRE | RING_OP_RENEW | RING_OP_EXTEND)
-        || matches!(op.op, RING_OP_PUT | RING_OP_CAS | RING_OP_INCREMENT);
+    let sets_key = matches!(op.op, RING_OP_PUT | RING_OP_CAS | RING_OP_INCREMENT);
+    let takes_lease = sets_key || matches!(op.op, RING_OP_ACQUIRE | RING_OP_RENEW | RING_OP_EXTEND);
     let has_elements =
         matches!(op.op, RING_OP_BATCH | RING_OP_TRANSACT | RING_OP_COMMIT | RING_OP_ACK);
     let text = if op.reserved != 0 || op.reserved2 != 0 || op.reserved3 != 0 {
@@ -309,8 +311,9 @@ fn check_fields(op: &ring_op_t) -> Result<(), Fault> {
         "steps: only with RING_OP_TRANSACT"
     } else if op.code != 0 && (op.op != RING_OP_RESPOND || op.flags & RING_ERROR == 0) {
         "code: only with RING_OP_RESPOND and RING_ERROR"
-    } else if op.n_write_options != 0 && !has_elements {
-        "write_options: only with RING_OP_BATCH, RING_OP_TRANSACT, RING_OP_COMMIT and RING_OP_ACK"
+    } else if op.n_write_options != 0 && !has_elements && !sets_key {
+        "write_options: only with RING_OP_PUT, RING_OP_CAS, RING_OP_INCREMENT, RING_OP_BATCH, \
+         RING_OP_TRANSACT, RING_OP_COMMIT and RING_OP_ACK"
     } else if op.n_keys != 0 && op.op != RING_OP_GET_MANY {
         "keys: only with RING_OP_GET_MANY"
     } else if op.amount != 0 && op.op != RING_OP_INCREMENT {
@@ -324,16 +327,6 @@ fn check_fields(op: &ring_op_t) -> Result<(), Fault> {
 /// Decodes a member id as `ring.h` encodes it; 0 is `None`.
 fn member(id: u64) -> Option<MemberId> {
     Some(MemberId(id)).filter(|member| member.0 != 0)
-}
-
-/// The member that a status or leave operation is for: `named`, or else this node. A client is not
-/// a member, so a call to itself would wait until its timeout.
-pub(crate) fn member_or_self(named: Option<MemberId>, me: MemberId) -> Result<MemberId, Fault> {
-    let member = named.unwrap_or(me);
-    if member == me && me.is_client() {
-        return Err(Fault::invalid("this node is a client, not a member: give the id of a member"));
-    }
-    Ok(member)
 }
 
 /// Decodes a duration in nanoseconds; `None` unless it is positive.
@@ -403,9 +396,9 @@ unsafe fn read_what(op: &ring_op_t) -> Result<What, Fault> {
             return unsafe { read_query(op) }.map(What::Ask);
         }
         RING_OP_WATCH | RING_OP_REQUEST | RING_OP_RESPOND | RING_OP_HANDLE | RING_OP_TRACK
-        | RING_OP_REPLICA | RING_OP_METRICS | RING_OP_JOIN | RING_OP_SERVE | RING_OP_ACQUIRE
-        | RING_OP_RENEW | RING_OP_RELEASE | RING_OP_CREATE | RING_OP_DESTROY | RING_OP_HOLDERS
-        | RING_OP_OBSERVE => {
+        | RING_OP_REPLICA | RING_OP_METRICS | RING_OP_JOIN | RING_OP_SERVE | RING_OP_DRAIN
+        | RING_OP_ACQUIRE | RING_OP_RENEW | RING_OP_RELEASE | RING_OP_CREATE | RING_OP_DESTROY
+        | RING_OP_HOLDERS | RING_OP_OBSERVE => {
             // SAFETY: guaranteed by the caller.
             return unsafe { read_own(op) };
         }
@@ -488,9 +481,9 @@ unsafe fn read_own(op: &ring_op_t) -> Result<What, Fault> {
             known(0)?;
             Ok(What::Metrics)
         }
-        RING_OP_SERVE => {
+        RING_OP_SERVE | RING_OP_DRAIN => {
             known(0)?;
-            Ok(What::Serve)
+            Ok(if op.op == RING_OP_SERVE { What::Serve } else { What::Drain })
         }
         RING_OP_JOIN => {
             known(0)?;

@@ -46,7 +46,19 @@ impl WriteOptions<'_> {
         if has_record_options(options) {
             return Err(Fault::invalid("write_options: a put has no headers and no due time"));
         }
-        expiry(options.flags, options.ttl_ns)
+        match (expiry(options.flags, options.ttl_ns)?, options.at_ms) {
+            (expiry, 0) => Ok(expiry),
+            (Expiry::Never, at) => Ok(Expiry::At(at)),
+            _ => Err(Fault::invalid("at_ms: not with a TTL, RING_WHILE_UP or RING_KEEP_TTL")),
+        }
+    }
+
+    /// The expiry of a single write, from these options or else from the fields of `op`.
+    pub(crate) fn of_single(self, op: &ring_op_t, ttl_ns: i64) -> Result<Expiry, Fault> {
+        match (expiry(op.more_flags, ttl_ns)?, self.of_put(0)?) {
+            (expiry, Expiry::Never) | (Expiry::Never, expiry) => Ok(expiry),
+            _ => Err(Fault::invalid("write_options: not with an expiry in the operation itself")),
+        }
     }
 
     /// The headers and due time of the record at index `place`.
@@ -75,7 +87,10 @@ impl WriteOptions<'_> {
 
     /// Fails if the element at index `place` has options. Only puts and records may have them.
     pub(crate) fn check_none(self, place: usize) -> Result<(), Fault> {
-        if self.at(place).is_some_and(|it| has_key_options(it) || has_record_options(it)) {
+        if self
+            .at(place)
+            .is_some_and(|it| has_key_options(it) || has_record_options(it) || it.at_ms != 0)
+        {
             return Err(Fault::invalid("write_options: only a put or a record has options"));
         }
         Ok(())
@@ -87,7 +102,7 @@ impl WriteOptions<'_> {
 }
 
 /// Decodes the expiry of a key from its flags and its TTL.
-pub(crate) fn expiry(flags: u32, ttl_ns: i64) -> Result<Expiry, Fault> {
+fn expiry(flags: u32, ttl_ns: i64) -> Result<Expiry, Fault> {
     match (flags & KEY_FLAGS, nanos(ttl_ns)) {
         _ if ttl_ns < 0 => Err(Fault::invalid("a TTL must not be negative")),
         (0, None) => Ok(Expiry::Never),
@@ -103,10 +118,7 @@ fn has_key_options(options: &ring_write_options_t) -> bool {
 }
 
 fn has_record_options(options: &ring_write_options_t) -> bool {
-    options.flags & RING_DELAYED != 0
-        || options.delay_ns != 0
-        || options.at_ms != 0
-        || options.n_headers != 0
+    options.flags & RING_DELAYED != 0 || options.delay_ns != 0 || options.n_headers != 0
 }
 
 /// The flags that select a key's expiry.

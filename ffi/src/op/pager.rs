@@ -11,8 +11,10 @@ use libring::{Action, Diagnostics, Error, Operation, Reply, RequestId};
 use super::scan::Paging;
 use crate::error::Fault;
 use crate::header::status;
+use crate::header::types::RING_EV_STALENESS;
 use crate::node::Handle;
 use crate::node::event::failed;
+use crate::queue::ageing::Time;
 use crate::queue::sink::Sink;
 use crate::queue::{Added, Event, Queue, Taken};
 use crate::sys::sync::lock;
@@ -128,6 +130,9 @@ impl Pager {
             return;
         };
         let more = pages.on_answer(self.tag, self.id, answer, &mut events);
+        if let Some(event) = events.first_mut().filter(|event| event.kind == RING_EV_STALENESS) {
+            event.keep_current(Time::AgeInA);
+        }
         if more {
             let Some(last) = events.last_mut() else {
                 drop(state);

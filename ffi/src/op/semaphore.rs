@@ -25,6 +25,7 @@ use crate::node::Handle;
 use crate::node::event::failed;
 use crate::node::pending::{Entry, OpKind};
 use crate::queue::Event;
+use crate::queue::ageing::Time;
 use crate::queue::sink::Sink;
 use crate::sys::raw;
 
@@ -200,14 +201,25 @@ impl Handle {
     fn on_turn(&self, (tag, id): (u64, u64), holder: Bytes, answer: Result<Reply, Error>) {
         let Some(entry) = self.pending.take_op(id) else { return }; // cancelled; any grant is released
         let event = match answer {
-            Ok(Reply::Held { token, until }) => {
-                let left = self.node.note_held(holder.clone(), token, until);
-                let (a, b) = (token.0, u64::try_from(left.as_nanos()).unwrap_or(u64::MAX));
-                Event { tag, id, kind: RING_EV_DONE, a, b, data: holder, ..Event::default() }
-            }
+            Ok(Reply::Held { token, until }) => self.held((tag, id), holder, token, until),
             answer => self.event_of(tag, id, answer),
         };
         self.emit_end(&entry.sink, event);
+    }
+
+    /// Registers a lease that was granted or renewed, and returns the operation's DONE.
+    pub(crate) fn held(
+        &self,
+        (tag, id): (u64, u64),
+        holder: Bytes,
+        token: Token,
+        until: ring_core::time::Instant,
+    ) -> Event {
+        let left = self.node.note_held(holder.clone(), token, until);
+        let (a, b, data) = (token.0, ring_core::time::nanos(left), holder);
+        let mut event = Event { tag, id, kind: RING_EV_DONE, a, b, data, ..Event::default() };
+        event.keep_current(Time::LeftInB);
+        event
     }
 
     /// Cancels an acquire: removes the waiter, or releases the lease if it has been granted

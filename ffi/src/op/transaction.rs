@@ -79,9 +79,11 @@ unsafe fn read_step(
         }
         (RING_STEP_PUT, 0) => match options.of_put(place)? {
             Expiry::Never => Op::Put { partition, key, value: value()? },
-            expiry @ (Expiry::After(_) | Expiry::WhileUp | Expiry::Keep | Expiry::Lease(_)) => {
-                Op::PutWith { partition, key, value: value()?, expiry }
-            }
+            expiry @ (Expiry::After(_)
+            | Expiry::At(_)
+            | Expiry::WhileUp
+            | Expiry::Keep
+            | Expiry::Lease(_)) => Op::PutWith { partition, key, value: value()?, expiry },
         },
         (RING_STEP_DELETE, 0) => Op::Delete { partition, key },
         (RING_STEP_RELEASE, 0) if step.expect == 0 => {

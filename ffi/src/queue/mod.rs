@@ -13,9 +13,11 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `ageing` | relative times that stay current while their event is queued |
 //! | `line` | incoming requests that wait for room in a queue |
 //! | `sink` | the destination of an operation's result |
 
+pub(crate) mod ageing;
 pub(crate) mod line;
 pub(crate) mod sink;
 

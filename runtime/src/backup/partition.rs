@@ -13,6 +13,7 @@ use ring_core::config::Limits;
 use ring_core::error::Refused;
 use ring_core::ids::len_u64;
 use ring_core::shard::command::Change;
+use ring_core::shard::kv::command::Expiry;
 use tokio::task::JoinSet;
 
 use super::control::Job;
@@ -108,7 +109,12 @@ fn survey(
             if let Found::End { partition, key, left } = found
                 && partition == name.as_bytes()
             {
-                ends.insert(key.into(), left);
+                ends.insert(key.into(), Expiry::After(left));
+            }
+            if let Found::ExpiresAt { partition, key, ms } = found
+                && partition == name.as_bytes()
+            {
+                ends.insert(key.into(), Expiry::At(ms));
             }
         }
         Ok(())
@@ -121,7 +127,7 @@ fn within(what: &'static str, len: usize, limit: usize) -> Result<(), Error> {
     if len > limit { Err(Refused::TooLarge { what, len, limit }.into()) } else { Ok(()) }
 }
 
-type Ends = BTreeMap<Vec<u8>, Duration>;
+type Ends = BTreeMap<Vec<u8>, Expiry>;
 
 struct Copy<'a> {
     into: &'a Partition,
@@ -143,8 +149,8 @@ impl Copy<'_> {
         let shared = |part| piece.bytes().slice_ref(part);
         let its = piece.found().filter_map(|found| {
             let Found::Key { partition, key, value, .. } = found else { return None };
-            let is_wanted =
-                partition == self.name.as_bytes() && self.ends.get(key) != Some(&Duration::ZERO);
+            let is_wanted = partition == self.name.as_bytes()
+                && self.ends.get(key) != Some(&Expiry::After(Duration::ZERO));
             is_wanted.then(|| (shared(key), shared(value)))
         });
         let its: BTreeMap<Bytes, Bytes> = its.collect();
@@ -155,14 +161,14 @@ impl Copy<'_> {
         let mut living = Vec::new();
         for (key, value) in its {
             match self.ends.get(&key[..]) {
-                Some(&left) => living.push((self.into.clone(), key, value, left)),
+                Some(&expiry) => living.push((self.into.clone(), key, value, expiry)),
                 None => self.change(key, Some(value)).await?,
             }
         }
         while !living.is_empty() {
             let some = living.split_off(living.len().saturating_sub(TTL_PUTS_MAX));
-            let puts = some.into_iter().map(async |(into, key, value, left)| {
-                into.put_for(key, value, left).await.map(drop)
+            let puts = some.into_iter().map(async |(into, key, value, expiry)| {
+                into.put_with(key, value, expiry).await.map(drop)
             });
             let puts = JoinSet::from_iter(puts).join_all().await;
             puts.iter().for_each(|put| self.note(put));

@@ -99,7 +99,7 @@ impl Listing {
             Found::Proc { name, topic } => {
                 self.procs.insert(show_name(&name), show_name(&topic));
             }
-            Found::End { .. } => {}
+            Found::End { .. } | Found::ExpiresAt { .. } => {}
         }
     }
 }

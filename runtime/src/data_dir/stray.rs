@@ -1,7 +1,7 @@
 //! Detects the syntax of a shell or an env file in the path of a new data directory.
 //!
-//! `docker run --env-file` keeps quotes and comments, and only a shell expands `~` and `$HOME`. Such
-//! a path is valid, so a member would start empty in a directory outside its volume.
+//! `docker run --env-file` keeps quotes and comments, and only a shell expands `~` and `$HOME`.
+//! Such a path is valid, so a member would start empty in a directory outside its volume.
 
 use std::path::Path;
 

@@ -1,6 +1,7 @@
 //! Error types. Each message gives the cause, its location and the remedy.
 
 pub(crate) mod hint;
+pub(crate) mod incomplete;
 pub(crate) mod operation;
 pub(crate) mod proc_warnings;
 
@@ -27,6 +28,7 @@ use ring_core::wire::message::Refusal;
 use tracing::level_filters::LevelFilter;
 
 use self::hint::{hint, listen_hint};
+use self::incomplete::Incomplete;
 
 /// The error of a failed call.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +53,9 @@ pub enum Error {
     Denied(Denied),
     /// The shard rejected an increment or a multi-key read. Nothing changed.
     Key(KeyError),
+    /// A call of several steps, such as the deletion of a range, failed after some steps had taken
+    /// effect. Its outcome counts as unknown.
+    Incomplete(Box<Incomplete>),
 }
 
 /// Why a call on a semaphore, lock or election failed.
@@ -153,6 +158,7 @@ impl Error {
             | Self::Denied(_)
             | Self::Key(_)
             | Self::Conflict(_) => false,
+            Self::Incomplete(_) => true,
             Self::Request(failure) => failure.is_outcome_unknown(),
             Self::Failed(failure) => match failure {
                 Failure::OutcomeUnknown | Failure::Closed { maybe: true } => true,
@@ -178,6 +184,7 @@ impl Error {
         matches!(
             self,
             Self::Denied(_)
+                | Self::Incomplete(_)
                 | Self::Failed(
                     Failure::Deadline
                         | Failure::OutcomeUnknown
@@ -214,6 +221,7 @@ impl fmt::Display for Error {
             Self::Topic(error) => error.fmt(f),
             Self::Denied(denied) => denied.fmt(f),
             Self::Key(error) => error.fmt(f),
+            Self::Incomplete(incomplete) => incomplete.fmt(f),
         }
     }
 }

@@ -180,7 +180,7 @@ impl Operation {
             | ProcOp::Bury(_)
             | ProcOp::End { ending: Ending::Fail { .. } | Ending::Bury, .. } => "reclaim for proc",
             ProcOp::Return { .. } | ProcOp::End { ending: Ending::Return, .. } => {
-                "return of a claim to proc"
+                "give-back of a claim to proc"
             }
         };
         Self::on(call, name)

@@ -71,6 +71,9 @@ pub(super) fn size(message: &Message) -> usize {
             | Message::StreamCredit { .. }
             | Message::Version(_)
             | Message::Tunnel { .. }
+            | Message::Offer { .. }
+            | Message::OfferResponse { .. }
+            | Message::Receiving
             | Message::Ping
             | Message::Pong => 0,
         }

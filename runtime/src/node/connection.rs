@@ -17,14 +17,15 @@
 //! ([`crate::security`]), and only then reports the connection to core. Without keys, the socket
 //! carries plain bytes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use ring_core::config::ADMIN_CLIENTS_MAX;
 use ring_core::ids::ConnId;
-use ring_core::io::{Dial, Input};
+use ring_core::io::{Dial, Input, ProgressMeter};
 use ring_core::wire::message::Refusal;
 use ring_core::wire::{Decoder, Message};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -65,6 +66,8 @@ pub(crate) struct Net {
     pub(super) unreached: Mutex<BTreeMap<String, Instant>>,
     /// The number of times that each host name has been dialled.
     dials: Mutex<BTreeMap<String, usize>>,
+    /// The addresses with which a TLS handshake has succeeded.
+    secured: Mutex<BTreeSet<NoticeSource>>,
     /// Cloned into each connection, so that the channel closes when all have ended.
     alive: mpsc::Sender<()>,
 }
@@ -79,7 +82,7 @@ impl Net {
     ) -> (Arc<Self>, mpsc::Receiver<()>) {
         let (alive, gone) = mpsc::channel(1);
         let limits = &shared.options.limits;
-        let places = limits.strangers + limits.clients + 2 * members;
+        let places = limits.strangers + limits.clients + ADMIN_CLIENTS_MAX + 2 * members;
         let net = Self {
             tasks,
             next_conn: AtomicU64::new(1),
@@ -89,6 +92,7 @@ impl Net {
             dial_time: shared.options.timers.handshake,
             unreached: Mutex::default(),
             dials: Mutex::default(),
+            secured: Mutex::default(),
             alive,
             shared,
         };
@@ -158,7 +162,11 @@ impl Net {
         self.tasks.spawn(async move {
             let transport = net.shared.options.transport.as_deref();
             let connecting = Socket::connect(&address, net.count_dial(&address), transport);
-            let problem = match timeout(net.dial_time, connecting).await {
+            let connected = tokio::select! {
+                connected = timeout(net.dial_time, connecting) => connected,
+                () = net.shared.events.is_over() => return,
+            };
+            let problem = match connected {
                 Ok(Ok(socket)) if net.room(&socket) == Room::Files => {
                     Some("too many files and connections are open in this process".to_owned())
                 }
@@ -242,11 +250,12 @@ impl Net {
                 return None;
             }
             Ok(Ok(secured)) => {
+                self.note_secured(&peer);
                 (peer.proof, peer.own_right) = (Some(secured.proof), keys.right());
                 return Some((Stream::Tls(Box::new(secured.stream)), peer));
             }
             Err(_) => {
-                self.shared.unsecured(&Fault::TooSlow, &peer);
+                self.on_handshake_failed(&Fault::TooSlow, &peer);
                 return None;
             }
             Ok(Err(failed)) => failed,
@@ -256,7 +265,7 @@ impl Net {
             Some(Fault::Cut) if !dialled && !failed.heard => {
                 tracing::debug!(peer = peer.address, "closed before its first message");
             }
-            Some(fault) => self.shared.unsecured(fault, &peer),
+            Some(fault) => self.on_handshake_failed(fault, &peer),
             None => tracing::debug!(peer = peer.address, error = %failed.error, "connection lost"),
         }
         if let Some(mut socket) = failed.socket {
@@ -265,6 +274,29 @@ impl Net {
             let _ = timeout(LINGER, drain(&mut socket.take(LINGER_BYTES))).await;
         }
         None
+    }
+
+    fn note_secured(&self, peer: &Peer) {
+        let mut secured = self.secured.lock();
+        if secured.len() >= UNREACHED_MAX {
+            secured.pop_first();
+        }
+        secured.insert(peer.source());
+    }
+
+    /// Reports a failed TLS handshake. A peer that falls silent may lack keys, unless it has
+    /// completed a handshake before: then it is down.
+    fn on_handshake_failed(&self, fault: &Fault, peer: &Peer) {
+        let is_silent = matches!(fault, Fault::Cut | Fault::TooSlow);
+        if !is_silent || !self.secured.lock().contains(&peer.source()) {
+            return self.shared.unsecured(fault, peer);
+        }
+        self.shared.counters.unsecured.fetch_add(1, Ordering::Relaxed);
+        if peer.dialled {
+            self.note_unreached(peer.address.clone(), "no answer in the handshake".to_owned());
+        } else {
+            tracing::debug!(peer = peer.address, "connection lost in the handshake");
+        }
     }
 
     fn link(&self, stranger: Option<OwnedSemaphorePermit>) -> Arc<Link> {
@@ -331,7 +363,8 @@ where
     link.end();
     shared.count(&end, conn, peer);
     let _: Result<(), Closed> = shared.inbox.put(Item::Disconnected { conn }, 0);
-    if matches!(end, End::Sent) {
+    // A dialled peer that has not responded may be frozen, and has been sent nothing of value.
+    if matches!(end, End::Sent) && (link.is_welcome() || !peer.dialled) {
         // If the peer has sent more data, closing now would reset the connection and discard output
         // that the peer has not yet read.
         let _ = timeout(LINGER, drain(&mut from)).await;
@@ -434,12 +467,17 @@ async fn read(
     let mut binding = Binding::new(shared, link.conn());
     // The bytes read since the last batch. A long message takes many reads.
     let mut bytes = 0;
+    let mut meter = ProgressMeter::default();
     loop {
-        bytes += match from.read_buf(decoder.buffer()).await {
+        let read = match from.read_buf(decoder.buffer()).await {
             Ok(0) => return End::Closed,
             Ok(read) => read,
             Err(error) => return Fault::of_io(&error).map_or(End::Io(error), End::Unsecured),
         };
+        bytes += read;
+        if link.is_welcome() && meter.on_read(read, || shared.clock.instant()) {
+            shared.inbox.put_input(Input::Progress { conn: link.conn() });
+        }
         if !known && peer.speaks_tls_to_plain(decoder.buffer()) {
             return End::Unsecured(Fault::WantsTls);
         }
@@ -552,7 +590,7 @@ const LINGER: Duration = Duration::from_secs(1);
 const LINGER_BYTES: u64 = 64 << 10;
 /// An address that stays unreachable for this time causes a warning.
 const UNREACHED_AFTER: Duration = Duration::from_secs(2);
-/// The maximum number of entries in each of `Net::unreached` and `Net::dials`.
+/// The maximum number of entries in each of the address tables of `Net`.
 const UNREACHED_MAX: usize = 4096;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 

@@ -105,6 +105,7 @@ impl Shared {
             | Error::Semaphore(_)
             | Error::Topic(_)
             | Error::Key(_)
+            | Error::Incomplete(_)
             | Error::Denied(_) => format!("{operation}: {}", self.explain(error)),
         };
         let notices = if is_warning { &self.call_warnings } else { &self.call_details };
@@ -137,6 +138,8 @@ impl Shared {
             (self.isolation(), "the request was not handled")
         } else if *error == Error::Request(RequestFailure::OutcomeUnknown) {
             (self.isolation(), "the request may have been handled")
+        } else if let Error::Incomplete(incomplete) = error {
+            return incomplete.describe(&self.explain(&incomplete.cause));
         } else if *error == Error::Track(TrackError::Full) {
             return format!("{error}, which is {}", self.options.limits.tracks);
         } else {

@@ -53,6 +53,8 @@ pub(crate) struct Engine {
     alarm: Option<Instant>,
     /// Held until core has completed the waiting watches. See [`Item::EndWaits`].
     ending_waits: Option<mpsc::Sender<()>>,
+    /// Held until the running handlers have responded. See [`Item::Drain`].
+    draining: Option<mpsc::Sender<()>>,
     commit_timer: CommitTimer,
     /// The sender to drop once core has transferred its leaderships. The number counts the groups
     /// that this member led when the transfers began. See [`Item::Resign`].
@@ -126,6 +128,7 @@ impl Engine {
             wakeup: None,
             alarm: None,
             ending_waits: None,
+            draining: None,
             commit_timer: CommitTimer::default(),
             resigning: None,
             next_check: Instant(0),
@@ -203,6 +206,10 @@ impl Engine {
                 Item::Resolved(resolved) => resolved.apply(&mut self.node, now),
                 Item::Look(look) => look(self.node.view(), now.instant),
                 Item::Log(line) => self.world.log(line),
+                Item::Drain(done) => {
+                    self.world.request_host.drain(&mut self.node, now);
+                    self.draining = Some(done);
+                }
                 Item::Resign(done) => {
                     self.node.resign(now);
                     self.resigning = Some((done, count_led(&self.node)));
@@ -235,6 +242,7 @@ impl Engine {
         self.introduce_peers();
         carry_out(&mut self.outbox, &mut self.world);
         self.world.end_turn();
+        self.draining.take_if(|_| !self.node.is_draining());
         self.ending_waits.take_if(|_| !self.node.is_ending_waits());
         if let Some((_, led @ 1..)) = self.resigning.take_if(|_| !self.node.is_resigning()) {
             let kept = count_led(&self.node);

@@ -34,7 +34,7 @@ pub(crate) mod view;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ring_core::call::{Action, Failure, Reply};
 use ring_core::error::Refused;
@@ -48,7 +48,7 @@ use tokio::sync::{oneshot, watch};
 
 use self::metrics::{Metrics, measure};
 use self::starting::Starting;
-use self::threads::Threads;
+use self::threads::{DRAIN_TIME, Threads};
 use crate::error::{Error, OpenError};
 use crate::net::{Connections, DatagramCounts};
 use crate::options::Options;
@@ -87,9 +87,9 @@ impl Node {
     /// Starts a node and resolves when it is up.
     ///
     /// A member is up once it knows that the cluster is bootstrapped; this wait has no deadline. A
-    /// client is up once a member has admitted it, and fails if its deadline passes first. Dropping
-    /// the future stops the node and waits up to 5 s for its port and data directory to be
-    /// released.
+    /// client is up once a member has admitted it, and fails if its deadline passes first. It then
+    /// waits up to 0.5 s for its connections to a majority. Dropping the future stops the node and
+    /// waits up to 5 s for its port and data directory to be released.
     ///
     /// # Errors
     /// See [`OpenError`]. Each error names the cause, its location and the remedy.
@@ -347,9 +347,10 @@ impl Node {
 
     /// Shuts down the node, for all clones of this handle.
     ///
-    /// A member first transfers its leaderships to other members, and waits at most `election_min`
-    /// for that. Then this node's calls in flight fail with [`Failure::Closed`], all data is
-    /// written and synced, and connections, threads and files are closed.
+    /// A member first leaves the hash ring, sends new requests on to other members, and waits up to
+    /// 2 s for its running handlers. It then transfers its leaderships, and waits at most
+    /// `election_min` for that. Then this node's calls in flight fail with [`Failure::Closed`], all
+    /// data is written and synced, and connections, threads and files are closed.
     ///
     /// When this resolves, another node can open the data directory. Closing a halted node only
     /// releases its resources, and closing a closed node does nothing.
@@ -358,10 +359,19 @@ impl Node {
     /// [`Failure::OutcomeUnknown`] if an unresponsive disk prevents a thread from exiting. The data
     /// directory then stays locked until the process exits.
     pub async fn close(self) -> Result<(), Error> {
+        self.close_within(DRAIN_TIME).await
+    }
+
+    /// Like [`Node::close`], but waits up to `time` for the running handlers. The callers of those
+    /// that take longer continue as after a crash of this member.
+    ///
+    /// # Errors
+    /// The same as [`Node::close`].
+    pub async fn close_within(self, time: Duration) -> Result<(), Error> {
         let threads = self.inner.threads.lock().take();
         if let Some(threads) = threads {
             let (done, stopped) = oneshot::channel();
-            threads.close(move |gone| {
+            threads.close(time, move |gone| {
                 let _: Result<(), bool> = done.send(gone);
             });
             // The channel fails only if the shutdown thread could not start. The node was then
@@ -397,13 +407,29 @@ impl Node {
             }
         };
         tokio::select! {
-            done = up => done,
+            done = up => done?,
             () = given_up => {
                 let refused = match &*shared.events.phase().borrow() {
                     Phase::Opening { refused } => refused.clone(),
                     Phase::Up | Phase::Halted(_) | Phase::Closed => None,
                 };
-                Err(OpenError::Unreachable { join: shared.options.join.clone(), refused })
+                return Err(OpenError::Unreachable { join: shared.options.join.clone(), refused });
+            }
+        }
+        tokio::select! {
+            biased;
+            () = self.connected() => {}
+            () = self.inner.alarm(CONNECT_TIME) => {}
+        }
+        Ok(())
+    }
+
+    /// Resolves once a client is connected to a majority and knows the owners of keys.
+    async fn connected(&self) {
+        let (mut events, state) = (self.events(), &self.inner.shared.events);
+        while !(state.is_ready() && state.placement().members().len() > 0) {
+            if events.next().await.is_none() {
+                return;
             }
         }
     }
@@ -457,7 +483,7 @@ impl Inner {
     }
 
     /// A timer on the node's own runtime, so that the caller may use any executor.
-    pub(crate) fn alarm(&self, after: std::time::Duration) -> impl Future<Output = ()> + use<> {
+    pub(crate) fn alarm(&self, after: Duration) -> impl Future<Output = ()> + use<> {
         let (ring, rung) = oneshot::channel();
         if let Some(threads) = &*self.threads.lock() {
             threads.spawn(async move {
@@ -488,3 +514,6 @@ impl fmt::Debug for Inner {
             .finish_non_exhaustive()
     }
 }
+
+/// How long a client that is up waits for its other connections before `open` returns.
+const CONNECT_TIME: Duration = Duration::from_millis(500);

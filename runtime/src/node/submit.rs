@@ -2,6 +2,7 @@
 //! shutdown. Rust programs should use [`crate::Partition`].
 
 use std::sync::Arc;
+use std::sync::mpsc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,7 +16,9 @@ use super::Node;
 use crate::error::Error;
 use crate::semaphore::new_holder;
 use crate::shared::events::Phase;
+use crate::shared::inbox::Item;
 use crate::shared::leases::Offer;
+use crate::sys::mailbox::Closed;
 
 impl Node {
     /// Starts a call on a partition and returns its id, which is unique within this node. Writes to
@@ -87,6 +90,13 @@ impl Node {
         let failure = if write { Failure::OutcomeUnknown } else { Failure::Interrupted };
         done(request, Err(failure.into()));
         true
+    }
+
+    /// Takes the first step of a clean shutdown: this member leaves the hash ring, and sends new
+    /// requests to other members. It does not wait.
+    #[doc(hidden)]
+    pub fn drain(&self) {
+        let _: Result<(), Closed> = self.inner.shared.inbox.put(Item::Drain(mpsc::channel().0), 0);
     }
 
     /// Stops the node, for all clones of this handle, and blocks until it has stopped. With

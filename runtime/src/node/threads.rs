@@ -62,6 +62,8 @@ pub(crate) struct Threads {
     listening: Option<AbortHandle>,
     /// Closes when all connections have ended.
     connections: tokio::sync::mpsc::Receiver<()>,
+    /// How long a clean shutdown waits for the running handlers.
+    drain_time: Duration,
     /// The node's ports, released after the sockets are closed.
     ports: Vec<Port>,
     /// The locked data directory, released last.
@@ -82,7 +84,7 @@ type Started = (Arc<Shared>, Threads, Option<SocketAddr>);
 
 /// Starts a node. On failure, everything started so far is stopped.
 pub(crate) fn start(options: Options, listener: Option<Listener>) -> Result<Started, OpenError> {
-    let shared = Arc::new(Shared::new(options.without_blanks()));
+    let shared = Arc::new(Shared::new(options.without_blanks().with_client_name()));
     let logger = shared.logger.clone();
     logger.run(|| start_logged(shared, listener))
 }
@@ -120,6 +122,7 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
         handlers: OnceLock::new(),
         listening: None,
         connections,
+        drain_time: DRAIN_TIME,
         ports: (datagrams.as_ref().and_then(|(socket, _)| Port::of_datagrams(socket)).into_iter())
             .chain(scraped.iter().filter_map(Port::of_listener))
             .collect(),
@@ -173,6 +176,10 @@ fn new_core(config: Config, restored: Restored, shared: &Shared) -> Result<Node,
     // Make core (the protocol state machine) deliver every request to the runtime. The runtime
     // rejects those that have no handler.
     node.serve_requests();
+    // The attempts of a custom transport may be slow and costly.
+    if shared.options.transport.is_some() {
+        node.dial_one_at_a_time();
+    }
     if shared.options.client {
         node.place_with(placements::shared);
     }
@@ -320,8 +327,9 @@ impl Threads {
 
     /// Shuts down cleanly on a new thread, then calls `done`. The argument of `done` is true if all
     /// threads have exited.
-    pub(crate) fn close(mut self, done: impl FnOnce(bool) + Send + 'static) {
+    pub(crate) fn close(mut self, drain_time: Duration, done: impl FnOnce(bool) + Send + 'static) {
         self.shared.set_stopping();
+        self.drain_time = drain_time;
         // A client without leases or claims can stop immediately. A member must first respond to
         // the watches that are waiting on it.
         if self.shared.options.client && !self.shared.calls.may_hold() {
@@ -376,6 +384,8 @@ impl Threads {
         drop(running);
         self.shared.set_stopping();
         if in_order {
+            // Running handlers may still need their leases.
+            self.shared.inbox.drain(self.drain_time);
             // Mark the leases as lost before releasing them, so that local holders see the loss
             // before other nodes can acquire the leases.
             self.shared.events.held.lose_all();
@@ -478,6 +488,8 @@ async fn watch_core(shared: Weak<Shared>, requests: Weak<Requests>) {
 
 /// The maximum time for which dropping a node blocks.
 pub(crate) const STOP_TIME: Duration = Duration::from_secs(5);
+/// How long a closing member waits for its running handlers, unless the caller gives a time.
+pub(crate) const DRAIN_TIME: Duration = Duration::from_secs(2);
 /// How long the threads may take to exit, allowing for a sync on a slow disk.
 const CORE_TIME: Duration = Duration::from_secs(30);
 /// How long the connections may take to send their queues.

@@ -21,7 +21,8 @@ use crate::security::{Keys, Secret};
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The name of this node. A member's name is one of `members`; a client may use any name.
-    /// Default: `one`.
+    /// Default: `one`. A client with this name uses its host name and process id instead, such as
+    /// `web-3:4711`.
     pub name: String,
     /// The cluster name. Nodes with different cluster names reject each other. Default: `ring`.
     pub cluster: String,
@@ -210,6 +211,15 @@ impl Options {
             let members = self.members.iter_mut().map(|(_, address)| address);
             let own = self.listen.iter_mut().chain(&mut self.advertise);
             members.chain(&mut self.join).chain(own).for_each(trim);
+        }
+        self
+    }
+
+    /// Gives an unnamed client a name by which operators can find its process.
+    pub(crate) fn with_client_name(mut self) -> Self {
+        if self.client && self.name == Config::default().name {
+            let machine = rustix::system::uname();
+            self.name = format!("{}:{}", machine.nodename().to_string_lossy(), std::process::id());
         }
         self
     }

@@ -2,6 +2,8 @@
 //! cluster's data format (*format 6*), and fail with [`Failure::Older`](crate::Failure::Older)
 //! while the cluster has older members.
 
+use std::time::{SystemTime, UNIX_EPOCH};
+
 use bytes::Bytes;
 use ring_core::call::{Action, KeyAction, KeyLife, Reply};
 use ring_core::error::Refused;
@@ -30,14 +32,31 @@ impl Partition {
         expiry: Expiry,
     ) -> Result<Revision, Error> {
         let (key, value) = (key.into(), value.into());
-        // Only `Keep` needs format 6.
+        // A TTL and an ephemeral key use actions that older clusters also support.
         self.write(match expiry {
             Expiry::Never => Action::Put { key, value },
             Expiry::After(time) => Action::PutLiving { key, value, life: KeyLife::For(time) },
             Expiry::WhileUp => Action::PutLiving { key, value, life: KeyLife::WithNode },
-            Expiry::Keep | Expiry::Lease(_) => action(KeyCommand::Put { key, value, expiry }),
+            Expiry::Keep | Expiry::At(_) | Expiry::Lease(_) => {
+                action(KeyCommand::Put { key, value, expiry })
+            }
         })
         .await
+    }
+
+    /// Sets a key that expires at `time`, by the wall clock of the shard's leader. Unlike a TTL,
+    /// this also counts the time for which the cluster was stopped. See [`expires_at`].
+    ///
+    /// # Errors
+    /// The same as [`Partition::put_with`].
+    #[doc(alias = "expires_at")]
+    pub async fn put_until(
+        &self,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+        time: SystemTime,
+    ) -> Result<Revision, Error> {
+        self.put_with(key, value, expires_at(time)).await
     }
 
     /// Sets a key and its expiry if the key matches `expect`. With `Expect::Value(None)` and a TTL,
@@ -126,16 +145,22 @@ impl Partition {
     /// remain. The deadline applies to each batch separately.
     ///
     /// # Errors
-    /// See [`Partition`]; [`Refused::Invalid`] for a range that is reversed or limited. After any
-    /// other error some keys may have been deleted, and the call is safe to repeat.
+    /// See [`Partition`]; [`Refused::Invalid`] for a range that is reversed or limited. A failure
+    /// after the first deletion is [`Error::Incomplete`]. The call is safe to repeat.
     pub async fn delete_range(&self, range: Range) -> Result<u64, Error> {
         if range.reverse || range.limit.is_some() {
             let what = "a deletion of a range that is reversed or limited";
             return Err(Refused::Invalid { what }.into());
         }
+        let mut deleted = 0;
+        let result = self.delete_batches(range, &mut deleted).await;
+        result.map(|()| deleted).map_err(|error| error.after(deleted, "keys deleted"))
+    }
+
+    async fn delete_batches(&self, range: Range, deleted: &mut u64) -> Result<(), Error> {
         let limits = &self.shared().options.limits;
         let limit = u32::try_from(limits.batch_ops.min(DELETED_KEYS_MAX)).unwrap_or(u32::MAX);
-        let (mut position, mut deleted) = (Some(range.from), 0);
+        let mut position = Some(range.from);
         while let Some(from) = position {
             let list = KeyAction::Keys { from, to: range.to.clone(), limit };
             let reply = self.call(Action::Key(list)).await?;
@@ -144,11 +169,11 @@ impl Partition {
             for keys in names.chunks((limits.batch_bytes / longest).max(1)) {
                 let changes = keys.iter().map(|key| Change { key: key.clone(), value: None });
                 self.batch(changes.collect()).await?;
+                *deleted += len_u64(keys.len());
             }
-            deleted += len_u64(names.len());
             position = next;
         }
-        Ok(deleted)
+        Ok(())
     }
 
     /// Deletes all keys, as [`Partition::delete_range`] does.
@@ -164,6 +189,14 @@ impl Partition {
         let Reply::Written { revision } = reply else { return wrong(&reply) };
         Ok(revision)
     }
+}
+
+/// The [`Expiry::At`] for a point in time, which is rounded up to milliseconds. A write with this
+/// expiry needs format 7, and so fails until all members run 0.4.0.
+#[must_use]
+pub fn expires_at(time: SystemTime) -> Expiry {
+    let nanos = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
+    Expiry::At(u64::try_from(nanos.div_ceil(1_000_000)).unwrap_or(u64::MAX))
 }
 
 fn action(command: KeyCommand<Bytes>) -> Action {

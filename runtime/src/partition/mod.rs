@@ -53,7 +53,7 @@ pub struct Local {
     /// The value, or `None` if the key does not exist.
     pub value: Option<Value>,
     /// An upper bound on staleness: the read reflects every write that was acknowledged more than
-    /// this long before the response arrived. The bound is the time since the replica last
+    /// this long before the call returned. The bound is the time since the replica last
     /// confirmed that it was up to date. That confirmation involves the leader and a majority. The
     /// bound therefore grows while the replica is disconnected. `None` if the replica has had no
     /// such confirmation since it started.
@@ -80,6 +80,9 @@ pub struct Info {
     pub shard: GroupId,
     /// The members that hold replicas of the shard.
     pub replicas: Vec<MemberId>,
+    /// The members whose replicas vote now. They differ from `replicas` while the shard moves.
+    /// Until all members run 0.4.0, the list is empty during a move.
+    pub voters: Vec<MemberId>,
     /// The shard's leader, if known.
     pub leader: Option<MemberId>,
     /// The number of keys in the partition.
@@ -306,12 +309,13 @@ impl Partition {
     /// See [`Partition`].
     pub async fn info(&self) -> Result<Info, Error> {
         let reply = self.call(Action::Info).await?;
-        let Reply::Info { info, replicas, leader } = reply else {
+        let Reply::Info { info, replicas, voters, leader } = reply else {
             return wrong(&reply);
         };
         Ok(Info {
             shard: info.group,
             replicas,
+            voters,
             leader,
             keys: info.keys,
             bytes: info.bytes,

@@ -106,6 +106,8 @@ pub(super) struct HandlerState {
     aborted: AtomicBool,
     /// Notified when one of these flags is set.
     changed: Notify,
+    /// See [`Incoming::decline`].
+    declined: AtomicBool,
     /// Streams that the handler has added to its response.
     added: Mutex<Vec<(String, Way, Ends)>>,
     on_answered: Mutex<Option<OnAnswered>>,
@@ -253,6 +255,13 @@ impl Incoming {
         self.given.gone.load(Ordering::Acquire)
     }
 
+    /// Declares that the request has had no effect. If the handler then fails while its member is
+    /// closing, the caller tries the next member instead of receiving the error.
+    #[doc(hidden)]
+    pub fn decline(&self) {
+        self.given.declined.store(true, Ordering::Release);
+    }
+
     /// Registers a callback that runs once this node has the response, regardless of how the
     /// handler ends. From then on, the response is sent even if the node is closed, and the streams
     /// that the response adds are writable. The argument is false if the node stopped first.
@@ -313,6 +322,10 @@ impl HandlerState {
     pub(super) fn abort(&self) {
         self.aborted.store(true, Ordering::Release);
         self.notify_gone();
+    }
+
+    pub(super) fn is_declined(&self) -> bool {
+        self.declined.load(Ordering::Acquire)
     }
 
     fn is_aborted(&self) -> bool {

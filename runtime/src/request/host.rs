@@ -18,7 +18,7 @@ use super::asking::Answer;
 use super::handler::{HandlerState, Job};
 use super::launch::launch;
 use super::stream::Open;
-use super::{Incoming, Requests, Response};
+use super::{HandlerError, Incoming, Requests, Response};
 use crate::error::Error;
 use crate::shared::request_command::{OutgoingRequest, RequestCommand};
 use crate::shared::stream_state::Ends;
@@ -34,11 +34,15 @@ pub(crate) struct RequestHost {
     /// together at its end.
     jobs: Vec<(runtime::Handle, Job)>,
     answers: Vec<(RequestId, Answer)>,
+    /// Whether the node is a member that has begun to close.
+    is_draining: bool,
 }
 
 struct Handled {
     given: Arc<HandlerState>,
     streams: u16,
+    /// Whether this node is also the caller.
+    is_own: bool,
     /// A command to close a response's stream can arrive before the response itself. Such commands
     /// wait here until core has the response.
     early: Vec<RequestCommand>,
@@ -53,7 +57,14 @@ impl RequestHost {
             ends: BTreeMap::new(),
             jobs: Vec::new(),
             answers: Vec::new(),
+            is_draining: false,
         }
+    }
+
+    /// Begins a clean shutdown: see [`Node::drain_requests`].
+    pub(crate) fn drain(&mut self, node: &mut Node, now: Now) {
+        self.is_draining = !self.requests.shared.options.client;
+        node.drain_requests(now);
     }
 
     /// Passes a command from the application to core.
@@ -124,7 +135,19 @@ impl RequestHost {
         ends: Vec<Ends>,
     ) -> Vec<RequestCommand> {
         let handled = self.handled.remove(&handle);
-        let is_sent = node.respond(handle, result);
+        let is_declined = handled.as_ref().is_some_and(|handled| handled.given.is_declined());
+        let is_own = handled.as_ref().is_some_and(|handled| handled.is_own);
+        let is_sent = match result {
+            Err(_) if self.is_draining && is_declined => node.respond(handle, Err(Fault::NoRoute)),
+            // An error would be final. Without a response, the caller continues as after a crash.
+            Err(Fault::Handler { code: HandlerError::DROPPED, .. })
+                if self.is_draining && !is_own =>
+            {
+                node.abandon_request(handle);
+                false
+            }
+            result => node.respond(handle, result),
+        };
         let Some(handled) = handled.filter(|_| is_sent) else {
             for ends in ends {
                 ends.break_both(Broken::Request);
@@ -197,10 +220,11 @@ impl RequestHost {
             self.ends.insert(stream, ends);
         }
         let streams = count(handle.streams.len());
+        let is_own = self.requests.shared.me.get() == Some(&handle.id.caller);
         let given = Arc::<HandlerState>::default();
         let incoming = Incoming::new(handle, open, Arc::clone(&self.requests), Arc::clone(&given));
         self.jobs.extend(handler.job(incoming));
-        self.handled.insert(id, Handled { given, streams, early: Vec::new() });
+        self.handled.insert(id, Handled { given, streams, is_own, early: Vec::new() });
     }
 
     fn gone(&mut self, handle: HandleId, why: Gone) {

@@ -13,6 +13,7 @@ use ring_core::error::Refused;
 use ring_core::ids::{RequestId, len_u64};
 use ring_core::shard::command::show_name;
 use ring_core::shard::kv::command::KeyCommand;
+use ring_core::shard::kv::query::Ttl;
 use ring_core::shard::topic::command::{ProcOp, TopicOutcome};
 use ring_core::shard::topic::id::ClaimToken;
 use ring_core::time::Instant;
@@ -147,7 +148,11 @@ impl Calls {
         action: Action,
         deadline: Duration,
     ) -> Result<Reply, Error> {
-        let (done, mut answer) = completion();
+        let (clock, (sender, mut answer)) = (self.clock, oneshot::channel());
+        let done: Completion = Box::new(move |_, result| {
+            let has_time = matches!(result, Ok(Reply::Local { .. } | Reply::Ttl(_)));
+            drop(sender.send((result, has_time.then(|| clock.instant()))));
+        });
         let rounds = self.rounds.load(Ordering::Relaxed);
         let deferred = match self.enter(partition, action, deadline, done)? {
             // Callers whose calls completed in the same turn tend to call again together. Defer the
@@ -173,7 +178,17 @@ impl Calls {
             is_deferred = is_deferred && turn.as_mut().poll(cx).is_pending();
             Pin::new(&mut answer).poll(cx)
         });
-        on_any_executor(answer).await.unwrap_or(Err(Refused::Halted.into()))
+        let (result, at) = on_any_executor(answer).await.map_err(|_| Refused::Halted)?;
+        // The caller's task may run long after the result has arrived.
+        match (result, at.map(|at| clock.instant().since(at))) {
+            (Ok(Reply::Local { found, age }), Some(waited)) => {
+                Ok(Reply::Local { found, age: age.map(|age| age.saturating_add(waited)) })
+            }
+            (Ok(Reply::Ttl(Some(Ttl::Left(left)))), Some(waited)) => {
+                Ok(Reply::Ttl(Some(Ttl::Left(left.saturating_sub(waited)))))
+            }
+            (result, _) => result,
+        }
     }
 
     /// Like `call`, but passes the result to `answer`, exactly once. If this returns an error,

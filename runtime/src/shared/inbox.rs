@@ -96,6 +96,9 @@ pub(crate) enum Item {
     Look(Look),
     /// Log output from a thread whose own output does not reach this node's logger.
     Log(Box<dyn FnOnce() + Send>),
+    /// The node is about to close: send new requests to other members. Drop the channel's sender
+    /// when the running handlers have responded.
+    Drain(mpsc::Sender<()>),
     /// The node is about to close: transfer its leaderships, then drop the channel's sender.
     Resign(mpsc::Sender<()>),
     /// The node is about to close: respond to the waiting watches, then drop the channel's sender.
@@ -331,6 +334,12 @@ impl Inbox {
     /// resume on that replica only from the current revision.
     pub(crate) fn end_waits(&self) {
         self.put_and_wait(Item::EndWaits, END_WAITS_TIMEOUT);
+    }
+
+    /// Sends new requests to other members, and blocks until the running handlers have responded
+    /// or `timeout` has passed.
+    pub(crate) fn drain(&self, timeout: std::time::Duration) {
+        self.put_and_wait(Item::Drain, timeout);
     }
 
     /// Transfers this member's leaderships, and blocks until the transfers end or time out.

@@ -194,9 +194,15 @@ impl Topic {
     /// atomic.
     ///
     /// # Errors
-    /// [`TopicError::InUse`] if other callers keep creating procs. See also [`Topic`]. Some procs
-    /// may already have been destroyed.
+    /// See [`Topic`]. A failure after the first proc was destroyed is [`Error::Incomplete`]. Its
+    /// cause is [`TopicError::InUse`] if other callers keep creating procs.
     pub async fn force_delete(&self) -> Result<(), Error> {
+        let mut destroyed = 0;
+        let result = self.delete_with_procs(&mut destroyed).await;
+        result.map_err(|error| error.after(destroyed, "procs destroyed"))
+    }
+
+    async fn delete_with_procs(&self, destroyed: &mut u64) -> Result<(), Error> {
         // Try the deletion before destroying any proc. If the cluster is too old to delete topics,
         // the call then fails and the procs remain.
         let mut result = self.delete().await;
@@ -205,7 +211,8 @@ impl Topic {
                 break;
             }
             for info in self.procs().await? {
-                unless_gone(self.existing_proc(&show_name(&info.name)).destroy().await)?;
+                let proc = self.existing_proc(&show_name(&info.name));
+                *destroyed += u64::from(unless_gone(proc.destroy().await)?.is_some());
             }
             result = match self.delete().await {
                 Err(Error::Topic(TopicError::NoTopic)) => Ok(()), // The topic had only procs.

@@ -23,8 +23,14 @@ impl Topic {
     ///
     /// # Errors
     /// [`Refused::Invalid`] if a record names no source topic and `to` is `None`. See also
-    /// [`Topic::info`]. Earlier records may already have moved.
+    /// [`Topic::info`]. A failure after the first record has moved is [`Error::Incomplete`].
     pub async fn replay(&self, to: Option<&str>) -> Result<u64, Error> {
+        let mut moved = 0;
+        let result = self.move_records(to, &mut moved).await;
+        result.map(|()| moved).map_err(|error| error.after(moved, "records moved"))
+    }
+
+    async fn move_records(&self, to: Option<&str>, moved: &mut u64) -> Result<(), Error> {
         if to == Some(self.name()) {
             return Err(
                 Refused::Invalid { what: "a replay into the same topic: name another" }.into()
@@ -36,13 +42,13 @@ impl Topic {
         if matches!(proc.inspect().await, Err(Error::Topic(TopicError::NoProc))) {
             // A proc prevents pruning, so do not create the proc if no record can be moved.
             let mut records = self.range(..).limit(1);
-            let Some((_, headers)) = records.next_with_headers().await? else { return Ok(0) };
+            let Some((_, headers)) = records.next_with_headers().await? else { return Ok(()) };
             if to.is_none() && headers.get(Headers::DEAD_TOPIC).is_none() {
                 return Err(Refused::Invalid { what: NO_SOURCE }.into());
             }
         }
         proc.create().await?;
-        let (mut moved, mut batch) = (0, APPENDS_MAX);
+        let mut batch = APPENDS_MAX;
         while let left @ 1.. = end.saturating_sub(proc.inspect().await?.next) {
             let count = u32::try_from(left.min(len_u64(batch))).expect("at most APPENDS_MAX");
             let Some(claim) = proc.claim(count, WAIT).await? else { continue };
@@ -69,7 +75,7 @@ impl Topic {
             }
             batch = APPENDS_MAX;
             match claim.ack_commit_with(letters).await {
-                Ok(ids) => moved += len_u64(ids.len()),
+                Ok(ids) => *moved += len_u64(ids.len()),
                 Err(Error::Topic(TopicError::Fenced)) => {}
                 Err(error) => {
                     self.node.give_back(&claim.token);
@@ -77,7 +83,7 @@ impl Topic {
                 }
             }
         }
-        Ok(moved)
+        Ok(())
     }
 }
 

@@ -21,6 +21,7 @@ use ring_core::wal::Recovered;
 use ring_core::wal::record::{Batch, Record};
 use ring_core::wire::Message;
 use ring_core::wire::message::AskError;
+use ring_core::wire::message::Fitness;
 
 /// How often one or more runs reached each coverage point.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -226,6 +227,9 @@ impl CoverageTracker {
                     }
                 }
             }
+            Message::OfferResponse { fitness, .. } => {
+                reached.add_if(CoveragePoint::OfferDeclined, *fitness != Fitness::Ready);
+            }
             Message::Busy { .. } => reached.add(CoveragePoint::ProposeBusy),
             Message::Answer { result: Err(AskError::Busy), .. } => {
                 reached.add(CoveragePoint::ReadBusy)
@@ -263,6 +267,8 @@ impl CoverageTracker {
             | Message::RequestsSent { .. }
             | Message::StreamCredit { .. }
             | Message::Tunnel { .. }
+            | Message::Offer { .. }
+            | Message::Receiving
             | Message::Ping
             | Message::Pong => {}
         }

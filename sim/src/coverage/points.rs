@@ -105,6 +105,8 @@ coverage_points! {
     StatusOfPeer: "reply: the status of another member",
     ReplicationRead: "reply: the replication factor was read",
     TtlRead: "reply: the remaining time of a TTL",
+    WallTtlRead: "reply: the remaining time of a key that expires by the wall clock",
+    OfferDeclined: "leadership: a member was not ready for an offered leadership",
     AcquireRepeated: "lease: a repeated acquire returned the existing lease",
     RepeatFailed: "lease: a repeated acquire failed",
     AcquireCancelled: "lease: acquire cancelled",

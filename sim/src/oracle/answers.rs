@@ -174,11 +174,12 @@ impl Oracle {
         }
     }
 
-    /// Checks a store's response to a query at its applied index.
+    /// Checks a store's response to a query at its applied index and the wall-clock time of the
+    /// read.
     pub fn on_store_read(
         &mut self,
         member: usize,
-        (group, applied): (GroupId, LogIndex),
+        (group, applied, wall_ms): (GroupId, LogIndex, u64),
         query: &Query,
         answer: &Answer,
     ) {
@@ -188,7 +189,7 @@ impl Oracle {
         }
         let nothing = Shard::default();
         let shard = self.answers.shards.get(&group).unwrap_or(&nothing);
-        if let Err(problem) = shard.check_read(group, applied, query, answer) {
+        if let Err(problem) = shard.check_read(group, (applied, wall_ms), query, answer) {
             self.fail("TRUTH", format!("{}: {group}: {problem}", name(member)));
         }
     }

@@ -3,7 +3,8 @@
 //! need no agreement between nodes.
 //!
 //! 1. The live members are the registered members that the failure detector considers present. For
-//!    a member that the detector does not know, the link decides.
+//!    a member that the detector does not know, the link decides. A member that shuts down has
+//!    announced its departure, but may still count itself.
 //! 2. The peers that the application sees as present are the other live members.
 //! 3. The hash ring consists of the live members that are not leaving, with their weights.
 //! 4. A node that reports its ring has reported the current one.
@@ -27,7 +28,7 @@ impl Oracle {
     pub(crate) fn check_derived(
         &mut self,
         machine: usize,
-        node: &Node,
+        (node, is_closing): (&Node, bool),
         reported: Option<Option<&Placement>>,
     ) {
         let view = node.view();
@@ -43,17 +44,18 @@ impl Oracle {
                 &founders
             }
         };
-        let found =
-            check_alive(view, registered).and_then(|()| check_ring(view, registered, reported));
+        let found = check_alive(view, registered, is_closing)
+            .and_then(|()| check_ring(view, registered, reported));
         if let Err(problem) = found {
             self.fail("DERIVED", format!("{problem}, on {}", name(machine)));
         }
     }
 }
 
-fn check_alive(view: View<'_>, registered: &[Registered]) -> Result<(), String> {
+fn check_alive(view: View<'_>, registered: &[Registered], is_closing: bool) -> Result<(), String> {
     let is_wrong = |id: MemberId| {
-        should_be_alive(view, id).is_some_and(|expected| expected != is_alive(view, id))
+        let expected = should_be_alive(view, id).filter(|_| !is_closing || id != view.me());
+        expected.is_some_and(|expected| expected != is_alive(view, id))
     };
     let stranger = view.alive().find(|id| registered.iter().all(|member| member.id != *id));
     if let Some(id) = stranger.or(registered.iter().map(|it| it.id).find(|id| is_wrong(*id))) {

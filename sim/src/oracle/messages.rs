@@ -53,6 +53,9 @@ impl Oracle {
             | Message::RequestsSent { .. }
             | Message::StreamCredit { .. }
             | Message::Tunnel { .. }
+            | Message::Offer { .. }
+            | Message::OfferResponse { .. }
+            | Message::Receiving
             | Message::Ping
             | Message::Pong => false,
         }

@@ -6,8 +6,8 @@
 //!    (at startup, without a majority, or without a leader), or [`LAG_MAX`] ago;
 //! 4. may vote, which after an unclean shutdown takes one election timeout. A clean shutdown within
 //!    that time does not shorten it;
-//! 5. has a voting replica in each group in which its registry table makes it a voter, when it is
-//!    ready for the first time.
+//! 5. has a replica in each group in which its registry table makes it a voter, when it is ready
+//!    for the first time. The replica may still be a learner, to which rules 2 and 3 then apply.
 //!
 //! Conversely, every node of a healthy cluster is ready. All times are on the node's own clock.
 
@@ -202,8 +202,9 @@ impl Observed {
         for assignment in table.iter().flat_map(|table| &table.groups) {
             let group = assignment.group;
             let is_assigned = assignment.voters.iter().any(|voter| voter.member == view.me());
-            if is_assigned && !view.group(group).is_some_and(|replica| is_voter(replica.raft())) {
-                return Err(format!("is ready before it has become a voter of {group}"));
+            let has_joined = |raft: &Raft| raft.membership().on_member(view.me()).is_some();
+            if is_assigned && !view.group(group).is_some_and(|replica| has_joined(replica.raft())) {
+                return Err(format!("is ready before it has joined {group}"));
             }
         }
         Ok(())

@@ -16,6 +16,7 @@ use ring_core::shard::kv::command::{Expiry, KeyCommand, Write};
 use ring_core::shard::transaction::command::Op;
 
 use super::pick;
+use crate::lock;
 use crate::oracle::COUNTER;
 use crate::plan::Plan;
 use crate::world::Sim;
@@ -103,7 +104,13 @@ impl KeyUser {
             }
         };
         let partition = pick(&mut self.rng, &self.partitions);
+        let at = command.writes().find(|(.., expiry)| matches!(expiry, Expiry::At(_)));
+        let read = at.map(|(key, ..)| KeyAction::Ttl { key: key.clone() });
         self.call(&partition, KeyAction::Write(command)).await;
+        // Such a key is short-lived, so other reads rarely find it.
+        if let Some(read) = read {
+            self.call(&partition, read).await;
+        }
     }
 
     async fn read(&mut self) {
@@ -203,8 +210,11 @@ impl KeyUser {
     fn expiry(&mut self) -> Expiry {
         let short = self.rng.duration(self.round_trip, 6 * self.round_trip);
         let long = self.rng.duration(self.round_trip, Duration::from_secs(3) + self.round_trip);
+        let wall_ms = lock(&self.sim.machines[self.home].clock).now(self.sim.now()).wall_ms;
+        let at = Expiry::At(wall_ms + self.rng.below(3_500) - 500);
         let [short, long] = [short, long].map(Expiry::After);
-        pick(&mut self.rng, &[short, long, long, Expiry::WhileUp, Expiry::Keep, Expiry::Never])
+        let all = [short, long, long, at, at, Expiry::WhileUp, Expiry::Keep, Expiry::Never];
+        pick(&mut self.rng, &all)
     }
 
     /// Returns a unique value.

@@ -44,7 +44,7 @@ message_kinds! {
     QueryResult: Message::Answer { result: Ok(_), .. } | Message::LocalAnswer { .. },
     QueryError: Message::Answer { result: Err(_), .. },
     Status: Message::AskStatus { .. } | Message::Status { .. },
-    Ping: Message::Ping | Message::Pong,
+    Ping: Message::Ping | Message::Pong | Message::Receiving,
     Table: Message::Table(_),
     TableVersion: Message::TableVersion(_),
     Register: Message::Register { .. },
@@ -73,4 +73,6 @@ message_kinds! {
     TimeoutNow: Message::Raft(Raft { body: Body::TimeoutNow, .. }),
     ReadIndex: Message::Raft(Raft { body: Body::ReadIndex { .. }, .. }),
     ReadIndexResponse: Message::Raft(Raft { body: Body::ReadIndexAnswer { .. }, .. }),
+    Offer: Message::Offer { .. },
+    OfferResponse: Message::OfferResponse { .. },
 }

@@ -16,6 +16,7 @@ use madsim::runtime::Handle;
 use ring_core::call::{Action, Call};
 use ring_core::event::Halt;
 use ring_core::ids::{ConnId, GroupId, LogIndex, RequestId};
+use ring_core::io::ProgressMeter;
 use ring_core::membership::Incarnation;
 use ring_core::node::StartError;
 use ring_core::rng::Rng;
@@ -334,11 +335,8 @@ impl Process {
         self.watch_memberships();
         self.watch_view();
         let reported = self.machine().config.watch_ring.then_some(self.world.placement.as_deref());
-        // In its last turn, a node does not remove itself from its own ring.
-        if !self.lifecycle.has_stopped {
-            let (me, node) = (self.world.me, &self.node);
-            self.world.sim.oracle(|oracle| oracle.check_derived(me, node, reported));
-        }
+        let (me, node) = (self.world.me, (&self.node, self.lifecycle.is_shutting_down()));
+        self.world.sim.oracle(|oracle| oracle.check_derived(me, node, reported));
         self.watch_ring();
         self.check_heartbeats();
         self.world.sim.leaks.on_turn(self.world.me, &self.node, self.worker.as_ref());
@@ -616,6 +614,10 @@ impl Process {
                 if !self.world.conns.contains_key(&conn) {
                     return;
                 }
+                // A parcel arrives whole, so a large one stands for a transfer in many reads.
+                if ProgressMeter::default().on_read(parcel.bytes.len(), Default::default) {
+                    self.scratch.inputs.push(Input::Progress { conn });
+                }
                 let mut messages = std::mem::take(&mut self.scratch.messages);
                 let whole = self.world.receive(conn, &parcel, &mut messages);
                 if lock(&self.machine().state).uninformed {
@@ -738,6 +740,7 @@ impl Process {
                     Input::Disconnected { conn } => conn.0 ^ 4 << 60,
                     Input::Datagram { bytes, .. } => ring_core::ids::len_u64(bytes.len()) ^ 9 << 60,
                     Input::Sent { conn } => conn.0 ^ 10 << 60,
+                    Input::Progress { conn } => conn.0 ^ 11 << 60,
                     Input::Wakeup => 5 << 60,
                     Input::Stored { upto } => upto.0 ^ 6 << 60,
                     Input::LogFailed { .. } => 7 << 60,

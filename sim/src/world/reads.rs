@@ -13,7 +13,8 @@ use crate::world::Sim;
 #[derive(Debug, Default)]
 pub(crate) struct StoreReads {
     applied: BTreeMap<GroupId, LogIndex>,
-    open: BTreeMap<ReadId, (GroupId, Query)>,
+    /// The open reads, each with its wall-clock time.
+    open: BTreeMap<ReadId, (GroupId, Query, u64)>,
     /// For each deferred read, the applied index when the read was last deferred. If the store
     /// counts keys in several steps, the result reflects that index.
     deferred: BTreeMap<ReadId, LogIndex>,
@@ -32,10 +33,10 @@ impl StoreReads {
     /// Records the reads among the tasks that the store is about to run.
     pub(crate) fn on_tasks(&mut self, tasks: &[StoreTask]) {
         for task in tasks {
-            if let StoreTask::Read { read, group, query, .. } = task
+            if let StoreTask::Read { read, group, query, wall_ms, .. } = task
                 && !matches!(query, Query::Watch(_))
             {
-                self.open.insert(*read, (*group, query.clone()));
+                self.open.insert(*read, (*group, query.clone(), *wall_ms));
             }
         }
     }
@@ -52,24 +53,26 @@ impl StoreReads {
                 }
                 StoreDone::Dropped { group } => {
                     let last = self.applied.remove(group).unwrap_or_default();
-                    for (read, (of, query)) in &self.open {
+                    for (read, (of, query, _)) in &self.open {
                         if of == group && query.may_wait() && matches!(query, Query::Semaphore(_)) {
                             self.dropped.insert(*read, last);
                         }
                     }
                 }
                 StoreDone::Read { read, answer } => {
-                    let Some((group, query)) = self.open.remove(read) else { continue };
+                    let Some((group, query, wall_ms)) = self.open.remove(read) else { continue };
                     let counted =
                         if let Answer::Info(info) = answer { Some(info.applied) } else { None };
                     let applied = self.deferred.remove(read).filter(|&at| counted == Some(at));
                     let applied = applied.or(self.dropped.remove(read));
                     let applied = applied.or(self.applied.get(&group).copied()).unwrap_or_default();
-                    sim.oracle(|oracle| oracle.on_store_read(me, (group, applied), &query, answer));
+                    sim.oracle(|oracle| {
+                        oracle.on_store_read(me, (group, applied, wall_ms), &query, answer)
+                    });
                 }
                 StoreDone::Deferred { read } => {
                     let applied =
-                        self.open.get(read).and_then(|(group, _)| self.applied.get(group));
+                        self.open.get(read).and_then(|(group, ..)| self.applied.get(group));
                     self.deferred.insert(*read, applied.copied().unwrap_or_default());
                 }
                 StoreDone::Persisted { .. }

@@ -11,6 +11,7 @@ use ring_core::ids::{ConnId, GroupId, LogIndex, Term};
 use ring_core::membership::SyncMessage;
 use ring_core::raft::message::Body;
 use ring_core::wire::Message;
+use ring_core::wire::message::Fitness;
 use ring_core::wire::tunnel::Tunneled;
 
 use crate::world::clock::Nanos;
@@ -200,6 +201,11 @@ impl Brief {
                     plain("close tunnel", none, *channel, 0)
                 }
             },
+            Message::Offer { group, term } => plain("offer", *group, term.0, 0),
+            Message::OfferResponse { group, term, fitness } => {
+                plain("offer response", *group, term.0, u64::from(*fitness == Fitness::Ready))
+            }
+            Message::Receiving => plain("receiving", none, 0, 0),
             Message::Ping => plain("ping", none, 0, 0),
             Message::Pong => plain("pong", none, 0, 0),
             Message::Table(table) => plain("table", none, table.version, table.moving()),

@@ -182,6 +182,7 @@ impl From<Error> for Failed {
             Error::Failed(Failure::Older) => "old_cluster",
             Error::Request(RequestFailure::Cancelled { .. }) => "cancelled",
             Error::Failed(Failure::OutcomeUnknown)
+            | Error::Incomplete(_)
             | Error::Request(RequestFailure::OutcomeUnknown) => "outcome_unknown",
         };
         Self(code, Answer::default())

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar, Unpack, overload
 
 from libring._backups import BackupSummary, backup_job
-from libring._errors import InvalidArgument, error_of
+from libring._errors import InvalidArgument, RingError, error_of
 from libring._events import Events, News
 from libring._health import STOPPING, Health, check_health
 from libring._native.core import CAUSES, Answer, Core, Told, in_thread, new_error
@@ -139,8 +139,9 @@ class Node(Topics):
     async def close(self, *, timeout: Duration | None = None) -> None:
         """Closes the node; it can be opened again later.
 
-        Incoming requests and operations in flight complete first, for at most `timeout` seconds;
-        if `timeout` is not given, each of them keeps its own timeout. Closing is idempotent.
+        A member passes new requests on to other members. Running handlers and operations in flight
+        complete first, for at most `timeout` seconds; if `timeout` is not given, each of them keeps
+        its own timeout. Closing is idempotent.
         """
         core = self.core
         if core.loop is None:
@@ -155,10 +156,12 @@ class Node(Topics):
     async def _close(self, nanos: int) -> None:
         core = self.core
         try:
-            self._handlers.remove_all()
+            with suppress(RingError):  # a halted node has no requests to pass on
+                self._ask(Op(lib.RING_OP_DRAIN))
             under_way = [request.task for request in core.requests.values() if request.task]
             if under_way:
                 await asyncio.wait(under_way, timeout=nanos / 1e9 if nanos > 0 else None)
+            self._handlers.remove_all()
             for known in core.consumers.valuerefs():
                 if (consumer := known()) is not None:
                     consumer.abandon()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+import socket
 import warnings
 from asyncio import AbstractEventLoop
 from collections.abc import Callable, Iterable, Mapping
@@ -25,7 +26,10 @@ class Options(TypedDict, total=False):
     """The keywords of `open()`. Times are in seconds."""
 
     name: str
-    """This member's own name, one of `members`; any name for a client. Default: "one"."""
+    """This member's own name, one of `members`. Default: "one".
+
+    A client may have any name, by default its host name and process id.
+    """
     cluster: str
     """The cluster's name. Nodes with different cluster names never connect. Default: "ring"."""
     client: bool
@@ -108,6 +112,8 @@ class NodeOptions:
         lib.ring_options_init(self.c, ffi.sizeof("ring_options_t"))
         self._given = given
         self._kept: list[Any] = []
+        if given.get("client") and "name" not in given:
+            given = self._given = {**given, "name": f"{socket.gethostname()}:{os.getpid()}"}
         self.name = given.get("name", "one")
         options: Mapping[str, Any] = given
         for name in ("name", "cluster", "listen", "advertise", "metrics"):
@@ -118,7 +124,7 @@ class NodeOptions:
             self._view(self.c.secret, to_secret(given["secret"]))
         for name, most in COUNTS.items():
             if name in given:
-                least = 0 if name == "shards" else 1
+                least = 0 if name in ("shards", "weight") else 1
                 value = to_count(options[name], name, least=least, most=most)
                 setattr(self.c, name, value)
         for name in TIMES:
@@ -146,7 +152,7 @@ class NodeOptions:
                 raise TypeError(f"{name}: expected bool, not {type(value).__name__}")
             if value != (name == "gossip"):
                 flags |= flag
-        self.c.flags = flags
+        self.c.flags = flags | (lib.RING_ZERO_WEIGHT if "weight" in self._given else 0)
 
     def _set_data(self) -> None:
         if self._given.get("memory") and "data" in self._given:

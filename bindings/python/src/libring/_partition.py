@@ -18,6 +18,7 @@ from libring._native.values import (
     Body,
     Data,
     Duration,
+    Moment,
     Op,
     to_count,
     to_expiry,
@@ -117,6 +118,23 @@ class Info(NamedTuple):
     revision: int
     applied: int
     applied_term: int
+
+    @property
+    def voters(self) -> list[int]:
+        """The members whose replicas vote now. They differ from `replicas` while the shard moves.
+
+        Until all members run 0.4.0, the list is empty during a move.
+        """
+        return getattr(self, "_voters", self.replicas)
+
+
+class InfoWithVoters(Info):
+    """Keeps the voters in an attribute, so that the tuple has its released length."""
+
+    _voters: list[int]
+
+    def __repr__(self) -> str:
+        return repr(Info(*self))
 
 
 Changes: TypeAlias = (
@@ -223,23 +241,25 @@ class Partition:
         value: Data,
         *,
         ttl: Duration | None = None,
+        expires_at: Moment | None = None,
         while_up: bool = False,
         keep_ttl: bool = False,
         timeout: Duration | None = None,
     ) -> int:
         """Sets a key; returns the revision of the change.
 
-        With `ttl` the key expires after that many seconds unless it is written again. With
+        With `ttl` the key expires after that many seconds in which its shard had a leader, unless
+        it is written again. With `expires_at` it expires at that time, by the leader's clock. With
         `while_up` the key is ephemeral: it is deleted when this node closes, or has been dead or
         disconnected for ten seconds. With `keep_ttl` the key keeps its current expiry.
         """
-        if ttl is None and not while_up and not keep_ttl:
+        if ttl is None and expires_at is None and not while_up and not keep_ttl:
             answer = await self._op(lib_put, 0, key, value, timeout)
         else:
             op = self._new(lib_put, 0, timeout)
             op.view(op.c.key, to_view(key, "key"))
             op.view(op.c.value, to_view(value, "value"))
-            op.expiry(to_expiry("put", ttl, while_up, keep_ttl))
+            op.expiry(to_expiry("put", ttl, expires_at, while_up, keep_ttl))
             answer = await self._calls.perform(op)
         status, revision, _, text, _ = answer
         if status:
@@ -252,19 +272,20 @@ class Partition:
         by: int = 1,
         *,
         ttl: Duration | None = None,
+        expires_at: Moment | None = None,
         while_up: bool = False,
         timeout: Duration | None = None,
     ) -> int:
         """Adds to a key whose value is a decimal 64-bit integer, and returns the sum.
 
-        An absent key counts as 0, and is created with the expiry given by `ttl` or `while_up`. An
-        existing key keeps its expiry. Raises `NotInteger` or `Overflow`. After `OutcomeUnknown` a
-        retry may add twice.
+        An absent key counts as 0, and is created with the given expiry, as for `put`. An existing
+        key keeps its expiry. Raises `NotInteger` or `Overflow`. After `OutcomeUnknown` a retry may
+        add twice.
         """
         op = self._new(lib.RING_OP_INCREMENT, 0, timeout)
         op.view(op.c.key, to_view(key, "key"))
         op.c.amount = to_count(by, "by", -(2**63), 2**63 - 1)
-        op.expiry(to_expiry("increment", ttl, while_up, False))
+        op.expiry(to_expiry("increment", ttl, expires_at, while_up, False))
         return int((await self._perform(op))[3])
 
     async def delete(self, key: Data, *, timeout: Duration | None = None) -> bool:
@@ -305,6 +326,7 @@ class Partition:
         revision: int | None = None,
         expect: Data | None = None,
         ttl: Duration | None = None,
+        expires_at: Moment | None = None,
         while_up: bool = False,
         keep_ttl: bool = False,
         timeout: Duration | None = None,
@@ -318,7 +340,7 @@ class Partition:
             raise TypeError("compare_and_set: give either `revision` or `expect`")
         op = self._new(lib.RING_OP_CAS, 0, timeout)
         op.view(op.c.key, to_view(key, "key"))
-        op.expiry(expiry := to_expiry("compare_and_set", ttl, while_up, keep_ttl))
+        op.expiry(expiry := to_expiry("compare_and_set", ttl, expires_at, while_up, keep_ttl))
         if value is None:
             if expiry != NO_OPTIONS:
                 raise TypeError("value: None deletes the key, which then cannot have an expiry")
@@ -340,6 +362,7 @@ class Partition:
         changes: Changes,
         *,
         ttl: Duration | None = None,
+        expires_at: Moment | None = None,
         while_up: bool = False,
         keep_ttl: bool = False,
         timeout: Duration | None = None,
@@ -350,7 +373,7 @@ class Partition:
         The expiry is given as for `put`, and applies to each key that is set.
         """
         op = self._new(lib.RING_OP_BATCH, 0, timeout)
-        expiry = to_expiry("batch", ttl, while_up, keep_ttl)
+        expiry = to_expiry("batch", ttl, expires_at, while_up, keep_ttl)
         op.changes(changes.items() if isinstance(changes, Mapping) else changes, expiry)
         return (await self._perform(op))[1]
 
@@ -417,7 +440,9 @@ class Partition:
         if status:
             raise error_of(status, data)
         found = json.loads(data)
-        return Info(*(found[name] for name in Info._fields))
+        info = InfoWithVoters(*(found[name] for name in Info._fields))
+        info._voters = found["voters"]
+        return info
 
     async def restore(
         self,

@@ -15,6 +15,7 @@ from libring._native.values import (
     NO_OPTIONS,
     Data,
     Duration,
+    Moment,
     Op,
     Step,
     WriteOptions,
@@ -31,7 +32,6 @@ from libring._semaphore.leases import Lease, LeaseState
 from libring._topic.records import (
     LogBody,
     LogId,
-    Moment,
     to_ids,
     to_log_body,
     to_record_options,
@@ -139,12 +139,13 @@ class Transaction:
         value: Data,
         *,
         ttl: Duration | None = None,
+        expires_at: Moment | None = None,
         while_up: bool = False,
         keep_ttl: bool = False,
     ) -> None:
         """Sets a key. The last change of a key wins. A TTL counts from the commit."""
         place = self._place(partition, key)
-        expiry = to_expiry("put", ttl, while_up, keep_ttl)
+        expiry = to_expiry("put", ttl, expires_at, while_up, keep_ttl)
         self._changes[place] = to_bytes(value, "value")
         if not keep_ttl or place not in self._expiries:  # `keep_ttl` keeps an earlier put's expiry
             self._expiries[place] = expiry

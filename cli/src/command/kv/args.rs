@@ -1,13 +1,13 @@
 //! The arguments of `ring kv`.
 
 use std::ffi::OsString;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use clap::{ArgGroup, Args, Subcommand};
 use libring::Expiry;
 
-use crate::flags::time::parse_ttl;
-use crate::flags::write::TtlFlags;
+use crate::flags::time::{parse_date, parse_ttl};
+use crate::flags::write::{TtlFlags, timed_expiry};
 
 /// `ring kv`.
 #[derive(Debug, Args)]
@@ -64,8 +64,11 @@ pub(crate) enum KvVerb {
         /// Remove a new key after this time. An existing key keeps its expiry
         #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
         ttl: Option<Duration>,
+        /// Remove a new key at a date with a time zone, like 2030-01-31T08:00:00Z
+        #[arg(long, value_name = "DATE", value_parser = parse_date, conflicts_with = "ttl")]
+        expires_at: Option<SystemTime>,
         /// Make a new key ephemeral, and keep it until this command is interrupted
-        #[arg(long, conflicts_with = "ttl")]
+        #[arg(long, conflicts_with_all = ["ttl", "expires_at"])]
         while_up: bool,
     },
     /// Remove a key
@@ -174,7 +177,7 @@ pub(crate) struct KvCas {
     )]
     pub(crate) value: Option<OsString>,
     /// Remove the key instead of setting it
-    #[arg(long, conflicts_with_all = ["ttl", "keep_ttl", "while_up"])]
+    #[arg(long, conflicts_with_all = ["ttl", "expires_at", "keep_ttl", "while_up"])]
     pub(crate) delete: bool,
     #[command(flatten)]
     pub(crate) expect: KvExpect,
@@ -203,7 +206,7 @@ pub(crate) struct KvExpiry {
     #[command(flatten)]
     ttl: TtlFlags,
     /// Write an ephemeral key, and keep it until this command is interrupted
-    #[arg(long, conflicts_with_all = ["ttl", "keep_ttl"])]
+    #[arg(long, conflicts_with_all = ["ttl", "expires_at", "keep_ttl"])]
     while_up: bool,
 }
 
@@ -218,7 +221,7 @@ impl KvVerb {
                 false => expiry.ttl.expiry(),
             },
             Self::Increment { while_up: true, .. } => Expiry::WhileUp,
-            Self::Increment { ttl, .. } => ttl.map_or(Expiry::Never, Expiry::After),
+            Self::Increment { ttl, expires_at, .. } => timed_expiry(*ttl, *expires_at),
             Self::Get { .. }
             | Self::GetMany { .. }
             | Self::Ttl { .. }

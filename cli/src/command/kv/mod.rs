@@ -9,11 +9,10 @@ use std::io::{self, BufWriter, Read, Write};
 use std::time::Duration;
 
 use libring::{
-    Bytes, Change, Changed, Consistency, Error, Event, Expect, Expiry, GroupId, MemberId, Node,
-    Partition, Range, Revision, ScanError, Ttl, WatchError,
+    Bytes, Change, Changed, Consistency, Error, Event, Expect, Expiry, MemberId, Node, Partition,
+    Range, Revision, ScanError, Ttl, WatchError,
 };
 use serde_json::{Map, Value, json};
-use tokio::task::JoinSet;
 
 use self::args::{KvBatch, KvCas, KvRange, KvScan, KvWatch};
 use crate::connect::connect;
@@ -187,14 +186,7 @@ impl Caller<'_> {
 
     async fn delete_range(&self, range: Range) -> Result<(), Stop> {
         let removed = self.partition.delete_range(range).await;
-        let removed = removed.map_err(|error| match self.failed("deletion in")(error) {
-            Stop::Error { code, line } => {
-                // Exit codes 3 and 5 normally mean that the call had no effect. Here only the
-                // failed batch had no effect; earlier batches may have been applied.
-                Stop::Error { code, line: format!("{line} (earlier keys may have been removed)") }
-            }
-            stop @ (Stop::Unread | Stop::Silent(_)) => stop,
-        })?;
+        let removed = removed.map_err(self.failed("deletion in"))?;
         self.emit(|| format!("removed {removed}"), || json!({ "removed": removed }))
     }
 
@@ -386,12 +378,9 @@ impl Caller<'_> {
 
     async fn info(&self) -> Result<(), Stop> {
         let info = self.partition.info().await.map_err(self.failed("info of"))?;
-        let leader = match info.leader {
-            Some(leader) => Some(leader),
-            None => self.leader(info.shard, &info.replicas).await,
-        };
-        let leader = leader.map(|leader| self.names.name(leader));
-        let replicas: Vec<String> = info.replicas.iter().map(|m| self.names.name(*m)).collect();
+        let leader = info.leader.map(|leader| self.names.name(leader));
+        let names = |ids: &[MemberId]| Vec::from_iter(ids.iter().map(|id| self.names.name(*id)));
+        let replicas = names(&info.replicas);
         self.emit(
             || {
                 output::table(
@@ -415,6 +404,7 @@ impl Caller<'_> {
                     "shard": info.shard.0,
                     "leader": leader,
                     "replicas": replicas,
+                    "voters": names(&info.voters),
                     "keys": info.keys,
                     "bytes": info.bytes,
                     "revision": info.revision.0,
@@ -422,24 +412,6 @@ impl Caller<'_> {
                 })
             },
         )
-    }
-
-    /// A shard's leader, according to the first replica that reports a leader.
-    async fn leader(&self, shard: GroupId, replicas: &[MemberId]) -> Option<MemberId> {
-        let mut asked = JoinSet::new();
-        for replica in replicas {
-            let (node, replica) = (self.node.clone(), *replica);
-            asked.spawn(async move { node.status(replica).await });
-        }
-        while let Some(answer) = asked.join_next().await {
-            if let Ok(Ok(status)) = answer
-                && let Some(group) = status.groups.iter().find(|group| group.group == shard)
-                && group.leader.is_some()
-            {
-                return group.leader;
-            }
-        }
-        None
     }
 
     fn emit(

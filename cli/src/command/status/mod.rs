@@ -15,7 +15,7 @@ use crate::command::members::await_registry;
 use crate::command::status::health::{Report, Shard};
 use crate::command::status::in_doubt::Open;
 use crate::command::{compact, sem};
-use crate::connect::connect;
+use crate::connect::connect_as_admin;
 use crate::exit::Stop;
 use crate::flags::Common;
 use crate::output::{self, events};
@@ -35,7 +35,7 @@ pub(crate) struct Status {
 /// Shows the cluster once, or until interrupted.
 pub(crate) async fn run(common: &Common, args: &Status) -> Result<(), Stop> {
     let time_limit = common.timeout_or(Duration::from_secs(3));
-    let node = connect(common, time_limit).await?;
+    let node = connect_as_admin(common, time_limit).await?;
     await_registry(&node, time_limit).await;
     let mut every = tokio::time::interval(Duration::from_secs(1));
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

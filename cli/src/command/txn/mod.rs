@@ -21,7 +21,8 @@ use crate::{output, text};
 /// `ring txn`.
 #[derive(Debug, Args)]
 #[command(after_help = format!(
-    "Script lines, quoted as in a shell:\n  {}\n`put` may end with --ttl TIME or --keep-ttl, and \
+    "Script lines, quoted as in a shell:\n  {}\n`put` may end with --ttl TIME, \
+     --expires-at DATE or --keep-ttl, and \
      `append` with --header NAME=VALUE, --delay TIME or --at DATE.",
     FORMS.join("\n  ")
 ))]

@@ -94,8 +94,17 @@ impl Callers {
                 let (request, deadline) = begin(0, now + wait + timeout);
                 let (lease, value) = (lease.as_nanos() as u64, Bytes::new());
                 let undo = Undo::Withdraw(request.0);
-                let acquire_request =
-                    AcquireRequest { name, holder, want, lease, value, wait, keep, undo };
+                let acquire_request = AcquireRequest {
+                    name,
+                    holder,
+                    want,
+                    lease,
+                    value,
+                    wait,
+                    keep,
+                    undo,
+                    is_provisional: false,
+                };
                 self.leases.acquire(now, Some(request), deadline, GROUP, acquire_request);
             }
             Call::Renew(token, lease) => {

@@ -6,17 +6,20 @@
 //!    Configured addresses go first, because they may be the only reachable ones, as behind a load
 //!    balancer. Each client uses its own order, which spreads the clients over the members.
 //! 2. *A slow gateway.* The client pings its gateway once per election timeout, and moves if a ping
-//!    is unanswered for two election timeouts.
+//!    is unanswered for two election timeouts in which no bulk data has moved (`progress.rs`).
 //! 3. *An isolated gateway.* The client also moves if, for two election timeouts, the gateway has
 //!    not reached a majority or a leader that a call needs. The next gateway may be no better, and
-//!    each move interrupts the client's requests, so this time doubles with each move.
+//!    each move interrupts the client's requests, so this time doubles with each move. A leader
+//!    counts as not reached while its tunnel leaves a ping unanswered. The gateway itself would
+//!    notice a silent link too late for a lease.
 //! 4. *Older members* do not support tunnels. The client keeps a real connection to each of them.
 //!
 //! [`Config::single_connection`]: crate::Config::single_connection
 
+use alloc::collections::BTreeMap;
 use core::time::Duration;
 
-use super::{Links, Target, TargetState};
+use super::{Links, STAGGER, Target, TargetState};
 use crate::ids::{ConnId, MemberId};
 use crate::node::tunnel::TUNNELS_SINCE;
 use crate::rng::Rng;
@@ -31,8 +34,9 @@ pub(super) struct Gateway {
     order: u64,
     /// The earliest time of the next dial while another dial is in progress.
     next_dial: Instant,
-    /// The last unreachable member that was reported as a leader, and the time of that report.
-    missed: Option<(MemberId, Instant)>,
+    /// The unreachable or silent members that were reported as leaders, each with the time of the
+    /// last report.
+    missed: BTreeMap<MemberId, Instant>,
     /// Since when the gateway has been isolated.
     isolated_since: Option<Instant>,
     /// The number of consecutive gateways that were isolated.
@@ -97,10 +101,11 @@ impl Links {
         let qualifies = self.could_be_gateway(conn);
         let Some(gateway) = self.gateway.as_mut().filter(|_| qualifies) else { return };
         gateway.conn = Some(conn);
-        (gateway.missed, gateway.isolated_since) = (None, None);
+        (gateway.missed, gateway.isolated_since) = (BTreeMap::new(), None);
         for target in self.targets.values_mut().filter(|target| !target.has_link(&self.conns)) {
             target.state = TargetState::Idle { dial_at: now };
             target.backoff = self.timers.redial_min;
+            target.earlier_dials.clear();
         }
     }
 
@@ -120,7 +125,7 @@ impl Links {
     /// is dialled again after that time, because a load balancer may then choose another member.
     pub(crate) fn avoid(&mut self, now: Instant, member: MemberId) {
         for target in self.targets.values_mut().filter(|target| target.peer() == Some(member)) {
-            target.state = TargetState::Idle { dial_at: now + self.timers.redial_max };
+            target.state = TargetState::Idle { dial_at: now + AVOID };
         }
     }
 
@@ -132,11 +137,22 @@ impl Links {
         }
     }
 
-    /// Rule 3: notes that a call needs this leader, to which there is no link.
-    pub(crate) fn miss_leader(&mut self, now: Instant, leader: MemberId) {
-        if let Some(gateway) = &mut self.gateway {
-            gateway.missed = Some((leader, now));
+    /// Rule 3: notes that a call needs this leader. Returns its tunnel if that must be pinged.
+    pub(crate) fn need_leader(&mut self, now: Instant, leader: MemberId) -> Option<ConnId> {
+        let gateway = self.gateway.as_mut().filter(|gateway| gateway.conn.is_some())?;
+        let Some(&conn) = self.up.get(&leader) else {
+            // Bounds the map if a faulty member names arbitrary leaders.
+            if gateway.missed.len() < self.targets.len() || gateway.missed.contains_key(&leader) {
+                gateway.missed.insert(leader, now);
+            }
+            return None;
+        };
+        let state = &self.conns[&conn];
+        if !conn.is_tunnel() || now.since(state.heard) < self.timers.retry {
+            return None;
         }
+        gateway.missed.insert(leader, now);
+        (state.pinged <= state.heard).then_some(conn)
     }
 
     /// Rules 2 and 3, checked once per election timeout. `has_majority` is whether the client has
@@ -148,26 +164,35 @@ impl Links {
     ) -> Option<GatewayCheck> {
         let (gateway, period) = (self.gateway.as_mut()?, self.timers.election_max);
         let conn = gateway.conn?;
-        let is_missed = |(leader, at)| now.since(at) < period && !self.up.contains_key(&leader);
-        if has_majority && !gateway.missed.is_some_and(is_missed) {
+        let state = &self.conns[&conn];
+        let is_answered = state.pongs >= state.pings;
+        // While the gateway's own ping is late, a tunnel's ping may wait in the same backlog.
+        let is_missed = |leader| match self.up.get(leader).map(|link| &self.conns[link]) {
+            Some(tunnel) => is_answered && tunnel.pinged > tunnel.heard,
+            None => true,
+        };
+        gateway.missed.retain(|_, at| now.since(*at) < period);
+        if has_majority && !gateway.missed.keys().any(is_missed) {
             gateway.isolated_since = None;
             gateway.moves = 0;
         } else if now.since(*gateway.isolated_since.get_or_insert(now))
-            >= period * (2 << gateway.moves.min(DOUBLINGS_MAX))
+            >= period * (PERIODS << gateway.moves.min(DOUBLINGS_MAX))
         {
             gateway.moves = gateway.moves.saturating_add(1);
             return Some(GatewayCheck::Leave(conn));
         }
-        let state = &self.conns[&conn];
-        let waited = now.since(state.pinged);
-        if state.pongs < state.pings {
-            return (waited >= period * 2).then_some(GatewayCheck::Leave(conn));
+        if !is_answered {
+            let waited = now.since(state.pinged.max(state.progressed));
+            return (waited >= period * PERIODS).then_some(GatewayCheck::Leave(conn));
         }
         Some(GatewayCheck::Ping(conn))
     }
 }
 
-/// How long a dial may take before the next address is dialled too (as in RFC 8305, section 5).
-const STAGGER: Duration = Duration::from_millis(250);
+/// The number of election timeouts after which a client leaves a slow or isolated gateway.
+pub(in crate::node) const PERIODS: u32 = 2;
+/// How long a client avoids the address of a gateway that it has left. Two other addresses can be
+/// tried meanwhile.
+pub(in crate::node) const AVOID: Duration = STAGGER.saturating_mul(2);
 /// With the default timers, a client leaves an isolated gateway after at most 16 s.
 const DOUBLINGS_MAX: u32 = 3;

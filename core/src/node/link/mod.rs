@@ -15,6 +15,8 @@
 mod admission;
 mod duplicate;
 mod gateway;
+mod progress;
+mod redial;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -23,7 +25,7 @@ use alloc::vec::Vec;
 use core::mem;
 use core::time::Duration;
 
-use crate::config::Timers;
+use crate::config::{ADMIN_CLIENT, ADMIN_CLIENTS_MAX, Timers};
 use crate::event::Event;
 use crate::ids::{Boot, ConnId, LogSeq, MemberId};
 use crate::io::{Dial, Output};
@@ -36,11 +38,15 @@ pub(crate) use admission::Admission;
 pub(crate) use duplicate::DuplicateCheck;
 use gateway::Gateway;
 pub(crate) use gateway::GatewayCheck;
+#[cfg(test)]
+pub(super) use gateway::{AVOID, PERIODS as GATEWAY_PERIODS};
 
 /// All connections of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Links {
     timers: Timers,
+    /// Whether stalled dials are repeated early (`redial.rs`).
+    pub(super) redials_early: bool,
     strangers_max: usize,
     clients_max: usize,
     /// Maximum number of connected members that are not registered. Equal to `strangers_max`.
@@ -69,6 +75,10 @@ struct Conn {
     stage: Stage,
     /// When the last message arrived.
     heard: Instant,
+    /// When bulk data was last known to move, in either direction (`progress.rs`).
+    progressed: Instant,
+    /// When the last `Receiving` was sent.
+    acknowledged: Instant,
     /// When the last ping was sent, or else when the connection was opened.
     pinged: Instant,
     /// The pending liveness check, which begins when another start of the peer connects. Holds the
@@ -127,6 +137,12 @@ struct Target {
     has_disagreed: bool,
     /// Whether the next dial must not use a tunnel.
     is_direct: bool,
+    /// When the last dial began.
+    dialled_at: Instant,
+    /// The stalled dials that may still connect (`redial.rs`).
+    earlier_dials: Vec<u64>,
+    /// The number of attempts that have stalled since the last link.
+    stalls: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -160,7 +176,10 @@ impl Target {
 const FRUITLESS: u32 = 3;
 
 /// A link is closed after this number of idle periods without a message.
-const SILENCE: u32 = 4;
+pub(super) const SILENCE: u32 = 4;
+
+/// How long a client's dial may take before another begins (as in RFC 8305, section 5).
+pub(super) const STAGGER: Duration = Duration::from_millis(250);
 
 /// The time within which two live members detect a lost link and reconnect.
 pub(crate) fn flap(timers: &Timers) -> Duration {
@@ -190,6 +209,7 @@ impl Links {
     pub(crate) fn new(timers: Timers, strangers_max: usize, clients_max: usize) -> Self {
         Self {
             timers,
+            redials_early: false,
             strangers_max,
             clients_max,
             unregistered_max: strangers_max,
@@ -248,6 +268,9 @@ impl Links {
             was_lost: false,
             has_disagreed: false,
             is_direct: false,
+            dialled_at: Instant(0),
+            earlier_dials: Vec::new(),
+            stalls: 0,
         };
         self.targets.insert(self.next_target, target);
         self.next_target += 1;
@@ -294,6 +317,7 @@ impl Links {
     /// Dials the targets that are due, and closes connections whose handshake has timed out.
     /// Returns the dials for which the node must open a tunnel.
     pub(crate) fn drive(&mut self, now: Instant, out: &mut Vec<Output>) -> Vec<(Dial, MemberId)> {
+        self.redial_stalled(now);
         let is_due = |target: &Target| matches!(target.state, TargetState::Idle { dial_at } if dial_at <= now);
         let due = self.targets.iter().filter(|(_, target)| is_due(target));
         let mut due: Vec<u64> = due.map(|(&number, _)| number).collect();
@@ -311,7 +335,7 @@ impl Links {
             }
             let dial = self.next_dial;
             self.next_dial += 1;
-            target.state = TargetState::Dialling(dial);
+            (target.state, target.dialled_at) = (TargetState::Dialling(dial), now);
             if mem::take(&mut target.was_lost)
                 && let Some(member) = target.peer()
             {
@@ -332,6 +356,10 @@ impl Links {
             .map(|(id, _)| id)
             .collect();
         for conn in late {
+            if let Some(target) = self.conns[&conn].target.and_then(|it| self.targets.get_mut(&it))
+            {
+                target.stalls = target.stalls.saturating_add(1);
+            }
             self.drop_conn(now, conn);
             out.push(Output::Disconnect { conn });
         }
@@ -347,6 +375,9 @@ impl Links {
         if let Some(conn) = self.conns.get_mut(&conn) {
             conn.heard = now;
             conn.pongs += u64::from(matches!(message, Message::Pong));
+            if matches!(message, Message::Receiving) {
+                conn.progressed = now;
+            }
         }
     }
 
@@ -371,7 +402,7 @@ impl Links {
         let real = self.conns.range(..ConnId::of_tunnel(0));
         real.filter_map(|(&id, conn)| {
             let Stage::Up(peer) = conn.stage else { return None };
-            let silence = now.since(conn.heard);
+            let silence = now.since(conn.heard.max(conn.progressed));
             let is_broken = silence >= idle * SILENCE;
             let is_due = silence >= idle && (!peer.is_client() || now.since(conn.pinged) >= idle);
             ((is_due || is_broken) && self.gateway() != Some(id)).then_some((id, is_broken))
@@ -385,7 +416,8 @@ impl Links {
             TargetState::Idle { dial_at } => {
                 (self.gateway().is_none() || !self.is_needless(number, target)).then_some(dial_at)
             }
-            TargetState::Dialling(_) | TargetState::Connected(_) => None,
+            TargetState::Dialling(_) => self.stalls_at(number, target),
+            TargetState::Connected(_) => None,
         });
         let handshakes = self.unsettled().filter_map(|(_, conn)| match conn.stage {
             Stage::Handshake { until } => Some(until),
@@ -410,6 +442,7 @@ impl Links {
                     return;
                 };
                 target.state = TargetState::Connected(conn);
+                target.earlier_dials.clear();
                 Some(number)
             }
         };
@@ -419,7 +452,8 @@ impl Links {
             out.push(Output::Disconnect { conn });
             return;
         }
-        let until = now + self.timers.handshake;
+        let stall_time = target.and_then(|number| self.stall_time(number));
+        let until = now + stall_time.unwrap_or(self.timers.handshake);
         self.unsettled.insert(conn);
         self.conns.insert(
             conn,
@@ -427,6 +461,8 @@ impl Links {
                 target,
                 stage: Stage::Handshake { until },
                 heard: now,
+                progressed: now,
+                acknowledged: Instant(0),
                 pinged: now,
                 asked: None,
                 pings: 0,
@@ -450,7 +486,10 @@ impl Links {
     pub(crate) fn on_connect_failed(&mut self, now: Instant, dial: Dial) -> Option<Event> {
         let redial_max = self.timers.redial_max;
         let (_, target) = self.target_of(dial)?;
-        target.wait(now, redial_max);
+        target.earlier_dials.retain(|earlier| *earlier != dial.0);
+        if target.state == TargetState::Dialling(dial.0) {
+            target.wait(now, redial_max);
+        }
         target.failures = target.failures.saturating_add(1);
         target.fruitless = target.fruitless.saturating_add(1);
         let (member, address) = (target.peer(), target.address.clone());
@@ -494,7 +533,7 @@ impl Links {
             let reason = Refusal::Version { min, max: VERSION_MAX };
             return Some(Handshake::Refused { peer: Some(peer.member), reason });
         }
-        let is_full = accepted && !conn.is_tunnel() && self.is_full_for(peer.member, admission);
+        let is_full = accepted && !conn.is_tunnel() && self.is_full_for(peer, admission);
         if let Err(reason) = admission.check(peer, is_full) {
             return Some(Handshake::Refused { peer: Some(peer.member), reason });
         }
@@ -516,9 +555,11 @@ impl Links {
 
     /// Whether the connection limit for this kind of peer has been reached. An existing connection
     /// to the same peer does not count, because the new one replaces it.
-    fn is_full_for(&self, member: MemberId, admission: &Admission<'_>) -> bool {
+    fn is_full_for(&self, peer: &Identity, admission: &Admission<'_>) -> bool {
+        let member = peer.member;
         if member.is_client() {
-            return self.clients >= self.clients_max;
+            let reserve = if peer.name == ADMIN_CLIENT { ADMIN_CLIENTS_MAX } else { 0 };
+            return self.clients >= self.clients_max.saturating_add(reserve);
         }
         let unregistered = self.conns.values().filter(|conn| match conn.stage {
             Stage::Pending { peer, .. } | Stage::Up(peer) => {
@@ -662,7 +703,7 @@ impl Links {
         self.unsettled.remove(&conn);
         if let Some(target) = state.target.and_then(|number| self.targets.get_mut(&number)) {
             target.backoff = self.timers.redial_min;
-            (target.failures, target.fruitless) = (0, 0);
+            (target.failures, target.fruitless, target.stalls) = (0, 0, 0);
         }
         if peer.is_client() && !conn.is_tunnel() {
             self.clients += 1;
@@ -778,7 +819,9 @@ impl Links {
     }
 
     fn target_of(&mut self, dial: Dial) -> Option<(u64, &mut Target)> {
-        let is_it = |target: &Target| target.state == TargetState::Dialling(dial.0);
+        let is_it = |target: &Target| {
+            target.state == TargetState::Dialling(dial.0) || target.earlier_dials.contains(&dial.0)
+        };
         let found = self.targets.iter_mut().find(|(_, target)| is_it(target));
         found.map(|(&number, target)| (number, target))
     }

@@ -281,8 +281,9 @@ impl Group {
     }
 
     /// Whether to write an entry without commands now, because expired keys or claims still await
-    /// removal, or scheduled records are due. Such entries are needed even while commands keep
-    /// arriving, because an entry with commands may add more expiring items than it removes.
+    /// removal, or records or keys are due by the wall clock. Such entries are needed even while
+    /// commands keep arriving, because an entry with commands may add more expiring items than it
+    /// removes.
     pub(crate) fn wants_expiry_tick(&self, wall_ms: u64) -> bool {
         let has_due_records = self.news.schedule_due.is_some_and(|due| due.max(1) <= wall_ms);
         (self.news.is_expiring || has_due_records)

@@ -204,7 +204,7 @@ fn strangers_are_refused_with_the_reason() {
         agreement,
         ring: crate::ring::parameters(),
     };
-    let hello = |who: Identity| Hello { version_min: 1, version_max: 6, who };
+    let hello = |who: Identity| Hello { version_min: 1, version_max: 7, who };
     let with = |change: &dyn Fn(&mut Identity)| {
         let mut who = good.clone();
         change(&mut who);
@@ -214,11 +214,11 @@ fn strangers_are_refused_with_the_reason() {
     let me = &cluster.members[2].node;
     let cases = [
         (
-            Hello { version_min: 7, version_max: 9, ..hello(good.clone()) },
-            Refusal::Version { min: 6, max: 6 },
+            Hello { version_min: 8, version_max: 9, ..hello(good.clone()) },
+            Refusal::Version { min: 7, max: 7 },
         ),
-        // A member that supports only version 5 could not decode the entries that the others write.
-        (Hello { version_max: 5, ..hello(good.clone()) }, Refusal::Version { min: 6, max: 6 }),
+        // A member that supports only version 6 could not decode the entries that the others write.
+        (Hello { version_max: 6, ..hello(good.clone()) }, Refusal::Version { min: 7, max: 7 }),
         (
             with(&|who| who.cluster_name = "other".to_string()),
             Refusal::ClusterName { expected: "ring".to_string() },
@@ -452,4 +452,55 @@ fn configurations_that_cannot_be_used_are_refused() {
         assert_eq!(check(&|config| config.address = bad.to_string()), Some("address"));
         assert_eq!(check(&|config| config.members[1].1 = bad.to_string()), Some("members"));
     }
+}
+
+#[test]
+fn a_client_that_has_not_written_learns_the_leader_and_the_voters() {
+    for old in [BTreeSet::new(), BTreeSet::from([0, 1, 2])] {
+        let mut cluster = Cluster::start(3);
+        (cluster.net.old, cluster.net.old_version) = (old, Some(6));
+        cluster.run(Duration::from_secs(6));
+        let client = cluster.client("m0", Config::default());
+        cluster.run(Duration::from_secs(1));
+        let reply = cluster.call(client, Action::Info);
+        let Ok(Reply::Info { info, replicas, voters, leader }) = reply else { panic!("{reply:?}") };
+        assert_eq!(leader, Some(cluster.members[cluster.leaders(info.group)[0]].node.me));
+        assert_eq!((replicas.len(), voters), (3, replicas));
+    }
+}
+
+#[test]
+fn a_client_cannot_be_told_to_leave() {
+    let mut cluster = Cluster::start(1);
+    let client = cluster.client("m0", Config::default());
+    cluster.run(Duration::from_secs(2));
+    let (now, node) = (cluster.now, &mut cluster.members[client].node);
+    let member = node.me;
+    for action in [Action::Leave { member, force: false }, Action::Status { member }] {
+        let deadline = now.instant + Duration::from_secs(1);
+        let call = Call { deadline, partition: String::new(), action };
+        let result = node.submit(now, RequestId(1), call);
+        assert!(matches!(result, Err(crate::error::Refused::Invalid { .. })), "{result:?}");
+    }
+}
+
+#[test]
+fn the_calls_of_the_registry_leave_the_application_its_limit() {
+    let mut cluster = Cluster::start(1);
+    let config = config(&["m0".to_string()], "m0");
+    let limits = crate::config::Limits { calls: 1, ..config.limits.clone() };
+    let (worker, store) = Worker::new(MemoryStore::new(), &limits).unwrap();
+    let restored = Restored { store, ..Restored::default() };
+    let node = Node::new(Config { limits, ..config }, restored, 1, cluster.now).unwrap();
+    cluster.members[0] = Member::new(node, worker);
+    for _ in 0..1000 {
+        if cluster.members[0].node.router.len() > 0 {
+            break;
+        }
+        if !cluster.turn() {
+            cluster.now.instant = cluster.members[0].node.wakeup().unwrap().at;
+        }
+    }
+    assert_eq!(cluster.members[0].node.router.len(), 1, "the registry's call is open");
+    assert!(matches!(cluster.call(0, put("k", "v")), Ok(Reply::Written { .. })));
 }

@@ -132,3 +132,14 @@ fn a_member_that_stops_is_not_ready() {
     cluster.members[0].node.resign(cluster.now);
     assert_eq!(cluster.readiness(0, 1000), [Err(Unready::Stopping)]);
 }
+
+#[test]
+fn a_new_member_becomes_ready_while_its_moves_wait_for_a_member_that_is_down() {
+    let mut cluster = Cluster::start(4);
+    cluster.run(Duration::from_secs(5));
+    cluster.cut_off(3);
+    let new = cluster.join("m4");
+    assert_eq!(cluster.readiness(new, 20_000).last(), Some(&Ok(())));
+    let mut replicas = cluster.members[new].node.groups.values();
+    assert!(replicas.any(|group| !group.raft.is_voter()), "a move is waiting");
+}

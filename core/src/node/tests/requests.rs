@@ -179,3 +179,30 @@ fn a_member_alone_asks_itself() {
     respond(&mut cluster, 0, &handles[0]);
     assert_eq!(answers(&cluster, 0), [(request, Ok(Bytes::from("body")))]);
 }
+
+#[test]
+fn a_closing_owner_finishes_its_requests_and_passes_on_the_others() {
+    for kind in [Kind::Retried, Kind::Once] {
+        let mut cluster = start();
+        let key = key_of(&mut cluster, 2);
+        let [running, unbegun] =
+            [(); 2].map(|()| ask(&mut cluster, 0, Target::Key(key.clone()), kind));
+        let begun = handles(&mut cluster, 2);
+        cluster.members[2].node.drain_requests(cluster.now);
+        cluster.members[2].node.respond(begun[1].handle, Err(crate::wire::request::Fault::NoRoute));
+        // The caller has not learned yet that the owner has left the ring.
+        let late = ask(&mut cluster, 0, Target::Key(key), kind);
+        cluster.run(Duration::from_millis(200));
+        assert!(cluster.members[2].node.is_draining() && handles(&mut cluster, 2).is_empty());
+
+        let taken = [0, 1].map(|member| (member, handles(&mut cluster, member)));
+        for (member, handles) in &taken {
+            handles.iter().for_each(|handle| respond(&mut cluster, *member, handle));
+        }
+        respond(&mut cluster, 2, &begun[0]);
+        assert!(!cluster.members[2].node.is_draining());
+        let mut answers = answers(&cluster, 0);
+        answers.sort_by_key(|(request, _)| *request);
+        assert_eq!(answers, [running, unbegun, late].map(|it| (it, Ok(Bytes::from("body")))));
+    }
+}

@@ -330,3 +330,23 @@ fn an_acquire_ends_at_its_deadline_while_the_disk_stalls_at_the_start() {
 
     assert_eq!(cluster.members[0].replies[&request], Err(Failure::Deadline));
 }
+
+#[test]
+fn a_waiter_that_has_died_blocks_the_lock_no_longer_than_its_place() {
+    let mut cluster = Cluster::start(3);
+    cluster.run(SECOND * 3);
+    let client = cluster.client("m0", Config::default());
+    cluster.run(SECOND);
+    let first = cluster.acquire(0, "l", "a", 600);
+    cluster.until_held(0, first, SECOND);
+    cluster.acquire(client, "l", "dead", 600);
+    cluster.run(SECOND);
+    let last = cluster.acquire(1, "l", "c", 600);
+    cluster.run(SECOND);
+    cluster.cut_off(client);
+    cluster.release(0, "l", "a");
+
+    cluster.until_held(1, last, SECOND * 11);
+    let (_, until) = cluster.has(1, last).unwrap();
+    assert!(until.since(cluster.now.instant) > SECOND * 580, "a confirmed grant lasts its lease");
+}

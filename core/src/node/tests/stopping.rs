@@ -49,27 +49,17 @@ fn leaderships_move_at_once_and_a_write_in_flight_succeeds() {
 }
 
 #[test]
-fn a_stopping_member_takes_no_leadership_back_and_blocks_no_write_once_it_is_gone() {
+fn a_stopping_member_takes_no_leadership_back_and_blocks_no_write() {
     let (mut cluster, leader) = started(3);
     resign(&mut cluster, leader);
-    let shard = crate::ring::shard_of(b"p", 4);
-    let is_offered = |cluster: &Cluster| {
-        let raft = |member: &usize| &cluster.members[*member].node.groups[&shard].raft;
-        cluster.leaders(shard).iter().any(|member| raft(member).may_propose().is_err())
-    };
     cluster.settle();
-    for _ in 0..30 {
-        if !is_offered(&cluster) {
-            cluster.run(Duration::from_millis(100));
-        }
+    for _ in 0..50 {
+        let request = cluster.submit((leader + 1) % 3, "p", put("k", "v"));
+        cluster.settle();
+        assert!(matches!(cluster.members[(leader + 1) % 3].replies.remove(&request), Some(Ok(_))));
+        assert!(!cluster.leads(leader));
+        cluster.run(Duration::from_millis(100));
     }
-    assert!(is_offered(&cluster) && !cluster.leads(leader));
-
-    cluster.cut_off(leader);
-    let other = (leader + 1) % 3;
-    let request = cluster.submit(other, "p", put("k", "v"));
-    cluster.settle();
-    assert!(matches!(cluster.members[other].replies.remove(&request), Some(Ok(_))));
 }
 
 #[test]
@@ -122,4 +112,11 @@ fn a_voter_that_lags_is_not_the_successor() {
         cluster.settle();
         assert_eq!(cluster.leaders(crate::ring::shard_of(b"p", 4)), [3 - leader - lagging]);
     }
+}
+
+#[test]
+fn a_sole_member_that_stops_before_its_first_election_still_serves_calls() {
+    let mut cluster = Cluster::start(1);
+    resign(&mut cluster, 0);
+    assert!(matches!(cluster.call(0, put("k", "v")), Ok(Reply::Written { .. })));
 }

@@ -291,3 +291,52 @@ fn only_the_same_subject_or_a_higher_permission_takes_over_a_clients_id() {
         member.outbox = Outbox::new();
     }
 }
+
+#[test]
+fn a_client_moves_in_time_when_the_link_from_its_gateway_to_a_leader_falls_silent() {
+    for phase in 0..4 {
+        let (mut cluster, client) = start();
+        write_everywhere(&mut cluster, client);
+        cluster.run(SECOND / 4 * phase);
+        cluster.net.severed.insert((0, if cluster.leads(1) { 1 } else { 2 }));
+        let time = write_everywhere(&mut cluster, client);
+        assert!(time <= Duration::from_millis(4_750), "{time:?}");
+    }
+}
+
+#[test]
+fn a_connection_that_moves_bulk_data_is_not_silent() {
+    for (single_connection, is_sending) in
+        [(true, false), (true, true), (false, false), (false, true)]
+    {
+        let mut cluster = Cluster::start(1);
+        cluster.run(SECOND * 3);
+        let client = cluster.client("m0", Config { single_connection, ..Config::default() });
+        cluster.run(SECOND);
+        let conn = cluster.members[client].node.links.conn_of(cluster.members[0].node.me).unwrap();
+        let (receiver, conn) = if is_sending { cluster.net.ends[&conn] } else { (client, conn) };
+        // Pings and their responses wait behind one large message.
+        cluster.net.loses = Some(|message| !matches!(message, Message::Receiving));
+        for _ in 0..100 {
+            cluster.members[receiver].inputs.push_back(Input::Progress { conn });
+            cluster.run(SECOND / 5);
+        }
+        assert!(cluster.net.ends.contains_key(&conn), "{single_connection} {is_sending}");
+        cluster.run(SECOND * 5);
+        assert!(!cluster.net.ends.contains_key(&conn), "the transfer has stalled");
+    }
+}
+
+#[test]
+fn a_client_dials_again_soon_if_its_first_connection_gets_no_welcome() {
+    for single_connection in [true, false] {
+        let mut cluster = Cluster::start(3);
+        cluster.run(SECOND * 3);
+        cluster.net.loses = Some(|message| matches!(message, Message::Hello(_)));
+        let client = cluster.client("m0", Config { single_connection, ..Config::default() });
+        cluster.run(SECOND / 10);
+        cluster.net.loses = None;
+        cluster.run(SECOND * 4 / 10);
+        assert_eq!(links(&cluster, client), 3);
+    }
+}

@@ -30,14 +30,14 @@ fn new_calls_wait_for_the_last_older_member_and_older_ones_stay_out_then() {
     cluster.break_links(|from, to| from == 2 || to == 2);
     cluster.run(SECOND * 10);
     assert!(matches!(cluster.call(0, create()), Ok(Reply::Semaphore(_))));
-    assert!(cluster.members.iter().all(|member| member.node.versions.cluster == 6));
+    assert!(cluster.members.iter().all(|member| member.node.versions.cluster == 7));
 
     // Another member is downgraded. Its peers refuse it with the reason.
     cluster.net.old.insert(1);
     cluster.break_links(|from, to| from == 1 || to == 1);
     cluster.members[1].events.clear();
     cluster.run(SECOND * 10);
-    let reason = Refusal::Version { min: 6, max: 6 };
+    let reason = Refusal::Version { min: 7, max: 7 };
     let reported = cluster.members[1].events.iter().any(|event| match event {
         Event::PeerRefused { reason: reported, .. } => *reported == reason,
         _ => false,

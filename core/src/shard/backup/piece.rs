@@ -79,6 +79,15 @@ pub enum Found<'a> {
         /// The topic that the proc consumes.
         topic: Bytes,
     },
+    /// As `End`, for a key that expires by the wall clock.
+    ExpiresAt {
+        /// The partition.
+        partition: &'a [u8],
+        /// The key.
+        key: &'a [u8],
+        /// The time in milliseconds since 1970.
+        ms: u64,
+    },
 }
 
 /// The number of objects of each kind in a backup.
@@ -134,7 +143,7 @@ impl Intake {
                 contents.logs = contents.logs.saturating_add(logs);
             }
             Some(Found::Proc { .. }) => contents.procs += 1,
-            Some(Found::End { .. }) | None => {}
+            Some(Found::End { .. } | Found::ExpiresAt { .. }) | None => {}
         })?;
         Ok(Piece { shard, stamp, pairs })
     }
@@ -205,7 +214,11 @@ impl<'a> Found<'a> {
             _ => {
                 let (end, both) = key::split_end(suffix)?;
                 let (partition, key) = key::split_name(both)?;
-                let left = if let End::At(at) = end { at.saturating_sub(stamp) } else { 0 };
+                let left = match end {
+                    End::At(at) => at.saturating_sub(stamp),
+                    End::With(_) => 0,
+                    End::Wall(ms) => return Some(Self::ExpiresAt { partition, key, ms }),
+                };
                 Some(Self::End { partition, key, left: Duration::from_nanos(left) })
             }
         }

@@ -178,7 +178,7 @@ impl Placer {
                 let (suffix, value) = topic::moved_dedupe(suffix, value, moved)?;
                 put(shard, &suffix, &value);
             }
-            [key::END | key::BOUND, ..] => {
+            [key::END | key::BOUND | key::WALL_END, ..] => {
                 let (end, both) = key::split_end(suffix)?;
                 // An ephemeral key keeps its expiry row, so that the restore can recognize the key
                 // and remove it.
@@ -190,7 +190,7 @@ impl Placer {
             // can be dropped.
             [key::TRANSACTION, ..]
                 if !matches!(Record::decode(suffix, value)?, Record::Part(..)) => {}
-            [key::SESSION | key::HOLDER | key::BACKUP, ..] => {}
+            [key::SESSION | key::HOLDER | key::BACKUP | key::LAST_CHANGES, ..] => {}
             _ => return None,
         }
         Some(())

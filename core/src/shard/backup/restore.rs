@@ -14,6 +14,7 @@ use crate::raft::message::Entry;
 use crate::registry::genesis::Genesis;
 use crate::shard::apply::{self, Applier, PAYLOAD_VERSION, Stop};
 use crate::shard::key::{self, Pointer};
+use crate::shard::last_changes::LastChanges;
 use crate::shard::pending::Pending;
 use crate::shard::state::{COUNTER_MAX, State};
 use crate::shard::transaction::command::TxnId;
@@ -116,11 +117,13 @@ impl<'a, S: Store> Shard<'a, S> {
 
     fn begin_anew(&mut self, wall_ms: u64) -> Result<(), StoreError> {
         let raise = |counter: &mut u64| raise(counter, wall_ms);
-        let State { meta, semaphores, topics, .. } = &mut self.state;
+        let State { meta, semaphores, topics, last_changes, .. } = &mut self.state;
         semaphores.raise_tokens(raise);
         topics.end_claims(raise, meta.stamp);
         // An index above 0 forces every new replica to start from a snapshot.
         (meta.version, meta.index, meta.term) = (PAYLOAD_VERSION, LogIndex(1), Term(1));
+        // The old cluster may have changed any partition after the backup.
+        *last_changes = Some(LastChanges::new(meta.revision));
         let pointer = Pointer { current: EPOCH, next: EPOCH.next() }.encode();
         self.pending.push(key::pointer(meta.group).into(), Some(Bytes::copy_from_slice(&pointer)));
         while self.state.endings.due().is_some_and(|due| due <= self.state.meta.stamp) {

@@ -30,9 +30,19 @@ pub enum Expiry {
     /// application that passes this variant gets an error.
     #[doc(hidden)]
     Lease(Token),
+    /// The key expires when the wall clock of its shard's leader reaches this time, in milliseconds
+    /// since 1970. Unlike a TTL, this also counts the time for which the cluster was stopped. A key
+    /// with a time in the past expires at once. Needs format 7.
+    #[doc(alias = "expires_at")]
+    At(u64),
 }
 
 impl Expiry {
+    /// The entry version that a write with this expiry needs.
+    pub(crate) fn since(self) -> u8 {
+        if matches!(self, Self::At(_)) { 7 } else { 6 }
+    }
+
     /// Replaces `WhileUp` with the node's lease.
     pub(crate) fn bind(&mut self, token: Token) {
         if *self == Self::WhileUp {
@@ -119,6 +129,11 @@ impl<B> KeyCommand<B> {
             Write::Put { key, value, expiry } => (key, Some(value), *expiry),
             Write::Delete { key } => (key, None, Expiry::Never),
         }))
+    }
+
+    /// The entry version that introduced this command.
+    pub(crate) fn since(&self) -> u8 {
+        self.writes().map(|(.., expiry)| expiry.since()).fold(6, u8::max)
     }
 
     /// Whether the command needs the node's lease for ephemeral keys.

@@ -78,7 +78,8 @@ pub enum KeyAnswer {
     Ttl {
         /// The time left at `stamp`; `None` if the key does not exist.
         ttl: Option<Ttl>,
-        /// The shard time from which `ttl` counts.
+        /// The shard time from which `ttl` counts; `u64::MAX` if the key expires by the wall clock,
+        /// and `ttl` counts from the time of the read.
         stamp: u64,
     },
     /// The value and revision of each requested key, in the order of the query.

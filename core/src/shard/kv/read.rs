@@ -23,15 +23,12 @@ pub(in crate::shard) fn answer(
     state: &State,
     store: &impl View,
     pending: &mut Pending,
-    (partition, query): (&[u8], &KeyQuery),
+    (partition, query, wall_ms): (&[u8], &KeyQuery, u64),
     tombstones_max: usize,
 ) -> Result<KeyAnswer, StoreError> {
     let most = |limit: u32| len_usize(limit.into()).clamp(1, PAGE_KEYS_MAX);
     match query {
-        KeyQuery::Ttl { key } => {
-            let ttl = ttl(state, store, pending, partition, key)?;
-            Ok(KeyAnswer::Ttl { ttl, stamp: state.meta.stamp })
-        }
+        KeyQuery::Ttl { key } => ttl(state, store, pending, (partition, key), wall_ms),
         KeyQuery::Many { keys } => many(state, store, pending, partition, keys),
         KeyQuery::Keys { from, to, limit } => {
             let Some(begin) = key::data(&state.prefix, partition, &[]) else {
@@ -68,18 +65,24 @@ fn ttl(
     state: &State,
     store: &impl View,
     pending: &mut Pending,
-    partition: &[u8],
-    key: &[u8],
-) -> Result<Option<Ttl>, StoreError> {
-    let Some(full) = visible_key(state, partition, key) else { return Ok(None) };
-    Ok(match state.endings.of(&full[key::PREFIX + 1..]) {
-        Some(End::At(at)) => {
-            Some(Ttl::Left(Duration::from_nanos(at.saturating_sub(state.meta.stamp))))
-        }
+    (partition, key): (&[u8], &[u8]),
+    wall_ms: u64,
+) -> Result<KeyAnswer, StoreError> {
+    let stamp = state.meta.stamp;
+    let Some(full) = visible_key(state, partition, key) else {
+        return Ok(KeyAnswer::Ttl { ttl: None, stamp });
+    };
+    let ttl = match state.endings.of(&full[key::PREFIX + 1..]) {
+        Some(End::At(at)) => Some(Ttl::Left(Duration::from_nanos(at.saturating_sub(stamp)))),
         Some(End::With(_)) => Some(Ttl::WhileUp),
+        Some(End::Wall(at)) => {
+            let left = Duration::from_millis(at.saturating_sub(wall_ms));
+            return Ok(KeyAnswer::Ttl { ttl: Some(Ttl::Left(left)), stamp: u64::MAX });
+        }
         // A stored value is never empty, because it begins with its revision.
         None => (pending.value_len(store, &full)? > 0).then_some(Ttl::Never),
-    })
+    };
+    Ok(KeyAnswer::Ttl { ttl, stamp })
 }
 
 fn many(

@@ -39,7 +39,9 @@ pub(in crate::shard) fn is_within_limits(command: &SemaphoreCommand<&[u8]>) -> b
         |lease: u64| (LEASE_MIN.as_nanos()..=LEASE_MAX.as_nanos()).contains(&u128::from(lease));
     match command {
         SemaphoreCommand::Create { name, permits } => is_name(name) && *permits > 0,
-        SemaphoreCommand::Acquire(acquire) | SemaphoreCommand::AcquireOnce { acquire, .. } => {
+        SemaphoreCommand::Acquire(acquire)
+        | SemaphoreCommand::AcquireOnce { acquire, .. }
+        | SemaphoreCommand::AcquireProvisional { acquire, .. } => {
             let Acquire { name, holder, want, lease, waits: _, value } = acquire;
             let is_named = match want {
                 Want::Life => name.is_empty(),
@@ -81,6 +83,9 @@ impl<V: View> Applier<'_, V> {
     ) -> Result<SemaphoreOutcome, Stop> {
         if let SemaphoreCommand::Acquire(Acquire { name, holder, .. })
         | SemaphoreCommand::AcquireOnce { acquire: Acquire { name, holder, .. }, .. }
+        | SemaphoreCommand::AcquireProvisional {
+            acquire: Acquire { name, holder, .. }, ..
+        }
         | SemaphoreCommand::Renew { name, holder, .. } = command
             && self.is_being_released(name, holder)
         {
@@ -88,8 +93,13 @@ impl<V: View> Applier<'_, V> {
         }
         match command {
             SemaphoreCommand::Create { name, permits } => self.create(name, permits),
-            SemaphoreCommand::Acquire(acquire) => self.acquire(&acquire, None),
-            SemaphoreCommand::AcquireOnce { acquire, call } => self.acquire(&acquire, Some(call)),
+            SemaphoreCommand::Acquire(acquire) => self.acquire(&acquire, None, false),
+            SemaphoreCommand::AcquireOnce { acquire, call } => {
+                self.acquire(&acquire, Some(call), false)
+            }
+            SemaphoreCommand::AcquireProvisional { acquire, call } => {
+                self.acquire(&acquire, Some(call), true)
+            }
             SemaphoreCommand::Withdraw { name, holder, call } => {
                 match self.state.semaphores.withdraw(name, holder, call) {
                     true => Ok(self.release(name, holder, None)),
@@ -136,6 +146,7 @@ impl<V: View> Applier<'_, V> {
         &mut self,
         acquire: &Acquire<&[u8]>,
         call: Option<u64>,
+        is_provisional: bool,
     ) -> Result<SemaphoreOutcome, Stop> {
         let &Acquire { name, holder, want, lease, waits, value } = acquire;
         let kind = want.kind();
@@ -159,7 +170,17 @@ impl<V: View> Applier<'_, V> {
         let copy = Bytes::copy_from_slice;
         let (name, holder, value) = (copy(name), copy(holder), copy(value));
         let calls = Vec::from_iter(call);
-        let row = Row { name, holder, value, want, lease, ends: 0, is_held: false, calls };
+        let row = Row {
+            name,
+            holder,
+            value,
+            want,
+            lease,
+            ends: 0,
+            is_held: false,
+            calls,
+            is_provisional,
+        };
         let now = self.state.meta.stamp;
         Ok(match self.state.semaphores.enter(row, waits, permits, now) {
             Entered::Held { token, ends } => SemaphoreOutcome::Held { token, at: now, ends },

@@ -82,6 +82,15 @@ pub enum SemaphoreCommand<B> {
         /// The call id from `AcquireOnce`.
         call: u64,
     },
+    /// As `AcquireOnce`, but a grant that follows a wait is *provisional*: it lasts at most
+    /// [`PLACE`], until the holder confirms it by a renewal or by repeating this command. A waiter
+    /// that has died therefore blocks the others no longer than its place would. Since version 7.
+    AcquireProvisional {
+        /// The request.
+        acquire: Acquire<B>,
+        /// A random id of the call.
+        call: u64,
+    },
 }
 
 /// A request for a lease.

@@ -89,6 +89,10 @@ pub(super) struct Row {
     /// other fields, so rows written by entry versions 2 to 5 keep their encoding.
     #[serde(skip)]
     calls: Vec<u64>,
+    /// Set on a waiter whose calls all asked for a provisional grant. It is stored as one byte
+    /// after the call ids.
+    #[serde(skip)]
+    is_provisional: bool,
 }
 
 impl Row {
@@ -96,14 +100,18 @@ impl Row {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (row, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
         let (calls, rest) = rest.as_chunks();
-        let is_sound = rest.is_empty() && calls.len() <= CALLS_MAX && row.name.len() <= NAME_MAX;
-        is_sound
-            .then(|| Self { calls: calls.iter().copied().map(u64::from_le_bytes).collect(), ..row })
+        let is_provisional = rest == [1] && !row.is_held;
+        let is_sound = (rest.is_empty() || is_provisional)
+            && calls.len() <= CALLS_MAX
+            && row.name.len() <= NAME_MAX;
+        let calls = || calls.iter().copied().map(u64::from_le_bytes).collect();
+        is_sound.then(|| Self { calls: calls(), is_provisional, ..row })
     }
 
     fn encode(&self) -> Vec<u8> {
         let mut bytes = postcard::to_allocvec(self).expect("encoding to memory cannot fail");
         bytes.extend(self.calls.iter().flat_map(|call| call.to_le_bytes()));
+        bytes.extend(self.is_provisional.then_some(1));
         bytes
     }
 
@@ -276,7 +284,9 @@ impl Semaphores {
             queue.is_exclusive |= row.want == Want::Exclusive;
             self.ends.remove(&(row.ends, token));
             row.is_held = true;
-            row.ends = now.saturating_add(row.lease);
+            let is_provisional = mem::take(&mut row.is_provisional);
+            let lease = if is_provisional { row.lease.min(PLACE_NANOS) } else { row.lease };
+            row.ends = now.saturating_add(lease);
             self.ends.insert((row.ends, token));
             self.touched.insert(token);
             self.news.decided.push(token);
@@ -364,7 +374,8 @@ impl Semaphores {
         }
         self.ends.insert((ends, token));
         self.touched.insert(token);
-        self.rows.insert(token, Row { ends, is_held: is_free, ..row });
+        let is_provisional = row.is_provisional && !is_free;
+        self.rows.insert(token, Row { ends, is_held: is_free, is_provisional, ..row });
         if is_free { Entered::Held { token, ends } } else { Entered::Queued(token) }
     }
 
@@ -381,6 +392,7 @@ impl Semaphores {
             return Entered::Taken;
         }
         row.lease = row.lease.max(asked.lease);
+        row.is_provisional &= asked.is_provisional;
         row.add_call(asked.calls.first().copied());
         if self.caps.is_exceeded(Cap::HolderCalls, row.calls.len(), CALLS_MAX) {
             row.calls.clear();

@@ -303,6 +303,7 @@ fn answers_come_in_the_order_of_the_tasks() {
     let mut shard = Shard::with_session();
     let get = |n| StoreTask::Read {
         peer: None,
+        wall_ms: 0,
         read: ReadId(n),
         group: GROUP,
         query: Query::Get { partition: bytes("p"), key: bytes("k") },

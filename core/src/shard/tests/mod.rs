@@ -107,7 +107,7 @@ fn run<S: Store>(
 }
 
 fn read(read: u64, query: Query) -> StoreTask {
-    StoreTask::Read { read: ReadId(read), group: GROUP, peer: None, query }
+    StoreTask::Read { read: ReadId(read), group: GROUP, peer: None, query, wall_ms: 0 }
 }
 
 fn reported(done: &[StoreDone]) -> Vec<(u64, Answer)> {

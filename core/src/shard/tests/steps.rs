@@ -197,7 +197,8 @@ fn garbage_behind_tombstones_is_dropped_in_steps() {
             .filter(|(key, value)| key[0] == 2 && value.is_some())
             .count()
     };
-    assert_eq!(live(&bench), 1, "the first step ends among the tombstones");
+    // The last key and the row of the last changes lie behind the tombstones.
+    assert_eq!(live(&bench), 2, "the first step ends among the tombstones");
     while bench.worker.has_garbage() {
         run(&mut bench.worker, []);
     }

@@ -62,7 +62,7 @@ impl Bench {
         let read = ReadId(7);
         let done = run(
             &mut self.shard.worker,
-            [StoreTask::Read { read, group: GROUP, peer: None, query }],
+            [StoreTask::Read { read, group: GROUP, peer: None, query, wall_ms: 0 }],
         );
         assert_eq!(done, [StoreDone::Locked { read }]);
     }

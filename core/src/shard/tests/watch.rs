@@ -90,6 +90,23 @@ fn missing_history_is_reported_as_compacted() {
     assert_eq!(reported(&done), [(7, forgotten)], "the snapshot skipped the awaited changes");
 }
 
+#[test]
+fn from_version_7_a_watch_of_an_unchanged_partition_survives_a_restart() {
+    for (version, resumes) in [(6, false), (7, true)] {
+        let mut shard = Shard { version, ..Shard::with_session() };
+        shard.command(1, &put("k1", "a"));
+        let other = Command::Put { partition: bytes("q"), key: bytes("k"), value: bytes("v") };
+        for seq in 2..=4 {
+            shard.command(seq, &other);
+        }
+        let mut again = shard.reopen();
+        let forgotten = Answer::Compacted { first: Revision(5) };
+        assert_eq!(ask(&mut again.worker, watch(Some(0), false)), forgotten);
+        let expected = if resumes { changes(&[], 4) } else { forgotten };
+        assert_eq!(ask(&mut again.worker, watch(Some(1), false)), expected);
+    }
+}
+
 /// The waiting queries of a dropped group are answered, so that their callers can retry elsewhere.
 #[test]
 fn dropping_a_group_answers_its_waiting_queries() {
@@ -182,7 +199,10 @@ fn a_watch_keeps_its_position_when_others_begin_there() {
             let Query::Watch(mut other) = watch(Some(after), true) else { unreachable!() };
             other.limit = if after == 0 { limit } else { 100 };
             let (read, query) = (ReadId(2 + after), Query::Watch(other));
-            run(&mut shard.worker, [StoreTask::Read { read, group: GROUP, peer, query }]);
+            run(
+                &mut shard.worker,
+                [StoreTask::Read { read, group: GROUP, peer, query, wall_ms: 0 }],
+            );
             shard.done(0, vec![item(1, after + 1, 1, &put("k", "v"))]);
         }
         assert_eq!(revisions(&mut shard, 9, Some(0)), Ok(vec![1, 2, 3]));

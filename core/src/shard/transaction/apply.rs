@@ -296,6 +296,7 @@ impl<V: View> Applier<'_, V> {
         self.state.endings.within(names).any(|end| match end {
             End::At(at) => at <= self.state.meta.stamp,
             End::With(token) => !self.state.semaphores.is_held(token),
+            End::Wall(at) => at.max(1) <= self.wall_ms,
         })
     }
 
@@ -332,13 +333,16 @@ impl<V: View> Applier<'_, V> {
     fn is_unchanged(&mut self, span: &Span, keys: u32, latest: Revision) -> Result<bool, Stop> {
         let full = |name: &[u8]| [&self.state.prefix[..], &[key::DATA], name].concat();
         let (mut found, mut is_old, mut problem) = (0, true, None);
+        let (may_have_expired, now) =
+            (self.may_have_expired(), (self.has_hidden_keys, self.wall_ms));
         self.pending.visit(self.view, &full(&span.from), &full(&span.to), |full, stored| {
             match key::split_value(stored) {
                 Some((revision, _)) => is_old &= revision <= latest,
                 None => problem = Some(damaged(full)),
             }
             // An expired key counts as a change, because a get may have reported it as absent.
-            is_old &= !(self.has_hidden_keys && self.state.is_expired(&full[key::PREFIX + 1..]));
+            is_old &=
+                !(may_have_expired && Self::has_expired(self.state, now, &full[key::PREFIX + 1..]));
             found += 1;
             is_old && found <= keys
         })?;

@@ -22,7 +22,7 @@ use super::locks::Name;
 use super::{Span, is_name};
 use crate::ids::{GroupId, ReadId};
 use crate::outstanding::Outstanding;
-use crate::shard::admission::{Peer, Read};
+use crate::shard::admission::Read;
 use crate::shard::command::{Query, Scan};
 use crate::shard::kv::query::KeyQuery;
 use crate::shard::partition::KEY_BYTES_MAX;
@@ -38,8 +38,7 @@ pub(in crate::shard) struct LockedReads {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Locked {
-    query: Query,
-    peer: Peer,
+    read: Read,
     /// The participant that first blocked the read. `since` is the shard time of that moment.
     txn: TxnId,
     since: u64,
@@ -49,15 +48,14 @@ impl LockedReads {
     /// Parks a read if a lock blocks it. Returns whether it did.
     pub(in crate::shard) fn keep(&mut self, read: &Read, state: &State) -> bool {
         let Some(txn) = writer(&read.query, state) else { return false };
-        let (query, peer) = (read.query.clone(), read.peer);
-        self.all
-            .insert((read.group, read.id), Locked { query, peer, txn, since: state.meta.stamp });
+        let locked = Locked { read: read.clone(), txn, since: state.meta.stamp };
+        self.all.insert((read.group, read.id), locked);
         true
     }
 
     /// Parks a read if it could return an expired key. Returns whether it did.
     pub(in crate::shard) fn keep_for_expiry(&mut self, read: &Read, state: &State) -> bool {
-        let waits = may_show_expired(&read.query, state);
+        let waits = must_wait(read, state);
         if waits {
             self.expiring.insert((read.group, read.id), read.clone());
         }
@@ -67,7 +65,7 @@ impl LockedReads {
     /// Takes the reads of a group that no longer wait for the removal of expired keys.
     pub(in crate::shard) fn take_expired(&mut self, state: &State) -> Vec<Read> {
         let all = (state.meta.group, ReadId(0))..=(state.meta.group, ReadId(u64::MAX));
-        let free = self.expiring.extract_if(all, |_, read| !may_show_expired(&read.query, state));
+        let free = self.expiring.extract_if(all, |_, read| !must_wait(read, state));
         free.map(|(_, read)| read).collect()
     }
 
@@ -76,11 +74,11 @@ impl LockedReads {
     pub(in crate::shard) fn take_free(&mut self, state: &mut State) -> Vec<Read> {
         let (group, now) = (state.meta.group, state.meta.stamp);
         let is_free = |_: &(GroupId, ReadId), locked: &mut Locked| {
-            let Some(txn) = writer(&locked.query, state) else { return true };
-            if matches!(locked.query, Query::Topic { .. }) {
+            let Some(txn) = writer(&locked.read.query, state) else { return true };
+            if matches!(locked.read.query, Query::Topic { .. }) {
                 return state.transactions.since(txn) > locked.since;
             }
-            if let Query::Key { partition, query } = &locked.query {
+            if let Query::Key { partition, query } = &locked.read.query {
                 return match **query {
                     KeyQuery::Ttl { .. } => txn != locked.txn,
                     KeyQuery::Partitions { .. } => state.transactions.since(txn) > locked.since,
@@ -95,7 +93,7 @@ impl LockedReads {
                     }
                 };
             }
-            let Query::Scan(scan) = &locked.query else { return txn != locked.txn };
+            let Query::Scan(scan) = &locked.read.query else { return txn != locked.txn };
             let waited = now.saturating_sub(locked.since);
             if waited >= SCAN_PATIENCE && !is_stuck(scan, state) {
                 state.transactions.want_reserved(&scan.partition, waited);
@@ -103,12 +101,12 @@ impl LockedReads {
             false
         };
         let free = self.all.extract_if((group, ReadId(0))..=(group, ReadId(u64::MAX)), is_free);
-        free.map(|((_, id), locked)| locked.into_read(id, group)).collect()
+        free.map(|(_, locked)| locked.read).collect()
     }
 
     /// Takes a read that waits for a lock.
     pub(in crate::shard) fn take(&mut self, group: GroupId, read: ReadId) -> Option<Read> {
-        self.all.remove(&(group, read)).map(|locked| locked.into_read(read, group))
+        self.all.remove(&(group, read)).map(|locked| locked.read)
     }
 
     pub(in crate::shard) fn remove(&mut self, group: GroupId, read: ReadId) {
@@ -130,9 +128,36 @@ impl LockedReads {
     }
 }
 
-impl Locked {
-    fn into_read(self, id: ReadId, group: GroupId) -> Read {
-        Read { id, group, peer: self.peer, query: self.query }
+/// Whether a read must wait for the removal of expired keys.
+fn must_wait(read: &Read, state: &State) -> bool {
+    may_show_expired(&read.query, state) || may_show_due(&read.query, state, read.wall_ms)
+}
+
+/// Whether a query could return a key that is due at this wall-clock time. While very many keys are
+/// due, a query of a range waits if any key in that range has an expiry.
+fn may_show_due(query: &Query, state: &State, wall_ms: u64) -> bool {
+    if state.due_keys(wall_ms).next().is_none() {
+        return false;
+    }
+    let has_due = |Span { from, to }: Span| {
+        let has_endings = || {
+            state.endings.within((Bound::Included(&from), Bound::Excluded(&to))).next().is_some()
+        };
+        let mut due = state.due_keys(wall_ms).map(|(_, name)| &name[..]);
+        due.by_ref().take(COMPARED_MAX).any(|name| (&from[..]..&to[..]).contains(&name))
+            || (due.next().is_some() && has_endings())
+    };
+    if let Query::Get { partition, key } = query {
+        is_name(partition) && state.is_due(&key::name(partition, key), wall_ms)
+    } else if let Query::Scan(scan) = query {
+        span(scan).is_some_and(has_due)
+    } else if let Query::Info { partition } = query {
+        is_name(partition) && has_due(Span::new(partition, &[], None))
+    } else if let Query::Key { partition, query } = query {
+        listed(partition, query).is_some_and(has_due)
+            || names(partition, query).any(|name| state.is_due(&name, wall_ms))
+    } else {
+        false
     }
 }
 
@@ -223,5 +248,7 @@ fn listed(partition: &[u8], query: &KeyQuery) -> Option<Span> {
     }
 }
 
+/// The maximum number of due keys that are compared with the range of a query.
+const COMPARED_MAX: usize = 1000;
 /// Nanoseconds that a scan waits before it asks for a reservation.
 const SCAN_PATIENCE: u64 = 100_000_000;

@@ -129,7 +129,7 @@ impl<B: AsRef<[u8]>> Op<B> {
             | Self::Delete { .. }
             | Self::Release { .. } => 3,
             Self::Topic { topic, op } => op.since().max(name_since(topic.as_ref())),
-            Self::PutWith { .. } => 6,
+            Self::PutWith { expiry, .. } => expiry.since(),
         }
     }
 

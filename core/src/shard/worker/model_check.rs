@@ -78,7 +78,9 @@ impl Worker<MemoryStore> {
     ) -> Option<Option<(Bytes, Revision)>> {
         let state = self.state(group).expect("the group was created");
         let query = Query::Get { partition: partition.into(), key: key.into() };
-        if LockedReads::default().keep(&Read { id: ReadId(0), group, peer: None, query }, state) {
+        if LockedReads::default()
+            .keep(&Read { id: ReadId(0), group, peer: None, query, wall_ms: 0 }, state)
+        {
             return None;
         }
         let full = key::data(&state.prefix, partition.as_bytes(), key.as_bytes()).unwrap();
@@ -97,7 +99,7 @@ impl Worker<MemoryStore> {
         let (state, topic) = (self.state(group).expect("the group was created"), topic.into());
         let answer = topic::answer(state, &self.store, (&topic, &query), (u32::MAX, usize::MAX));
         let query = Query::Topic { topic, query: query.into() };
-        let read = Read { id: ReadId(0), group, peer: None, query };
+        let read = Read { id: ReadId(0), group, peer: None, query, wall_ms: 0 };
         (answer.unwrap(), LockedReads::default().keep(&read, state))
     }
 

@@ -28,8 +28,8 @@ use crate::shard::command::{
     Answer, Changed, ItemOutcome, Outcome, Page, PartitionInfo, Query, Scan, Watch,
 };
 use crate::wire::message::{
-    AskError, BeatOf, Founding, Gather, GroupStatus, Hello, Identity, Leave, MemberStatus, Message,
-    Refusal, Welcome,
+    AskError, BeatOf, Fitness, Founding, Gather, GroupStatus, Hello, Identity, Leave, MemberStatus,
+    Message, Refusal, Welcome,
 };
 use crate::wire::request::{Ask, Fault, Kind, Large, Part, Response, StreamOf, Target, Way};
 
@@ -131,8 +131,8 @@ fn handshake() -> impl Strategy<Value = Message> {
         (vec((member(), number()), 0..4), option::of(cluster()), any::<bool>()).prop_map(
             |(births, holds, founded)| { Message::Founding(Founding { births, holds, founded }) }
         ),
-        Just(Message::Ping),
-        Just(Message::Pong),
+        prop_oneof![Just(Message::Ping), Just(Message::Pong), Just(Message::Receiving)],
+        offer(),
         gather().prop_map(|said| Message::Gather(Box::new(said))),
     ]
 }
@@ -341,6 +341,15 @@ fn answer() -> impl Strategy<Value = Answer> {
             })
         ),
     ]
+}
+
+fn offer() -> impl Strategy<Value = Message> {
+    let all = [Fitness::Ready, Fitness::Behind, Fitness::Unable, Fitness::Stopping];
+    let fitness = option::of(proptest::sample::select(Vec::from(all)));
+    (group(), term(), fitness).prop_map(|(group, term, fitness)| match fitness {
+        None => Message::Offer { group, term },
+        Some(fitness) => Message::OfferResponse { group, term, fitness },
+    })
 }
 
 fn group_status() -> impl Strategy<Value = GroupStatus> {

@@ -30,8 +30,8 @@ use crate::shard::command::{
     Answer, Changed, ItemOutcome, Outcome, Page, PartitionInfo, Query, Scan, Watch,
 };
 use crate::wire::message::{
-    AskError, BeatOf, Founding, Gather, GroupStatus, Hello, Identity, Leave, MemberStatus, Message,
-    Refusal, Welcome,
+    AskError, BeatOf, Fitness, Founding, Gather, GroupStatus, Hello, Identity, Leave, MemberStatus,
+    Message, Refusal, Welcome,
 };
 
 type Golden = (&'static str, Message, &'static str);
@@ -433,6 +433,13 @@ fn answers() -> Vec<Golden> {
         ),
         ("ping", Message::Ping, "11"),
         ("pong", Message::Pong, "12"),
+        ("offer", Message::Offer { group: GroupId(3), term: Term(300) }, "2403ac02"),
+        (
+            "offer response",
+            Message::OfferResponse { group: GroupId(3), term: Term(300), fitness: Fitness::Behind },
+            "2503ac0201",
+        ),
+        ("receiving", Message::Receiving, "26"),
     ]
 }
 
@@ -576,8 +583,8 @@ fn every_variant_has_golden_bytes() {
     }
     tags.sort_unstable();
     tags.dedup();
-    assert_eq!(tags, (0..=35).collect::<Vec<u8>>());
-    assert_eq!(postcard::from_bytes::<Message>(&[36]), unknown);
+    assert_eq!(tags, (0..=38).collect::<Vec<u8>>());
+    assert_eq!(postcard::from_bytes::<Message>(&[39]), unknown);
     assert_eq!(raft_tags, (0..=13).collect::<Vec<u8>>());
     assert_eq!(postcard::from_bytes::<Message>(&[4, 1, 1, 1, 1, 14]), unknown);
 }

@@ -13,7 +13,7 @@
 //! At the request's deadline core drops the task, at any step. An undrained request is then
 //! withdrawn, and for a drained request the host gets RING_EV_GONE. If the queue is freed, every
 //! request gets an error response. Cancelling the handler fails only the undrained requests in this
-//! way. Closing the node also fails the drained ones.
+//! way. Closing the node sends the undrained ones to other members, and drops the others.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
@@ -160,12 +160,17 @@ impl Route {
             state: Mutex::new(State { shown: Shown::No(Box::new(said)), answer: Some(answer) }),
         });
         let is_closed = lock(&self.is_closed);
-        if *is_closed || handle.closing.load(Ordering::SeqCst) {
-            drop(is_closed);
+        // Check under the lock of the sessions, so that a concurrent drain either finds the request
+        // or is seen here. No other member would get a one-way request.
+        let mut sessions = lock(&handle.pending.sessions);
+        let is_passed_on = handle.draining.load(Ordering::SeqCst) && !incoming.is_one_way();
+        if *is_closed || is_passed_on || handle.closing.load(Ordering::SeqCst) {
+            drop((sessions, is_closed));
             session.abandon();
             return None;
         }
-        lock(&handle.pending.sessions).open.insert(id, Arc::clone(&session));
+        sessions.open.insert(id, Arc::clone(&session));
+        drop(sessions);
         let added = self.queue.line.push(Arc::clone(&session), &self.queue);
         drop(is_closed);
         self.queue.announce(added);
@@ -185,7 +190,10 @@ async fn await_answer(
     handed: Option<Handed>,
     mut incoming: Incoming,
 ) -> Result<Response, HandlerError> {
-    let (owed, mut answered) = handed.ok_or_else(given_up)?;
+    let Some((owed, mut answered)) = handed else {
+        incoming.decline();
+        return Err(given_up());
+    };
     let answer = tokio::select! {
         biased;
         answer = &mut answered => answer,
@@ -196,6 +204,9 @@ async fn await_answer(
             answered.await
         }
     };
+    if answer.is_err() && matches!(lock(&owed.0.state).shown, Shown::Never) {
+        incoming.decline();
+    }
     answer.map_err(|_| given_up())?.give(&mut incoming)
 }
 
@@ -510,6 +521,17 @@ impl Drop for Answer {
 }
 
 impl Handle {
+    /// Withdraws the requests that the host has not drained, because the node is closing.
+    pub(crate) fn withdraw_waiting_requests(&self) {
+        let mut sessions = lock(&self.pending.sessions);
+        let waits = |_: &u64, session: &mut Arc<Session>| session.is_waiting();
+        let waiting: Vec<(u64, Arc<Session>)> = sessions.open.extract_if(.., waits).collect();
+        drop(sessions);
+        for (_, session) in waiting {
+            session.abandon();
+        }
+    }
+
     /// Responds to a request. The ids of the streams that the response adds follow the operation's
     /// id.
     pub(crate) fn begin_respond(

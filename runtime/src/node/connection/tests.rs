@@ -33,8 +33,19 @@ impl World {
         Self { shared, net, gone, address, listening }
     }
 
-    /// Waits until the inbox has at least one item, and takes all items.
+    /// Like `all_items`, but without the reports of progress.
     async fn items(&self) -> Vec<Item> {
+        loop {
+            let mut items = self.all_items().await;
+            items.retain(|item| !matches!(item, Item::Input(Input::Progress { .. })));
+            if !items.is_empty() {
+                return items;
+            }
+        }
+    }
+
+    /// Waits until the inbox has at least one item, and takes all items.
+    async fn all_items(&self) -> Vec<Item> {
         let shared = Arc::clone(&self.shared);
         let take = move || {
             let mut items = Vec::new();

@@ -320,7 +320,7 @@ fn an_uncommitted_table_is_noticed() {
 fn a_store_finds_what_it_has_applied() {
     let ask = |query: &Query, answer: &Answer| {
         let mut oracle = committed();
-        oracle.on_store_read(0, (G, LogIndex(4)), query, answer);
+        oracle.on_store_read(0, (G, LogIndex(4), 0), query, answer);
         oracle.violation().is_none()
     };
     let (partition, revision) = (bytes("p"), Revision(3));

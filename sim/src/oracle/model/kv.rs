@@ -115,6 +115,7 @@ impl Turn<'_> {
             Expiry::After(time) => {
                 Some(End::At(self.stamp + u64::try_from(time.as_nanos()).expect("ten years fit")))
             }
+            Expiry::At(ms) => Some(End::Wall(ms)),
             Expiry::Lease(token) => Some(End::With(token)),
             Expiry::WhileUp => unreachable!("a node sends its lease"),
         };
@@ -131,11 +132,11 @@ impl Content {
 }
 
 impl Shard {
-    /// Whether a store may give this response at an applied index and a shard time (the
-    /// timestamp in the shard's log entries).
+    /// Whether a store may give this response at an applied index, a shard time (the timestamp in
+    /// the shard's log entries) and a wall-clock time.
     pub(super) fn fits_keys(
         &self,
-        (applied, stamp): (LogIndex, u64),
+        (applied, stamp, wall_ms): (LogIndex, u64, u64),
         (partition, query): (&Bytes, &KeyQuery),
         answer: &KeyAnswer,
     ) -> bool {
@@ -147,8 +148,8 @@ impl Shard {
         };
         match (query, answer) {
             (KeyQuery::Ttl { key }, KeyAnswer::Ttl { ttl, stamp: said }) => {
-                *said == stamp
-                    && *ttl == value(key).map(|_| self.ttl((partition, key), applied, stamp))
+                let due = value(key).map(|_| self.ttl((partition, key), applied, (stamp, wall_ms)));
+                (*ttl, *said) == due.map_or((None, stamp), |(ttl, from)| (Some(ttl), from))
             }
             (KeyQuery::Many { keys }, KeyAnswer::Values(values)) => {
                 let said = values.iter().map(|found| found.as_ref().map(|(v, at)| (v, at.0)));
@@ -181,12 +182,23 @@ impl Shard {
         }
     }
 
-    fn ttl(&self, (partition, key): (&Bytes, &Bytes), applied: LogIndex, stamp: u64) -> Ttl {
+    /// A key's remaining lifetime, and the shard time from which it counts.
+    fn ttl(
+        &self,
+        (partition, key): (&Bytes, &Bytes),
+        applied: LogIndex,
+        (stamp, wall_ms): (u64, u64),
+    ) -> (Ttl, u64) {
         let mut endings = self.summary_at(applied).into_iter().flat_map(|it| it.endings.iter());
         match endings.find(|(_, of, other)| (of, other) == (partition, key)) {
-            None => Ttl::Never,
-            Some((End::With(_), ..)) => Ttl::WhileUp,
-            Some((End::At(at), ..)) => Ttl::Left(Duration::from_nanos(at.saturating_sub(stamp))),
+            None => (Ttl::Never, stamp),
+            Some((End::With(_), ..)) => (Ttl::WhileUp, stamp),
+            Some((End::At(at), ..)) => {
+                (Ttl::Left(Duration::from_nanos(at.saturating_sub(stamp))), stamp)
+            }
+            Some((End::Wall(at), ..)) => {
+                (Ttl::Left(Duration::from_millis(at.saturating_sub(wall_ms))), u64::MAX)
+            }
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The reference model of the limits on sessions and on expiring keys.
 //!
 //! An entry removes a bounded number of expired keys. From format 6 on, the remaining ones are
-//! *hidden*: a get reports them as absent, and a command removes them before it reads them.
+//! *hidden*: a get reports them as absent, and a command removes them before it reads them. A key
+//! that expires by the wall clock is never hidden, but a command removes it likewise if it is due.
 
 use std::collections::BTreeSet;
 
@@ -79,8 +80,9 @@ impl Content {
         &self,
         writes: impl IntoIterator<Item = (&'a [u8], &'a [u8], Expiry)>,
     ) -> bool {
-        let expiring =
-            writes.into_iter().filter(|(.., it)| matches!(it, Expiry::After(_) | Expiry::Lease(_)));
+        let expiring = writes
+            .into_iter()
+            .filter(|(.., it)| matches!(it, Expiry::After(_) | Expiry::At(_) | Expiry::Lease(_)));
         let names = expiring.map(|(partition, key, _)| (partition, key));
         let added: BTreeSet<_> = names.filter(|(of, key)| self.end_of(of, key).is_none()).collect();
         let most: u64 = self.caps.get(Cap::ExpiringKeys, 1 << 24);
@@ -92,9 +94,21 @@ impl Content {
         let is_over = |end| match end {
             End::With(token) => !self.queues.is_held(token),
             End::At(at) => at <= stamp,
+            End::Wall(_) => false,
         };
         self.end_of(partition, key).is_some_and(is_over)
             && self.parts.locked_since(partition, key).is_none()
+    }
+
+    /// Whether a key is unlocked, and the entry's wall clock has reached its expiry time.
+    pub(super) fn is_due(&self, partition: &[u8], key: &[u8]) -> bool {
+        matches!(self.end_of(partition, key), Some(End::Wall(at)) if at.max(1) <= self.wall_ms)
+            && self.parts.locked_since(partition, key).is_none()
+    }
+
+    /// Whether a command finds a stored key absent.
+    pub(super) fn is_gone(&self, partition: &[u8], key: &[u8]) -> bool {
+        self.is_hidden(partition, key) || self.is_due(partition, key)
     }
 
     fn end_of(&self, partition: &[u8], key: &[u8]) -> Option<End> {
@@ -104,9 +118,9 @@ impl Content {
 }
 
 impl Turn<'_> {
-    /// Removes a key, at a revision of its own, if it is hidden.
+    /// Removes a key, at a revision of its own, if it is hidden or due.
     pub(super) fn remove_hidden(&mut self, content: &mut Content, partition: &[u8], key: &[u8]) {
-        if content.is_hidden(partition, key) {
+        if content.is_gone(partition, key) {
             self.revision += 1;
             content.endings.retain(|(_, of, name)| of != partition || name != key);
             let keys = content.partitions.entry(Bytes::copy_from_slice(partition)).or_default();

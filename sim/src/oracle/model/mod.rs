@@ -95,6 +95,8 @@ struct Content {
     endings: Vec<(End, Bytes, Bytes)>,
     /// The shard time, while expired keys are hidden.
     hides_at: Option<u64>,
+    /// The wall clock of the entry that is being applied, or 0.
+    wall_ms: u64,
     caps: Caps,
 }
 
@@ -106,6 +108,8 @@ enum End {
     With(Token),
     /// At this shard time.
     At(u64),
+    /// When an entry's wall clock has reached this time.
+    Wall(u64),
 }
 
 /// The history of each key of a partition.
@@ -177,6 +181,7 @@ impl Shard {
         free.filter_map(|(end, partition, key)| match end {
             End::At(at) => Some((partition, key, *at)),
             End::With(token) => (!queues.is_held(*token)).then_some((partition, key, self.stamp())),
+            End::Wall(_) => None,
         })
     }
 
@@ -302,6 +307,7 @@ impl Shard {
         let outcome = match postcard::from_bytes::<Command<&[u8]>>(command) {
             Ok(command) if command.since() > turn.version => Outcome::Malformed,
             Ok(command) if turn.version < 6 && version::needs_6(&command) => Outcome::Malformed,
+            Ok(command) if turn.version < 7 && version::needs_7(&command) => Outcome::Malformed,
             Ok(Command::Transaction(_)) => {
                 // A transaction participant outlives its entry, so decode the command into owned
                 // bytes.
@@ -365,10 +371,13 @@ impl Shard {
     pub(super) fn check_read(
         &self,
         group: GroupId,
-        applied: LogIndex,
+        (applied, wall_ms): (LogIndex, u64),
         query: &Query,
         answer: &Answer,
     ) -> Found {
+        if self.summary_at(applied).is_some_and(|it| it.shows_due_key(query, wall_ms)) {
+            return Err(format!("at {applied}, {query:?} sees a key that is due at {wall_ms}"));
+        }
         let revision = self.revision_at(applied);
         let place = applied.0.checked_sub(1).map(len_usize);
         let stamp = place.and_then(|place| self.stamps.get(place).copied()).unwrap_or_default();
@@ -405,7 +414,7 @@ impl Shard {
                 is_dropped || self.content.topics.fits(applied.0, (topic, query), answer)
             }
             (Query::Key { partition, query }, Answer::Key(answer)) => {
-                self.fits_keys((applied, stamp), (partition, query), answer)
+                self.fits_keys((applied, stamp, wall_ms), (partition, query), answer)
             }
             (Query::Backup { id, .. }, Answer::Pairs { .. }) => {
                 self.content.backups.is_kept(*id, applied.0)
@@ -526,6 +535,7 @@ impl Turn<'_> {
         let is_over = |end: End| match end {
             End::With(token) => !queues.is_held(token),
             End::At(at) => at <= self.stamp,
+            End::Wall(_) => false,
         };
         let goes = |(end, partition, key): &mut (End, Bytes, Bytes)| {
             is_over(*end) && parts.locked_since(partition, key).is_none()
@@ -540,6 +550,13 @@ impl Turn<'_> {
         for (_, partition, key) in over {
             self.revision += 1;
             self.set(partitions.entry(partition).or_default(), key, None)?;
+        }
+        content.wall_ms = self.wall_ms;
+        let mut due = content.endings.clone();
+        due.retain(|(end, of, key)| matches!(end, End::Wall(_)) && content.is_due(of, key));
+        due.sort_by_cached_key(|(end, of, key)| (*end, of.len(), of.clone(), key.clone()));
+        for (_, partition, key) in due.into_iter().take(most) {
+            self.remove_hidden(content, &partition, &key);
         }
         Ok(())
     }

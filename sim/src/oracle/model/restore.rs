@@ -36,7 +36,11 @@ impl Shard {
             Some(Item::Key { partition, key, value, revision: Revision(revision) })
         });
         let ends = self.content.endings.iter().map(|(end, partition, key)| {
-            let left = if let End::At(at) = end { at.saturating_sub(self.stamp()) } else { 0 };
+            let left = match *end {
+                End::At(at) => at.saturating_sub(self.stamp()),
+                End::With(_) => 0,
+                End::Wall(ms) => return Item::ExpiresAt { partition, key, ms },
+            };
             Item::End { partition, key, left: Duration::from_nanos(left) }
         });
         let semaphores = self.queues().semaphores();

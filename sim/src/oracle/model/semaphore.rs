@@ -54,6 +54,8 @@ pub(in crate::oracle) struct Place {
     calls: Option<BTreeSet<u64>>,
     /// More calls have shared the place than a shard records, so none of them can be withdrawn.
     pub(in crate::oracle) has_too_many_calls: bool,
+    /// Whether every call of the place has asked for a provisional grant.
+    is_provisional: bool,
     /// The place's state after each entry that changed the place.
     stages: Vec<(u64, Stage)>,
     /// The shard time at which the lease ends unless it is released; `None` if it was never held.
@@ -211,7 +213,9 @@ impl Queues {
             else {
                 return;
             };
-            self.set(first, Stage::Held { ends: self.now + self.places[first].lease });
+            let Place { lease, is_provisional, .. } = self.places[first];
+            let lease = if is_provisional { lease.min(PLACE) } else { lease };
+            self.set(first, Stage::Held { ends: self.now + lease });
         }
     }
 
@@ -259,8 +263,13 @@ impl Queues {
                 }
                 SemaphoreOutcome::Created
             }
-            SemaphoreCommand::Acquire(acquire) => self.acquire(acquire, None),
-            SemaphoreCommand::AcquireOnce { acquire, call } => self.acquire(acquire, Some(*call)),
+            SemaphoreCommand::Acquire(acquire) => self.acquire(acquire, None, false),
+            SemaphoreCommand::AcquireOnce { acquire, call } => {
+                self.acquire(acquire, Some(*call), false)
+            }
+            SemaphoreCommand::AcquireProvisional { acquire, call } => {
+                self.acquire(acquire, Some(*call), true)
+            }
             SemaphoreCommand::Withdraw { name, holder, call } => self.withdraw(name, holder, *call),
             SemaphoreCommand::Renew { name, holder, token, lease } => {
                 let found =
@@ -326,7 +335,12 @@ impl Queues {
         SemaphoreOutcome::Released
     }
 
-    fn acquire(&mut self, acquire: &Acquire<&[u8]>, call: Option<u64>) -> SemaphoreOutcome {
+    fn acquire(
+        &mut self,
+        acquire: &Acquire<&[u8]>,
+        call: Option<u64>,
+        is_provisional: bool,
+    ) -> SemaphoreOutcome {
         let &Acquire { name, holder, want, lease, waits, value } = acquire;
         if let Some(other) = self.stands_for_other(name, want.kind()) {
             return other;
@@ -341,7 +355,7 @@ impl Queues {
             (_, _) => return SemaphoreOutcome::OtherKind(Kind::Semaphore),
         }
         if let Some(place) = self.of_holder(name, holder) {
-            return self.acquire_again(place, (want, lease, waits), call);
+            return self.acquire_again(place, (want, lease, waits), (call, is_provisional));
         }
         let has_no_waiters = self.of(name).all(|place| self.places[place].stage().is_held());
         let is_free = has_no_waiters && self.fits(name, want);
@@ -365,6 +379,7 @@ impl Queues {
             lease,
             calls,
             has_too_many_calls: false,
+            is_provisional,
             stages: Vec::new(),
             held_until: None,
         });
@@ -383,7 +398,7 @@ impl Queues {
         &mut self,
         place: usize,
         (want, lease, waits): (Want, u64, bool),
-        call: Option<u64>,
+        (call, is_provisional): (Option<u64>, bool),
     ) -> SemaphoreOutcome {
         let known = &mut self.places[place];
         if known.want == Want::Shared && want == Want::Exclusive {
@@ -396,6 +411,7 @@ impl Queues {
             return SemaphoreOutcome::Taken;
         }
         known.lease = known.lease.max(lease);
+        known.is_provisional &= is_provisional;
         let calls = known.calls.take().zip(call).map(|(calls, call)| &calls | &[call].into());
         let calls_max = self.caps.get(Cap::HolderCalls, CALLS_MAX);
         known.has_too_many_calls |= calls.as_ref().is_some_and(|calls| calls.len() > calls_max);

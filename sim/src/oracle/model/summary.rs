@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ring_core::ids::{LogIndex, len_u64, len_usize};
+use ring_core::shard::command::Query;
+use ring_core::shard::kv::query::KeyQuery;
 use ring_core::shard::task::News;
 use ring_core::shard::topic::ProcCounts;
 use ring_core::shard::transaction::command::{InDoubt, LockedKey, Op, OpenTransactions, TxnId};
@@ -20,6 +22,8 @@ pub(super) struct Summary {
     /// The shard time of the next expiry or timeout, apart from those of transactions.
     due: Option<u64>,
     schedule_due: Option<u64>,
+    /// The unlocked keys that expire by the wall clock: their times, partitions and names.
+    wall_keys: Vec<(u64, Bytes, Bytes)>,
     has_expired_keys: bool,
     procs: ProcCounts,
     /// The prepared participants, oldest first, each with its prepare time and its operations.
@@ -38,13 +42,25 @@ impl Shard {
         let timeouts = topics.due_in().map(|time| stamp + time);
         let unlocked = topics.now.topics().filter(|topic| !parts.locks_end(topic));
         let scheduled = unlocked.filter_map(|topic| topics.now.schedule(topic).next());
+        let wall_keys = self.content.endings.iter().filter_map(|(end, partition, key)| {
+            let End::Wall(at) = *end else { return None };
+            parts
+                .locked_since(partition, key)
+                .is_none()
+                .then(|| (at, partition.clone(), key.clone()))
+        });
+        let wall_keys: Vec<_> = wall_keys.collect();
         let before = self.summaries.last().map(|summary| &summary.endings);
         let endings = before.filter(|before| ***before == self.content.endings).cloned();
         Summary {
             stamp,
             version: self.version.max(1),
             due: places.chain(keys).chain(backups).chain(timeouts).min(),
-            schedule_due: scheduled.map(|id| id.due_ms).min(),
+            schedule_due: scheduled
+                .map(|id| id.due_ms)
+                .chain(wall_keys.iter().map(|it| it.0))
+                .min(),
+            wall_keys,
             has_expired_keys: self.endings().any(|(_, _, at)| at <= stamp),
             procs: topics.proc_counts(),
             prepared: parts.by_age(),
@@ -71,6 +87,19 @@ impl Shard {
 }
 
 impl Summary {
+    /// Whether a query of single keys, answered in this state, reads a key that is due.
+    pub(super) fn shows_due_key(&self, query: &Query, wall_ms: u64) -> bool {
+        let mut due = self.wall_keys.iter().filter(|(at, ..)| *at.max(&1) <= wall_ms);
+        due.any(|(_, of, name)| {
+            if let Query::Key { partition, query } = query {
+                let is_read = matches!(&**query, KeyQuery::Ttl { key } if key == name)
+                    || matches!(&**query, KeyQuery::Many { keys } if keys.contains(name));
+                return partition == of && is_read;
+            }
+            matches!(query, Query::Get { partition, key } if (partition, key) == (of, name))
+        })
+    }
+
     /// Whether a store may describe its open transactions in this way. The order of the locked keys
     /// depends on counters that each replica keeps for itself.
     pub(super) fn fits_open(&self, open: &OpenTransactions) -> bool {

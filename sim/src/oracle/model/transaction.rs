@@ -434,6 +434,9 @@ impl Content {
     pub(super) fn is_being_released(&self, command: &SemaphoreCommand<&[u8]>) -> bool {
         let (SemaphoreCommand::Acquire(Acquire { name, holder, .. })
         | SemaphoreCommand::AcquireOnce { acquire: Acquire { name, holder, .. }, .. }
+        | SemaphoreCommand::AcquireProvisional {
+            acquire: Acquire { name, holder, .. }, ..
+        }
         | SemaphoreCommand::Renew { name, holder, .. }) = command
         else {
             return false;
@@ -448,6 +451,7 @@ impl Content {
             let is_over = match *end {
                 End::At(at) => at <= stamp,
                 End::With(token) => !self.queues.is_held(token),
+                End::Wall(at) => at.max(1) <= self.wall_ms,
             };
             is_over && ops.iter().any(|op| written(op).is_none() && covers(op, of, key))
         })
@@ -478,7 +482,7 @@ impl Content {
             }
             Op::ExpectRange { partition, keys, revision, .. } => {
                 let inside = all.keys().filter(|key| covers(op, partition, key));
-                if inside.clone().any(|key| self.is_hidden(partition, key)) {
+                if inside.clone().any(|key| self.is_gone(partition, key)) {
                     return false;
                 }
                 let found: Vec<(Bytes, u64)> = inside.filter_map(|key| now(all, key)).collect();

@@ -1,7 +1,9 @@
-//! Identifies the commands that need format version 6. They must not be applied from a version 5
-//! entry, because version 5 members would not understand them.
+//! Identifies the commands that need format version 6 or 7. They must not be applied from an entry
+//! of an earlier version, because its members would not understand them.
 
 use ring_core::shard::command::Command;
+use ring_core::shard::kv::command::Expiry;
+use ring_core::shard::semaphore::command::SemaphoreCommand;
 use ring_core::shard::topic::command::{OnMaxReclaims, ProcOp, TopicCommand, TopicOp};
 use ring_core::shard::transaction::command::{Op, TransactionCommand};
 
@@ -21,6 +23,22 @@ pub(super) fn needs_6(command: &Command<&[u8]>) -> bool {
         return ops.iter().any(is_new_op);
     }
     matches!(command, Command::Key { .. } | Command::Proc { .. })
+}
+
+/// Whether a command asks for a provisional grant, or for an expiry by the wall clock.
+pub(super) fn needs_7(command: &Command<&[u8]>) -> bool {
+    if let Command::Key { command, .. } = command {
+        return command.writes().any(|(.., expiry)| matches!(expiry, Expiry::At(_)));
+    }
+    if let Command::Transaction(
+        TransactionCommand::Transact { ops }
+        | TransactionCommand::Prepare { ops, .. }
+        | TransactionCommand::Decide { ops, .. },
+    ) = command
+    {
+        return ops.iter().any(|op| matches!(op, Op::PutWith { expiry: Expiry::At(_), .. }));
+    }
+    matches!(command, Command::Semaphore(SemaphoreCommand::AcquireProvisional { .. }))
 }
 
 fn is_new_op(op: &Op<&[u8]>) -> bool {

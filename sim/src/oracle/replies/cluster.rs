@@ -143,11 +143,22 @@ impl Replies {
                 if open.statuses.last() != Some(&status) {
                     open.statuses.push(status);
                 }
-            } else if open.machine == machine
-                && matches!(open.expected, Expected::Read { query: Query::Info { .. }, .. })
-            {
-                open.placements.push((voters_of(view, open.group), view.leader(open.group)));
-                open.placements.dedup();
+            } else if matches!(open.expected, Expected::Read { query: Query::Info { .. }, .. }) {
+                if open.machine == machine {
+                    open.placements.push(voters_of(view, open.group));
+                    open.placements.dedup();
+                }
+                open.memberships.insert(view.group(open.group).map_or_else(
+                    Default::default,
+                    |it| {
+                        let (membership, leader) = (it.raft().membership(), it.raft().leader());
+                        let voters = membership.voters.iter().chain(&membership.outgoing);
+                        let mut voters: Vec<MemberId> = voters.map(|voter| voter.member).collect();
+                        voters.sort_unstable();
+                        voters.dedup();
+                        (voters, leader.map(|leader| leader.member))
+                    },
+                ));
             }
             for response in open.responses.iter_mut().filter(|it| it.member == machine) {
                 let leads = view.group(open.group).is_some_and(|group| group.raft().is_leader());
@@ -190,11 +201,22 @@ impl ProcessFacts {
 }
 
 impl OpenCall {
-    pub(super) fn check_placement(&self, replicas: &[MemberId], leader: Option<MemberId>) -> Found {
-        let known = &self.placements;
-        match known.iter().any(|it| it.0 == replicas) && known.iter().any(|it| it.1 == leader) {
+    pub(super) fn check_placement(
+        &self,
+        (replicas, voters): (&[MemberId], &[MemberId]),
+        leader: Option<MemberId>,
+    ) -> Found {
+        let (known, memberships) = (&self.placements, &self.memberships);
+        // Before format 7, the node derives the voters from its registry table.
+        let is_derived = voters.is_empty() || voters == replicas;
+        let fits = known.iter().any(|it| it == replicas)
+            && (is_derived || memberships.iter().any(|it| it.0 == voters))
+            && (leader.is_none() || memberships.iter().any(|it| it.1 == leader));
+        match fits {
             true => Ok(()),
-            false => Err(format!("the replicas or the leader are wrong: the node knew {known:?}")),
+            false => {
+                Err(format!("the placement is wrong: known were {known:?} and {memberships:?}"))
+            }
         }
     }
 }

@@ -89,7 +89,8 @@ impl Replies {
             let (
                 Command::Semaphore(
                     SemaphoreCommand::Acquire(acquire)
-                    | SemaphoreCommand::AcquireOnce { acquire, call: _ },
+                    | SemaphoreCommand::AcquireOnce { acquire, call: _ }
+                    | SemaphoreCommand::AcquireProvisional { acquire, call: _ },
                 ),
                 Outcome::Semaphore(outcome),
             ) = (&it.command, &it.outcome)

@@ -22,7 +22,7 @@
 //! | `cluster` | a member's status, a partition's replicas, and the replication factor |
 //! | `failures` | the causes of failures |
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use ring_core::call::{Action, Call, Failure, Reply, SemaphoreAction, TopicAction};
@@ -100,8 +100,10 @@ struct OpenCall {
     responses: Vec<Response>,
     /// The states of the queried member during the call.
     statuses: Vec<MemberStatus>,
-    /// The replicas and the leader of `group` that the node knew during the call.
-    placements: Vec<(Vec<MemberId>, Option<MemberId>)>,
+    /// The replicas of `group` that the node knew during the call.
+    placements: Vec<Vec<MemberId>>,
+    /// The voters and the leader that any replica of `group` knew during the call.
+    memberships: BTreeSet<(Vec<MemberId>, Option<MemberId>)>,
 }
 
 /// A command that the reference model has applied.
@@ -145,6 +147,7 @@ impl Oracle {
             responses: Vec::new(),
             statuses: Vec::new(),
             placements: Vec::new(),
+            memberships: BTreeSet::new(),
         };
         self.replies.open.insert((machine, request), open);
     }
@@ -227,8 +230,8 @@ impl Oracle {
             Reply::Ttl(ttl) => self.check_ttl(open, *ttl),
             Reply::Changes { changes, upto } => self.check_changes(open, changes, *upto),
             Reply::Compacted { first } => self.check_compacted(open, *first),
-            Reply::Info { info, replicas, leader } => {
-                open.check_placement(replicas, *leader)?;
+            Reply::Info { info, replicas, voters, leader } => {
+                open.check_placement((replicas, voters), *leader)?;
                 open.check_info(info)
             }
             Reply::Status(status) => self.check_status(open, status),

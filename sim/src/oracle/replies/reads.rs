@@ -88,12 +88,17 @@ impl Oracle {
     pub(super) fn check_ttl(&mut self, open: &OpenCall, ttl: Option<Ttl>) -> Found {
         let stored = |it: &Response| {
             let Answer::Key(answer) = &it.answer else { return None };
-            let KeyAnswer::Ttl { ttl, stamp: _ } = **answer else { return None };
-            Some(ttl)
+            let KeyAnswer::Ttl { ttl, stamp } = **answer else { return None };
+            (stamp != u64::MAX).then_some(ttl)
         };
         let Some(Ttl::Left(left)) = ttl else {
             return open.response(|it| stored(it) == Some(ttl)).map(drop);
         };
+        let by_wall_clock = Answer::Key(Box::new(KeyAnswer::Ttl { ttl, stamp: u64::MAX }));
+        if open.response(|it| it.answer == by_wall_clock).is_ok() {
+            self.replies.reached.add(CoveragePoint::WallTtlRead);
+            return Ok(());
+        }
         self.replies.reached.add(CoveragePoint::TtlRead);
         let fits = |it: &Response| {
             let Some(Some(Ttl::Left(stored))) = stored(it) else { return false };
@@ -243,6 +248,7 @@ fn relayed(answer: &Answer) -> Option<Reply> {
         Answer::Page(_)
         | Answer::NoCursor
         | Answer::Info(_)
+        | Answer::Described(_)
         | Answer::Changes { .. }
         | Answer::Compacted { .. } => return None,
     })

@@ -81,7 +81,7 @@ fn a_deferred_check_must_happen() {
         let get = Action::Get { key: "k".into(), consistency: Consistency::Local };
         let query = Query::Get { partition: "p".into(), key: "k".into() };
         let mut oracle = with_calls(&[get]);
-        oracle.on_store_read(0, (SHARD, LogIndex(0)), &query, &Answer::Value(None));
+        oracle.on_store_read(0, (SHARD, LogIndex(0), 0), &query, &Answer::Value(None));
         let reply = Reply::Local { found: None, age: Some(Duration::ZERO) };
         assert!(accepts(&mut oracle, 0, Ok(reply)));
         if is_checked {

@@ -1,8 +1,9 @@
 //! Readiness polls and the clean shutdown, in the same steps as in `runtime/src/node/`.
 //!
-//! A shutdown releases the node's leases and claims, transfers its leaderships, answers the waiting
-//! watches, and announces its departure. The node then receives no further input. The WAL, the
-//! store and the connections finish their work, and the process writes the clean shutdown marker.
+//! A shutdown leaves the ring and waits for the running handlers, releases the node's leases and
+//! claims, transfers its leaderships, and answers the waiting watches. The node then receives no
+//! further input. The WAL, the store and the connections finish their work, and the process writes
+//! the clean shutdown marker.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use ring_core::raft::message::Body;
 use ring_core::shard::task::StoreTask;
 use ring_core::time::{Instant, Now};
 use ring_core::wire::Message;
+use ring_core::wire::message::Fitness;
 
 use super::Process;
 use crate::coverage::CoveragePoint;
@@ -28,15 +30,20 @@ pub(super) struct Lifecycle {
     next_poll: Instant,
     /// Whether the node has accepted a call that may have acquired a lease or a claim.
     pub(super) may_hold: bool,
-    /// Whether the node has announced its departure, after which it has one last turn.
-    pub(super) has_stopped: bool,
-    /// Whether a peer has offered the node a leadership during the shutdown.
-    was_offered_leadership: bool,
+    /// Whether a peer has shown during the shutdown that it is stopping too.
+    has_stopping_peer: bool,
     /// The current step of the shutdown, and its deadline.
     shutdown: Option<(Step, Instant)>,
 }
 
+impl Lifecycle {
+    pub(super) fn is_shutting_down(&self) -> bool {
+        self.shutdown.is_some()
+    }
+}
+
 enum Step {
+    Draining,
     Releasing([Pending; 2]),
     Resigning,
     EndingWaits,
@@ -89,9 +96,11 @@ impl Process {
         let (me, now) = (self.world.me, self.clock_now().instant);
         for message in messages {
             if let Message::Raft(raft) = message {
-                self.lifecycle.was_offered_leadership |=
+                self.lifecycle.has_stopping_peer |=
                     self.lifecycle.shutdown.is_some() && matches!(raft.body, Body::TimeoutNow);
                 self.world.sim.oracle(|oracle| oracle.on_group_contact(me, raft.group, now));
+            } else if let Message::OfferResponse { fitness: Fitness::Stopping, .. } = message {
+                self.lifecycle.has_stopping_peer |= self.lifecycle.shutdown.is_some();
             } else if let Message::Beats(heartbeats) = message {
                 self.world.sim.oracle(|oracle| {
                     heartbeats.iter().for_each(|one| oracle.on_group_contact(me, one.group, now));
@@ -106,6 +115,11 @@ impl Process {
         }
         self.world.sim.say(self.world.me, String::from("shuts down"));
         let now = self.clock_now();
+        self.node.drain_requests(now);
+        self.lifecycle.shutdown = Some((Step::Draining, now.instant + DRAIN_TIMEOUT));
+    }
+
+    fn release(&mut self, now: Now) {
         if !self.lifecycle.may_hold {
             return self.resign(now);
         }
@@ -131,6 +145,7 @@ impl Process {
         {
             let now = self.clock_now();
             let is_waiting = match step {
+                Step::Draining => self.node.is_draining(),
                 Step::Releasing(calls) => !calls.iter().all(Pending::has_ended),
                 Step::Resigning => self.node.is_resigning(),
                 Step::EndingWaits => self.node.is_ending_waits(),
@@ -139,6 +154,7 @@ impl Process {
                 return false;
             }
             match step {
+                Step::Draining => self.release(now),
                 Step::Releasing(_) => self.resign(now),
                 Step::Resigning => {
                     self.node.end_waits();
@@ -159,12 +175,11 @@ impl Process {
         let is_sure = self.node.is_sure_of_its_log(now.instant);
         sim.oracle(|oracle| oracle.on_shutdown(me, self.node.view(), now.instant, is_sure));
         self.node.stop(now);
-        self.lifecycle.has_stopped = true;
         self.turn();
         let view = self.node.view();
         let led = view.groups().find(|(_, group)| group.raft().is_leader()).map(|(id, _)| id);
         lock(&sim.machines[me].state).kept_leadership =
-            led.filter(|_| !self.lifecycle.was_offered_leadership);
+            led.filter(|_| !self.lifecycle.has_stopping_peer);
         sim.close_process(me);
         self.world.promises.clear();
 
@@ -212,6 +227,7 @@ impl Process {
 }
 
 // The timeouts of the runtime's shutdown.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
 const END_WAITS_TIMEOUT: Duration = Duration::from_secs(1);

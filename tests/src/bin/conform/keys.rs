@@ -54,6 +54,7 @@ pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Error> {
 pub(crate) fn expiry(call: &Call) -> Expiry {
     match time(call, "ttl_ms") {
         Some(ttl) => Expiry::After(ttl),
+        None if let Some(ms) = call.number("at_ms") => Expiry::At(ms),
         None if call.is("while_up") => Expiry::WhileUp,
         None if call.is("keep_ttl") => Expiry::Keep,
         None => Expiry::Never,

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import math
+import warnings
 from collections.abc import AsyncIterable, Iterable, Mapping, Sequence
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from libring._ring import ffi, lib
@@ -20,6 +22,15 @@ Body: TypeAlias = Data | Json | AsyncIterable[Data]
 
 Duration: TypeAlias = float | timedelta
 """A duration. A plain number means seconds."""
+
+Moment: TypeAlias = datetime | float
+"""A point in time: a `datetime` with a time zone, or seconds since 1970."""
+
+# The upper limit for points in time, in seconds since 1970. It catches a timestamp that was given
+# in milliseconds by mistake.
+YEAR_3000: Final = 32_503_680_000
+# An earlier time is probably a duration, or a reading of the monotonic clock.
+YEAR_1973: Final = 94_694_400
 
 _BYTES: Final = ffi.typeof("uint8_t[]")
 
@@ -127,14 +138,51 @@ class WriteOptions(NamedTuple):
 NO_OPTIONS: Final = WriteOptions()
 
 
-def to_expiry(call: str, ttl: Duration | None, while_up: bool, keep_ttl: bool) -> WriteOptions:
+def to_expiry(
+    call: str, ttl: Duration | None, expires_at: Moment | None, while_up: bool, keep_ttl: bool
+) -> WriteOptions:
     """Converts the options that say when a written key expires."""
-    given = {"ttl": ttl is not None, "while_up": while_up, "keep_ttl": keep_ttl}
+    given = {
+        "ttl": ttl is not None,
+        "expires_at": expires_at is not None,
+        "while_up": while_up,
+        "keep_ttl": keep_ttl,
+    }
     names = [name for name, is_given in given.items() if is_given]
     if len(names) > 1:
         raise TypeError(f"{call}: give either `{names[0]}` or `{names[1]}`")
+    if expires_at is not None:
+        if isinstance(expires_at, (int, float)) and 0 < expires_at < YEAR_1973:
+            remedy = "give seconds since 1970, as from time.time(), or use `ttl`"
+            raise ValueError(f"expires_at: {expires_at} may be a duration; {remedy}")
+        return WriteOptions(at_ms=to_ms(expires_at, "expires_at", "ttl"))
     flags = lib.RING_WHILE_UP if while_up else lib.RING_KEEP_TTL if keep_ttl else 0
     return WriteOptions(flags, to_nanos(ttl, "ttl"))
+
+
+def to_ms(at: Moment, name: str, relative: str) -> int:
+    """Converts a point in time to milliseconds, rounding up so that nothing happens early.
+
+    `relative` is the option that takes a duration instead. The result is at least 1, because the
+    library treats 0 as "none".
+    """
+    if isinstance(at, datetime):
+        if at.utcoffset() is None:
+            raise ValueError(f"{name}: this datetime has no time zone; add one with astimezone()")
+        at = at.timestamp()
+    if isinstance(at, bool) or not isinstance(at, (int, float)):
+        wanted = "expected a datetime or seconds since 1970"
+        raise TypeError(f"{name}: {wanted}, not {type(at).__name__}")
+    if not 0 <= at < YEAR_3000:
+        raise ValueError(f"{name}: {at} is not a time from 1970 to 2999, in seconds since 1970")
+    if 0 < at < YEAR_1973:
+        warnings.warn(
+            f"{name}: a time before 1973 is due at once; `{name}` takes seconds since 1970, as from"
+            f" time.time(), and `{relative}` takes a duration",
+            RuntimeWarning,
+            stacklevel=1,
+        )
+    return max(1, math.ceil(round(at * 1000, 3)))
 
 
 class Step(NamedTuple):
@@ -207,6 +255,8 @@ class Op:
     def expiry(self, expiry: WriteOptions) -> None:
         """Sets the expiry of an operation's only key."""
         self.c.more_flags, self.c.lease_ns = expiry.flags, expiry.ttl_ns
+        if expiry.at_ms:
+            self.write_options([expiry])
 
     def keys(self, keys: list[Data]) -> None:
         array = ffi.new("ring_bytes_t[]", len(keys))

@@ -51,15 +51,17 @@ async def ask(
     if isinstance(body, AsyncIterable):
         op = new_request(flags, member, to, route, None, headers, timeout)
         return await send(core, start(core, op, {BODY: lib.RING_UP}), body)
-    tag, queue, pending = calls.begin(SPLIT)
+    # Convert the arguments first: once the call has begun, an exception would leak its future.
     if headers:
         op = new_request(flags, member, to, route, body, headers, timeout)
+        tag, queue, pending = calls.begin(SPLIT)
         op.c.tag = tag
         id = lib.py_submit(core.node, queue, op.c)
     else:
-        name, view = to_text(route, "route"), to_body(body)
+        name, view, nanos = to_text(route, "route"), to_body(body), to_nanos(timeout)
+        tag, queue, pending = calls.begin(SPLIT)
         id = lib.py_request(
-            core.node, queue, tag, flags, to_nanos(timeout), member,
+            core.node, queue, tag, flags, nanos, member,
             to, len(to), name, len(name), view, len(view),
         )  # fmt: skip
     if id >= REFUSED:

@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import json
-import math
 import struct
-import warnings
 from collections.abc import Iterable, Mapping
 from dataclasses import KW_ONLY, dataclass
-from datetime import datetime
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from libring._native.values import (
@@ -16,8 +13,10 @@ from libring._native.values import (
     Data,
     Duration,
     Json,
+    Moment,
     WriteOptions,
     to_bytes,
+    to_ms,
     to_nanos_or_zero,
     to_text,
 )
@@ -119,9 +118,6 @@ class Batch(NamedTuple):
 LogBody: TypeAlias = Data | Json | Log
 """A record's body. Bytes and text are stored as is, a `Log` as its body, other values as JSON."""
 
-Moment: TypeAlias = datetime | float
-"""A point in time: a `datetime` with a time zone, or seconds since 1970."""
-
 
 @dataclass(frozen=True, slots=True)
 class NewRecord:
@@ -187,33 +183,10 @@ def to_record_options(
         for name, value in (headers or {}).items()
     )
     if delay is None:
-        return WriteOptions(at_ms=0 if at is None else to_ms(at), headers=pairs)
+        return WriteOptions(at_ms=0 if at is None else to_ms(at, "at", "delay"), headers=pairs)
     if at is not None:
         raise TypeError("delay: cannot be combined with `at`")
     return WriteOptions(lib.RING_DELAYED, delay_ns=to_nanos_or_zero(delay, "delay"), headers=pairs)
-
-
-def to_ms(at: Moment) -> int:
-    """Converts a due time to milliseconds, rounding up so that no record is appended early.
-
-    The result is at least 1, because the library treats 0 as "not scheduled".
-    """
-    if isinstance(at, datetime):
-        if at.utcoffset() is None:
-            raise ValueError("at: this datetime has no time zone; add one with astimezone()")
-        at = at.timestamp()
-    if isinstance(at, bool) or not isinstance(at, (int, float)):
-        raise TypeError(f"at: expected a datetime or seconds since 1970, not {type(at).__name__}")
-    if not 0 <= at < YEAR_3000:
-        raise ValueError(f"at: {at} is not a time from 1970 to 2999, in seconds since 1970")
-    if 0 < at < YEAR_1973:
-        warnings.warn(
-            "at: a time before 1973 is due at once; `at` takes seconds since 1970, as from"
-            " time.time(), and `delay` takes a duration",
-            RuntimeWarning,
-            stacklevel=1,
-        )
-    return max(1, math.ceil(round(at * 1000, 3)))
 
 
 def with_headers(id: LogId, body: bytes, headers: Mapping[str, bytes]) -> Log:
@@ -243,10 +216,5 @@ def to_ids(data: bytes, scheduled: Iterable[bool], is_duplicate: bool = False) -
 
 ID: Final = struct.Struct("=QQ")
 HEADERS_BYTES_MAX: Final = 8 << 10
-# The upper limit for due times, in seconds since 1970. It catches a timestamp that was given in
-# milliseconds by mistake.
-YEAR_3000: Final = 32_503_680_000
-# An earlier due time is probably a duration, or a reading of the monotonic clock.
-YEAR_1973: Final = 94_694_400
 # NaN is refused, because it is not valid JSON and other languages could not read it.
 ENCODER: Final = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False)

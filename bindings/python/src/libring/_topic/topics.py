@@ -16,6 +16,7 @@ from libring._native.core import Told
 from libring._native.values import (
     Data,
     Duration,
+    Moment,
     Op,
     ProcFields,
     to_bytes,
@@ -47,7 +48,6 @@ from libring._topic.records import (
     Log,
     LogBody,
     LogId,
-    Moment,
     NewLogs,
     Position,
     ScheduleId,

@@ -6,12 +6,12 @@ const SECOND: Duration = Duration::from_secs(1);
 const JOINER: usize = 3;
 
 impl Cluster {
-    /// A cluster of format 5 whose last older member has just connected to the registry's leader
+    /// A cluster of format 6 whose last older member has just connected to the registry's leader
     /// with the current release. An older joiner is connected, but its requests to register are
     /// lost. Also returns the leader.
     fn before_upgrade() -> (Self, usize) {
         let mut cluster = Self::start(3);
-        (cluster.net.old, cluster.net.old_version) = ([1, JOINER].into(), Some(5));
+        (cluster.net.old, cluster.net.old_version) = ([1, JOINER].into(), Some(6));
         cluster.net.loses = Some(|message| matches!(message, Message::Register { .. }));
         cluster.join("m3");
         cluster.run(SECOND * 10);
@@ -21,8 +21,8 @@ impl Cluster {
         cluster.net.old.remove(&1);
         cluster.break_links(|from, _| from == 1);
         let upgraded = cluster.id(1);
-        cluster.run_until(leader, |node| node.version_of(upgraded) == 6);
-        assert_eq!(cluster.members[leader].node.version_for(GroupId::DIRECTORY), 5);
+        cluster.run_until(leader, |node| node.version_of(upgraded) == 7);
+        assert_eq!(cluster.members[leader].node.version_for(GroupId::DIRECTORY), 6);
         (cluster, leader)
     }
 
@@ -50,12 +50,12 @@ impl Cluster {
 #[test]
 fn an_older_member_is_not_registered_once_the_upgrade_is_decided() {
     let (mut cluster, leader) = Cluster::before_upgrade();
-    cluster.run_until(leader, |node| node.version_for(GroupId::DIRECTORY) == 6);
+    cluster.run_until(leader, |node| node.version_for(GroupId::DIRECTORY) == 7);
 
     cluster.register_joiner_at(leader);
     cluster.run(SECOND * 3);
 
-    assert_eq!(cluster.upgrade_outcome(leader), (6, false));
+    assert_eq!(cluster.upgrade_outcome(leader), (7, false));
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn a_queued_registration_prevents_the_upgrade() {
     cluster.register_joiner_at(leader);
     cluster.run(SECOND * 3);
 
-    assert_eq!(cluster.upgrade_outcome(leader), (5, true));
+    assert_eq!(cluster.upgrade_outcome(leader), (6, true));
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn an_overwritten_upgrade_is_not_resumed_in_a_later_term() {
     let (mut cluster, first) = Cluster::before_upgrade();
     cluster.net.loses =
         Some(|message| matches!(message, Message::Register { .. } | Message::Raft(_)));
-    cluster.run_until(first, |node| node.groups[&GroupId::DIRECTORY].version() == 6);
+    cluster.run_until(first, |node| node.groups[&GroupId::DIRECTORY].version() == 7);
 
     cluster.cut_off(first);
     cluster.net.loses = None;
@@ -90,6 +90,6 @@ fn an_overwritten_upgrade_is_not_resumed_in_a_later_term() {
     }
     cluster.run_until(first, |node| node.groups[&GroupId::DIRECTORY].raft.is_leader());
 
-    assert_eq!(cluster.members[first].node.groups[&GroupId::DIRECTORY].version(), 5);
-    assert_eq!(cluster.upgrade_outcome(first), (5, true));
+    assert_eq!(cluster.members[first].node.groups[&GroupId::DIRECTORY].version(), 6);
+    assert_eq!(cluster.upgrade_outcome(first), (6, true));
 }

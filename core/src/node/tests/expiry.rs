@@ -1,0 +1,106 @@
+//! Keys that expire by the wall clock, and TTLs while leadership moves.
+
+use super::*;
+use crate::call::{KeyAction, KeyLife};
+use crate::ring::shard_of;
+use crate::shard::kv::command::{Expiry, KeyCommand};
+use crate::shard::kv::query::Ttl;
+
+const SECOND: Duration = Duration::from_secs(1);
+const START_MS: u64 = 1_800_000_000_000;
+
+/// Starts a cluster whose wall clocks agree, and returns it with the leader of partition `p`.
+fn start() -> (Cluster, usize) {
+    let mut cluster = Cluster::start(3);
+    set_clocks(&mut cluster, START_MS);
+    cluster.run(SECOND * 6);
+    let leader = cluster.leaders(shard_of(b"p", 4))[0];
+    (cluster, leader)
+}
+
+fn set_clocks(cluster: &mut Cluster, wall_ms: u64) {
+    cluster.members.iter_mut().for_each(|member| member.wall_ms = wall_ms);
+}
+
+fn put_until(key: &'static str, ms: u64) -> Action {
+    let (key, value) = (Bytes::from(key), Bytes::from("v"));
+    Action::Key(KeyAction::Write(KeyCommand::Put { key, value, expiry: Expiry::At(ms) }))
+}
+
+/// Makes a call that must end without waiting for a timer.
+fn call_now(cluster: &mut Cluster, member: usize, action: Action) -> Reply {
+    let request = cluster.submit(member, "p", action);
+    cluster.settle();
+    cluster.members[member].replies.remove(&request).expect("the call has ended").unwrap()
+}
+
+fn has(cluster: &mut Cluster, member: usize, key: &'static str) -> bool {
+    cluster.call(member, get(key)) != Ok(Reply::Value(None))
+}
+
+fn ttl(cluster: &mut Cluster, member: usize) -> Reply {
+    call_now(cluster, member, Action::Key(KeyAction::Ttl { key: Bytes::from("k") }))
+}
+
+#[test]
+fn no_read_sees_a_key_once_the_leaders_clock_has_reached_its_time() {
+    for offset in 0..3 {
+        let (mut cluster, leader) = start();
+        let reader = (leader + offset) % 3;
+        cluster.call(reader, put_until("k", START_MS + 2_000)).unwrap();
+        set_clocks(&mut cluster, START_MS + 1_999);
+        assert!(has(&mut cluster, reader, "k"));
+        assert_eq!(ttl(&mut cluster, reader), Reply::Ttl(Some(Ttl::Left(SECOND / 1000))));
+
+        set_clocks(&mut cluster, START_MS + 2_000);
+        assert!(!has(&mut cluster, reader, "k"));
+        set_clocks(&mut cluster, START_MS);
+        assert!(!has(&mut cluster, reader, "k"), "a clock that goes back revives no key");
+    }
+}
+
+#[test]
+fn the_clock_of_a_follower_neither_expires_a_key_nor_blocks_its_reads() {
+    let (mut cluster, leader) = start();
+    let follower = (leader + 1) % 3;
+    cluster.call(leader, put_until("k", START_MS + 2_000)).unwrap();
+    cluster.members[follower].wall_ms += 86_400_000;
+    assert!(matches!(call_now(&mut cluster, follower, get("k")), Reply::Value(Some(_))));
+}
+
+#[test]
+fn a_clock_that_was_ahead_does_not_affect_later_keys() {
+    let (mut cluster, leader) = start();
+    cluster.call(leader, put_until("early", START_MS + 2_000)).unwrap();
+    set_clocks(&mut cluster, START_MS + 86_400_000);
+    assert!(!has(&mut cluster, leader, "early"));
+    set_clocks(&mut cluster, START_MS);
+    cluster.call(leader, put_until("later", START_MS + 2_000)).unwrap();
+    assert!(has(&mut cluster, leader, "later"));
+}
+
+#[test]
+fn an_expiry_by_the_wall_clock_waits_for_format_7() {
+    let mut cluster = Cluster::start(3);
+    (cluster.net.old, cluster.net.old_version) = (BTreeSet::from([2]), Some(6));
+    cluster.run(SECOND * 6);
+    assert_eq!(cluster.call(0, put_until("k", START_MS)), Err(Failure::Older));
+}
+
+#[test]
+fn a_planned_transfer_does_not_prolong_a_ttl() {
+    let (mut cluster, leader) = start();
+    let (key, value) = (Bytes::from("k"), Bytes::from("v"));
+    call_now(
+        &mut cluster,
+        leader,
+        Action::PutLiving { key, value, life: KeyLife::For(SECOND * 60) },
+    );
+    cluster.run(SECOND * 9 / 10);
+    let now = cluster.now;
+    cluster.members[leader].node.resign(now);
+    cluster.settle();
+    assert!(!cluster.leads(leader));
+    let Reply::Ttl(Some(Ttl::Left(left))) = ttl(&mut cluster, leader) else { panic!("no TTL") };
+    assert!(left < SECOND * 59 + SECOND / 5, "{left:?}");
+}
