@@ -516,6 +516,13 @@ impl Requests {
             Err(Fault::NoRoute | Fault::TooLarge { .. }) => {
                 self.fail(request, Failure::OutcomeUnknown, Broken::Request);
             }
+            // The member is closing. The next candidate may not know that, and accepts the request
+            // only if it names the member as skipped.
+            Err(Fault::NotOwner { hint }) if hint == Some(member) => {
+                asked.skip(member);
+                asked.waited = Waited::Connection;
+                self.callers.put_off(request, now);
+            }
             Err(Fault::NotOwner { hint }) => {
                 asked.refused.push(member);
                 asked.hint = hint;

@@ -187,11 +187,8 @@ impl Requests {
         let is_stopping = self.server.is_stopping();
         match &ask.target {
             // No other member would get a one-way request.
-            Target::Key(key) if is_stopping && ask.kind != Kind::OneWay => {
-                let line = reach.owners(key, ask.skipped.len() + 2);
-                let is_next =
-                    |member: &MemberId| *member != self.me && !ask.skipped.contains(member);
-                return Err(Fault::NotOwner { hint: line.into_iter().find(is_next) });
+            Target::Key(_) if is_stopping && ask.kind != Kind::OneWay => {
+                return Err(Fault::NotOwner { hint: Some(self.me) });
             }
             Target::Member(member) if *member == self.me => {}
             Target::Member(member) => return Err(Fault::NotOwner { hint: Some(*member) }),

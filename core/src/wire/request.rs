@@ -162,7 +162,8 @@ pub enum Fault {
     NoRoute,
     /// The receiver is not responsible for the target. The request was not handled.
     NotOwner {
-        /// The responsible member, if the receiver knows it.
+        /// The responsible member, if the receiver knows it. A receiver that is closing names
+        /// itself, and the caller then skips it.
         hint: Option<MemberId>,
     },
     /// The receiver is handling too many requests. The request was not handled.

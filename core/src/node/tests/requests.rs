@@ -182,8 +182,10 @@ fn a_member_alone_asks_itself() {
 
 #[test]
 fn a_closing_owner_finishes_its_requests_and_passes_on_the_others() {
-    for kind in [Kind::Retried, Kind::Once] {
+    for (kind, no_datagrams) in [(Kind::Retried, false), (Kind::Once, false), (Kind::Once, true)] {
         let mut cluster = start();
+        // Without datagrams, the other members never learn that the owner has left the ring.
+        cluster.net.no_datagrams = no_datagrams;
         let key = key_of(&mut cluster, 2);
         let [running, unbegun] =
             [(); 2].map(|()| ask(&mut cluster, 0, Target::Key(key.clone()), kind));
