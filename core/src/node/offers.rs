@@ -149,7 +149,7 @@ impl Node {
     /// Rule 4: runs after a replica has handled a `TimeoutNow` of this term.
     pub(super) fn on_timeout_now(&mut self, from: MemberId, id: GroupId, term: Term) {
         if !self.takes_offers(from) {
-            return self.on_leadership_offered(id);
+            return self.on_transfer_without_offer(id);
         }
         if self.groups.get(&id).is_some_and(|group| group.raft.term() <= term) {
             let fitness = if self.stopping.is_some() { Fitness::Stopping } else { Fitness::Unable };

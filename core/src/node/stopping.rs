@@ -89,7 +89,7 @@ impl Node {
     }
 
     /// Rule 4: handles a `TimeoutNow` for a group.
-    pub(super) fn on_leadership_offered(&mut self, id: GroupId) {
+    pub(super) fn on_transfer_without_offer(&mut self, id: GroupId) {
         // Ignore a group that this member has just transferred. The successor may offer it back,
         // because this member is the group's preferred leader.
         if let Some(stopping) = self.stopping.as_mut().filter(|s| !s.led.contains_key(&id)) {

@@ -470,7 +470,7 @@ fn a_client_that_has_not_written_learns_the_leader_and_the_voters() {
 }
 
 #[test]
-fn a_client_cannot_be_told_to_leave() {
+fn a_client_refuses_the_calls_of_a_member() {
     let mut cluster = Cluster::start(1);
     let client = cluster.client("m0", Config::default());
     cluster.run(Duration::from_secs(2));
