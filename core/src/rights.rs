@@ -175,7 +175,7 @@ impl Right {
             Message::Hello(_)
             | Message::Ping
             | Message::Pong
-            | Message::Receiving
+            | Message::Receiving { .. }
             | Message::TableVersion(_)
             | Message::AskStatus { leave: Leave::No, .. }
             | Message::RequestsTaken { .. }

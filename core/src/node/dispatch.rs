@@ -120,7 +120,11 @@ impl Node {
             // A handshake message is a duplicate or late here, because the handshake is complete.
             Message::Hello(_) | Message::Welcome(_) | Message::Refuse(_) => {}
             // `on_heard` has already noted these messages.
-            Message::Pong | Message::Receiving => {}
+            Message::Pong | Message::Receiving { is_midway: false } => {}
+            // All writes of a client with a gateway wait behind the large message.
+            Message::Receiving { is_midway: true } => {
+                self.router.postpone_retries(now, self.links.gateway().is_none().then_some(from));
+            }
             // `on_message` handles these messages, because their handling depends on the connection
             // that they arrived on.
             Message::Tunnel { .. }

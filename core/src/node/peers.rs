@@ -133,8 +133,8 @@ impl Node {
     }
 
     pub(super) fn on_progress(&mut self, now: Instant, conn: ConnId) {
-        if self.links.on_progress(now, conn) {
-            self.outputs.0.push(Output::Send { conn, message: Message::Receiving });
+        if let Some(message) = self.links.on_progress(now, conn) {
+            self.outputs.0.push(Output::Send { conn, message });
         }
     }
 

@@ -192,6 +192,15 @@ impl Router {
         self.active.insert(lane, AT_ONCE);
     }
 
+    /// Postpones the retries of the writes that were sent to one member, or to any.
+    pub(crate) fn postpone_retries(&mut self, now: Instant, member: Option<MemberId>) {
+        for route in self.routes.values_mut().filter(|route| route.awaits()) {
+            if member.is_none() || member == route.target {
+                route.retry_at = route.retry_at.max(now + self.timers.retry * 2);
+            }
+        }
+    }
+
     /// Handles the outcomes of commands.
     pub(crate) fn on_proposed(
         &mut self,

@@ -256,7 +256,7 @@ impl Message {
             | Self::StreamCredit { .. }
             | Self::Offer { .. }
             | Self::OfferResponse { .. }
-            | Self::Receiving
+            | Self::Receiving { .. }
             | Self::Ping
             | Self::Pong => true,
             Self::Tunnel { item, .. } => match item {

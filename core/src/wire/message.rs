@@ -238,7 +238,11 @@ pub enum Message {
     },
     /// The receiver's bytes keep arriving at the sender, although a `Ping` may be stuck behind
     /// them. It is never sent through a tunnel. Since version 7.
-    Receiving,
+    Receiving {
+        /// Whether the latest bytes have completed no bulk message, so that a large one is on its
+        /// way.
+        is_midway: bool,
+    },
 }
 
 /// Whether a member could take over the leadership of a group. Add variants only at the end.

@@ -73,7 +73,7 @@ pub(super) fn size(message: &Message) -> usize {
             | Message::Tunnel { .. }
             | Message::Offer { .. }
             | Message::OfferResponse { .. }
-            | Message::Receiving
+            | Message::Receiving { .. }
             | Message::Ping
             | Message::Pong => 0,
         }

@@ -268,7 +268,7 @@ impl CoverageTracker {
             | Message::StreamCredit { .. }
             | Message::Tunnel { .. }
             | Message::Offer { .. }
-            | Message::Receiving
+            | Message::Receiving { .. }
             | Message::Ping
             | Message::Pong => {}
         }

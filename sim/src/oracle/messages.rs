@@ -55,7 +55,7 @@ impl Oracle {
             | Message::Tunnel { .. }
             | Message::Offer { .. }
             | Message::OfferResponse { .. }
-            | Message::Receiving
+            | Message::Receiving { .. }
             | Message::Ping
             | Message::Pong => false,
         }

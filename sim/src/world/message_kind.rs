@@ -44,7 +44,7 @@ message_kinds! {
     QueryResult: Message::Answer { result: Ok(_), .. } | Message::LocalAnswer { .. },
     QueryError: Message::Answer { result: Err(_), .. },
     Status: Message::AskStatus { .. } | Message::Status { .. },
-    Ping: Message::Ping | Message::Pong | Message::Receiving,
+    Ping: Message::Ping | Message::Pong | Message::Receiving { .. },
     Table: Message::Table(_),
     TableVersion: Message::TableVersion(_),
     Register: Message::Register { .. },

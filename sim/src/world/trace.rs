@@ -205,7 +205,7 @@ impl Brief {
             Message::OfferResponse { group, term, fitness } => {
                 plain("offer response", *group, term.0, u64::from(*fitness == Fitness::Ready))
             }
-            Message::Receiving => plain("receiving", none, 0, 0),
+            Message::Receiving { .. } => plain("receiving", none, 0, 0),
             Message::Ping => plain("ping", none, 0, 0),
             Message::Pong => plain("pong", none, 0, 0),
             Message::Table(table) => plain("table", none, table.version, table.moving()),

@@ -77,6 +77,8 @@ struct Conn {
     heard: Instant,
     /// When bulk data was last known to move, in either direction (`progress.rs`).
     progressed: Instant,
+    /// Whether bulk data has arrived since the last complete bulk message.
+    is_midway: bool,
     /// When the last `Receiving` was sent.
     acknowledged: Instant,
     /// When the last ping was sent, or else when the connection was opened.
@@ -375,7 +377,8 @@ impl Links {
         if let Some(conn) = self.conns.get_mut(&conn) {
             conn.heard = now;
             conn.pongs += u64::from(matches!(message, Message::Pong));
-            if matches!(message, Message::Receiving) {
+            conn.is_midway &= message.urgent();
+            if matches!(message, Message::Receiving { .. }) {
                 conn.progressed = now;
             }
         }
@@ -462,6 +465,7 @@ impl Links {
                 stage: Stage::Handshake { until },
                 heard: now,
                 progressed: now,
+                is_midway: false,
                 acknowledged: Instant(0),
                 pinged: now,
                 asked: None,

@@ -4,6 +4,8 @@
 //! 1. Bytes that arrive show that the peer is alive ([`Input::Progress`]).
 //! 2. Bytes that are sent show nothing, because the kernel of a frozen peer accepts them too. The
 //!    receiver therefore confirms them with [`Message::Receiving`], in the direction that is free.
+//! 3. The confirmation also shows whether one message is taking long. The sender then postpones the
+//!    retries of its writes, because their copies would occupy the link long after the original.
 //!
 //! [`Input::Progress`]: crate::io::Input::Progress
 //! [`Message::Receiving`]: crate::wire::Message::Receiving
@@ -11,19 +13,22 @@
 use super::{Links, Stage};
 use crate::ids::ConnId;
 use crate::time::Instant;
+use crate::wire::Message;
 
 impl Links {
-    /// Rule 1. Returns whether to confirm the progress to the peer.
-    pub(crate) fn on_progress(&mut self, now: Instant, conn: ConnId) -> bool {
-        let Some(conn) = self.conns.get_mut(&conn) else { return false };
+    /// Rule 1. Returns the confirmation for the peer, if one is due.
+    pub(crate) fn on_progress(&mut self, now: Instant, conn: ConnId) -> Option<Message> {
+        let conn = self.conns.get_mut(&conn)?;
         conn.progressed = now;
+        let is_midway = core::mem::replace(&mut conn.is_midway, true);
+        let timeout = if is_midway { self.timers.retry } else { self.timers.election_max };
         let confirms = matches!(conn.stage, Stage::Up(_))
             && conn.version >= RECEIVING_SINCE
-            && now.since(conn.acknowledged) >= self.timers.election_max / 2;
-        if confirms {
+            && now.since(conn.acknowledged) >= timeout.min(self.timers.election_max) / 2;
+        confirms.then(|| {
             conn.acknowledged = now;
-        }
-        confirms
+            Message::Receiving { is_midway }
+        })
     }
 }
 

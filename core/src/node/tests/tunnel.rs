@@ -316,7 +316,7 @@ fn a_connection_that_moves_bulk_data_is_not_silent() {
         let conn = cluster.members[client].node.links.conn_of(cluster.members[0].node.me).unwrap();
         let (receiver, conn) = if is_sending { cluster.net.ends[&conn] } else { (client, conn) };
         // Pings and their responses wait behind one large message.
-        cluster.net.loses = Some(|message| !matches!(message, Message::Receiving));
+        cluster.net.loses = Some(|message| !matches!(message, Message::Receiving { .. }));
         for _ in 0..100 {
             cluster.members[receiver].inputs.push_back(Input::Progress { conn });
             cluster.run(SECOND / 5);

@@ -131,7 +131,11 @@ fn handshake() -> impl Strategy<Value = Message> {
         (vec((member(), number()), 0..4), option::of(cluster()), any::<bool>()).prop_map(
             |(births, holds, founded)| { Message::Founding(Founding { births, holds, founded }) }
         ),
-        prop_oneof![Just(Message::Ping), Just(Message::Pong), Just(Message::Receiving)],
+        prop_oneof![
+            Just(Message::Ping),
+            Just(Message::Pong),
+            any::<bool>().prop_map(|is_midway| Message::Receiving { is_midway })
+        ],
         offer(),
         gather().prop_map(|said| Message::Gather(Box::new(said))),
     ]

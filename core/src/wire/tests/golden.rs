@@ -439,7 +439,7 @@ fn answers() -> Vec<Golden> {
             Message::OfferResponse { group: GroupId(3), term: Term(300), fitness: Fitness::Behind },
             "2503ac0201",
         ),
-        ("receiving", Message::Receiving, "26"),
+        ("receiving", Message::Receiving { is_midway: true }, "2601"),
     ]
 }
 
