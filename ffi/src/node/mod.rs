@@ -243,7 +243,7 @@ impl Handle {
     fn drain(&self) {
         self.node.drain();
         self.draining.store(true, Ordering::SeqCst);
-        self.withdraw_waiting_requests();
+        self.withdraw_waiting_requests(None);
     }
 
     /// Stops the node at once and waits until it has stopped. All operations in flight end.

@@ -119,16 +119,7 @@ impl Route {
             return false;
         }
         handle.node.unhandle(self.name.as_deref());
-        let waiting: Vec<Arc<Session>> = {
-            let mut sessions = lock(&handle.pending.sessions);
-            let waits = |_: &u64, session: &mut Arc<Session>| {
-                session.route == self.id && session.is_waiting()
-            };
-            sessions.open.extract_if(.., waits).map(|(_, session)| session).collect()
-        };
-        for session in waiting {
-            session.abandon();
-        }
+        handle.withdraw_waiting_requests(Some(self.id));
         true
     }
 
@@ -521,10 +512,12 @@ impl Drop for Answer {
 }
 
 impl Handle {
-    /// Withdraws the requests that the host has not drained, because the node is closing.
-    pub(crate) fn withdraw_waiting_requests(&self) {
+    /// Withdraws the requests that the host has not drained, for one route or for all.
+    pub(crate) fn withdraw_waiting_requests(&self, route: Option<u64>) {
         let mut sessions = lock(&self.pending.sessions);
-        let waits = |_: &u64, session: &mut Arc<Session>| session.is_waiting();
+        let waits = |_: &u64, session: &mut Arc<Session>| {
+            route.is_none_or(|route| route == session.route) && session.is_waiting()
+        };
         let waiting: Vec<(u64, Arc<Session>)> = sessions.open.extract_if(.., waits).collect();
         drop(sessions);
         for (_, session) in waiting {
