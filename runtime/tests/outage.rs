@@ -232,3 +232,20 @@ async fn the_cause_of_a_timeout_follows_the_members_that_are_left() {
     node.request("k", Request::new("resize").deadline(SHORT)).await.unwrap_err();
     heard.wait("request to route \"resize\": no member is reachable; the request was not handled");
 }
+
+/// The seed accepts connections and never responds, as a frozen member does.
+#[tokio::test(flavor = "multi_thread")]
+async fn closing_does_not_wait_for_a_handshake() {
+    let options = members(1, None);
+    let nodes = open_all(&options).await;
+    let frozen = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut options = client(&options);
+    options.join.push(frozen.local_addr().unwrap().to_string());
+    options.timers.handshake = MINUTE;
+    let (node, connection) = tokio::join!(Node::open(options), frozen.accept());
+
+    // A close waits up to 4 s for established connections.
+    timeout(Duration::from_secs(3), node.unwrap().close()).await.unwrap().unwrap();
+    drop(connection);
+    close(nodes).await;
+}
