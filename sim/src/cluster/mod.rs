@@ -179,6 +179,18 @@ impl Cluster {
         self.sim.machines[member - 1].inbox.push(Delivery::Resign);
     }
 
+    /// Shuts a process down cleanly, and waits for its exit.
+    ///
+    /// # Panics
+    /// The process does not exit in time, or an invariant was violated.
+    pub async fn shut_down(&mut self, member: usize) {
+        let machine = &self.sim.machines[member - 1];
+        lock(&machine.state).is_stopping = true;
+        machine.inbox.push(Delivery::Shutdown);
+        self.until(SETTLE_MAX, |sim| sim.machines[member - 1].state().has_exited).await;
+        self.crash(member);
+    }
+
     /// Cuts a machine's power.
     pub fn power_cut(&mut self, member: usize) {
         self.kill(member - 1, true);
@@ -644,6 +656,20 @@ impl On<'_> {
     pub async fn delete(&mut self, partition: &str, key: &str) -> Option<Done> {
         let key = Key::new(partition, key);
         self.perform(Op::Delete { key }).await
+    }
+
+    /// Makes any call. The oracles check it, but it is not part of the history.
+    ///
+    /// # Panics
+    /// The call failed or timed out, or an invariant was violated.
+    pub async fn call(&mut self, partition: &str, action: Action, timeout: Duration) -> Reply {
+        let ask = Ask { timeout, partition: partition.to_owned(), action };
+        let ended = self.cluster.sim.machines[self.machine].inbox.call(ask).await;
+        self.cluster.run(Duration::ZERO).await;
+        let Ended::Answered(Ok(reply)) = ended else {
+            panic!("a call ended with {ended:?}\n{}", self.cluster.last_events());
+        };
+        reply
     }
 
     /// Performs an operation. Returns `None` if the call failed or its outcome is unknown.

@@ -12,7 +12,7 @@
 //! 5. Every request ends once and by its deadline, at both caller and handler (checked in
 //!    `world/requests.rs`).
 //! 6. In a healthy cluster, a request whose handler responds at once is answered within half of its
-//!    timeout.
+//!    timeout. A test can set a shorter time for requests that any member could handle.
 
 use std::collections::BTreeMap;
 
@@ -33,6 +33,8 @@ pub(super) struct Requests {
     quiet_since: Option<Nanos>,
     /// The members that were alive when the cluster became healthy.
     living: Option<Set>,
+    /// The arguments of `expect_responses`.
+    expected: Option<(usize, Nanos)>,
 }
 
 #[derive(Debug)]
@@ -68,6 +70,8 @@ pub struct Asking {
     pub patience: Nanos,
     /// The handler responds at once, and the request is not cancelled.
     pub prompt: bool,
+    /// The request is for a key, so that another member can take the place of its owner.
+    pub has_key: bool,
     /// The handler responds with an error.
     pub fails: bool,
 }
@@ -131,6 +135,12 @@ impl Oracle {
         self.requests.living.clone().filter(|_| is_later)
     }
 
+    /// From now on, each retried request for a key with a prompt handler must be answered `within`
+    /// this time, unless its caller is on the machine `except`.
+    pub fn expect_responses(&mut self, except: usize, within: Nanos) {
+        self.requests.expected = Some((except, within));
+    }
+
     /// Records a request that a caller is about to make.
     pub fn on_asking(&mut self, number: u64, asking: Asking) {
         let requests = &mut self.requests;
@@ -138,7 +148,13 @@ impl Oracle {
             && asking.prompt
             && asking.kind != Kind::OneWay
             && asking.patience >= TIMEOUT_MIN;
-        let due = is_due.then_some(asking.at + asking.patience / 2);
+        let expected = requests.expected.filter(|&(except, within)| {
+            let is_retried = asking.kind == Kind::Retried && asking.streams == 0;
+            let has_time = asking.prompt && asking.patience > within;
+            asking.caller != except && asking.has_key && is_retried && has_time
+        });
+        let within = expected.map(|(_, within)| within).or(is_due.then_some(asking.patience / 2));
+        let due = within.map(|within| asking.at + within);
         let facts = Facts {
             asking,
             sent: 0,
@@ -289,6 +305,7 @@ mod tests {
             at: 100,
             patience: 4_000_000_000,
             prompt: true,
+            has_key: true,
             fails: false,
         }
     }

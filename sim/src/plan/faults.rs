@@ -348,6 +348,7 @@ fn bad_link(plan: &Plan, rng: &mut Rng) -> Link {
         reordering: chance(rng),
         corruption: if rng.chance(1, 4) { rng.below(300) } else { 0 },
         delay_max: *pick(rng, &[0, 0, 20 * MS, 300 * MS]),
+        bytes_per_second: None,
     }
 }
 

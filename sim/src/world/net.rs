@@ -17,7 +17,7 @@
 //! checksum reveals the damage.
 
 use std::any::Any;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::future::{Future, poll_fn};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -59,6 +59,8 @@ struct State {
     /// The number of connection ends that are stalled or half-open.
     unwell: usize,
     drops: Vec<MessageDrop>,
+    /// For each machine behind a load balancer, the balancer and its next targets.
+    balancers: BTreeMap<usize, (usize, VecDeque<usize>)>,
     rng: Rng,
     /// A separate RNG for datagrams, so that they do not shift other random choices.
     datagrams: Rng,
@@ -86,6 +88,9 @@ pub struct Link {
     pub corruption: u64,
     /// The maximum added delay.
     pub delay_max: Nanos,
+    /// The bandwidth of each connection on a tame link, if it is limited.
+    #[serde(default)]
+    pub bytes_per_second: Option<u64>,
 }
 
 /// A fault that drops the messages of one kind.
@@ -168,7 +173,7 @@ const RECORDED_MAX: usize = 300;
 #[derive(Debug)]
 pub(crate) struct Parcel {
     pub(crate) bytes: Vec<u8>,
-    /// Where each frame ends.
+    /// Where each frame ends. Only wild links need this.
     pub(crate) ends: Vec<usize>,
     /// Bytes in flight on this connection and direction.
     pub(crate) flight: Arc<AtomicUsize>,
@@ -194,6 +199,8 @@ const DIAL_TIMEOUT_MAX: Duration = Duration::from_secs(3);
 const DATAGRAM_LOSS: u64 = 20;
 /// Datagrams duplicated per 10,000 on a healthy link.
 const DATAGRAM_REPEATS: u64 = 20;
+/// The bytes that arrive at once on a link with limited bandwidth.
+const READ_BYTES: usize = 8 << 10;
 const PORT: u16 = 7000;
 
 impl Net {
@@ -207,6 +214,7 @@ impl Net {
             half_open_until: vec![0; machines],
             unwell: 0,
             drops: Vec::new(),
+            balancers: BTreeMap::new(),
             rng: Rng::new(seed),
             datagrams: Rng::new(seed).fork(1),
             recorder: Recorder::of(seed),
@@ -276,6 +284,23 @@ impl Net {
         if let Some(place) = drops.iter().position(|other| *other == fault) {
             drops.swap_remove(place);
         }
+    }
+
+    /// From now on, `client` reaches only the address of the machine `balancer`, which passes
+    /// its connections to the machines in `targets` in turn.
+    pub fn balance(&self, client: usize, balancer: usize, targets: &[usize]) {
+        lock(&self.state).balancers.insert(client, (balancer, targets.iter().copied().collect()));
+    }
+
+    /// The address at which a dial arrives, if any.
+    fn route(&self, from: usize, dialled: SocketAddr) -> Option<SocketAddr> {
+        let state = &mut *lock(&self.state);
+        let Some((balancer, targets)) = state.balancers.get_mut(&from) else {
+            return Some(dialled);
+        };
+        let target = targets.pop_front_if(|_| dialled == address(*balancer))?;
+        targets.push_back(target);
+        Some(address(target))
     }
 
     /// Records that a machine lost power. Its peers notice only after `until`.
@@ -472,6 +497,7 @@ pub(crate) async fn dial(
     address: Option<SocketAddr>,
 ) {
     let inbox = &sim.machines[me].inbox;
+    let address = address.and_then(|address| sim.net.route(me, address));
     let peer = address.and_then(machine_of).filter(|p| *p < sim.machines.len());
     let (Some(peer), Some(address)) = (peer, address) else {
         sim.time.sleep(Duration::from_millis(1)).await;
@@ -519,7 +545,16 @@ async fn receive(sim: Arc<Sim>, me: usize, peer: usize, conn: ConnId, mut receiv
         if corrupt(&sim.net, link, &mut parcel) {
             damaged.get_or_insert_with(|| Unwell::new(&sim.net));
         }
-        inbox.push(Delivery::Parcel { conn, parcel });
+        let Some(rate) = link.bytes_per_second else {
+            inbox.push(Delivery::Parcel { conn, parcel });
+            continue;
+        };
+        for piece in parcel.bytes.chunks(READ_BYTES) {
+            sim.time.sleep(Duration::from_nanos(len_u64(piece.len()) * 1_000_000_000 / rate)).await;
+            let flight = Arc::clone(&parcel.flight);
+            let parcel = Parcel { bytes: piece.to_vec(), ends: Vec::new(), flight };
+            inbox.push(Delivery::Parcel { conn, parcel });
+        }
     }
     let _unnoticed = Unwell::new(&sim.net);
     let late = lock(&sim.net.state).half_open_until[peer].saturating_sub(sim.now());

@@ -236,6 +236,7 @@ impl Traffic {
             // A client node's requests need not be answered promptly: the client knows only the
             // members to which it is connected, and may not know of new members yet.
             prompt: conduct.is_prompt() && !cancelled && me < sim.members && !sim.limits_requests(),
+            has_key: matches!(target, Target::Key(_)),
             fails: matches!(conduct, Conduct::Fail(_)),
         };
         sim.oracle(|oracle| oracle.on_asking(number, asking));

@@ -23,6 +23,8 @@ pub(crate) enum Suite {
     Swarm(&'static str),
     /// Random trials of small clusters of failure detectors.
     Gossip,
+    /// The simulator's scripted failovers, each of which runs 20 seeds.
+    Failovers,
     /// Core's unit tests, for behaviour that the simulator does not reach.
     Core,
 }
@@ -141,9 +143,13 @@ impl fmt::Display for Case {
 
 fn parse_case(header: &[&str], suite: Suite) -> Result<Option<Case>, String> {
     match (suite, field(header, SEED)?, field(header, TEST)?) {
-        (Suite::Core, None, test) => Ok(test.map(|test| Case::Test(test.to_owned()))),
-        (Suite::Core, Some(_), _) => Err(format!("the suite core has no seeds; use `{TEST}`")),
-        (_, _, Some(_)) => Err(format!("only the suite core has tests; use `{SEED}`")),
+        (Suite::Core | Suite::Failovers, None, test) => {
+            Ok(test.map(|test| Case::Test(test.to_owned())))
+        }
+        (Suite::Core | Suite::Failovers, Some(_), _) => {
+            Err(format!("this suite has no seeds; use `{TEST}`"))
+        }
+        (_, _, Some(_)) => Err(format!("this suite has no tests; use `{SEED}`")),
         (_, None, None) => Ok(None),
         (_, Some(seed), None) => match seed.parse() {
             Ok(seed) => Ok(Some(Case::Seed(seed))),
@@ -204,7 +210,7 @@ fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-const SUITES: [(&str, Suite); 12] = [
+const SUITES: [(&str, Suite); 13] = [
     ("steady", Suite::Swarm("--steady")),
     ("churn", Suite::Swarm("--churn")),
     ("replicas", Suite::Swarm("--replicas")),
@@ -216,6 +222,7 @@ const SUITES: [(&str, Suite); 12] = [
     ("mixed", Suite::Swarm("--mixed")),
     ("limits", Suite::Swarm("--mixed --small-limits")),
     ("gossip", Suite::Gossip),
+    ("failovers", Suite::Failovers),
     ("core", Suite::Core),
 ];
 const SUITE: &str = "Suite:";
@@ -268,8 +275,8 @@ pub(crate) mod tests {
             ("Seed: 1", "no suite; add a `Suite:` line with one of steady,"),
             ("Suite: torn\nSeed: 1, 2", "invalid seed `1, 2`; write one number"),
             ("Suite: torn\nSeed: 1\nSeed: 2", "more than one `Seed:` line; keep one"),
-            ("Suite: core\nSeed: 1", "the suite core has no seeds; use `Test:`"),
-            ("Suite: gossip\nTest: t", "only the suite core has tests; use `Seed:`"),
+            ("Suite: core\nSeed: 1", "this suite has no seeds; use `Test:`"),
+            ("Suite: gossip\nTest: t", "this suite has no tests; use `Seed:`"),
         ] {
             let error = error(&text(header, EDIT));
             assert!(error.starts_with(&format!("R1-a-bug.bug: {expected}")), "{error}");

@@ -41,11 +41,12 @@ impl Programs {
         Ok(Self { executables, directory: workspace.directory.join("core") })
     }
 
-    /// All of core's unit tests.
-    pub(crate) fn tests(&self) -> Result<Vec<Case>, Error> {
-        let output = self.execute(Suite::Core, "--list", None)?;
+    /// All tests of a suite that consists of tests.
+    pub(crate) fn tests(&self, suite: Suite) -> Result<Vec<Case>, Error> {
+        let args = if suite == Suite::Failovers { "--list failovers::" } else { "--list" };
+        let output = self.execute(suite, args, None)?;
         if !output.status.success() {
-            return Err(failed("listing core's tests", &output));
+            return Err(failed("listing the tests", &output));
         }
         let text = String::from_utf8_lossy(&output.stdout);
         let names = text.lines().filter_map(|line| line.strip_suffix(": test"));
@@ -85,6 +86,7 @@ impl Programs {
             .args(args.split(' '))
             .current_dir(&self.directory)
             .env(switch::VARIABLE, id.unwrap_or_default())
+            .envs([("MADSIM_TEST_SEED", "1"), ("MADSIM_TEST_NUM", "20")])
             // The control must get the same inputs. Any failing input is enough, so it is neither
             // shrunk nor saved.
             .env("PROPTEST_RNG_SEED", "1")
@@ -98,6 +100,7 @@ fn cargo_args(suite: Suite) -> &'static [&'static str] {
     match suite {
         Suite::Swarm(_) => &["build", "-p", "sim", "--bin", "swarm"],
         Suite::Gossip => &["build", "-p", "sim", "--bin", "gossip"],
+        Suite::Failovers => &["test", "-p", "sim", "--test", "simulation", "--no-run"],
         Suite::Core => &["test", "-p", "ring-core", "--lib", "--no-run"],
     }
 }

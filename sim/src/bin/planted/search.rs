@@ -44,8 +44,8 @@ impl<'a> Search<'a> {
             None => self.control(bug.suite, case),
         };
         match bug.suite {
-            Suite::Core => {
-                let mut tests = self.programs.tests()?;
+            Suite::Core | Suite::Failovers => {
+                let mut tests = self.programs.tests(bug.suite)?;
                 tests.sort_by_cached_key(|test| !bug.has_recorded(test));
                 search(&bug.id, tests.into_iter(), run)
             }

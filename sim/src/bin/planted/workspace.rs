@@ -69,7 +69,10 @@ impl Workspace {
             .output()
             .map_err(|error| format!("cannot run cargo under `timeout`: {error}"))?;
         let executable = String::from_utf8_lossy(&output.stdout).lines().find_map(|line| {
-            serde_json::from_str::<Json>(line).ok()?["executable"].as_str().map(PathBuf::from)
+            let artifact = serde_json::from_str::<Json>(line).ok()?;
+            // With an integration test, cargo also builds the package's programs.
+            let is_requested = artifact["profile"]["test"] == args.contains(&"test");
+            artifact["executable"].as_str().filter(|_| is_requested).map(PathBuf::from)
         });
         executable.filter(|_| output.status.success()).ok_or_else(|| {
             let (directory, status) = (self.directory.display(), output.status);
