@@ -6,18 +6,12 @@ mod common {
     pub(crate) mod seeds;
 }
 
-mod chaos;
-mod churn;
 mod cluster;
 mod explore;
+mod failovers;
 mod gossip;
-mod leases;
-mod limits;
-mod mixed;
 mod planted;
 mod replay;
-mod restarts;
 mod sharing;
 mod topics;
-mod torn;
 mod transactions;

@@ -115,11 +115,11 @@ fn comments_fit_and_tables_of_modules_are_complete() {
 #[test]
 fn every_test_file_is_compiled() {
     let files = files();
-    for package in ["runtime", "sim", "tests"] {
+    for folder in ["runtime/tests/", "sim/tests/", "sim/tests/long/", "tests/tests/"] {
+        let (package, _) = folder.split_once('/').unwrap();
         let manifest = read(&format!("{package}/Cargo.toml"));
-        let folder = format!("{package}/tests/");
         let main = read(&format!("{folder}main.rs"));
-        let names = files.iter().filter_map(|file| file.strip_prefix(&folder)?.strip_suffix(".rs"));
+        let names = files.iter().filter_map(|file| file.strip_prefix(folder)?.strip_suffix(".rs"));
         for name in names.filter(|name| *name != "main" && !name.contains('/')) {
             let is_compiled = main.contains(&format!("\nmod {name};"))
                 || manifest.contains(&format!("[[test]]\nname = \"{name}\""));

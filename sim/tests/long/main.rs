@@ -1,0 +1,16 @@
+//! The simulator's suites whose seeds take several seconds each. `cargo test` runs them only with
+//! `--test long`, as `make verify` does.
+
+#[path = "../common"]
+mod common {
+    pub(crate) mod plans;
+    pub(crate) mod seeds;
+}
+
+mod chaos;
+mod churn;
+mod leases;
+mod limits;
+mod mixed;
+mod restarts;
+mod torn;
