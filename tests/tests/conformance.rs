@@ -262,6 +262,11 @@ fn node(test: &str) -> Option<Command> {
         skip(test, "no Node.js (node)");
         return None;
     }
+    // An addon from an earlier build has its own copy of the library of that time.
+    let mut build = Command::new("node");
+    build.arg(root().join("bindings/node/build.js")).arg("--if-needed");
+    let built = build.env("RING_LIB_DIR", libraries()).output().expect("Node.js has just run");
+    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     let mut command = Command::new("node");
     command.arg(root().join("bindings/node/test/conform.js")).env("RING_LIB_DIR", libraries());
     Some(command)
