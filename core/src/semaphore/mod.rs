@@ -388,7 +388,14 @@ impl Leases {
                 self.look_at(id, Some(now + KEEP_MIN));
             }
             Err(Failure::Deadline | Failure::OutcomeUnknown) if lease.may_have_row => {
-                self.abort(now, id, Err(Failure::Deadline));
+                // A wait that lasts until the deadline leaves no time to confirm a late grant. The
+                // call then ends as if the grant had come a moment later.
+                let is_confirming = lease.acquire_request.is_provisional && lease.at > 0;
+                let result = match is_confirming && lease.until == lease.deadline {
+                    true => Ok(Reply::Semaphore(SemaphoreOutcome::Taken)),
+                    false => Err(Failure::Deadline),
+                };
+                self.abort(now, id, result);
             }
             // Undo the row that an earlier attempt may have created. A transaction that would
             // release the row may have locked it, but that transaction can still abort.

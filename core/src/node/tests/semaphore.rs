@@ -350,3 +350,26 @@ fn a_waiter_that_has_died_blocks_the_lock_no_longer_than_its_place() {
     let (_, until) = cluster.has(1, last).unwrap();
     assert!(until.since(cluster.now.instant) > SECOND * 580, "a confirmed grant lasts its lease");
 }
+
+#[test]
+fn a_grant_that_is_not_confirmed_when_the_wait_ends_counts_as_taken() {
+    let taken = Ok(Reply::Semaphore(SemaphoreOutcome::Taken));
+    for (wait, expected) in [(SECOND * 3, taken), (SECOND * 2, Err(Failure::Deadline))] {
+        let mut cluster = Cluster::start(3);
+        cluster.run(SECOND * 3);
+        let client = cluster.client("m0", Config::default());
+        cluster.run(SECOND);
+        let first = cluster.acquire(0, "l", "a", 600);
+        cluster.until_held(0, first, SECOND);
+        let (holder, want, value) = (Bytes::from("b"), Want::Exclusive, Bytes::new());
+        let action =
+            SemaphoreAction::Acquire { holder, want, lease: SECOND * 600, wait, keep: true, value };
+        let waiter = cluster.submit_within(client, "l", Action::Semaphore(action), SECOND * 3);
+        cluster.run(SECOND);
+
+        cluster.net.loses = Some(|message| matches!(message, Message::Proposed { .. }));
+        cluster.release(0, "l", "a");
+        cluster.run(SECOND * 3);
+        assert_eq!(cluster.members[client].replies.remove(&waiter), Some(expected));
+    }
+}
