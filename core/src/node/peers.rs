@@ -127,9 +127,9 @@ impl Node {
     }
 
     /// Limits this node to one dial per address at a time. By default, a client without a link
-    /// dials a seed again if the seed is slow to respond.
+    /// dials a seed again while a slow dial continues.
     pub fn dial_one_at_a_time(&mut self) {
-        self.links.redials_early = false;
+        self.links.overlaps_dials = false;
     }
 
     pub(super) fn on_progress(&mut self, now: Instant, conn: ConnId) {

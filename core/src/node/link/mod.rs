@@ -47,6 +47,8 @@ pub(crate) struct Links {
     timers: Timers,
     /// Whether stalled dials are repeated early (`redial.rs`).
     pub(super) redials_early: bool,
+    /// Whether a stalled dial may continue beside the next one.
+    pub(super) overlaps_dials: bool,
     strangers_max: usize,
     clients_max: usize,
     /// Maximum number of connected members that are not registered. Equal to `strangers_max`.
@@ -212,6 +214,7 @@ impl Links {
         Self {
             timers,
             redials_early: false,
+            overlaps_dials: true,
             strangers_max,
             clients_max,
             unregistered_max: strangers_max,

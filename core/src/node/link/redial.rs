@@ -7,6 +7,8 @@
 //! 1. A dial that has not connected continues beside the new one. The first to connect is used.
 //! 2. A connection that awaits its `Welcome` is closed first. If two `Hello`s reached one member,
 //!    the second would replace a link that the client already uses.
+//! 3. If dials may not overlap, as with a custom transport, only rule 2 applies, and only once the
+//!    client has had a link. Such a transport may always be slow, and no lease is at risk before.
 //!
 //! A client also dials a member at once when a call needs it as a leader. Otherwise a member that
 //! leads again soon after a restart would be unreachable for the rest of the client's backoff.
@@ -21,7 +23,8 @@ impl Links {
     /// How long an attempt at this target may take before the next begins, if less than the
     /// handshake timeout.
     pub(super) fn stall_time(&self, number: u64) -> Option<Duration> {
-        let target = self.targets.get(&number)?;
+        let is_urgent = self.overlaps_dials || !self.reached.is_empty();
+        let target = self.targets.get(&number).filter(|_| is_urgent)?;
         let applies = self.redials_early && self.up.is_empty() && target.member.is_none();
         let time = STAGGER * (1 << target.stalls.min(DOUBLINGS_MAX));
         (applies && target.stalls < DOUBLINGS_MAX && time < self.timers.handshake).then_some(time)
@@ -30,7 +33,7 @@ impl Links {
     /// When a target's dial counts as stalled.
     pub(super) fn stalls_at(&self, number: u64, target: &Target) -> Option<Instant> {
         let TargetState::Dialling(_) = target.state else { return None };
-        Some(target.dialled_at + self.stall_time(number)?)
+        Some(target.dialled_at + self.stall_time(number).filter(|_| self.overlaps_dials)?)
     }
 
     /// Rule 1: makes the targets whose dial has stalled due again.

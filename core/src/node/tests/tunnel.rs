@@ -340,3 +340,22 @@ fn a_client_dials_again_soon_if_its_first_connection_gets_no_welcome() {
         assert_eq!(links(&cluster, client), 3);
     }
 }
+
+#[test]
+fn a_client_whose_dials_may_not_overlap_dials_again_soon_only_after_it_has_had_a_link() {
+    let mut cluster = Cluster::start(1);
+    cluster.run(SECOND * 3);
+    let client = cluster.client("alias0", Config { single_connection: true, ..Config::default() });
+    cluster.members[client].node.dial_one_at_a_time();
+    cluster.net.loses = Some(|_| true);
+    cluster.run(SECOND * 4);
+    assert_eq!(cluster.net.dials["alias0"], 1);
+
+    cluster.net.loses = None;
+    cluster.run(SECOND * 3);
+    assert_eq!((links(&cluster, client), cluster.net.dials["alias0"]), (1, 2));
+
+    cluster.net.loses = Some(|_| true);
+    cluster.run(SECOND * 6);
+    assert!(cluster.net.dials["alias0"] >= 4, "{:?}", cluster.net.dials);
+}
