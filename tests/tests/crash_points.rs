@@ -276,22 +276,23 @@ impl Scenario {
         clean.go(faults, None).expect("the process exits").ok();
         let calls = clean.calls();
         let is_write = |call: &Call| call.name == "pwrite" && call.in_log();
-        let mut last = calls.iter().rposition(is_write).expect("a run writes to its WAL");
-        // Writes are batched differently in each run, so a system call of one run may not occur in
-        // the next run.
-        let (run, exit) = loop {
-            last = last * 4 / 5;
-            let torn = calls[..last].iter().rposition(is_write);
-            let torn = torn.expect("some run reaches the torn write") + 1;
+        let last = calls.iter().rposition(is_write).expect("a run writes to its WAL");
+        let earlier = calls[..last * 4 / 5].iter().rposition(is_write);
+        let mut torn = earlier.expect("a run writes to its WAL many times") + 1;
+        // Batches and background work differ from run to run, so the same call number may come
+        // early in the next run, or never.
+        let found = (0..20).find_map(|_| {
             let run = Run::of(&life);
             let exit = run.go(faults, Some((Kind::Torn, torn))).expect("the process exits");
-            if exit.code != Some(0) {
-                break (run, exit);
+            if exit.code == Some(0) {
+                torn = torn * 4 / 5;
+                return None;
             }
-        };
-        assert_eq!(exit.code, None, "{exit:?}");
-        let acknowledged = acknowledged(&exit);
-        assert!(acknowledged.len() > 20, "{exit:?}");
+            assert_eq!(exit.code, None, "{exit:?}");
+            torn = torn * 5 / 4;
+            Some((run, acknowledged(&exit))).filter(|(_, acknowledged)| acknowledged.len() > 20)
+        });
+        let (run, acknowledged) = found.expect("some run is killed after its first 20 writes");
         Self {
             name: "again",
             base: Some(run.dir),
