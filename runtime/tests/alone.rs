@@ -230,7 +230,10 @@ async fn a_member_whose_disk_fails_halts() {
             break error;
         }
     };
-    assert!(matches!(error, Error::Failed(Failure::Closed { maybe: true })), "{error}");
+    // The node also writes between two puts. If such a write fails, the next put is not sent.
+    let is_stopped =
+        matches!(error, Error::Failed(Failure::Closed { .. }) | Error::Refused(Refused::Halted));
+    assert!(is_stopped, "{error}");
     let halt = node.halted().await;
     let Halt::Log { problem } = &halt else { panic!("{halt}") };
     assert!(problem.contains(&*dir.path().join("log").to_string_lossy()), "{halt}");
