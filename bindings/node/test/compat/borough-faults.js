@@ -54,12 +54,14 @@ class Cluster {
   async whole() {
     const ports = this.nodes.map(({ port }) => port).sort();
     for (const name of PARTITIONS) {
+      let last = '';
       await until(`${name} has a replica on each of ${ports}`, async () => {
         /** @type {{ id: string, connected: boolean }[]} */
-        const peers = await this.nodes[0].call('replicas', name).catch(() => []);
+        const peers = await this.nodes[0].call('replicas', name).catch((e) => [{ id: `${e}` }]);
+        last = JSON.stringify(peers);
         const held = peers.map(({ id, connected }) => (connected ? Number(id.split('/')[4]) : 0));
         return held.sort().join() === ports.join();
-      });
+      }).catch((error) => assert.fail(`${error.message}; the last answer was ${last}`));
     }
     await this.progress(this.nodes);
   }
