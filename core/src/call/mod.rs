@@ -293,10 +293,16 @@ pub struct Conflict {
     /// The key of the condition. For a range, this is the first key. For the release of a lease, it
     /// is the holder's name.
     pub key: Bytes,
+    /// If the condition is an increment, the reason why it is not possible.
+    pub increment: Option<KeyError>,
 }
 
 impl fmt::Display for Conflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(error) = self.increment {
+            let (key, partition) = (self.key.escape_ascii(), &self.partition);
+            return write!(f, "increment of \"{key}\" in \"{partition}\": {error}");
+        }
         write!(
             f,
             "conflict at \"{}\" in \"{}\": it differs from what the transaction read or expected. \

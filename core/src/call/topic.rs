@@ -140,6 +140,11 @@ pub struct Delivery {
     /// Whether the proc itself delays the next delivery after a failure, so that the caller does
     /// not have to pause. Always true for a shared proc.
     pub has_backoff: bool,
+    /// Whether the records may have killed earlier workers, because their claims timed out
+    /// repeatedly. The caller should hold no other claim while it processes them.
+    pub runs_alone: bool,
+    /// The timeout with which the claim was granted.
+    pub timeout: Option<Duration>,
 }
 
 impl TopicAction {

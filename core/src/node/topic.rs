@@ -15,7 +15,7 @@ use crate::ids::{GroupId, RequestId};
 use crate::io::Output;
 use crate::shard::command::{Command, Query, show_name};
 use crate::shard::topic::command::{
-    DEDUPE_KEY_BYTES_MAX, DEDUPE_WINDOW_MAX, DELAY_MS_MAX, Dedupe, Due, Ending, LOGS_MAX,
+    DEDUPE_KEY_BYTES_MAX, DEDUPE_WINDOW_MAX, DELAY_MS_MAX, Dedupe, Due, Ending, Excess, LOGS_MAX,
     PERIOD_MIN, ProcOp, ProcRules, ProcStep, Publish, TopicCommand, TopicOp,
 };
 use crate::shard::topic::headers::Headers;
@@ -132,15 +132,17 @@ impl Node {
         }
     }
 
-    /// Builds the shard query for a topic query. In a cluster below version 6, uses the equivalent
-    /// older query if one exists.
+    /// Builds the shard query for a topic query. In an older cluster, uses the closest older query
+    /// if one exists.
     fn topic_query(&self, topic: Bytes, query: TopicQuery) -> Query {
+        let query = if self.versions.cluster < 7 { query.before_7() } else { query };
         let older = if self.versions.cluster < 6 { query.before_6() } else { None };
         Query::Topic { topic, query: older.unwrap_or(query).into() }
     }
 
     /// Executes the pending steps of claims and subscriptions. Returns true if there were any.
     pub(super) fn drive_topics(&mut self, now: Instant) -> bool {
+        self.consumer.knows_failures = self.versions.cluster >= 7;
         self.consumer.drive(now);
         let holds = |purpose: &Purpose| {
             matches!(purpose, Purpose::Subscription)
@@ -228,8 +230,13 @@ pub(super) fn check(topic: &[u8], action: &TopicAction, limits: &Limits) -> Resu
             let is_time = (PERIOD_MIN..=LIFE_MAX).contains(&nanos(*time));
             demand(is_time, "an extension of less than 100 ms or more than 10 years")?;
         }
-        TopicAction::Write(TopicCommand::Retain(Some(retention))) => {
+        TopicAction::Write(
+            TopicCommand::Retain(Some(retention)) | TopicCommand::RetainFinished(retention),
+        ) => {
             demand(retention.interval >= PERIOD_MIN, "a retention interval below 100 ms")?;
+            let is_new = matches!(action, TopicAction::Write(TopicCommand::RetainFinished(_)));
+            let what = "a rule for finished records without a limit: give an age, such as 0";
+            demand(!is_new || retention.excess != Excess::default(), what)?;
         }
         TopicAction::Ask { query, .. } if !query.proc().is_empty() => check_name(query.proc())?,
         TopicAction::Write(_) | TopicAction::Ask { .. } => {}
@@ -237,7 +244,11 @@ pub(super) fn check(topic: &[u8], action: &TopicAction, limits: &Limits) -> Resu
             check_name(name)?;
             let is_own = matches!(
                 op,
-                ProcOp::Claim { .. } | ProcOp::Bury(_) | ProcOp::Keep | ProcOp::End { .. }
+                ProcOp::Claim { .. }
+                    | ProcOp::Bury(_)
+                    | ProcOp::Keep
+                    | ProcOp::End { .. }
+                    | ProcOp::StoreError(_)
             );
             demand(!is_own, "a proc operation that is reserved for internal use")?;
             if let ProcOp::Create { rules, .. } = op {

@@ -12,7 +12,7 @@ use crate::config::Limits;
 use crate::error::Refused;
 use crate::ids::{RequestId, len_usize};
 use crate::io::Output;
-use crate::ring::{home_shard, shard_of};
+use crate::ring::{home_name, home_shard, shard_of};
 use crate::semaphore::Ephemeral;
 use crate::shard::command::{Command, Expect, Query};
 use crate::shard::semaphore::command::HOLDER_BYTES_MAX;
@@ -54,7 +54,8 @@ impl Node {
         }
         let placed = ops.into_iter().map(|op| {
             let Op::Release { name, holder, token } = &op else {
-                let place = if matches!(op, Op::Topic { .. }) { home_shard } else { shard_of };
+                let is_named = matches!(op, Op::Topic { .. } | Op::ExpectHeld { .. });
+                let place = if is_named { home_shard } else { shard_of };
                 return (place(op.subject().0, shards), op);
             };
             let group = home_shard(name, shards);
@@ -130,6 +131,7 @@ pub(super) fn check(ops: &[Op<Bytes>], limits: &Limits) -> Result<usize, Refused
     within("batch (operations)", ops.len(), limits.batch_ops)?;
     within("commit (topics)", ops.iter().filter(|op| op.is_append()).count(), APPENDS_MAX)?;
     within("commit (logs)", ops.iter().map(Op::logs).sum(), LOGS_MAX)?;
+    check_held(ops)?;
     let mut range_keys: usize = 0;
     for op in ops {
         if let Op::Topic { topic, op } = op {
@@ -141,7 +143,7 @@ pub(super) fn check(ops: &[Op<Bytes>], limits: &Limits) -> Result<usize, Refused
         if name.is_empty() || str::from_utf8(name).is_err() {
             return Err(Refused::Invalid { what: "a partition name that is empty or not UTF-8" });
         }
-        if matches!(op, Op::Release { .. }) {
+        if matches!(op, Op::Release { .. } | Op::ExpectHeld { .. }) {
             within("holder's name", key.len(), HOLDER_BYTES_MAX)?;
         } else {
             within("key", key.len(), limits.key_bytes)?;
@@ -160,9 +162,31 @@ pub(super) fn check(ops: &[Op<Bytes>], limits: &Limits) -> Result<usize, Refused
                 within("key", to.as_ref().map_or(0, Bytes::len), limits.key_bytes + 1)?;
                 range_keys = range_keys.saturating_add(len_usize(u64::from(*keys)));
             }
-            Op::Expect { .. } | Op::Delete { .. } | Op::Release { .. } | Op::Topic { .. } => {}
+            Op::Increment { min: Some(min), max: Some(max), .. } if min > max => {
+                return Err(Refused::Invalid { what: "an increment whose min is above its max" });
+            }
+            Op::Expect { .. }
+            | Op::Delete { .. }
+            | Op::Release { .. }
+            | Op::Increment { .. }
+            | Op::ExpectHeld { .. }
+            | Op::Topic { .. } => {}
         }
     }
     within("transaction (keys in scanned ranges)", range_keys, RANGE_KEYS_MAX)?;
     within("transaction", ops.iter().map(Op::weight).sum(), limits.batch_bytes)
+}
+
+/// Only the deciding shard can tell that a lease is held at the commit. All expected leases must
+/// therefore be in one shard, whatever the number of shards.
+fn check_held(ops: &[Op<Bytes>]) -> Result<(), Refused> {
+    let held = ops.iter().filter(|op| matches!(op, Op::ExpectHeld { .. }));
+    let mut homes = held.map(|op| home_name(op.subject().0));
+    let first = homes.next();
+    if homes.all(|home| Some(home) == first) {
+        return Ok(());
+    }
+    let what = "expected leases that may be in different shards: begin their names with one \
+                {partition}";
+    Err(Refused::Invalid { what })
 }

@@ -83,9 +83,14 @@ pub fn shard_of(partition: &[u8], shards: u32) -> GroupId {
 /// The shard that holds the semaphore, topic or proc (durable consumer) with this name.
 /// `{partition}rest` maps to the shard of that partition; any other name is hashed as a whole.
 pub(crate) fn home_shard(name: &[u8], shards: u32) -> GroupId {
+    shard_of(home_name(name), shards)
+}
+
+/// The part of a name that `home_shard` hashes.
+pub(crate) fn home_name(name: &[u8]) -> &[u8] {
     match (name.first(), name.iter().position(|&byte| byte == b'}')) {
-        (Some(b'{'), Some(end @ 2..)) => shard_of(&name[1..end], shards),
-        _ => shard_of(name, shards),
+        (Some(b'{'), Some(end @ 2..)) => &name[1..end],
+        _ => name,
     }
 }
 

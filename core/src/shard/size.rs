@@ -81,6 +81,12 @@ fn topic(answer: &TopicAnswer) -> usize {
         TopicAnswer::Claims { claims, .. } => {
             claims.iter().map(|claim| size_of_val(claim) + page(&claim.page)).sum()
         }
+        TopicAnswer::Granted { claims, .. } => {
+            claims.iter().map(|granted| size_of_val(granted) + page(&granted.0.page)).sum()
+        }
+        TopicAnswer::Described(all) => {
+            all.iter().map(|t| size_of_val(t) + t.info.topic.len()).sum()
+        }
         TopicAnswer::Topics(all) => all.iter().map(|t| size_of_val(t) + t.topic.len()).sum(),
         TopicAnswer::Procs(all) => all.iter().map(|p| size_of_val(p) + names(p)).sum(),
         TopicAnswer::Statuses(all) => all.iter().map(|p| size_of_val(p) + names(&p.info)).sum(),
@@ -92,6 +98,8 @@ fn topic(answer: &TopicAnswer) -> usize {
         | TopicAnswer::Shared(_)
         | TopicAnswer::Status(_)
         | TopicAnswer::Schedule(_)
+        | TopicAnswer::Diagnosis(..)
+        | TopicAnswer::WasCancelled(_)
         | TopicAnswer::Refused(_) => 0,
     }
 }

@@ -78,6 +78,8 @@ pub(crate) struct Consumer {
     rng: Rng,
     steps: Vec<Step>,
     pub(crate) caps: Caps,
+    /// Whether the shards store why claims failed, which they do since version 7.
+    pub(crate) knows_failures: bool,
 }
 
 /// A call, and the index of one of its procs.
@@ -107,6 +109,8 @@ pub(crate) enum CallPurpose {
     Watch(ProcKey),
     /// Creates a proc, stores its options, or dead-letters a record. The call then polls again.
     Repair(Place),
+    /// Reads why the record of this offer failed, for its dead letter.
+    Diagnose(Place, ClaimId, Box<OpenClaim>),
     /// Claims an offer. `is_fresh` is set if this call's own poll returned the offer. It is not set
     /// if the offer came from a waiting query, which may have begun before the call.
     Claim {
@@ -171,6 +175,7 @@ impl Consumer {
             served,
             turns: 0,
             caps: Caps::default(),
+            knows_failures: false,
             disabled,
             applied,
             demands,
@@ -293,6 +298,9 @@ impl Consumer {
                     None if result == Err(Failure::Malformed) => self.end(place.0, result),
                     Some(_) | None => self.look_again(now, place),
                 }
+            }
+            CallPurpose::Diagnose(place, id, claim) => {
+                self.on_diagnosed(now, place, (id, *claim), result);
             }
             CallPurpose::Claim { place, proc, id, holder, is_fresh } => {
                 let is_granted = result == Ok(Reply::Committed);
@@ -527,15 +535,14 @@ impl Consumer {
         let given = call.given.get(&proc).and_then(|given| given.options.reclaim_timeout);
         let timeout = given.unwrap_or(timeout);
         if let Some(topic) = dead_letter {
-            let mut ops = ops_of(proc.clone(), ProcOp::Bury(id));
             if has_origin {
                 let (page, dead_letter) = (RecordPage { logs, headers }, Some(topic));
                 let claim = OpenClaim { number: id.number, attempts: reclaims, dead_letter, page };
-                ops.extend(dead_letter::dead_letter(&proc, claim, None));
-            } else {
-                let bodies = Vec::from([logs.swap_remove(0).body]);
-                ops.push(Op::Topic { topic, op: TopicOp::Append { ms: None, bodies } });
+                return self.bury(now, place, (id, claim));
             }
+            let mut ops = ops_of(proc, ProcOp::Bury(id));
+            let bodies = Vec::from([logs.swap_remove(0).body]);
+            ops.push(Op::Topic { topic, op: TopicOp::Append { ms: None, bodies } });
             return self.repair(now, place, ops);
         }
         logs.truncate(len_usize(call.wish.count.into()));
@@ -545,7 +552,13 @@ impl Consumer {
         let token = ClaimToken { topic: proc.0.clone(), name: proc.1.clone(), id };
         let until = timeout.map(|timeout| now + countable(timeout));
         let claimed = Claimed { token, logs, reclaims, until };
-        call.taking = Some(Box::new(Delivery { claimed, headers, has_backoff }));
+        call.taking = Some(Box::new(Delivery {
+            claimed,
+            headers,
+            has_backoff,
+            runs_alone: false,
+            timeout: timeout.map(Duration::from_nanos),
+        }));
         let ops = ops_of(proc.clone(), ProcOp::Claim { id, count, holder, timeout });
         let what = CallPurpose::Claim { place, proc, id, holder, is_fresh };
         let deadline = call.deadline.min(now + call.patience);
@@ -644,7 +657,7 @@ impl CallPurpose {
         match self {
             Self::Claim { .. } | Self::Return(..) | Self::Failing(_) => true,
             Self::Shared(_, purpose) => purpose.holds_claims(),
-            Self::Look(..) | Self::Watch(_) | Self::Repair(_) => false,
+            Self::Look(..) | Self::Watch(_) | Self::Repair(_) | Self::Diagnose(..) => false,
         }
     }
 }
@@ -667,7 +680,8 @@ pub(crate) fn ops_of((topic, name): ProcKey, op: ProcOp<Bytes>) -> Vec<Op<Bytes>
         | ProcOp::Ack(_)
         | ProcOp::Reclaim(_)
         | ProcOp::Return { .. }
-        | ProcOp::End { .. } => None,
+        | ProcOp::End { .. }
+        | ProcOp::StoreError(_) => None,
     };
     // A prepared transaction may still append records. They can change the position that
     // `Offset::Live`, or a seek to `Offset::After`, resolves to.

@@ -25,6 +25,7 @@ use crate::call::{Conflict, Failure, Reply};
 use crate::ids::{GroupId, RequestId, SessionId};
 use crate::outstanding::Outstanding;
 use crate::rng::Rng;
+use crate::shard::kv::command::KeyError;
 use crate::shard::semaphore::command::SemaphoreOutcome;
 use crate::shard::topic::command::{TopicOp, TopicOutcome};
 use crate::shard::topic::id::LogId;
@@ -40,6 +41,8 @@ pub(crate) struct Coordinator {
     /// The times at which a backoff ends or an attempt times out.
     due: BTreeSet<(Instant, RequestId)>,
     contacts: BTreeMap<GroupId, Contact>,
+    /// When each shard last refused an increment because of a lock.
+    contended: BTreeMap<GroupId, Instant>,
     last_number: u64,
     rng: Rng,
     steps: Vec<Step>,
@@ -129,8 +132,8 @@ struct Contact {
 
 impl Coordinator {
     pub(crate) fn new(rng: Rng) -> Self {
-        let (all, due, contacts, steps) = Default::default();
-        Self { all, due, contacts, last_number: 0, rng, steps }
+        let (all, due, contacts, contended, steps) = Default::default();
+        Self { all, due, contacts, contended, last_number: 0, rng, steps }
     }
 
     /// Adds a transaction, given each operation with its shard. It starts in the next `drive`.
@@ -150,9 +153,6 @@ impl Coordinator {
             });
             parts[at].ops.push(op);
             parts[at].places.push(place);
-        }
-        if let Some(place) = (0..parts.len()).max_by_key(|&place| parts[place].need_to_decide()) {
-            parts[place..].rotate_left(1);
         }
         let stage = Stage::Paused;
         let running =
@@ -247,6 +247,7 @@ impl Coordinator {
     /// Starts an attempt, or waits for the shards that it needs.
     fn begin(&mut self, now: Instant, request: RequestId) {
         let running = self.all.get_mut(&request).expect("the transaction is pending");
+        running.choose_deciding_shard(&self.contended);
         let Some(last) = running.parts.last().map(|part| part.group) else {
             return self.end(request, Ok(Reply::Committed));
         };
@@ -407,8 +408,13 @@ impl Coordinator {
     ) {
         let running = self.all.get_mut(&request).expect("the transaction is pending");
         match outcome {
-            TransactionOutcome::Conflict { op } => {
-                let conflict = running.parts[place].conflict(op);
+            TransactionOutcome::Conflict { op } | TransactionOutcome::NotIncremented { op, .. } => {
+                let increment = if let TransactionOutcome::NotIncremented { error, .. } = outcome {
+                    Some(error)
+                } else {
+                    None
+                };
+                let conflict = running.parts[place].conflict(op, increment);
                 let result = conflict.map(|conflict| Reply::Conflict(conflict.into()));
                 self.abandon(now, request, result.ok_or(Failure::Malformed));
             }
@@ -422,6 +428,9 @@ impl Coordinator {
                 self.abandon(now, request, Ok(Reply::Semaphore(SemaphoreOutcome::Full)));
             }
             TransactionOutcome::Locked => {
+                if running.parts[place].last_increment().is_some() {
+                    self.contended.insert(running.parts[place].group, now);
+                }
                 running.locked += 1;
                 self.pause(now, request);
             }
@@ -505,6 +514,21 @@ impl Coordinator {
 }
 
 impl Running {
+    /// Moves the participant that should decide the next attempt to the end. If only increments
+    /// matter, the most recently contended shard decides, or else that of the last increment. A
+    /// counter that many callers add to is then never locked.
+    fn choose_deciding_shard(&mut self, contended: &BTreeMap<GroupId, Instant>) {
+        let parts = &mut self.parts;
+        parts.sort_by_key(|part| part.group);
+        let priority = |part: &Part| {
+            let increment = part.last_increment().map(|last| (contended.get(&part.group), last));
+            (part.need_to_decide(), increment)
+        };
+        if let Some(place) = (0..parts.len()).max_by_key(|&place| priority(&parts[place])) {
+            parts[place..].rotate_left(1);
+        }
+    }
+
     /// The reply after a commit, with the ids of the `Append`s in the caller's order.
     fn committed(&self) -> Reply {
         let mut ids = BTreeMap::<u32, LogId>::new();
@@ -532,9 +556,11 @@ impl Running {
 impl Part {
     /// The participant's priority for becoming the deciding shard, which is never prepared. The
     /// more harm its operations would do in the prepared state, the higher the priority.
-    fn need_to_decide(&self) -> (bool, bool, bool) {
+    fn need_to_decide(&self) -> (bool, bool, bool, bool) {
         let has = |is_it: fn(&Op<Bytes>) -> bool| self.ops.iter().any(is_it);
         (
+            // The lease must be held at the commit, and it can expire while it is prepared.
+            has(|op| matches!(op, Op::ExpectHeld { .. })),
             // A lease can still expire while its release is prepared.
             has(|op| matches!(op, Op::Release { .. })),
             // A prepared append blocks all other commits to its topic.
@@ -543,6 +569,11 @@ impl Part {
             // records from removal.
             has(|op| matches!(op, Op::Topic { op: TopicOp::Proc { .. }, .. })),
         )
+    }
+
+    /// The index, in the whole transaction, of the participant's last increment.
+    fn last_increment(&self) -> Option<u32> {
+        Some(self.places[self.ops.iter().rposition(|op| matches!(op, Op::Increment { .. }))?])
     }
 
     /// The participant's operations, with `time` as the timestamp of their topic records.
@@ -559,11 +590,11 @@ impl Part {
         ops
     }
 
-    fn conflict(&self, op: u32) -> Option<Conflict> {
+    fn conflict(&self, op: u32, increment: Option<KeyError>) -> Option<Conflict> {
         let op = usize::try_from(op).ok()?;
         let (partition, key) = self.ops.get(op)?.subject();
         let partition = String::from_utf8_lossy(partition).into_owned();
-        Some(Conflict { op: self.places[op], partition, key: key.clone() })
+        Some(Conflict { op: self.places[op], partition, key: key.clone(), increment })
     }
 }
 

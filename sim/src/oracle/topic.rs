@@ -521,10 +521,11 @@ impl Call {
         if let Action::Topic(action) = &self.action { action.wish() } else { None }
     }
 
-    /// The forms in which the call's node may send `query`: unchanged, or as its equivalent from
-    /// before version 6.
+    /// The forms in which the call's node may send `query`: unchanged, or as its equivalent in an
+    /// earlier version.
     fn forms_of(&self, query: &TopicQuery) -> impl Iterator<Item = TopicQuery> {
-        query.before_6().filter(|_| self.may_be_too_new).into_iter().chain([query.clone()])
+        let older = query.before_6().into_iter().chain([query.clone().before_7()]);
+        older.filter(|_| self.may_be_too_new).chain([query.clone()])
     }
 
     /// The call's operations on records and procs, by topic.
@@ -569,7 +570,10 @@ fn must_show((asked, query): (&Bytes, &TopicQuery), op: &Op<Bytes>, state: &Stat
         }
         TopicQuery::Info => appends,
         TopicQuery::Schedule => schedules,
-        TopicQuery::Proc { name, .. } | TopicQuery::Inspect { name } => appends || changes(name),
+        TopicQuery::Describe => appends || schedules,
+        TopicQuery::Proc { name, .. }
+        | TopicQuery::Inspect { name }
+        | TopicQuery::Diagnose { name } => appends || changes(name),
         TopicQuery::Next { name, .. } | TopicQuery::Poll { name, .. } => {
             match state.proc(topic, name) {
                 // A poll of a shared proc returns no records. The node uses it only to decide
@@ -587,7 +591,10 @@ fn must_show((asked, query): (&Bytes, &TopicQuery), op: &Op<Bytes>, state: &Stat
         | TopicQuery::Procs { .. }
         | TopicQuery::InspectAll { .. }
         | TopicQuery::Claims { .. }
-        | TopicQuery::LastAttempt { .. } => false,
+        | TopicQuery::LastAttempt { .. }
+        | TopicQuery::Granted { .. }
+        | TopicQuery::DescribeAll
+        | TopicQuery::WasCancelled { .. } => false,
     }
 }
 

@@ -8,10 +8,12 @@
 //! | | a call commits at most once, and only while all its other participants are prepared |
 //! | | a participant is applied if its attempt has committed, and dropped if not |
 //! | | a decision is kept until all its participants are applied |
+//! | | a participant that expects a lease to be held is never prepared |
 //! | TXN | success is reported only after the commit, and a conflict only if one occurred |
 //! | | a call reported as definitely failed never commits; each call ends by its deadline |
 //! | DOUBT | with all shards' leaders up and connected, no participant is in doubt for over 5 s |
 //! | BANK | each committed read of all accounts finds the same total |
+//! | | and no balance outside the bounds of the increments |
 //! | SKEW | no committed read finds two bookings of a room |
 //!
 //! Each participant carries a *mark* that identifies its call: the participant expects the key `#n`
@@ -157,6 +159,10 @@ impl Oracle {
 
     /// Checks a transaction step that a shard has committed.
     pub(super) fn on_step(&mut self, group: GroupId, step: &Step) {
+        for op in &step.sums {
+            let (Some(key), Op::PutWith { value, .. }) = (key_of(op), op) else { continue };
+            self.on_writing(&history::Op::Put { key, value: history::parse(value) });
+        }
         if let Err(problem) = self.transactions.on_step(group, step) {
             self.fail("ATOM", format!("{group}: {problem}: {step:?}"));
         }
@@ -191,6 +197,14 @@ impl Oracle {
         self.transactions.reached.add(CoveragePoint::TxnAudited);
         if balances.iter().sum::<i64>() != 0 {
             self.fail("BANK", format!("the accounts hold {balances:?}"));
+        }
+    }
+
+    /// Like `on_balances`, for counters that increments keep within `-limit..=limit`.
+    pub(crate) fn on_counters(&mut self, counters: &[i64], limit: i64) {
+        self.on_balances(counters);
+        if counters.iter().any(|counter| counter.abs() > limit) {
+            self.fail("BANK", format!("the counters {counters:?} exceed {limit}"));
         }
     }
 
@@ -321,7 +335,11 @@ impl Transactions {
             }
             TransactionCommand::Prepare { txn, ops, .. } => {
                 let call = self.on_part((Some(*txn), group), ops, step.outcome)?;
+                if ops.iter().any(|op| matches!(op, Op::ExpectHeld { .. })) {
+                    return Err(String::from("the lease may end before the decision"));
+                }
                 if step.outcome == TransactionOutcome::Prepared {
+                    self.reached.add_if(CoveragePoint::IncrementPrepared, !step.sums.is_empty());
                     let open = self.open.entry(*txn).or_insert(Try { call, ..Try::default() });
                     if open.call != call || open.parts.insert(group, 0).is_some() {
                         return Err(String::from("two attempts have the same id"));
@@ -386,7 +404,11 @@ impl Transactions {
         if !due.eq(ops.iter().cloned().map(as_given)) {
             return Err(format!("the participant's operations do not match {call:?}"));
         }
-        if let TransactionOutcome::Conflict { op } = said {
+        let is_refused = matches!(said, TransactionOutcome::NotIncremented { .. });
+        self.reached.add_if(CoveragePoint::IncrementRefused, is_refused);
+        if let TransactionOutcome::Conflict { op } | TransactionOutcome::NotIncremented { op, .. } =
+            said
+        {
             call.conflicts.push(ops[len_usize(op.into())].clone());
         }
         self.reached.add_if(CoveragePoint::TxnLocked, said == TransactionOutcome::Locked);
@@ -417,6 +439,8 @@ impl Transactions {
         });
         let releases = call.ops.iter().any(|(_, op)| matches!(op, Op::Release { .. }));
         self.reached.add_if(CoveragePoint::TxnReleased, releases);
+        let is_guarded = call.ops.iter().any(|(_, op)| matches!(op, Op::ExpectHeld { .. }));
+        self.reached.add_if(CoveragePoint::TxnWhileHeld, is_guarded);
         self.reached
             .add_if(CoveragePoint::TxnLate, !call.is_own && !self.unanswered.contains_key(&number));
         Ok(())

@@ -8,6 +8,7 @@
 //! |---|---|---|
 //! | `l…` | lists are read and appended to | `check/lists.rs` |
 //! | `a` | money moves between accounts, and all are read at once | BANK |
+//! | `c` | as `a`, by increments with bounds, also within the transactions on lists | BANK |
 //! | `r`, `s…` | a client books a room if its reads find no booking | SKEW |
 //! | `k…` | blind changes, plain writes, expiring keys, releases of locks | `TRUTH`, ANSWER |
 
@@ -35,6 +36,7 @@ use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 
 mod expiry;
+mod increments;
 
 /// A transaction client, which calls any running node.
 pub(crate) struct Transactor {
@@ -130,8 +132,11 @@ impl Transactor {
                     (0..=3, 0) => self.scan_lists().await,
                     (0..=3, 1) => self.append_plainly().await,
                     (0..=3, _) => self.use_lists().await,
-                    (4, 0 | 1) => self.audit().await,
-                    (4, _) => self.transfer().await,
+                    (4, 0) => self.audit().await,
+                    (4, 1) => self.audit_counters().await,
+                    (4, 2 | 3) => self.transfer().await,
+                    (4, _) | (7, 1 | 2) => self.pay().await,
+                    (8, 1 | 2) => self.change_while_held().await,
                     (5 | 6, _) => self.book(kind == 6).await,
                     (20.., _) => self.read_expiring(burst).await,
                     (_, 0) => self.release().await,
@@ -153,7 +158,8 @@ impl Transactor {
         for list in 0..LISTS {
             self.read_list(list, false).await;
         }
-        let done = [self.audit().await, self.book(false).await, self.book(true).await];
+        let audits = [self.audit().await, self.audit_counters().await];
+        let done = [audits, [self.book(false).await, self.book(true).await]].concat();
         self.expect(!done.contains(&None), || {
             format!("a caller fails without contention: {done:?}")
         });
@@ -183,6 +189,9 @@ impl Transactor {
                 draft.changes.insert(key, Some(format!("{elements:?}")));
             }
             known.insert(list, elements);
+        }
+        if writes && self.rng.chance(1, 4) {
+            self.add_payment(&mut draft);
         }
         self.commit(draft).await
     }

@@ -2,7 +2,7 @@
 
 use alloc::string::ToString;
 
-use super::command::{Expiry, KeyCommand, KeyError};
+use super::command::{Expiry, KeyCommand, add};
 use crate::ids::Revision;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::command::Outcome;
@@ -65,12 +65,6 @@ impl<V: View> Applier<'_, V> {
         }
         outcome(self.state.meta.revision)
     }
-}
-
-/// Adds to a decimal number, which may have a sign and leading zeros.
-fn add(text: &[u8], by: i64) -> Result<i64, KeyError> {
-    let number = str::from_utf8(text).ok().and_then(|text| text.parse::<i64>().ok());
-    number.ok_or(KeyError::NotAnInteger)?.checked_add(by).ok_or(KeyError::Overflow)
 }
 
 /// Whether a command is within the limits that all replicas share.

@@ -167,6 +167,14 @@ pub enum KeyError {
     Overflow,
     /// The total size of the requested values exceeds [`MANY_BYTES_MAX`].
     TooLarge,
+    /// The result of an increment in a transaction is outside its bounds.
+    OutOfBounds,
+}
+
+/// Adds to a decimal number, which may have a sign and leading zeros.
+pub(in crate::shard) fn add(text: &[u8], by: i64) -> Result<i64, KeyError> {
+    let number = str::from_utf8(text).ok().and_then(|text| text.parse::<i64>().ok());
+    number.ok_or(KeyError::NotAnInteger)?.checked_add(by).ok_or(KeyError::Overflow)
 }
 
 impl fmt::Display for KeyError {
@@ -180,6 +188,9 @@ impl fmt::Display for KeyError {
                 "the sum does not fit in a signed 64-bit integer; nothing changed: reset the \
                  counter, or add less",
             ),
+            Self::OutOfBounds => {
+                f.write_str("the sum would be outside the bounds `min` and `max`; nothing changed")
+            }
             Self::TooLarge => write!(
                 f,
                 "the values total more than {} MiB: get fewer keys in one call, or use a scan",

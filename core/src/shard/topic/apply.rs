@@ -7,10 +7,11 @@ use bytes::Bytes;
 use super::blocks::{Blocks, Mark};
 use super::command::{
     DEDUPE_KEY_BYTES_MAX, DEDUPE_WINDOW_MAX, DELAY_MS_MAX, Dedupe, Due, Excess, PERIOD_MIN,
-    Publish, Receipt, TopicCommand, TopicError, TopicOutcome,
+    Publish, Receipt, Retention, TopicCommand, TopicError, TopicOutcome,
 };
 use super::headers::are_headers;
-use super::id::{LogId, is_topic};
+use super::id::{LogId, is_subscription, is_topic};
+use super::shared::names;
 use super::{Extras, Head, Topics};
 use crate::caps::Cap;
 use crate::ids::len_u64;
@@ -24,7 +25,9 @@ pub(in crate::shard) fn is_within_limits(topic: &[u8], command: &TopicCommand<&[
     is_topic(topic)
         && match command {
             TopicCommand::Commit { bodies } => are_bodies(bodies),
-            TopicCommand::Retain(Some(retention)) => retention.interval >= PERIOD_MIN,
+            TopicCommand::Retain(Some(retention)) | TopicCommand::RetainFinished(retention) => {
+                retention.interval >= PERIOD_MIN
+            }
             TopicCommand::Publish { records, dedupe } => {
                 are_records(records)
                     && dedupe.as_ref().is_none_or(|Dedupe { key, window }| {
@@ -35,6 +38,7 @@ pub(in crate::shard) fn is_within_limits(topic: &[u8], command: &TopicCommand<&[
             TopicCommand::Retain(None)
             | TopicCommand::Collect(_)
             | TopicCommand::Cancel(_)
+            | TopicCommand::CancelAndFree(_)
             | TopicCommand::Delete => true,
         }
 }
@@ -68,6 +72,7 @@ impl<V: View> Applier<'_, V> {
             }
             TopicCommand::Commit { .. }
             | TopicCommand::Retain(_)
+            | TopicCommand::RetainFinished(_)
             | TopicCommand::Publish { .. }
                 if !topics.has_room_for(topic) =>
             {
@@ -79,16 +84,28 @@ impl<V: View> Applier<'_, V> {
             TopicCommand::Publish { ref records, ref dedupe } => {
                 TopicOutcome::Published(self.publish_once(topic, records, dedupe.as_ref())?)
             }
-            TopicCommand::Cancel(id) => TopicOutcome::Cancelled(self.cancel(topic, id)?),
-            TopicCommand::Delete => topics.delete(topic),
-            TopicCommand::Retain(retention) => {
-                let mut head = Head { retention, ..topics.head(topic) };
-                head.due = head.due.filter(|_| retention.is_some());
-                head.arm(self.state.meta.stamp);
-                topics.set_head(topic, head);
-                TopicOutcome::Done
+            TopicCommand::Cancel(id) => TopicOutcome::Cancelled(self.cancel(topic, id, false)?),
+            TopicCommand::CancelAndFree(id) => {
+                TopicOutcome::Cancelled(self.cancel(topic, id, true)?)
             }
+            TopicCommand::Delete => topics.delete(topic),
+            TopicCommand::Retain(retention) => self.retain(topic, retention, false),
+            TopicCommand::RetainFinished(retention) => self.retain(topic, Some(retention), true),
         })
+    }
+
+    fn retain(
+        &mut self,
+        topic: &[u8],
+        retention: Option<Retention>,
+        removes_only_finished: bool,
+    ) -> TopicOutcome {
+        let mut head = Head { retention, ..self.state.topics.head(topic) };
+        head.extras.removes_only_finished = removes_only_finished;
+        head.due = head.due.filter(|_| retention.is_some());
+        head.arm(self.state.meta.stamp);
+        self.state.topics.set_head(topic, head);
+        TopicOutcome::Done
     }
 
     /// Publishes records, unless their deduplication key was seen within its window.
@@ -104,8 +121,9 @@ impl<V: View> Applier<'_, V> {
             return Ok(receipt);
         }
         let number = self.state.topics.head(topic).next_scheduled(self.state.meta.revision);
+        let key = dedupe.map(|dedupe| dedupe.key).filter(|_| self.state.meta.version >= 7);
         let receipt = Receipt {
-            first: self.publish(topic, self.wall_ms, number, records),
+            first: self.publish(topic, (self.wall_ms, number), records, key),
             count: u32::try_from(records.bodies.len()).expect("at most `LOGS_MAX`"),
             is_scheduled: records.due.is_some(),
             is_duplicate: false,
@@ -117,19 +135,19 @@ impl<V: View> Applier<'_, V> {
     }
 
     /// Appends records, or schedules them with consecutive numbers starting at `number`. Returns
-    /// the id of the first record.
+    /// the id of the first record. Scheduled records keep `dedupe_key`, for their cancellation.
     pub(super) fn publish(
         &mut self,
         topic: &[u8],
-        ms: u64,
-        number: u64,
+        (ms, number): (u64, u64),
         records: &Publish<&[u8]>,
+        dedupe_key: Option<&[u8]>,
     ) -> LogId {
         let Some(due) = records.due else {
             return self.append(topic, ms, &records.bodies, &records.headers);
         };
         let first = LogId { ms: due.at(ms), seq: number };
-        self.schedule(topic, first.into(), records);
+        self.schedule(topic, first.into(), records, dedupe_key);
         first
     }
 
@@ -175,7 +193,7 @@ impl<V: View> Applier<'_, V> {
                 break;
             }
             let mut due = None;
-            if let Some(retention) = self.state.topics.head(&topic).retention {
+            if let Some(retention) = self.state.topics.effective_retention(&topic) {
                 let aged = self.collect(&topic, retention.excess)?;
                 due = aged.map(|at| at.max(now.saturating_add(retention.interval)));
             }
@@ -219,6 +237,14 @@ impl<V: View> Applier<'_, V> {
 }
 
 impl Topics {
+    /// The retention policy, unless it removes only finished records and no named proc can have
+    /// finished any. Creating a proc schedules the policy again.
+    fn effective_retention(&self, topic: &[u8]) -> Option<Retention> {
+        let head = self.head(topic);
+        let has_proc = || self.procs_of(topic).any(|(both, _)| !is_subscription(names(both).1));
+        head.retention.filter(|_| !head.extras.removes_only_finished || has_proc())
+    }
+
     /// Deletes a topic. Its `Head` (metadata) is kept, so that no record id, schedule id or claim
     /// token is reused.
     fn delete(&mut self, topic: &[u8]) -> TopicOutcome {

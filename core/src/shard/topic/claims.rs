@@ -10,7 +10,7 @@ use super::blocks::Blocks;
 use super::command::{CLAIMS_MAX, OnMaxReclaims};
 use super::id::ClaimId;
 use super::proc::Proc;
-use super::query::{OpenClaim, RecordPage, TopicAnswer};
+use super::query::{OpenClaim, RecordPage, Timeouts, TopicAnswer};
 use super::queue::Open;
 use super::shared::is_dead;
 use crate::ids::len_usize;
@@ -19,14 +19,15 @@ use crate::store::{StoreError, View};
 impl Topics {
     /// Reads the open claims among the `count` consecutive claims that start at `first`. Returns as
     /// many claims as fit in `logs_max` records and `bytes_max` bytes. A claim is never split, and
-    /// the first open claim is returned even if it exceeds these limits.
+    /// the first open claim is returned even if it exceeds these limits. Also returns the number of
+    /// the first claim that the result does not cover.
     pub(super) fn read_claims(
         &self,
         blocks: &mut Blocks<'_, impl View>,
         (both, proc): (&Bytes, &Proc),
         (first, count): (ClaimId, u32),
         (mut logs_max, mut bytes_max): (u64, usize),
-    ) -> Result<TopicAnswer, StoreError> {
+    ) -> Result<(Vec<(OpenClaim, Timeouts)>, u64), StoreError> {
         let end = first.number.saturating_add(count.min(CLAIMS_MAX).into());
         let is_its = first.proc == proc.next_claim().proc;
         let open = self.queues.claims_of(both, first.number);
@@ -38,7 +39,7 @@ impl Topics {
         for run in open.chunk_by(|(_, before), (_, after)| before.seqs().end == after.first) {
             let (own, all) = (run[0].1.seqs(), run[run.len() - 1].1.seqs().end);
             if !claims.is_empty() && (logs_max == 0 || bytes_max == 0) {
-                return Ok(TopicAnswer::Claims { claims, next: run[0].0 });
+                return Ok((claims, run[0].0));
             }
             let mut page =
                 blocks.read(own.start..all.min(own.start + logs_max), false, bytes_max)?;
@@ -49,7 +50,7 @@ impl Topics {
             let mut records = page.into_records();
             for &(number, claim) in run {
                 let Some(rest) = left.checked_sub(len_usize(claim.count.into())) else {
-                    return Ok(TopicAnswer::Claims { claims, next: number });
+                    return Ok((claims, number));
                 };
                 let mut page = RecordPage::default();
                 for (log, headers) in records.by_ref().take(left - rest) {
@@ -58,10 +59,11 @@ impl Topics {
                 }
                 (left, logs_max) = (rest, logs_max.saturating_sub(claim.count.into()));
                 let dead_letter = dead_letter_topic(proc).filter(|_| claim.is_dead);
-                claims.push(OpenClaim { number, attempts: claim.attempts, dead_letter, page });
+                let open = OpenClaim { number, attempts: claim.attempts, dead_letter, page };
+                claims.push((open, timeouts_of(claim, proc)));
             }
         }
-        Ok(TopicAnswer::Claims { claims, next: end })
+        Ok((claims, end))
     }
 
     /// Reads the record of an open claim if one more failure would move the record to the
@@ -87,6 +89,13 @@ impl Topics {
         }
         Ok(TopicAnswer::Claims { claims, next: id.number + 1 })
     }
+}
+
+/// Records run alone after two consecutive timeouts. One timeout is enough before their last
+/// attempt, which a neighbour's crash must not take from them.
+fn timeouts_of(claim: Open, proc: &Proc) -> Timeouts {
+    let is_last = is_dead(proc, claim.attempts.saturating_add(1));
+    Timeouts { count: claim.timeouts, runs_alone: claim.timeouts >= if is_last { 1 } else { 2 } }
 }
 
 fn dead_letter_topic(proc: &Proc) -> Option<Bytes> {

@@ -47,6 +47,12 @@ pub enum TopicCommand<B> {
     /// Removes the topic's records, schedule, deduplication keys and retention policy. It is
     /// refused while the topic has procs. Answered with `Done`. Since version 6.
     Delete,
+    /// Sets a retention policy that removes only finished records: it removes nothing while the
+    /// topic has no named proc. Answered with `Done`. Since version 7.
+    RetainFinished(Retention),
+    /// As `Cancel`, and also frees the deduplication key with which the record was published. Since
+    /// version 7.
+    CancelAndFree(ScheduleId),
 }
 
 /// Records for one topic, with their headers and their due time.
@@ -284,6 +290,9 @@ pub enum ProcOp<B> {
         /// What happens to its records.
         ending: Ending,
     },
+    /// Stores the error of the claim that the same transaction has just failed. A shared proc
+    /// ignores it. Since version 7.
+    StoreError(B),
 }
 
 /// The rules for a proc's claims.
@@ -388,6 +397,7 @@ impl<B> TopicCommand<B> {
         match self {
             Self::Commit { .. } | Self::Collect(_) | Self::Retain(_) => 4,
             Self::Publish { .. } | Self::Cancel(_) | Self::Delete => 6,
+            Self::RetainFinished(_) | Self::CancelAndFree(_) => 7,
         }
     }
 }
@@ -428,6 +438,7 @@ impl<B: AsRef<[u8]>> ProcOp<B> {
             | Self::Reclaim(_)
             | Self::Return { .. } => 4,
             Self::Configure { .. } | Self::Seek(_) | Self::End { .. } => 6,
+            Self::StoreError(_) => 7,
         }
     }
 }

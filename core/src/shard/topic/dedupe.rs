@@ -8,17 +8,31 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
-use super::command::{Dedupe, Receipt};
+use super::command::{DEDUPE_KEY_BYTES_MAX, Dedupe, Receipt};
+use super::id::{ScheduleId, is_topic};
+use super::{is_default, or_default};
 use crate::caps::Cap;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::key;
 use crate::shard::partition::damaged;
+use crate::shard::pending::Pending;
 use crate::shard::records::{decode, encode};
-use crate::store::View;
+use crate::shard::state::State;
+use crate::store::{StoreError, View};
 
-/// The value of a key's row: the end of its window, and the result of its commit.
-type Seen = (u64, Receipt);
+/// The value of a key's row.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Seen {
+    /// The end of the key's window.
+    ends: u64,
+    /// The result of its commit.
+    receipt: Receipt,
+    /// Whether a scheduled record of that commit was cancelled. Since version 7.
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "or_default")]
+    is_cancelled: bool,
+}
 
 impl<V: View> Applier<'_, V> {
     /// Returns the result of the earlier commit with this key, if the key's window is still open.
@@ -27,7 +41,7 @@ impl<V: View> Applier<'_, V> {
         let begin = self.dedupe_begin(topic);
         let key = [&begin[..], &[BY_KEY], name].concat();
         let Some(row) = self.pending.get(self.view, &key)? else { return Ok(None) };
-        let (ends, receipt): Seen = decode(&row).ok_or_else(|| damaged(&key))?;
+        let Seen { ends, receipt, .. } = decode(&row).ok_or_else(|| damaged(&key))?;
         if ends > self.state.meta.stamp {
             return Ok(Some(Receipt { is_duplicate: true, ..receipt }));
         }
@@ -39,11 +53,38 @@ impl<V: View> Applier<'_, V> {
     pub(super) fn remember(&mut self, topic: &[u8], dedupe: &Dedupe<&[u8]>, receipt: Receipt) {
         let begin = self.dedupe_begin(topic);
         let ends = self.state.meta.stamp.saturating_add(dedupe.window);
-        self.pending.put(&[&begin, &[BY_KEY], dedupe.key], Some(&[&encode(&(ends, receipt))]));
+        let seen = Seen { ends, receipt, is_cancelled: false };
+        self.pending.put(&[&begin, &[BY_KEY], dedupe.key], Some(&[&encode(&seen)]));
         self.pending.put(&[&begin, &[BY_END], &ends.to_be_bytes(), dedupe.key], Some(&[]));
         let mut head = self.state.topics.head(topic);
         head.extras.first_dedupe = Some(head.extras.first_dedupe.map_or(ends, |it| it.min(ends)));
         self.state.topics.set_head(topic, head);
+    }
+
+    /// Marks or frees the key of a scheduled record that is being cancelled. Does nothing if a
+    /// later commit holds the key by now.
+    pub(super) fn on_cancelled(
+        &mut self,
+        topic: &[u8],
+        name: &[u8],
+        id: ScheduleId,
+        frees_key: bool,
+    ) -> Result<(), Stop> {
+        let begin = self.dedupe_begin(topic);
+        let key = [&begin[..], &[BY_KEY], name].concat();
+        let Some(row) = self.pending.get(self.view, &key)? else { return Ok(()) };
+        let seen: Seen = decode(&row).ok_or_else(|| damaged(&key))?;
+        let Receipt { first, count, is_scheduled, .. } = seen.receipt;
+        let place = id.number.checked_sub(first.seq);
+        if !is_scheduled || place.is_none_or(|place| place >= count.into()) {
+            return Ok(());
+        }
+        if frees_key {
+            self.forget_key(&begin, seen.ends, name);
+        } else {
+            self.pending.put(&[&key], Some(&[&encode(&Seen { is_cancelled: true, ..seen })]));
+        }
+        Ok(())
     }
 
     /// Removes a bounded number of the keys whose windows have ended, oldest first.
@@ -82,11 +123,32 @@ impl<V: View> Applier<'_, V> {
         self.pending.put(&[begin, &[BY_END], &ends.to_be_bytes(), name], None);
     }
 
-    /// The prefix of all deduplication rows of a topic.
     fn dedupe_begin(&self, topic: &[u8]) -> Vec<u8> {
-        let generation = self.state.topics.head(topic).extras.generation;
-        key::join(&self.state.prefix, &key::generation(key::DEDUPE, topic, generation))
+        dedupe_begin(self.state, topic)
     }
+}
+
+/// Whether a key's window is open, and a record of its commit was cancelled. The names come from a
+/// peer and may have any length.
+pub(super) fn was_cancelled(
+    state: &State,
+    view: &impl View,
+    topic: &[u8],
+    name: &[u8],
+) -> Result<bool, StoreError> {
+    if !is_topic(topic) || name.len() > DEDUPE_KEY_BYTES_MAX {
+        return Ok(false);
+    }
+    let key = [&dedupe_begin(state, topic)[..], &[BY_KEY], name].concat();
+    let Some(row) = Pending::default().get(view, &key)? else { return Ok(false) };
+    let seen: Seen = decode(&row).ok_or_else(|| damaged(&key))?;
+    Ok(seen.is_cancelled && seen.ends > state.meta.stamp)
+}
+
+/// The prefix of all deduplication rows of a topic.
+fn dedupe_begin(state: &State, topic: &[u8]) -> Vec<u8> {
+    let generation = state.topics.head(topic).extras.generation;
+    key::join(&state.prefix, &key::generation(key::DEDUPE, topic, generation))
 }
 
 /// Applies `moved` to a row's expiry time. Returns the row's new store key (without the group's
@@ -98,8 +160,8 @@ pub(in crate::shard) fn moved_dedupe(
 ) -> Option<(Vec<u8>, Vec<u8>)> {
     let (_, rest) = key::split_generation(suffix)?;
     if rest.first() == Some(&BY_KEY) {
-        let (ends, receipt): Seen = decode(value)?;
-        return Some((suffix.to_vec(), encode(&(moved(ends), receipt))));
+        let seen: Seen = decode(value)?;
+        return Some((suffix.to_vec(), encode(&Seen { ends: moved(seen.ends), ..seen })));
     }
     let ((ends, name), begin) = (split_by_end(rest)?, &suffix[..suffix.len() - rest.len()]);
     Some(([begin, &[BY_END], &moved(ends).to_be_bytes(), name].concat(), Vec::new()))

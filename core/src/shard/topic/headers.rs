@@ -40,6 +40,9 @@ impl Headers {
     pub const DEAD_ATTEMPTS: &str = "dead.attempts";
     /// The dead-letter header that holds the error of the last attempt, if the error is known.
     pub const DEAD_ERROR: &str = "dead.error";
+    /// The header of a replayed record that holds the id which the record had before its first
+    /// replay.
+    pub const REPLAY_ID: &str = "replay.id";
 
     /// Creates headers from names and values.
     ///
@@ -96,6 +99,18 @@ impl Headers {
         Self(self.own().into())
     }
 
+    /// Returns the headers with which a dead letter is replayed: those that it had in its source
+    /// topic, and `REPLAY_ID`.
+    #[must_use]
+    pub fn for_replay(&self) -> Self {
+        let mut encoded = self.own();
+        let id = self.get(Self::DEAD_ID).filter(|id| id.len() <= ID_BYTES_MAX);
+        if let (Some(id), None) = (id, self.get(Self::REPLAY_ID)) {
+            push(&mut encoded, Self::REPLAY_ID, id);
+        }
+        Self(encoded.into())
+    }
+
     /// Returns these headers plus the `dead.*` headers that describe `origin`. An earlier origin is
     /// replaced.
     pub(crate) fn with_origin(&self, origin: Origin<'_>) -> Self {
@@ -117,7 +132,9 @@ impl Headers {
             let (len, limit) = (len_u64(len), len_u64(limit));
             Err(Refused::TooLarge { what: "headers of a record", len, limit })
         };
-        let (own, mut names) = (self.own().len(), BTreeSet::new());
+        let replay_id = self.get(Self::REPLAY_ID).filter(|id| id.len() <= ID_BYTES_MAX);
+        let added = replay_id.map_or(0, |id| Self::REPLAY_ID.len() + id.len() + 2);
+        let (own, mut names) = (self.own().len() - added, BTreeSet::new());
         if own > HEADERS_BYTES_MAX {
             return too_large(own, HEADERS_BYTES_MAX);
         }
@@ -164,12 +181,14 @@ fn push(encoded: &mut Vec<u8>, name: &str, value: &[u8]) {
 }
 
 /// The maximum size of a record's headers in bytes: names, values, and 2 to 4 bytes per header. The
-/// headers that describe a dead letter's origin do not count.
+/// headers that describe a dead letter's origin, and that of a replay, do not count.
 pub const HEADERS_BYTES_MAX: usize = 8 << 10;
 /// The maximum size of a dead letter's error text in bytes. A longer text is truncated.
 pub const ERROR_BYTES_MAX: usize = 1 << 10;
 /// The maximum size of all headers of a record, including a dead letter's origin.
 const STORED_BYTES_MAX: usize = HEADERS_BYTES_MAX + 2 * ERROR_BYTES_MAX;
+/// The maximum length of a record id as text.
+const ID_BYTES_MAX: usize = 41;
 const ORIGIN: [&str; 5] = [
     Headers::DEAD_TOPIC,
     Headers::DEAD_ID,

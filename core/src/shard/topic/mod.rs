@@ -151,6 +151,10 @@ struct Extras {
     /// A lower bound on the shard time at which the topic's next deduplication key expires; `None`
     /// if the topic has no such keys.
     first_dedupe: Option<u64>,
+    /// Whether the retention policy removes nothing while the topic has no named proc. Since
+    /// version 7.
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "or_default")]
+    removes_only_finished: bool,
 }
 
 /// A metadata record of any kind, decoded from the store or from a snapshot.

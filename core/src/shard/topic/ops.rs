@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::apply::{are_bodies, are_records};
 use super::command::{Ending, OnMaxReclaims, ProcOp, TopicError, TopicOp};
+use super::headers::ERROR_BYTES_MAX;
 use super::id::{ClaimId, LogId, Offset, Position, is_proc, is_subscription, is_topic};
 use super::proc::{Clocks, Proc, owned};
 use super::{Head, RECORDS_MAX, Topics};
@@ -85,6 +86,9 @@ pub(in crate::shard) fn fits(topic: &[u8], op: &TopicOp<&[u8]>) -> bool {
                 op: ProcOp::End { ending: Ending::Fail { delay: Some(delay) }, .. },
             } => is_proc(name) && *delay <= LIFE_MAX,
             TopicOp::Proc { op: ProcOp::Claim { count: 0, .. }, .. } => false,
+            TopicOp::Proc { name, op: ProcOp::StoreError(text) } => {
+                is_proc(name) && text.len() <= ERROR_BYTES_MAX
+            }
             TopicOp::Proc { name, op: ProcOp::Create { rules, .. } } => {
                 is_proc(name)
                     && !matches!(rules.on_max_reclaims, OnMaxReclaims::DeadLetter(to) if !is_topic(to))
@@ -191,7 +195,7 @@ impl<V: View> Applier<'_, V> {
                 self.append(topic, ms.unwrap_or(self.wall_ms), bodies, &[]);
             }
             TopicOp::Publish { ms, number, records } => {
-                self.publish(topic, ms.unwrap_or(self.wall_ms), *number, records);
+                self.publish(topic, (ms.unwrap_or(self.wall_ms), *number), records, None);
             }
             TopicOp::Proc { name, op } => self.change_proc(topic, name, op)?,
             TopicOp::Register(name) => names.insert(copy(name), copy(topic)),
@@ -214,7 +218,7 @@ impl<V: View> Applier<'_, V> {
             // may have committed already.
             let proc = match self.state.transactions.locks.writer(&proc_lock(topic, name)) {
                 Some(_) => Some(proc.postpone(now.saturating_add(POSTPONED))),
-                None => proc.time_out(now),
+                None => proc.time_out(now, self.state.meta.version),
             };
             self.keep_proc(topic, self.state.topics.head(topic), both.clone(), proc);
         }
@@ -275,7 +279,9 @@ impl<V: View> Applier<'_, V> {
     ) -> Result<Option<Proc>, Stop> {
         if let ProcOp::Configure { options, .. } = op {
             let proc = self.new_proc(names, head, options.offset.unwrap_or_default())?;
-            return Ok(proc.with_defaults(names.0, options).change(op, self.clocks()));
+            let proc = proc.with_defaults(names.0, options);
+            let proc = if self.state.meta.version >= 7 { proc.with_jitter() } else { proc };
+            return Ok(proc.change(op, self.clocks()));
         }
         let ProcOp::Create { offset, rules, .. } = op else { return Ok(None) };
         let mut proc = self.new_proc(names, head, *offset)?;

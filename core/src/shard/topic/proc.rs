@@ -7,11 +7,12 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use twox_hash::XxHash64;
 
 use super::command::{Ending, OnMaxReclaims, ProcOp, ProcRules, SUBSCRIPTION_LEASE, TopicError};
 use super::id::{ClaimId, LogId, Offset};
 use super::options::{Backoff, GivenOptions, PENDING_DEFAULT};
-use super::query::{Idle, ProcInfo};
+use super::query::{Idle, LastFailure, ProcInfo};
 use super::{is_default, or_default};
 use crate::shard::state::COUNTER_MAX;
 
@@ -52,13 +53,24 @@ pub(in crate::shard) struct Proc {
 
 /// The fields of a [`Proc`] that version 6 added. They are stored only if one of them is set, so
 /// that other procs keep the encoding of version 4.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Extras {
     /// Set if and only if the proc is shared.
     max_pending: Option<u32>,
     backoff: Backoff,
     /// The shard time at which a serial proc's backoff ends. The proc offers no records until then.
     paused_until: Option<u64>,
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "or_default")]
+    failures: Failures,
+}
+
+/// The fields of a [`Proc`] that version 7 added. They are stored only if one of them is set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Failures {
+    /// The largest part of its backoff, in thousandths, by which a shared proc shortens a delay.
+    jitter: u16,
+    /// The cause of a serial proc's latest failure, until the proc moves on or is resumed.
+    last: Option<LastFailure>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -92,6 +104,12 @@ impl Proc {
         self
     }
 
+    /// Gives a new shared proc the default jitter.
+    pub(super) fn with_jitter(mut self) -> Self {
+        self.extras.failures.jitter = if self.is_shared() { JITTER_DEFAULT } else { 0 };
+        self
+    }
+
     pub(super) fn is_shared(&self) -> bool {
         self.extras.max_pending.is_some()
     }
@@ -103,6 +121,19 @@ impl Proc {
 
     pub(super) fn backoff(&self) -> Backoff {
         self.extras.backoff
+    }
+
+    /// The backoff of a record of a shared proc, shortened by its jitter. Records that failed
+    /// together thus do not return together.
+    pub(super) fn jittered_delay(&self, seq: u64, attempts: u32) -> u64 {
+        let delay = self.extras.backoff.delay(attempts);
+        let input = [self.number, seq, attempts.into()].map(u64::to_be_bytes);
+        let spread = delay / 1000 * u64::from(self.extras.failures.jitter.min(1000));
+        delay - XxHash64::oneshot(0, input.as_flattened()) % (spread + 1)
+    }
+
+    pub(super) fn last_failure(&self) -> Option<LastFailure> {
+        self.extras.failures.last.clone()
     }
 
     pub(super) fn floor(&self) -> u64 {
@@ -175,7 +206,8 @@ impl Proc {
             | ProcOp::Resume
             | ProcOp::Keep
             | ProcOp::Seek(_)
-            | ProcOp::End { .. } => true,
+            | ProcOp::End { .. }
+            | ProcOp::StoreError(_) => true,
         };
         if holds { Ok(()) } else { Err(TopicError::Fenced) }
     }
@@ -191,6 +223,7 @@ impl Proc {
             ProcOp::Disable => self.is_disabled = true,
             ProcOp::Resume => {
                 (self.is_disabled, self.reclaims, self.extras.paused_until) = (false, 0, None);
+                self.extras.failures.last = None;
             }
             ProcOp::Keep => self.lease = self.lease.map(|_| after(SUBSCRIPTION_LEASE)),
             ProcOp::Claim { count, holder, timeout, .. } => {
@@ -218,6 +251,11 @@ impl Proc {
                 }
                 (self.claim, self.reclaims, self.suspect_until) = (None, 0, 0);
                 (self.is_early, self.extras.paused_until) = (false, None);
+                self.extras.failures.last = None;
+            }
+            ProcOp::StoreError(_) if self.is_shared() => {}
+            ProcOp::StoreError(text) => {
+                self.extras.failures.last = Some(LastFailure::Error(Bytes::copy_from_slice(text)));
             }
         }
         Some(self)
@@ -230,10 +268,15 @@ impl Proc {
     }
 
     /// Ends the backoff and fails the open claim, if any. Call it at the time that `due` returned.
-    /// Returns `None` if the proc is a subscription whose lease has ended.
-    pub(super) fn time_out(mut self, now: u64) -> Option<Self> {
+    /// Returns `None` if the proc is a subscription whose lease has ended. `version` is that of the
+    /// entry.
+    pub(super) fn time_out(mut self, now: u64, version: u8) -> Option<Self> {
+        let stores_cause = self.claim.is_some() && version >= 7;
         self.extras.paused_until = None;
         self.fail(None, now);
+        if stores_cause {
+            self.extras.failures.last = Some(LastFailure::TimedOut);
+        }
         self.lease.is_none_or(|ends| ends > now).then_some(self)
     }
 
@@ -365,12 +408,14 @@ impl Proc {
         let Some(claim) = self.claim.take() else { return };
         self.next += u64::from(claim.count);
         self.reclaims = 0;
+        self.extras.failures.last = None;
     }
 
     /// Fails a serial proc's open claim. `delay` overrides the backoff.
     fn fail(&mut self, delay: Option<u64>, now: u64) {
         let Some(claim) = self.claim.take() else { return };
         self.reclaims = self.reclaims.saturating_add(1);
+        self.extras.failures.last = None;
         match self.rules.on_max_reclaims {
             OnMaxReclaims::Disable => self.is_disabled |= self.reclaims >= self.rules.max_reclaims,
             OnMaxReclaims::Continue => {}
@@ -397,3 +442,6 @@ pub(super) fn owned(rules: &ProcRules<&[u8]>) -> ProcRules<Bytes> {
     };
     ProcRules { max_reclaims, reclaim_timeout, on_max_reclaims }
 }
+
+/// The jitter of a new shared proc, in thousandths of its backoff.
+const JITTER_DEFAULT: u16 = 200;

@@ -5,6 +5,7 @@
 //! *serial* proc has one open claim at a time, and a *shared* proc can have many.
 
 use alloc::vec::Vec;
+use core::fmt;
 use core::ops::{Bound, Range};
 
 use bytes::Bytes;
@@ -131,6 +132,32 @@ pub enum TopicQuery {
     },
     /// The statistics of the topic's schedule. Answered with `Schedule`.
     Schedule,
+    /// As `Claims`. Answered with `Granted`. This variant and the later ones need version 7. In an
+    /// older cluster, a node sends the query that [`TopicQuery::before_7`] returns.
+    Granted {
+        /// The name of the proc.
+        name: Bytes,
+        /// The first claim.
+        first: ClaimId,
+        /// The number of claims.
+        claims: u32,
+    },
+    /// As `Inspect`. Answered with `Diagnosis`.
+    Diagnose {
+        /// The name of the proc.
+        name: Bytes,
+    },
+    /// As `Info`, also for a topic that has only scheduled records. Answered with `Described`.
+    Describe,
+    /// As `Topics`, including the topics that have only scheduled records. Answered with
+    /// `Described`.
+    DescribeAll,
+    /// Whether a record of the commit that holds a deduplication key was cancelled. Answered with
+    /// `WasCancelled`.
+    WasCancelled {
+        /// The deduplication key.
+        key: Bytes,
+    },
 }
 
 /// The response to a query about a topic or a proc.
@@ -197,6 +224,53 @@ pub enum TopicAnswer {
     },
     /// Statistics of a topic's schedule.
     Schedule(ScheduleInfo),
+    /// As `Claims`, with the earlier timeouts of each claim's records.
+    Granted {
+        /// The claims, by number.
+        #[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")]
+        claims: Vec<(OpenClaim, Timeouts)>,
+        /// The number of the first claim that the page does not cover.
+        next: u64,
+    },
+    /// The state of a proc, and the cause of a serial proc's last failure.
+    Diagnosis(ProcStatus, Option<LastFailure>),
+    /// Up to [`LISTED_MAX`] topics.
+    Described(#[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")] Vec<TopicStatus>),
+    /// Whether a record of the commit that holds the deduplication key was cancelled.
+    WasCancelled(bool),
+}
+
+/// How the earlier claims of a shared proc's records timed out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Timeouts {
+    /// The number of consecutive claims that timed out.
+    pub count: u32,
+    /// Whether the records may have killed their workers. They must then run alone, so that another
+    /// crash costs no other record an attempt.
+    pub runs_alone: bool,
+}
+
+/// Why the last claim of a proc failed.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum LastFailure {
+    /// The claim timed out.
+    TimedOut,
+    /// The claim's holder reported this error, in UTF-8.
+    Error(Bytes),
+}
+
+/// The state of a topic that has records or scheduled records.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TopicStatus {
+    /// The statistics of the appended records. `last` is `0-0` if no record was ever appended.
+    pub info: TopicInfo,
+    /// The number of scheduled records. It is 0 in a cluster before version 7.
+    pub scheduled: u64,
+    /// Whether the retention policy removes only finished records.
+    pub removes_only_finished: bool,
 }
 
 /// Consecutive records with their headers.
@@ -345,6 +419,7 @@ impl TopicQuery {
                 | Self::Poll { .. }
                 | Self::Claims { .. }
                 | Self::LastAttempt { .. }
+                | Self::Granted { .. }
         )
     }
 
@@ -372,7 +447,9 @@ impl TopicQuery {
             | Self::Inspect { name }
             | Self::InspectAll { after: name }
             | Self::Claims { name, .. }
-            | Self::LastAttempt { name, .. } => name,
+            | Self::LastAttempt { name, .. }
+            | Self::Granted { name, .. }
+            | Self::Diagnose { name } => name,
             Self::Range { .. }
             | Self::Tail { .. }
             | Self::Info
@@ -380,7 +457,24 @@ impl TopicQuery {
             | Self::Topics
             | Self::Page { .. }
             | Self::Follow { .. }
-            | Self::Schedule => &[],
+            | Self::Schedule
+            | Self::Describe
+            | Self::DescribeAll
+            | Self::WasCancelled { .. } => &[],
+        }
+    }
+
+    /// Returns the closest query that a cluster before version 7 supports.
+    #[must_use]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all older queries stay as they are")]
+    pub fn before_7(self) -> Self {
+        match self {
+            Self::Granted { name, first, claims } => Self::Claims { name, first, claims },
+            Self::Diagnose { name } => Self::Inspect { name },
+            Self::Describe => Self::Info,
+            Self::DescribeAll => Self::Topics,
+            Self::WasCancelled { .. } => Self::Schedule,
+            older => older,
         }
     }
 
@@ -395,6 +489,11 @@ impl TopicQuery {
             Self::Inspect { name } => Self::Proc { name, waits: false },
             Self::InspectAll { after } => Self::Procs { after },
             Self::Claims { .. } | Self::LastAttempt { .. } | Self::Schedule => return None,
+            newer @ (Self::Granted { .. }
+            | Self::Diagnose { .. }
+            | Self::Describe
+            | Self::DescribeAll
+            | Self::WasCancelled { .. }) => return newer.before_7().before_6(),
             same @ (Self::Range { .. }
             | Self::Tail { .. }
             | Self::Info
@@ -433,7 +532,28 @@ impl TopicAnswer {
             | Self::Status(_)
             | Self::Statuses(_)
             | Self::Claims { .. }
-            | Self::Schedule(_) => self,
+            | Self::Schedule(_)
+            | Self::Granted { .. }
+            | Self::Diagnosis(..)
+            | Self::Described(_)
+            | Self::WasCancelled(_) => self,
+        }
+    }
+
+    /// Converts the response to a query that [`TopicQuery::before_7`] returned into the variant of
+    /// version 7.
+    #[must_use]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other responses stay as they are")]
+    pub fn since_7(self) -> Self {
+        match self.since_6() {
+            Self::Claims { claims, next } => {
+                let claims = claims.into_iter().map(|claim| (claim, Timeouts::default()));
+                Self::Granted { claims: claims.collect(), next }
+            }
+            Self::Status(status) => Self::Diagnosis(status, None),
+            Self::Topic(info) => Self::Described(Vec::from([info.into()])),
+            Self::Topics(all) => Self::Described(all.into_iter().map(Into::into).collect()),
+            other => other,
         }
     }
 }
@@ -468,6 +588,32 @@ impl From<ProcInfo> for ProcStatus {
             retries: 0,
             oldest: None,
         }
+    }
+}
+
+/// The status of a topic in a cluster before version 7.
+impl From<TopicInfo> for TopicStatus {
+    fn from(info: TopicInfo) -> Self {
+        Self { info, scheduled: 0, removes_only_finished: false }
+    }
+}
+
+impl fmt::Display for LastFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::TimedOut => f.write_str(
+                "the claim timed out: its worker died, hung or lost contact with the cluster",
+            ),
+            Self::Error(text) => f.write_str(&alloc::string::String::from_utf8_lossy(text)),
+        }
+    }
+}
+
+impl TopicStatus {
+    /// Whether the topic exists only through its schedule: no record was ever appended.
+    #[must_use]
+    pub fn is_only_scheduled(&self) -> bool {
+        self.scheduled > 0 && self.info.length == 0 && self.info.last == LogId::default()
     }
 }
 

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::command::CLAIM_RECORDS_MAX;
-use super::{CLAIM, RETRY, UNACKED};
+use super::{CLAIM, RETRY, UNACKED, is_default, or_default};
 use crate::caps::{Cap, Caps};
 use crate::shard::key::TOPIC;
 use crate::shard::records::Records;
@@ -60,6 +60,9 @@ pub(in crate::shard) struct Open {
     pub(super) holder: u64,
     /// The *shard time* (the shard's replicated clock) at which the claim times out.
     pub(super) ends: u64,
+    /// The number of consecutive earlier claims of the records that timed out. Since version 7.
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "or_default")]
+    pub(super) timeouts: u32,
 }
 
 /// Consecutive records that wait to be delivered again.
@@ -71,6 +74,9 @@ pub(in crate::shard) struct Retry {
     pub(super) is_split: bool,
     /// The shard time from which the records can be claimed.
     pub(super) due: u64,
+    /// As in [`Open`].
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "or_default")]
+    pub(super) timeouts: u32,
 }
 
 /// A row of any kind, decoded from the store or from a snapshot.
@@ -298,7 +304,8 @@ impl Open {
     /// Returns a retry that delivers the claim's records again at `due`, without counting a failed
     /// attempt.
     pub(super) fn returned(self, due: u64) -> Retry {
-        Retry { count: self.count, attempts: self.attempts, is_split: false, due }
+        let Self { count, attempts, timeouts, .. } = self;
+        Retry { count, attempts, is_split: false, due, timeouts }
     }
 }
 

@@ -7,12 +7,13 @@ use bytes::Bytes;
 
 use super::blocks::Blocks;
 use super::command::TopicError;
+use super::dedupe::was_cancelled;
 use super::id::{LogId, Position};
 use super::ops::{claims_lock, end_lock, name_lock, proc_lock};
 use super::proc::Proc;
 use super::query::{
     Idle, LISTED_MAX, Offer, ProcInfo, ProcStatus, RecordPage, ScheduleInfo, TopicAnswer,
-    TopicInfo, TopicQuery,
+    TopicInfo, TopicQuery, TopicStatus,
 };
 use super::shared::names;
 use super::{Head, Topics};
@@ -47,6 +48,7 @@ pub(in crate::shard) fn answer(
         TopicQuery::Range { .. } | TopicQuery::Page { .. } | TopicQuery::Info if !head.exists() => {
             TopicAnswer::Refused(TopicError::NoTopic)
         }
+        TopicQuery::Describe if !head.is_listed() => TopicAnswer::Refused(TopicError::NoTopic),
         TopicQuery::Follow { generation: Some(seen), .. } if seen != head.extras.generation => {
             TopicAnswer::Refused(TopicError::Deleted)
         }
@@ -68,6 +70,16 @@ pub(in crate::shard) fn answer(
             records: head.extras.scheduled,
             next_due_ms: head.extras.first_scheduled.map(|first| first.due_ms),
         }),
+        TopicQuery::Describe => TopicAnswer::Described(Vec::from([head.status(topic)])),
+        TopicQuery::DescribeAll => {
+            let later = topics.heads.range::<Bytes, _>((Bound::Excluded(topic), Bound::Unbounded));
+            let listed = later.filter(|(_, head)| head.is_listed());
+            let listed = state.caps.take(Cap::ListedTopics, listed, LISTED_MAX);
+            TopicAnswer::Described(listed.map(|(topic, head)| head.status(topic)).collect())
+        }
+        TopicQuery::WasCancelled { ref key } => {
+            TopicAnswer::WasCancelled(was_cancelled(state, view, topic, key)?)
+        }
         TopicQuery::Find => match topics.names.get(topic) {
             Some(its) => TopicAnswer::Found(its.clone()),
             None => TopicAnswer::Refused(TopicError::NoProc),
@@ -93,7 +105,9 @@ pub(in crate::shard) fn answer(
         TopicQuery::Proc { .. }
         | TopicQuery::Inspect { .. }
         | TopicQuery::Claims { .. }
-        | TopicQuery::LastAttempt { .. } => answer_proc(state, &mut blocks, query, most(u32::MAX))?,
+        | TopicQuery::LastAttempt { .. }
+        | TopicQuery::Granted { .. }
+        | TopicQuery::Diagnose { .. } => answer_proc(state, &mut blocks, query, most(u32::MAX))?,
     })
 }
 
@@ -109,8 +123,15 @@ fn answer_proc(
         return Ok(TopicAnswer::Refused(TopicError::NoProc));
     };
     let is_poll = matches!(query, TopicQuery::Poll { .. });
-    if let TopicQuery::Claims { first, claims, .. } = *query {
-        return topics.read_claims(blocks, (both, proc), (first, claims), limits);
+    if let TopicQuery::Claims { first, claims, .. } | TopicQuery::Granted { first, claims, .. } =
+        *query
+    {
+        let (claims, next) = topics.read_claims(blocks, (both, proc), (first, claims), limits)?;
+        if matches!(query, TopicQuery::Granted { .. }) {
+            return Ok(TopicAnswer::Granted { claims, next });
+        }
+        let claims = claims.into_iter().map(|(claim, _)| claim).collect();
+        return Ok(TopicAnswer::Claims { claims, next });
     }
     if let TopicQuery::LastAttempt { id, .. } = *query {
         return topics.read_last_attempt(blocks, (both, proc), id);
@@ -120,6 +141,9 @@ fn answer_proc(
         (TopicQuery::Proc { .. }, _) => TopicAnswer::Proc(topics.info(both, proc)),
         (TopicQuery::Inspect { .. }, _) => {
             TopicAnswer::Status(status(state, blocks.view, both, proc)?)
+        }
+        (TopicQuery::Diagnose { .. }, _) => {
+            TopicAnswer::Diagnosis(status(state, blocks.view, both, proc)?, proc.last_failure())
         }
         _ if proc.is_shared() && is_poll => TopicAnswer::Shared(idle),
         _ if proc.is_shared() => TopicAnswer::Refused(TopicError::NameTaken),
@@ -145,7 +169,10 @@ pub(in crate::shard) fn locks_of(state: &State, topic: &[u8], query: &TopicQuery
         | TopicQuery::Procs { .. }
         | TopicQuery::InspectAll { .. }
         | TopicQuery::Claims { .. }
-        | TopicQuery::LastAttempt { .. } => Vec::new(),
+        | TopicQuery::LastAttempt { .. }
+        | TopicQuery::Granted { .. }
+        | TopicQuery::DescribeAll
+        | TopicQuery::WasCancelled { .. } => Vec::new(),
         TopicQuery::Range { to: Bound::Included(Position::Seq(last)), .. }
         | TopicQuery::Page { to: Bound::Included(Position::Seq(last)), .. }
             if *last < end =>
@@ -155,6 +182,7 @@ pub(in crate::shard) fn locks_of(state: &State, topic: &[u8], query: &TopicQuery
         TopicQuery::Range { .. }
         | TopicQuery::Page { .. }
         | TopicQuery::Info
+        | TopicQuery::Describe
         | TopicQuery::Schedule => Vec::from([end_lock(topic)]),
         // A poll waits for an ack in a prepared transaction only if that ack would let the proc
         // hand out more records. It always waits for a prepared `Destroy`, which would block the
@@ -176,7 +204,8 @@ pub(in crate::shard) fn locks_of(state: &State, topic: &[u8], query: &TopicQuery
         TopicQuery::Next { name, .. }
         | TopicQuery::Poll { name, .. }
         | TopicQuery::Proc { name, .. }
-        | TopicQuery::Inspect { name } => {
+        | TopicQuery::Inspect { name }
+        | TopicQuery::Diagnose { name } => {
             Vec::from([proc_lock(topic, name), end_lock(topic), claims_lock(topic, name)])
         }
         TopicQuery::Find => Vec::from([name_lock(topic)]),
@@ -231,12 +260,25 @@ impl Topics {
 }
 
 impl Head {
+    fn is_listed(&self) -> bool {
+        self.exists() || self.extras.scheduled > 0
+    }
+
+    fn status(&self, topic: &Bytes) -> TopicStatus {
+        let info = self.info(topic);
+        TopicStatus {
+            info: if self.exists() { info } else { TopicInfo { last: LogId::default(), ..info } },
+            scheduled: self.extras.scheduled,
+            removes_only_finished: self.extras.removes_only_finished,
+        }
+    }
+
     fn info(&self, topic: &Bytes) -> TopicInfo {
         TopicInfo {
             topic: topic.clone(),
             length: self.next - self.first,
             bytes: self.bytes - self.removed_bytes,
-            last: LogId { ms: self.ms, seq: self.next - 1 },
+            last: LogId { ms: self.ms, seq: self.next.saturating_sub(1) },
             retention: self.retention,
         }
     }

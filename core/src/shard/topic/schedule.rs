@@ -2,6 +2,9 @@
 //! in a Raft entry reaches the due time, that entry removes the row and appends the record to its
 //! topic.
 //!
+//! A row consists of the length of the record's headers, the headers, and the body. Since version
+//! 7, the row of a record with a deduplication key begins with `KEYED` and that key.
+//!
 //! Memory holds only the first key of each topic's schedule (`Extras::first_scheduled`).
 
 use alloc::vec::Vec;
@@ -94,10 +97,17 @@ impl Topics {
 
 impl<V: View> Applier<'_, V> {
     /// Adds records to a topic's schedule, with consecutive ids starting at `first`.
-    pub(super) fn schedule(&mut self, topic: &[u8], first: ScheduleId, records: &Publish<&[u8]>) {
+    pub(super) fn schedule(
+        &mut self,
+        topic: &[u8],
+        first: ScheduleId,
+        records: &Publish<&[u8]>,
+        dedupe_key: Option<&[u8]>,
+    ) {
+        let keyed = dedupe_key.map(|key| encode(&(KEYED, key))).unwrap_or_default();
         for (place, (headers, body)) in (0..).zip(records.iter()) {
             let key = self.schedule_key(topic, first.plus(place));
-            self.pending.put(&[&key], Some(&[&encode(&headers.len()), headers, body]));
+            self.pending.put(&[&key], Some(&[&keyed, &encode(&headers.len()), headers, body]));
         }
         let (mut head, count) = (self.state.topics.head(topic), len_u64(records.bodies.len()));
         let extras = &mut head.extras;
@@ -107,11 +117,18 @@ impl<V: View> Applier<'_, V> {
         self.state.topics.set_head(topic, head);
     }
 
-    /// Removes a scheduled record. Returns whether it was still in the schedule.
-    pub(super) fn cancel(&mut self, topic: &[u8], id: ScheduleId) -> Result<bool, Stop> {
+    /// Removes a scheduled record. Returns whether it was still in the schedule. `frees_key` is as
+    /// in `TopicCommand::CancelAndFree`.
+    pub(super) fn cancel(
+        &mut self,
+        topic: &[u8],
+        id: ScheduleId,
+        frees_key: bool,
+    ) -> Result<bool, Stop> {
         let key = self.schedule_key(topic, id);
-        if self.pending.value_len(self.view, &key)? == 0 {
-            return Ok(false);
+        let Some(row) = self.pending.get(self.view, &key)? else { return Ok(false) };
+        if let (Some(dedupe_key), _) = split_key(&row) {
+            self.on_cancelled(topic, dedupe_key, id, frees_key)?;
         }
         self.pending.put(&[&key], None);
         let mut head = self.state.topics.head(topic);
@@ -207,6 +224,7 @@ impl<V: View> Applier<'_, V> {
                 problem = Some(damaged(key));
                 return false;
             };
+            let (_, row) = split_key(row);
             let is_taken = takes(id, row.len());
             match is_taken {
                 true => front.rows.push((id, Bytes::copy_from_slice(row))),
@@ -224,6 +242,7 @@ impl<V: View> Applier<'_, V> {
 
 /// Whether a pair from a snapshot is a valid scheduled record.
 pub(in crate::shard) fn is_scheduled(suffix: &[u8], row: &[u8]) -> bool {
+    let (_, row) = split_key(row);
     id_of(suffix).is_some() && split_row(row).is_some_and(|(headers, _)| are_headers(headers))
 }
 
@@ -233,11 +252,22 @@ fn id_of(suffix: &[u8]) -> Option<ScheduleId> {
     Some(ScheduleId { due_ms: u64::from_be_bytes(*due), number })
 }
 
-/// Splits a row into the record's headers and its body.
+/// Splits a row into its deduplication key, if it has one, and the rest.
+fn split_key(row: &[u8]) -> (Option<&[u8]>, &[u8]) {
+    let key = match postcard::take_from_bytes::<u32>(row) {
+        Ok((KEYED, rest)) => postcard::take_from_bytes(rest).ok(),
+        Ok(_) | Err(_) => None,
+    };
+    key.map_or((None, row), |(key, rest)| (Some(key), rest))
+}
+
+/// Splits a row without a deduplication key into the record's headers and its body.
 fn split_row(row: &[u8]) -> Option<(&[u8], &[u8])> {
     postcard::take_from_bytes(row).ok()
 }
 
+/// Marks a row with a deduplication key. No record's headers are this long.
+const KEYED: u32 = 1 << 20;
 /// The length in bytes of a schedule id at the end of a key.
 const ID_BYTES: usize = 16;
 /// The maximum number of topics whose due records one entry appends. Each topic needs a search in

@@ -104,12 +104,31 @@ impl Topics {
 
     /// Ends an open claim. `proc` is the claim's proc.
     pub(super) fn end_claim(&mut self, key: RowKey, proc: &Proc, ending: Ending, now: u64) {
+        self.end_claim_as(key, proc, ending, now, false);
+    }
+
+    /// `is_timeout` is set if the failure counts as a timeout of the claim's records.
+    fn end_claim_as(
+        &mut self,
+        key: RowKey,
+        proc: &Proc,
+        ending: Ending,
+        now: u64,
+        is_timeout: bool,
+    ) {
         let was_full = self.is_full();
         let Some(claim) = self.queues.take_claim(&key) else { return };
         let retry = match ending {
             Ending::Ack | Ending::Bury => None,
             Ending::Return => Some(claim.returned(now)),
-            Ending::Fail { delay } => Some(after_failure(claim, proc, delay, now)),
+            Ending::Fail { delay } => {
+                let timeouts = match is_timeout {
+                    _ if claim.is_dead => claim.timeouts, // No handler has run.
+                    true => claim.timeouts.saturating_add(1),
+                    false => 0,
+                };
+                Some(Retry { timeouts, ..after_failure(claim, proc, delay, now) })
+            }
         };
         if let Some(retry) = retry {
             self.queues.put_retry((key.0.clone(), claim.first), retry);
@@ -198,7 +217,8 @@ impl<V: View> Applier<'_, V> {
             if self.is_claim_locked(&key, &proc) {
                 self.postpone(key.clone(), now.saturating_add(POSTPONED));
             } else {
-                self.state.topics.end_claim(key.clone(), &proc, Ending::Fail { delay: None }, now);
+                let (ending, counts) = (Ending::Fail { delay: None }, self.state.meta.version >= 7);
+                self.state.topics.end_claim_as(key.clone(), &proc, ending, now, counts);
             }
             self.keep_proc(topic, self.state.topics.head(topic), key.0.clone(), Some(proc));
         }
@@ -224,13 +244,13 @@ impl<V: View> Applier<'_, V> {
         {
             let topics = &mut self.state.topics;
             let most = topics.room(both, proc).min(count.min(CLAIM_RECORDS_MAX).into());
-            let (seqs, attempts) = match topics.queues.due_retry(both, now) {
+            let (seqs, attempts, timeouts) = match topics.queues.due_retry(both, now) {
                 Some(first) => self.take_retry((both.clone(), first), most),
                 None => {
                     let most = most.min(topics.room_for_new(both));
                     let seqs = self.fitting(topic, proc.next..end.min(proc.next + most))?;
                     proc.next = seqs.end;
-                    (seqs, 0)
+                    (seqs, 0, 0)
                 }
             };
             let claim = Open {
@@ -240,6 +260,7 @@ impl<V: View> Applier<'_, V> {
                 is_dead: is_dead(proc, attempts),
                 holder,
                 ends: now.saturating_add(timeout),
+                timeouts,
             };
             note(&mut self.trail, &claim);
             self.state.topics.queues.put_claim((both.clone(), proc.issue(self.wall_ms)), claim);
@@ -248,9 +269,9 @@ impl<V: View> Applier<'_, V> {
         Ok(grant)
     }
 
-    /// Removes up to `most` records from the start of a retry. Returns their `seq`s and their
-    /// number of failed attempts.
-    fn take_retry(&mut self, key: RowKey, most: u64) -> (Range<u64>, u32) {
+    /// Removes up to `most` records from the start of a retry. Returns their `seq`s, and their
+    /// numbers of failed attempts and of timeouts.
+    fn take_retry(&mut self, key: RowKey, most: u64) -> (Range<u64>, u32, u32) {
         let queues = &mut self.state.topics.queues;
         let retry = queues.take_retry(&key).expect("a due retry exists");
         let most = if retry.is_split { 1 } else { u32::try_from(most).unwrap_or(u32::MAX) };
@@ -259,7 +280,7 @@ impl<V: View> Applier<'_, V> {
         if retry.count > most {
             queues.put_retry((both, end), Retry { count: retry.count - most, ..retry });
         }
-        (first..end, retry.attempts)
+        (first..end, retry.attempts, retry.timeouts)
     }
 
     /// Shortens a range of records to fit in `CLAIM_BYTES_MAX`, but keeps at least one record.
@@ -341,9 +362,10 @@ fn after_failure(claim: Open, proc: &Proc, delay: Option<u64>, now: u64) -> Retr
         // Even if the proc has no backoff, a failed move to the dead-letter topic must not be
         // retried in a busy loop.
         None if claim.is_dead => proc.backoff().delay(attempts).max(POSTPONED),
-        None => proc.backoff().delay(attempts),
+        None => proc.jittered_delay(claim.first, attempts),
     };
-    Retry { count: claim.count, attempts, is_split: true, due: now.saturating_add(delay) }
+    let due = now.saturating_add(delay);
+    Retry { count: claim.count, attempts, is_split: true, due, timeouts: 0 }
 }
 
 /// Whether a record with this number of failed attempts must move to the dead-letter topic.

@@ -76,7 +76,11 @@ fn fit(ops: &[Op<&[u8]>]) -> bool {
             Op::PutWith { value, expiry, .. } => {
                 value.len() <= VALUE_BYTES_MAX && ttl::is_expiry(*expiry)
             }
-            Op::Expect { .. } | Op::Delete { .. } | Op::Release { .. } => true,
+            Op::Expect { .. }
+            | Op::Delete { .. }
+            | Op::Release { .. }
+            | Op::Increment { .. }
+            | Op::ExpectHeld { .. } => true,
         };
         is_name(name) && key.len() <= KEY_BYTES_MAX && rest_fits
     })
@@ -167,6 +171,12 @@ impl<V: View> Applier<'_, V> {
         if let Some(op) = self.first_conflict(ops)? {
             return Ok(TransactionOutcome::Conflict { op });
         }
+        let sums = match self.sums(ops)? {
+            Ok(sums) => sums,
+            Err(refusal) => return Ok(refusal),
+        };
+        let puts = sums.as_puts(ops);
+        let ops = puts.as_deref().unwrap_or(ops);
         if let Some(refusal) = self.expiry_refusal(ops) {
             return Ok(refusal);
         }
@@ -205,6 +215,10 @@ impl<V: View> Applier<'_, V> {
         if let Some(op) = self.first_conflict(ops)? {
             return Ok(TransactionOutcome::Conflict { op });
         }
+        let sums = match self.sums(ops)? {
+            Ok(sums) => sums,
+            Err(refusal) => return Ok(refusal),
+        };
         if claims.iter().any(|claim| self.reads_ended_key(claim)) {
             return Ok(TransactionOutcome::Locked);
         }
@@ -218,7 +232,12 @@ impl<V: View> Applier<'_, V> {
                 self.expire_key(name);
             }
         }
-        let part = Part { since: self.state.meta.stamp, command: Bytes::copy_from_slice(encoded) };
+        let evaluated = sums.as_puts(ops).map(|ops| {
+            let prepare = TransactionCommand::Prepare { txn, patience, ops };
+            Bytes::from(records::encode(&Command::Transaction(prepare)))
+        });
+        let command = evaluated.unwrap_or_else(|| Bytes::copy_from_slice(encoded));
+        let part = Part { since: self.state.meta.stamp, command };
         self.state.transactions.lock(txn, &part, patience, claims.into_iter());
         self.state.transactions.parts.insert(txn, part);
         Ok(TransactionOutcome::Prepared)
@@ -317,10 +336,14 @@ impl<V: View> Applier<'_, V> {
                 Op::ExpectRange { partition, from, to, keys, revision } => {
                     self.is_unchanged(&Span::new(partition, from, to), keys, revision)?
                 }
-                Op::Release { name, holder, token } => {
+                Op::Release { name, holder, token } | Op::ExpectHeld { name, holder, token } => {
                     self.state.semaphores.is_held_by(name, holder, token)
                 }
-                Op::Put { .. } | Op::PutWith { .. } | Op::Delete { .. } | Op::Topic { .. } => true,
+                Op::Put { .. }
+                | Op::PutWith { .. }
+                | Op::Delete { .. }
+                | Op::Increment { .. }
+                | Op::Topic { .. } => true,
             };
             if !holds {
                 return Ok(Some(place));
@@ -368,7 +391,9 @@ impl<V: View> Applier<'_, V> {
                     self.change_topic(topic, op)?;
                     continue;
                 }
-                Op::Expect { .. } | Op::ExpectRange { .. } => continue,
+                Op::Expect { .. } | Op::ExpectRange { .. } | Op::ExpectHeld { .. } => continue,
+                // Only a faulty snapshot has a participant with an increment.
+                Op::Increment { .. } => continue,
             };
             let revision = *revision.get_or_insert_with(|| self.next_revision());
             self.write_expiring(partition, key, value, expiry, revision);

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::bounded;
 use crate::ids::{GroupId, Revision, SessionId, Token};
 use crate::shard::command::Expect;
-use crate::shard::kv::command::Expiry;
+use crate::shard::kv::command::{Expiry, KeyError};
 use crate::shard::topic::command::{TopicError, TopicOp, name_since};
 
 /// One operation of a transaction. All conditions are checked before any change is applied, and
@@ -90,6 +90,30 @@ pub enum Op<B> {
         /// When the key expires.
         expiry: Expiry,
     },
+    /// Adds to a decimal 64-bit integer, and keeps the key's expiry. An absent key counts as 0. The
+    /// operation sees the transaction's earlier changes. It is also a condition, which fails unless
+    /// the sum is within the bounds. Since version 7.
+    Increment {
+        /// The partition.
+        partition: B,
+        /// The key.
+        key: B,
+        /// The amount to add.
+        by: i64,
+        /// The lowest sum allowed.
+        min: Option<i64>,
+        /// The highest sum allowed.
+        max: Option<i64>,
+    },
+    /// A condition that `holder` holds the lease with this token. Since version 7.
+    ExpectHeld {
+        /// The semaphore, lock or election.
+        name: B,
+        /// The holder of the lease.
+        holder: B,
+        /// The holder's token.
+        token: Token,
+    },
 }
 
 impl<B> Op<B> {
@@ -130,11 +154,12 @@ impl<B: AsRef<[u8]>> Op<B> {
             | Self::Release { .. } => 3,
             Self::Topic { topic, op } => op.since().max(name_since(topic.as_ref())),
             Self::PutWith { expiry, .. } => expiry.since(),
+            Self::Increment { .. } | Self::ExpectHeld { .. } => 7,
         }
     }
 
     /// Returns the operation's target as a pair. For a key, the pair is (partition, key). For a
-    /// range, it is (partition, first key). For a release, it is (semaphore, holder). For a topic
+    /// range, it is (partition, first key). For a lease, it is (semaphore, holder). For a topic
     /// operation, both values are the name that determines the operation's shard.
     #[must_use]
     pub fn subject(&self) -> (&B, &B) {
@@ -143,8 +168,11 @@ impl<B: AsRef<[u8]>> Op<B> {
             | Self::ExpectRange { partition, from: key, .. }
             | Self::Put { partition, key, .. }
             | Self::PutWith { partition, key, .. }
+            | Self::Increment { partition, key, .. }
             | Self::Delete { partition, key } => (partition, key),
-            Self::Release { name, holder, .. } => (name, holder),
+            Self::Release { name, holder, .. } | Self::ExpectHeld { name, holder, .. } => {
+                (name, holder)
+            }
             Self::Topic { op: TopicOp::Register(name) | TopicOp::Unregister(name), .. }
             | Self::Topic { topic: name, .. } => (name, name),
         }
@@ -168,6 +196,8 @@ impl<B: AsRef<[u8]>> Op<B> {
             Self::Expect { .. }
             | Self::Delete { .. }
             | Self::Release { .. }
+            | Self::Increment { .. }
+            | Self::ExpectHeld { .. }
             | Self::Topic { .. } => None,
         };
         name.as_ref().len() + key.as_ref().len() + rest.map_or(0, |rest| rest.as_ref().len())
@@ -291,6 +321,13 @@ pub enum TransactionOutcome {
     LeaseEnded,
     /// The shard would have too many expiring keys. Nothing changed. Since version 6.
     Full,
+    /// An increment is not possible. Nothing changed. Since version 7.
+    NotIncremented {
+        /// The index of the increment among the participant's operations.
+        op: u32,
+        /// The cause.
+        error: KeyError,
+    },
 }
 
 /// The transactions that are open in one shard.

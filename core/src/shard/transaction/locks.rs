@@ -97,7 +97,7 @@ impl Span {
     }
 }
 
-/// The lock name of a lease that a transaction releases. It cannot collide with a key, because no
+/// The lock name of a lease that a transaction names. It cannot collide with a key, because no
 /// partition name is empty.
 pub(super) fn lease(token: Token) -> Name {
     key::name(&[], &token.0.to_be_bytes())
@@ -134,8 +134,10 @@ impl Claim {
             }
             Op::Put { partition, key, .. }
             | Op::PutWith { partition, key, .. }
+            | Op::Increment { partition, key, .. }
             | Op::Delete { partition, key } => Self::Write(key::name(partition, key)),
             Op::Release { token, .. } => Self::Write(lease(token)),
+            Op::ExpectHeld { token, .. } => Self::Read(lease(token)),
             Op::Topic { topic, op: TopicOp::ReadEnd } => Self::Read(topic::end_lock(topic)),
             Op::Topic { topic, ref op } => Self::Write(topic::lock_of(topic, op)),
         }

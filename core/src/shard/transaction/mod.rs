@@ -17,6 +17,7 @@ pub(super) mod blocked_reads;
 pub mod command;
 
 mod apply;
+mod increments;
 mod locks;
 mod records;
 

@@ -7,18 +7,19 @@
 //! the claim is reported as an ordinary failure. The proc then redelivers the record with a flag
 //! that marks it as a dead letter, and the node that receives the record retries the move.
 
-use alloc::string::String;
+use alloc::boxed::Box;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{CallPurpose, Consumer, ProcKey, Step, ops_of, refusal_in};
+use super::{CallPurpose, Consumer, Place, ProcKey, Step, key, ops_of, refusal_in};
 use crate::call::{Failure, Reply};
 use crate::ids::RequestId;
 use crate::shard::topic::command::{Ending, ProcOp, Publish, TopicError, TopicOp};
-use crate::shard::topic::headers::Origin;
+use crate::shard::topic::headers::{ERROR_BYTES_MAX, Origin};
 use crate::shard::topic::id::ClaimId;
-use crate::shard::topic::query::{OpenClaim, TopicAnswer, TopicQuery};
+use crate::shard::topic::query::{LastFailure, OpenClaim, TopicAnswer, TopicQuery};
 use crate::shard::transaction::command::Op;
 use crate::time::Instant;
 use crate::transaction::coordinator::STEP_TIME;
@@ -58,19 +59,66 @@ impl Consumer {
         self.steps.push(Step::Ask { topic, query, deadline, what: CallPurpose::Failing(what) });
     }
 
-    /// Moves the record of an open claim to its dead-letter topic.
+    /// Moves the record of an open claim to its dead-letter topic. Without a call that reports a
+    /// failure, `cause` is the letter's error.
     pub(super) fn move_dead_letter(
         &mut self,
         (proc, id): ClaimKey,
-        claim: OpenClaim,
+        (claim, cause): (OpenClaim, Option<LastFailure>),
         deadline: Instant,
         request: Option<RequestId>,
     ) {
+        let cause = cause.map(|cause| cause.to_string());
         let error = request.and_then(|request| self.failing.get(&request)?.error.as_deref());
         let mut ops = ops_of(proc.clone(), ProcOp::End { id, ending: Ending::Bury });
-        ops.extend(dead_letter(&proc, claim, error));
+        ops.extend(dead_letter(&proc, claim, error.or(cause.as_deref())));
         let what = CallPurpose::Failing(Purpose::Move((proc, id), request));
         self.steps.push(Step::Commit { ops, deadline, what });
+    }
+
+    /// Moves the offered record of a serial proc to its dead-letter topic.
+    pub(super) fn bury(&mut self, now: Instant, place: Place, (id, claim): (ClaimId, OpenClaim)) {
+        if !self.knows_failures {
+            return self.commit_burial(now, place, (id, claim), None);
+        }
+        let call = self.all.get_mut(&place.0).expect("the call is pending");
+        call.busy.insert(place.1);
+        let (topic, name) = key(&call.wish.procs[place.1]);
+        let (query, deadline) = (TopicQuery::Diagnose { name }, call.deadline.min(now + STEP_TIME));
+        let what = CallPurpose::Diagnose(place, id, Box::new(claim));
+        self.steps.push(Step::Ask { topic, query, deadline, what });
+        self.advance(now, place.0);
+    }
+
+    /// The cause belongs to the offered record: any claim since the offer makes the burial fail.
+    pub(super) fn on_diagnosed(
+        &mut self,
+        now: Instant,
+        place: Place,
+        offer: (ClaimId, OpenClaim),
+        result: Result<Reply, Failure>,
+    ) {
+        let Some(call) = self.all.get_mut(&place.0) else { return };
+        call.busy.remove(&place.1);
+        if let Ok(Reply::TopicAnswer(answer)) = result
+            && let TopicAnswer::Diagnosis(_, cause) = *answer
+        {
+            return self.commit_burial(now, place, offer, cause);
+        }
+        self.look_again(now, place);
+    }
+
+    fn commit_burial(
+        &mut self,
+        now: Instant,
+        place: Place,
+        (id, claim): (ClaimId, OpenClaim),
+        cause: Option<LastFailure>,
+    ) {
+        let proc = key(&self.all[&place.0].wish.procs[place.1]);
+        let mut ops = ops_of(proc.clone(), ProcOp::Bury(id));
+        ops.extend(dead_letter(&proc, claim, cause.map(|cause| cause.to_string()).as_deref()));
+        self.repair(now, place, ops);
     }
 
     pub(super) fn on_failing(
@@ -92,7 +140,9 @@ impl Consumer {
                 match claims.pop().filter(|it| it.dead_letter.is_some() && it.page.logs.len() == 1)
                 {
                     // Reserve half of the time to report the failure if the move does not commit.
-                    Some(claim) => self.move_dead_letter(key, claim, now + left / 2, Some(request)),
+                    Some(claim) => {
+                        self.move_dead_letter(key, (claim, None), now + left / 2, Some(request));
+                    }
                     None => self.send_failure(now, key, Some(request), false),
                 }
             }
@@ -128,7 +178,12 @@ impl Consumer {
         let failing = request.and_then(|request| self.failing.get(&request));
         let (delay, deadline) =
             failing.map_or((None, now + STEP_TIME), |it| (it.delay, it.deadline));
-        let ops = ops_of(proc, ProcOp::End { id, ending: Ending::Fail { delay } });
+        let mut ops = ops_of(proc.clone(), ProcOp::End { id, ending: Ending::Fail { delay } });
+        let error = failing.and_then(|failing| failing.error.as_deref());
+        if let Some(error) = error.filter(|_| self.knows_failures && !id.is_shared()) {
+            let kept = &error[..error.floor_char_boundary(ERROR_BYTES_MAX)];
+            ops.extend(ops_of(proc, ProcOp::StoreError(Bytes::copy_from_slice(kept.as_bytes()))));
+        }
         let what = CallPurpose::Failing(Purpose::Fail { request, may_have_moved });
         self.steps.push(Step::Commit { ops, deadline, what });
     }
@@ -145,7 +200,7 @@ impl Consumer {
 }
 
 /// The operation that appends the first record of a claim to its dead-letter topic.
-pub(super) fn dead_letter(
+fn dead_letter(
     (topic, proc): &ProcKey,
     claim: OpenClaim,
     error: Option<&str>,

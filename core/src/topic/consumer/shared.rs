@@ -25,7 +25,7 @@ use crate::shard::topic::command::{
     CLAIMS_MAX, Ending, Grant, ProcOp, ProcStep, TopicError, TopicOutcome,
 };
 use crate::shard::topic::id::{ClaimId, ClaimToken};
-use crate::shard::topic::query::{Idle, OpenClaim, TopicAnswer, TopicQuery};
+use crate::shard::topic::query::{Idle, LastFailure, OpenClaim, TopicAnswer, TopicQuery};
 use crate::time::Instant;
 use crate::transaction::coordinator::STEP_TIME;
 
@@ -95,6 +95,7 @@ pub(crate) struct Unread {
     holder: u64,
     /// The claims do not time out before this time.
     until: Instant,
+    timeout: u64,
 }
 
 impl Demand {
@@ -265,8 +266,8 @@ impl Consumer {
                 if granted < claims {
                     demand.idle = Some(Idle::Nothing);
                 }
-                let until = sent + countable(timeout);
-                self.read(now, key, Unread { first, claims: granted.min(claims), holder, until });
+                let (claims, until) = (granted.min(claims), sent + countable(timeout));
+                self.read(now, key, Unread { first, claims, holder, until, timeout });
             }
             Purpose::Read(unread) => {
                 demand.reading = demand.reading.saturating_sub(unread.claims);
@@ -350,7 +351,8 @@ impl Consumer {
     fn read(&mut self, now: Instant, key: DemandKey, unread: Unread) {
         let Unread { first, claims: claims @ 1.., .. } = unread else { return };
         self.demands.entry(key.clone()).or_default().reading += claims;
-        let query = TopicQuery::Claims { name: key.0.1.clone(), first, claims };
+        let query = TopicQuery::Granted { name: key.0.1.clone(), first, claims };
+        let query = if self.knows_failures { query } else { query.before_7() };
         self.query(now, key, query, Purpose::Read(unread));
     }
 
@@ -361,19 +363,21 @@ impl Consumer {
         unread: Unread,
         result: Result<Reply, Failure>,
     ) {
-        let Unread { first, claims: count, holder, until } = unread;
-        let answer = if let Ok(Reply::TopicAnswer(answer)) = result { Some(*answer) } else { None };
-        let (Some(TopicAnswer::Claims { claims, next }), true) = (answer, now < until) else {
+        let Unread { first, claims: count, holder, until, timeout } = unread;
+        let answer =
+            if let Ok(Reply::TopicAnswer(answer)) = result { Some(answer.since_7()) } else { None };
+        let (Some(TopicAnswer::Granted { claims, next }), true) = (answer, now < until) else {
             let (from, ends_take) = (first.number, false);
             let purpose = Purpose::Release { holder, from, ends_take };
             return self.write(now, key, ProcStep::Release { holder, from }, purpose);
         };
         let expires = now + STOCK_TIME.min(until.since(now) / 4).max(Duration::from_nanos(1));
-        for claim in claims.into_iter().filter(|claim| !claim.page.logs.is_empty()) {
+        for (claim, timeouts) in claims.into_iter().filter(|it| !it.0.page.logs.is_empty()) {
             let id = ClaimId { number: claim.number, ..first };
             if claim.dead_letter.is_some() {
                 let deadline = now + STEP_TIME;
-                self.move_dead_letter((key.0.clone(), id), claim, deadline, None);
+                let cause = (timeouts.count > 0).then_some(LastFailure::TimedOut);
+                self.move_dead_letter((key.0.clone(), id), (claim, cause), deadline, None);
                 continue;
             }
             let OpenClaim { attempts: reclaims, page, .. } = claim;
@@ -382,7 +386,13 @@ impl Consumer {
                 page.logs.iter().map(|log| log.body.len()).sum::<usize>() > LARGE_BYTES;
             let token = ClaimToken { topic: key.0.0.clone(), name: key.0.1.clone(), id };
             let claimed = Claimed { token, logs: page.logs, reclaims, until: Some(until) };
-            let delivery = Delivery { claimed, headers: page.headers, has_backoff: true };
+            let delivery = Delivery {
+                claimed,
+                headers: page.headers,
+                has_backoff: true,
+                runs_alone: timeouts.runs_alone,
+                timeout: Some(Duration::from_nanos(timeout)),
+            };
             demand.stock.push_back((expires, Box::new(delivery)));
         }
         let read =

@@ -241,7 +241,7 @@ impl Shard {
         self.content.parts.expire(payload.stamp);
         turn.end_keys(&mut self.content)?;
         let Content { topics, parts, .. } = &mut self.content;
-        topics.pass_time(payload.stamp, wall_ms, parts);
+        topics.pass_time((payload.stamp, wall_ms), version, parts);
         let mut due = Vec::new();
         for item in &payload.items {
             due.push(match item {
@@ -703,11 +703,15 @@ impl Turn<'_> {
             let (before, now) = (before.revision, self.revision);
             return Err(format!("{key:?} was set to {value:?} at v{before}, and again at v{now}"));
         }
+        self.add_cell(cells, value);
+        Ok(())
+    }
+
+    fn add_cell(&self, cells: &mut Vec<Cell>, value: Option<Bytes>) {
         let revision = self.revision;
         // If a batch changes a key twice, the later change wins.
         cells.retain(|cell| cell.revision < revision);
         cells.push(Cell { revision, value });
-        Ok(())
     }
 }
 

@@ -3,7 +3,7 @@
 //! one worker some records of a proc to process. *Shard time* is the timestamp in the shard's log
 //! entries.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -50,6 +50,8 @@ pub(in crate::oracle) struct Topics {
     /// The shard time of the current entry. `wall_ms` is its wall-clock time.
     stamp: u64,
     wall_ms: u64,
+    /// The format version of the current entry.
+    version: u8,
     /// The scheduled records, and their bytes, that the current entry may still append.
     budget: (usize, usize),
     /// The remembered shared claims that ended without an ack, oldest first.
@@ -84,6 +86,7 @@ struct Topic {
     kept: Range<u64>,
     procs_made: u64,
     retention: Option<Retention>,
+    removes_only_finished: bool,
     collected_at: Option<u64>,
     /// The number of times that the topic was deleted. `born` is the value of `kept.end` at the
     /// latest deletion.
@@ -94,6 +97,10 @@ struct Topic {
     /// By deduplication key: the time at which the key expires, and the result of the commit that
     /// stored the key.
     seen: BTreeMap<Bytes, (u64, Receipt)>,
+    /// The deduplication keys of the records that were scheduled in version 7.
+    keys: BTreeMap<ScheduleId, Bytes>,
+    /// The keys in `seen` whose commits have had a record cancelled.
+    cancelled: BTreeSet<Bytes>,
     /// The shard time of the next sweep of expired deduplication keys.
     swept_at: Option<u64>,
 }
@@ -151,8 +158,8 @@ impl Topics {
 
     /// Advances the clocks to those of an entry. Timeouts and retention that are due take effect
     /// before the entry's commands.
-    pub(super) fn pass_time(&mut self, stamp: u64, wall_ms: u64, parts: &Parts) {
-        (self.stamp, self.wall_ms) = (stamp, wall_ms);
+    pub(super) fn pass_time(&mut self, (stamp, wall_ms): (u64, u64), version: u8, parts: &Parts) {
+        (self.stamp, self.wall_ms, self.version) = (stamp, wall_ms, version);
         let records = self.caps.get(Cap::ScheduledRecords, 1000);
         self.budget = (records, self.caps.get(Cap::ScheduledBytes, 1 << 20));
         for (key, _) in Arc::clone(&self.now).procs.iter().filter(|(_, proc)| !proc.is_shared()) {
@@ -163,6 +170,12 @@ impl Topics {
         let due = self.due_topics(|topic| topic.collected_at);
         for name in due.iter().take(self.caps.get(Cap::Retentions, 64)) {
             let Retention { excess, interval } = self.topic(name).retention.expect("it is due");
+            let has_named_proc = self.procs_of(name).any(|it| !it.info.name.starts_with(b"~"));
+            if self.topic(name).removes_only_finished && !has_named_proc {
+                self.reached.add(CoveragePoint::UnreadRetained);
+                self.topic(name).collected_at = None;
+                continue;
+            }
             let removed = self.collect(name, excess);
             self.reached.add_if(CoveragePoint::LogsExpired, removed > 0);
             let first = self.now.kept(name).start;
@@ -188,20 +201,32 @@ impl Topics {
                 TopicOutcome::Refused(TopicError::NoTopic)
             }
             TopicCommand::Collect(excess) => TopicOutcome::Collected(self.collect(topic, *excess)),
-            TopicCommand::Retain(retention) => {
-                self.topic(topic).retention = *retention;
-                self.on_changed(topic);
-                TopicOutcome::Done
-            }
+            TopicCommand::Retain(retention) => self.retain(topic, *retention, false),
+            TopicCommand::RetainFinished(retention) => self.retain(topic, Some(*retention), true),
             TopicCommand::Publish { records, dedupe } => {
                 let receipt = self.publish_once(topic, records, dedupe.as_ref(), revision);
                 TopicOutcome::Published(receipt)
             }
-            TopicCommand::Cancel(id) => TopicOutcome::Cancelled(self.cancel(topic, *id)),
+            TopicCommand::Cancel(id) => TopicOutcome::Cancelled(self.cancel(topic, *id, false)),
+            TopicCommand::CancelAndFree(id) => {
+                TopicOutcome::Cancelled(self.cancel(topic, *id, true))
+            }
             TopicCommand::Delete => {
                 self.delete(topic).map_or_else(TopicOutcome::Refused, |()| TopicOutcome::Done)
             }
         }
+    }
+
+    fn retain(
+        &mut self,
+        name: &Bytes,
+        rule: Option<Retention>,
+        only_finished: bool,
+    ) -> TopicOutcome {
+        let topic = self.topic(name);
+        (topic.retention, topic.removes_only_finished) = (rule, only_finished);
+        self.on_changed(name);
+        TopicOutcome::Done
     }
 
     /// Assigns timestamps and schedule numbers to the records of a transaction participant. The
@@ -325,7 +350,8 @@ impl Topics {
             return Err(TopicError::InUse);
         }
         let old = self.now.topics.get(name).cloned().unwrap_or_default();
-        let has_more = !old.schedule.is_empty() || !old.seen.is_empty() || old.retention.is_some();
+        let has_more =
+            !old.schedule.is_empty() || old.swept_at.is_some() || old.retention.is_some();
         if !self.now.exists(name) && !has_more {
             return Err(TopicError::NoTopic);
         }

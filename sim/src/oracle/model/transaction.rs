@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ring_core::caps::{Cap, Caps};
 use ring_core::ids::{SessionId, Token, len_u64};
 use ring_core::shard::command::{Command, Expect, Outcome};
-use ring_core::shard::kv::command::{Expiry, KeyCommand, Write};
+use ring_core::shard::kv::command::{Expiry, KeyCommand, KeyError, Write};
 use ring_core::shard::semaphore::command::{Acquire, SemaphoreCommand};
 use ring_core::shard::topic::command::{ProcOp, TopicCommand, TopicOp};
 use ring_core::shard::topic::id::ClaimId;
@@ -46,6 +46,11 @@ pub(in crate::oracle) struct Parts {
     pub(super) caps: Caps,
     /// Transaction steps that the oracle has not checked yet.
     pub(super) steps: Vec<Step>,
+    /// The keys that transactions increment. Unlike other keys, they may return to an earlier
+    /// value.
+    counters: BTreeSet<(Bytes, Bytes)>,
+    /// The `sums` of the current step.
+    sums: Vec<Op<Bytes>>,
     pub(in crate::oracle) reached: Reached,
     /// Plain writes that failed because a participant had been prepared for longer than `STUCK`.
     pub(in crate::oracle) writes_failed: u64,
@@ -57,6 +62,8 @@ pub(in crate::oracle) struct Step {
     pub(in crate::oracle) command: TransactionCommand<Bytes>,
     pub(in crate::oracle) outcome: TransactionOutcome,
     pub(in crate::oracle) revision: u64,
+    /// The put that each of the step's increments has become.
+    pub(in crate::oracle) sums: Vec<Op<Bytes>>,
 }
 
 /// The effect of locks on a plain write.
@@ -200,7 +207,10 @@ impl Parts {
         let disturbs = |one, other| written(one).is_some_and(|(of, key)| covers(other, of, key));
         let mut held = self.prepared.values().flat_map(|(_, ops)| ops);
         held.any(|held| disturbs(held, op) || disturbs(op, held))
-            || released(op).is_some_and(|token| self.released().any(|other| other == token))
+            || self.released().any(|released| {
+                matches!(op, Op::Release { token, .. } | Op::ExpectHeld { token, .. }
+                    if *token == released)
+            })
     }
 
     /// The leases that prepared participants release.
@@ -278,9 +288,8 @@ impl Turn<'_> {
             {
                 TransactionOutcome::Locked
             }
-            TransactionCommand::Prepare { txn, ops, .. } => {
-                let encoded = postcard::to_allocvec(&Command::Transaction(placed.clone()));
-                self.prepare(content, *txn, ops, encoded.expect("it was decoded").len())
+            TransactionCommand::Prepare { txn, patience, ops } => {
+                self.prepare(content, (*txn, *patience), ops)
             }
             TransactionCommand::Decide { txn, ops, .. } => {
                 let bars = |bar: &TxnId| bar.session == session && bar.number >= txn.number;
@@ -318,7 +327,8 @@ impl Turn<'_> {
                 TransactionOutcome::Done
             }
         };
-        content.parts.steps.push(Step { command, outcome, revision: self.revision });
+        let sums = std::mem::take(&mut content.parts.sums);
+        content.parts.steps.push(Step { command, outcome, revision: self.revision, sums });
         let succeeds =
             matches!(outcome, TransactionOutcome::Prepared | TransactionOutcome::Committed);
         Ok(match succeeds && !ids.is_empty() {
@@ -330,9 +340,8 @@ impl Turn<'_> {
     fn prepare(
         &mut self,
         content: &mut Content,
-        txn: TxnId,
+        (txn, patience): (TxnId, u64),
         ops: &[Op<Bytes>],
-        size: usize,
     ) -> TransactionOutcome {
         if content.parts.is_full() {
             return TransactionOutcome::Locked;
@@ -342,9 +351,12 @@ impl Turn<'_> {
         if keys.iter().any(|op| content.parts.is_reserved(op, self.stamp)) {
             return TransactionOutcome::Locked;
         }
-        let refusal = self.refusal(content, ops);
+        let ops = &match self.evaluate(content, ops) {
+            Ok(ops) => ops,
+            Err(refusal) => return refusal,
+        };
         let ended = content.reads_ended_key(ops, self.stamp).then_some(TransactionOutcome::Locked);
-        if let Some(refusal) = refusal.or(ended).or_else(|| content.expiry_refusal(ops)) {
+        if let Some(refusal) = ended.or_else(|| content.expiry_refusal(ops)) {
             return refusal;
         }
         for (partition, key) in ops.iter().filter_map(written) {
@@ -352,8 +364,48 @@ impl Turn<'_> {
         }
         content.parts.prepared.insert(txn, (self.stamp, keys));
         content.parts.changes.insert(txn, ops.to_vec());
-        content.parts.sizes.insert(txn, size);
+        let stored = TransactionCommand::Prepare { txn, patience, ops: ops.clone() };
+        let encoded = postcard::to_allocvec(&Command::Transaction(stored));
+        content.parts.sizes.insert(txn, encoded.expect("it was decoded").len());
         TransactionOutcome::Prepared
+    }
+
+    /// Checks a participant's conditions, and replaces each increment with a put of its sum.
+    fn evaluate(
+        &mut self,
+        content: &mut Content,
+        given: &[Op<Bytes>],
+    ) -> Result<Vec<Op<Bytes>>, TransactionOutcome> {
+        self.refusal(content, given).map_or(Ok(()), Err)?;
+        let mut ops: Vec<Op<Bytes>> = Vec::new();
+        for (place, op) in (0..).zip(given) {
+            let Op::Increment { partition, key, by, min, max } = op.clone() else {
+                ops.push(op.clone());
+                continue;
+            };
+            let before = match ops.iter().rfind(|op| written(op) == Some((&partition, &key))) {
+                Some(Op::Put { value, .. } | Op::PutWith { value, .. }) => Some(value.clone()),
+                Some(_) => None,
+                None => {
+                    self.remove_hidden(content, &partition, &key);
+                    let keys = content.partitions.get(&partition);
+                    keys.and_then(|keys| now(keys, &key)).map(|(value, _)| value)
+                }
+            };
+            let refusal = |error| TransactionOutcome::NotIncremented { op: place, error };
+            let before = before.map_or(Ok(0), |text| String::from_utf8_lossy(&text).parse::<i64>());
+            let before = before.map_err(|_| refusal(KeyError::NotAnInteger))?;
+            let sum = i64::try_from(i128::from(before) + i128::from(by));
+            let sum = sum.map_err(|_| refusal(KeyError::Overflow))?;
+            if min.is_some_and(|min| sum < min) || max.is_some_and(|max| sum > max) {
+                return Err(refusal(KeyError::OutOfBounds));
+            }
+            let (value, expiry) = (sum.to_string().into(), Expiry::Keep);
+            content.parts.counters.insert((partition.clone(), key.clone()));
+            ops.push(Op::PutWith { partition, key, value, expiry });
+            content.parts.sums.extend(ops.last().cloned());
+        }
+        Ok(ops)
     }
 
     /// The reason why a participant cannot be accepted, if any. Removes the hidden keys that its
@@ -396,7 +448,11 @@ impl Turn<'_> {
 
     fn transact(&mut self, content: &mut Content, ops: &[Op<Bytes>]) -> Found<TransactionOutcome> {
         content.parts.note_wanted(&as_keys(ops), self.stamp);
-        if let Some(refusal) = self.refusal(content, ops).or_else(|| content.expiry_refusal(ops)) {
+        let ops = &match self.evaluate(content, ops) {
+            Ok(ops) => ops,
+            Err(refusal) => return Ok(refusal),
+        };
+        if let Some(refusal) = content.expiry_refusal(ops) {
             return Ok(refusal);
         }
         let keeping = ops.iter().filter(|op| expiry_of(op) == Expiry::Keep);
@@ -422,7 +478,12 @@ impl Turn<'_> {
             } else {
                 None
             };
-            self.set(content.partitions.entry(partition.clone()).or_default(), key.clone(), value)?;
+            let keys = content.partitions.entry(partition.clone()).or_default();
+            if content.parts.counters.contains(&(partition.clone(), key.clone())) {
+                self.add_cell(keys.entry(key.clone()).or_default(), value);
+            } else {
+                self.set(keys, key.clone(), value)?;
+            }
             self.set_expiry(content, (partition, key), expiry_of(op));
         }
         Ok(())
@@ -489,11 +550,15 @@ impl Content {
                 len_u64(found.len()) == u64::from(*keys)
                     && found.iter().all(|(_, since)| *since <= revision.0)
             }
-            Op::Release { name, holder, token } => {
+            Op::Release { name, holder, token } | Op::ExpectHeld { name, holder, token } => {
                 let place = self.queues.place(*token).filter(|_| self.queues.is_held(*token));
                 place.is_some_and(|place| (&place.name, &place.holder) == (name, holder))
             }
-            Op::Put { .. } | Op::PutWith { .. } | Op::Delete { .. } | Op::Topic { .. } => true,
+            Op::Put { .. }
+            | Op::PutWith { .. }
+            | Op::Delete { .. }
+            | Op::Increment { .. }
+            | Op::Topic { .. } => true,
         }
     }
 }
@@ -536,7 +601,8 @@ fn claim_key(name: &[u8], id: ClaimId) -> Bytes {
 
 /// Partition and key of a change.
 pub(in crate::oracle) fn written(op: &Op<Bytes>) -> Option<(&Bytes, &Bytes)> {
-    matches!(op, Op::Put { .. } | Op::PutWith { .. } | Op::Delete { .. }).then(|| op.subject())
+    matches!(op, Op::Put { .. } | Op::PutWith { .. } | Op::Delete { .. } | Op::Increment { .. })
+        .then(|| op.subject())
 }
 
 fn expiry_of(op: &Op<Bytes>) -> Expiry {
@@ -553,11 +619,12 @@ pub(super) fn covers(op: &Op<Bytes>, of: &[u8], name: &[u8]) -> bool {
         Op::Expect { partition, key, .. }
         | Op::Put { partition, key, .. }
         | Op::PutWith { partition, key, .. }
+        | Op::Increment { partition, key, .. }
         | Op::Delete { partition, key } => partition == of && key == name,
         Op::ExpectRange { partition, from, to, .. } => {
             partition == of && from[..] <= *name && to.as_deref().is_none_or(|to| name < to)
         }
-        Op::Release { .. } | Op::Topic { .. } => false,
+        Op::Release { .. } | Op::ExpectHeld { .. } | Op::Topic { .. } => false,
     }
 }
 

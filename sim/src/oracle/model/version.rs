@@ -25,7 +25,7 @@ pub(super) fn needs_6(command: &Command<&[u8]>) -> bool {
     matches!(command, Command::Key { .. } | Command::Proc { .. })
 }
 
-/// Whether a command asks for a provisional grant, or for an expiry by the wall clock.
+/// Whether a command uses a feature that was introduced in version 7.
 pub(super) fn needs_7(command: &Command<&[u8]>) -> bool {
     if let Command::Key { command, .. } = command {
         return command.writes().any(|(.., expiry)| matches!(expiry, Expiry::At(_)));
@@ -36,9 +36,24 @@ pub(super) fn needs_7(command: &Command<&[u8]>) -> bool {
         | TransactionCommand::Decide { ops, .. },
     ) = command
     {
-        return ops.iter().any(|op| matches!(op, Op::PutWith { expiry: Expiry::At(_), .. }));
+        return ops.iter().any(|op| {
+            matches!(
+                op,
+                Op::PutWith { expiry: Expiry::At(_), .. }
+                    | Op::Increment { .. }
+                    | Op::ExpectHeld { .. }
+                    | Op::Topic { op: TopicOp::Proc { op: ProcOp::StoreError(_), .. }, .. }
+            )
+        });
     }
-    matches!(command, Command::Semaphore(SemaphoreCommand::AcquireProvisional { .. }))
+    matches!(
+        command,
+        Command::Semaphore(SemaphoreCommand::AcquireProvisional { .. })
+            | Command::Topic {
+                command: TopicCommand::RetainFinished(_) | TopicCommand::CancelAndFree(_),
+                ..
+            }
+    )
 }
 
 fn is_new_op(op: &Op<&[u8]>) -> bool {

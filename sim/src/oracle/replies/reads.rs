@@ -209,7 +209,14 @@ impl OpenCall {
             (
                 Expected::Read { query: Query::Topic { topic: own_topic, query: own }, .. },
                 Query::Topic { topic, query },
-            ) => own_topic == topic && (own == query || own.before_6().as_ref() == Some(&**query)),
+            ) => {
+                let forms = [
+                    Some(own.as_ref().clone()),
+                    Some(own.as_ref().clone().before_7()),
+                    own.before_6(),
+                ];
+                own_topic == topic && forms.iter().flatten().any(|form| form == &**query)
+            }
             (Expected::Read { query, .. }, _) => query == sent,
             // Before it fails a claim, a node asks whether this was the last attempt.
             (

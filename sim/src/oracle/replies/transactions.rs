@@ -115,12 +115,19 @@ impl Replies {
     }
 
     fn had_conflict(&self, open: &OpenCall, conflict: &Conflict) -> bool {
-        let Conflict { op, partition, key } = conflict;
+        let Conflict { op, partition, key, increment } = conflict;
         let Expected::Transaction(ops) = &open.expected else { return false };
         let Some(condition) = ops.get(len_usize((*op).into())) else { return false };
         let failed = |it: &Applied| {
-            matches!(it.outcome, Outcome::Transaction(TransactionOutcome::Conflict { op })
-                if open.owns(it.ops()) && it.ops()[len_usize(op.into())] == *condition)
+            let op = match (&it.outcome, increment) {
+                (Outcome::Transaction(TransactionOutcome::Conflict { op }), None) => op,
+                (
+                    Outcome::Transaction(TransactionOutcome::NotIncremented { op, error }),
+                    Some(its),
+                ) if error == its => op,
+                _ => return false,
+            };
+            open.owns(it.ops()) && it.ops()[len_usize((*op).into())] == *condition
         };
         let subject = condition.subject();
         *subject.0 == *partition && subject.1 == key && self.during(open).iter().any(failed)
@@ -242,6 +249,7 @@ fn ending_of(op: &ProcOp<Bytes>) -> Option<(ClaimId, Ending)> {
         | ProcOp::Claim { .. }
         | ProcOp::Bury(_)
         | ProcOp::Configure { .. }
+        | ProcOp::StoreError(_)
         | ProcOp::Seek(_) => None,
     }
 }

@@ -36,7 +36,7 @@ fn play(acts: impl IntoIterator<Item = Act>) -> Oracle {
     for act in acts {
         now += 1;
         let mut step = |group, command, outcome| {
-            oracle.on_step(group, &Step { command, outcome, revision: 1 })
+            oracle.on_step(group, &Step { command, outcome, revision: 1, sums: Vec::new() })
         };
         match act {
             Prepare(n) => {
@@ -104,7 +104,8 @@ fn a_false_answer_is_noticed() {
     assert_eq!(broken([Prepare(1), Decide(1), Hear(Err(Failure::Locked))]), Some("TXN"));
     assert_eq!(broken([Prepare(1), Hear(Err(Failure::Deadline)), Decide(1)]), Some("ATOM"));
     assert_eq!(broken([Prepare(1), Hear(Err(Failure::OutcomeUnknown)), Decide(1)]), None);
-    let conflict = Conflict { op: 0, partition: partition_of(0, 2), key: "k".into() };
+    let conflict =
+        Conflict { op: 0, partition: partition_of(0, 2), key: "k".into(), increment: None };
     assert_eq!(broken([Hear(Ok(Reply::Conflict(conflict.into())))]), Some("TXN"));
     assert_eq!(broken([Prepare(1), Decide(1), Hear(Ok(Reply::Committed)), Get]), Some("ANSWER"));
 }

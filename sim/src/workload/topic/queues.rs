@@ -74,7 +74,7 @@ impl TopicUser {
             let ops = vec![self.publishing(topic), self.publishing(&other), put];
             self.transact(ops).await;
         } else {
-            let key = pick(&mut self.rng, &["a", "b"]).into();
+            let key = self.a_dedupe_key();
             let window = pick(&mut self.rng, &[300, 1_500, 1_500, 20_000]) * 1_000_000;
             let dedupe = self.rng.chance(1, 2).then_some(Dedupe { key, window });
             let command = TopicCommand::Publish { records: self.records(), dedupe };
@@ -85,21 +85,31 @@ impl TopicUser {
             let id = pick(&mut self.rng, &schedule);
             self.pause(8).await;
             self.roam();
-            self.call(topic, TopicAction::Write(TopicCommand::Cancel(id))).await;
+            let cancel = [TopicCommand::Cancel(id), TopicCommand::CancelAndFree(id)];
+            let cancel = pick(&mut self.rng, &cancel);
+            self.call(topic, TopicAction::Write(cancel)).await;
         }
     }
 
-    /// Sends a random query of protocol version 6, or the equivalent query of version 4.
+    fn a_dedupe_key(&mut self) -> Bytes {
+        pick(&mut self.rng, &["a", "b"]).into()
+    }
+
+    /// Sends a random query of version 6 or 7, or the equivalent query of version 4.
     async fn inspect(&mut self, Source { topic, name, .. }: &Source) {
         let (name, limit) = (name.clone(), pick(&mut self.rng, &[1, 2, 100]));
         let (from, to, reverse) = (self.a_bound(topic), self.a_bound(topic), self.rng.chance(1, 2));
-        let query = match self.rng.below(7) {
+        let query = match self.rng.below(11) {
             0 => TopicQuery::Page { from, to, reverse, limit },
             1 => TopicQuery::Poll { name, count: limit, known: None },
             2 => TopicQuery::Inspect { name },
             3 => TopicQuery::InspectAll { after: Bytes::new() },
             4 => TopicQuery::Schedule,
             5 => TopicQuery::Info,
+            6 => TopicQuery::Diagnose { name },
+            7 => TopicQuery::Describe,
+            8 => TopicQuery::DescribeAll,
+            9 => TopicQuery::WasCancelled { key: self.a_dedupe_key() },
             _ => TopicQuery::Follow { from: 0, limit, generation: None },
         };
         let older = query.before_6().filter(|_| self.rng.chance(1, 2));

@@ -11,8 +11,8 @@ use ring_core::shard::topic::ProcCounts;
 use ring_core::shard::topic::command::TopicError;
 use ring_core::shard::topic::id::{ClaimId, LogId, Offset, Position};
 use ring_core::shard::topic::query::{
-    Idle, Offer, OpenClaim, ProcInfo, ProcStatus, RecordPage, ScheduleInfo, TopicAnswer, TopicInfo,
-    TopicQuery,
+    Idle, Offer, OpenClaim, ProcInfo, ProcStatus, RecordPage, ScheduleInfo, Timeouts, TopicAnswer,
+    TopicInfo, TopicQuery, TopicStatus,
 };
 
 use super::shared::Queue;
@@ -35,7 +35,8 @@ impl Topics {
         {
             room = logs.len();
         }
-        if let (TopicQuery::Claims { first, .. }, TopicAnswer::Claims { next, .. }) =
+        if let (TopicQuery::Claims { first, .. }, TopicAnswer::Claims { next, .. })
+        | (TopicQuery::Granted { first, .. }, TopicAnswer::Granted { next, .. }) =
             (question.1, &said)
         {
             room = len_usize(next.saturating_sub(first.number));
@@ -104,9 +105,19 @@ impl Topics {
             TopicQuery::Inspect { ref name } => {
                 of_proc(name, &|proc| TopicAnswer::Status(self.status(state, proc)))
             }
-            TopicQuery::Claims { ref name, first, claims } => {
-                of_proc(name, &|proc| self.open_claims(proc, first, len_u64(most(claims, room))))
-            }
+            TopicQuery::Claims { ref name, first, claims } => of_proc(name, &|proc| {
+                let (claims, next) = self.open_claims(proc, first, len_u64(most(claims, room)));
+                TopicAnswer::Claims { claims: claims.into_iter().map(|it| it.0).collect(), next }
+            }),
+            TopicQuery::Granted { ref name, first, claims } => of_proc(name, &|proc| {
+                let (claims, next) = self.open_claims(proc, first, len_u64(most(claims, room)));
+                TopicAnswer::Granted { claims, next }
+            }),
+            TopicQuery::Diagnose { ref name } => of_proc(name, &|proc| {
+                TopicAnswer::Diagnosis(self.status(state, proc), proc.last_failure.clone())
+            }),
+            TopicQuery::Describe | TopicQuery::DescribeAll => self.describe(state, topic, query),
+            TopicQuery::WasCancelled { ref key } => self.was_cancelled(index, topic, key),
             TopicQuery::LastAttempt { ref name, id } => {
                 of_proc(name, &|proc| self.last_attempt(index, proc, id))
             }
@@ -214,19 +225,59 @@ impl Topics {
     }
 
     /// The open claims among the `count` consecutive shared claims that start at `first`.
-    fn open_claims(&self, proc: &Proc, first: ClaimId, count: u64) -> TopicAnswer {
+    fn open_claims(
+        &self,
+        proc: &Proc,
+        first: ClaimId,
+        count: u64,
+    ) -> (Vec<(OpenClaim, Timeouts)>, u64) {
         let (topic, next) = (&proc.info.topic, first.number + count);
         let is_asked = |id: &ClaimId| (first..ClaimId { number: next, ..first }).contains(id);
         let claims = proc.open_claims().into_iter().filter(is_asked).map(|id| {
             let claim = &self.claims[&(topic.clone(), id)];
-            OpenClaim {
+            let mut timeouts = Timeouts::default();
+            timeouts.count = claim.timeouts;
+            timeouts.runs_alone = claim.timeouts > 1
+                || (claim.timeouts == 1 && proc.is_exhausted(claim.attempts + 1));
+            let open = OpenClaim {
                 number: id.number,
                 attempts: claim.attempts,
                 dead_letter: proc.dead_letter_topic().filter(|_| claim.is_dead),
                 page: page_of(self.within(topic, &claim.seqs)),
-            }
+            };
+            (open, timeouts)
         });
-        TopicAnswer::Claims { claims: claims.collect(), next }
+        (claims.collect(), next)
+    }
+
+    fn was_cancelled(&self, index: u64, topic: &Bytes, key: &Bytes) -> TopicAnswer {
+        TopicAnswer::WasCancelled(self.at(index).topics.get(topic).is_some_and(|topic| {
+            let is_open = topic.seen.get(key).is_some_and(|it| it.0 > self.stamp_at(index));
+            is_open && topic.cancelled.contains(key)
+        }))
+    }
+
+    /// The response to `Describe` or `DescribeAll`.
+    fn describe(&self, state: &State, topic: &Bytes, query: &TopicQuery) -> TopicAnswer {
+        let is_asked =
+            |name| if *query == TopicQuery::Describe { name == topic } else { name > topic };
+        let has_records = |name| state.exists(name) || state.schedule(name).next().is_some();
+        let names = state.topics().filter(|name| is_asked(*name) && has_records(name));
+        let all = names.take(self.caps.get(Cap::ListedTopics, 256)).map(|name| {
+            let mut status = TopicStatus::from(self.info(state, name));
+            if !state.exists(name) {
+                status.info.last = LogId::default();
+            }
+            status.scheduled = len_u64(state.schedule(name).count());
+            status.removes_only_finished = state.topics[name].removes_only_finished;
+            status
+        });
+        match all.collect::<Vec<_>>() {
+            all if all.is_empty() && *query == TopicQuery::Describe => {
+                TopicAnswer::Refused(TopicError::NoTopic)
+            }
+            all => TopicAnswer::Described(all),
+        }
     }
 
     fn last_attempt(&self, index: u64, proc: &Proc, id: ClaimId) -> TopicAnswer {
@@ -248,7 +299,10 @@ impl Topics {
             topic: topic.clone(),
             length: kept.end - kept.start,
             bytes: self.bytes(topic, &kept),
-            last: self.all(topic)[len_usize(kept.end - 1)].log.id,
+            last: self.all(topic)[..len_usize(kept.end)]
+                .last()
+                .map(|it| it.log.id)
+                .unwrap_or_default(),
             retention: state.topics[topic].retention,
         }
     }

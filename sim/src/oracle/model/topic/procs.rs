@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ring_core::shard::topic::command::{Ending, OnMaxReclaims, ProcOp, ProcRules, TopicError};
 use ring_core::shard::topic::id::{ClaimId, Offset};
 use ring_core::shard::topic::options::{Backoff, GivenOptions};
-use ring_core::shard::topic::query::{Idle, ProcInfo};
+use ring_core::shard::topic::query::{Idle, LastFailure, ProcInfo};
 
 use super::shared::Queue;
 use super::{Parts, ProcKey, SECOND, Topics};
@@ -34,6 +34,8 @@ pub(in crate::oracle) struct Proc {
     pub(super) claim_ends: Option<u64>,
     pub(super) lease_ends: Option<u64>,
     pub(super) pause_ends: Option<u64>,
+    pub(super) has_jitter: bool,
+    pub(super) last_failure: Option<LastFailure>,
 }
 
 #[derive(Clone, Debug)]
@@ -50,6 +52,8 @@ pub(in crate::oracle) struct Claim {
     /// Whether the serial proc was resumed while this claim was open. Resuming resets the proc's
     /// failure count.
     pub(in crate::oracle) was_reset: bool,
+    /// The number of consecutive earlier claims of a shared proc's records that timed out.
+    pub(super) timeouts: u32,
     pub(super) holder: u64,
     /// The index of the entry that ended the claim.
     pub(super) ended: u64,
@@ -110,7 +114,8 @@ impl Topics {
             | ProcOp::Disable
             | ProcOp::Resume
             | ProcOp::Keep
-            | ProcOp::Seek(_) => return Ok(()),
+            | ProcOp::Seek(_)
+            | ProcOp::StoreError(_) => return Ok(()),
         };
         let claim = self.open_claim(u64::MAX, proc, id)?;
         fenced_unless(holder.is_none_or(|holder| holder == claim.holder))
@@ -165,7 +170,8 @@ impl Topics {
             ProcOp::Destroy => self.destroy(key),
             ProcOp::Disable => self.proc(key).info.is_disabled = true,
             ProcOp::Resume => {
-                let Proc { info, pause_ends, .. } = self.proc(key);
+                let Proc { info, pause_ends, last_failure, .. } = self.proc(key);
+                *last_failure = None;
                 (info.is_disabled, info.reclaims, *pause_ends) = (false, 0, None);
                 if let Some((id, _)) = info.claim {
                     self.claims.entry((key.0.clone(), id)).and_modify(|it| it.was_reset = true);
@@ -173,6 +179,10 @@ impl Topics {
             }
             ProcOp::Keep => self.proc(key).lease_ends = Some(self.stamp + LEASE),
             ProcOp::Seek(offset) => self.seek(key, offset),
+            ProcOp::StoreError(ref text) => {
+                let proc = self.proc(key);
+                proc.last_failure = (!proc.is_shared()).then(|| LastFailure::Error(text.clone()));
+            }
             ProcOp::Claim { count, holder, timeout, .. } => {
                 self.grant(key, count, holder);
                 self.proc(key).claim_ends = timeout.map(|timeout| self.stamp + timeout);
@@ -216,6 +226,7 @@ impl Topics {
             self.reached.add(CoveragePoint::SubscriptionEnded);
         } else if let Some((id, _)) = proc.info.claim {
             self.end_claim(key, id, Fate::Failed, None);
+            self.proc(key).last_failure = (self.version >= 7).then_some(LastFailure::TimedOut);
             self.reached.add(CoveragePoint::ClaimTimedOut);
         } else {
             self.proc(key).pause_ends = None;
@@ -246,6 +257,7 @@ impl Topics {
             attempts,
             is_dead,
             was_reset: false,
+            timeouts: 0,
             holder,
             ended: 0,
         };
@@ -312,6 +324,8 @@ impl Topics {
             claim_ends: None,
             lease_ends,
             pause_ends: None,
+            has_jitter: false,
+            last_failure: None,
         };
         self.state().procs.insert(key.clone(), proc);
     }
@@ -326,7 +340,9 @@ impl Topics {
                 ProcRules { max_reclaims: 10, reclaim_timeout: Some(10 * SECOND), on_max_reclaims };
             self.create(key, options.offset.unwrap_or(Offset::All), rules);
             if options.shared == Some(true) {
+                let has_jitter = self.version >= 7;
                 let proc = self.proc(key);
+                proc.has_jitter = has_jitter;
                 proc.next_claim.proc |= SHARED;
                 proc.backoff = Backoff { min: SECOND, max: 600 * SECOND };
                 proc.queue = Some(Queue { max_pending: 10_000, ..Queue::default() });
@@ -356,7 +372,7 @@ impl Topics {
         let next = self.first_after(&key.0, offset).min(self.now.kept(&key.0).end);
         let proc = self.proc(key);
         (proc.info.next, proc.info.reclaims, proc.suspect_until) = (next, 0, 0);
-        (proc.was_sought, proc.pause_ends) = (true, None);
+        (proc.was_sought, proc.pause_ends, proc.last_failure) = (true, None, None);
         match &mut proc.queue {
             Some(queue) => queue.retries.clear(),
             // Skip a claim number, so that records offered before the seek cannot be claimed.
@@ -438,6 +454,9 @@ impl Proc {
     }
 
     fn end_serial(&mut self, claim: &Claim, stamp: u64, delay: Option<u64>) {
+        if claim.fate != Fate::Returned {
+            self.last_failure = None;
+        }
         let Self { info, claim_ends, suspect_until, .. } = self;
         (info.claim, *claim_ends) = (None, None);
         match (claim.fate, &info.rules.on_max_reclaims) {

@@ -80,13 +80,27 @@ impl Topics {
         }
     }
 
-    pub(super) fn cancel(&mut self, topic: &Bytes, id: ScheduleId) -> bool {
+    pub(super) fn cancel(&mut self, topic: &Bytes, id: ScheduleId, frees_key: bool) -> bool {
         if !self.now.schedule(topic).any(|other| other == id) {
             self.reached.add(CoveragePoint::CancelledLate);
             return false;
         }
         self.reached.add(CoveragePoint::ScheduleCancelled);
-        self.topic(topic).schedule.remove(&id).is_some()
+        let topic = self.topic(topic);
+        topic.schedule.remove(&id);
+        let is_of = |(_, receipt): &(u64, Receipt)| {
+            let numbers = receipt.first.seq..receipt.first.seq + u64::from(receipt.count);
+            receipt.is_scheduled && numbers.contains(&id.number)
+        };
+        let key = topic.keys.remove(&id).filter(|key| topic.seen.get(key).is_some_and(is_of));
+        let Some(key) = key else { return true };
+        if frees_key {
+            topic.seen.remove(&key);
+        } else {
+            topic.cancelled.insert(key);
+        }
+        self.reached.add_if(CoveragePoint::DedupeFreed, frees_key);
+        true
     }
 
     /// Publishes records, unless an earlier commit stored the same deduplication key and that key
@@ -111,7 +125,12 @@ impl Topics {
             is_duplicate: false,
         };
         if let Some(Dedupe { key, window }) = dedupe {
+            let keeps_key = receipt.is_scheduled && self.version >= 7;
             let (ends, topic) = (self.stamp + window, self.topic(topic));
+            for place in (0..receipt.count).filter(|_| keeps_key) {
+                topic.keys.insert(receipt.first.plus(place.into()).into(), key.clone());
+            }
+            topic.cancelled.remove(key);
             topic.seen.insert(key.clone(), (ends, receipt));
             topic.swept_at = Some(topic.swept_at.unwrap_or(u64::MAX).min(ends + SECOND));
         }

@@ -9,6 +9,7 @@ use ring_core::ids::len_u64;
 use ring_core::shard::command::Outcome;
 use ring_core::shard::topic::command::{Grant, ProcStep, TopicError, TopicOutcome};
 use ring_core::shard::topic::id::ClaimId;
+use twox_hash::XxHash64;
 
 use super::{Claim, Fate, Parts, Proc, ProcKey, SECOND, Topics};
 use crate::coverage::CoveragePoint;
@@ -39,6 +40,7 @@ pub(super) struct Retry {
     attempts: u32,
     /// Whether the records are delivered one at a time.
     is_split: bool,
+    timeouts: u32,
     pub(super) due: u64,
 }
 
@@ -101,6 +103,12 @@ impl Topics {
             } else {
                 let was_extended = open.was_extended;
                 self.end_claim(key, id, Fate::Failed, None);
+                let Claim { is_dead, timeouts, .. } = self.claims[&(key.0.clone(), id)];
+                if self.version >= 7 && !is_dead {
+                    let retry = self.queue(key).retries.last_mut().expect("the claim has failed");
+                    retry.timeouts = timeouts + 1;
+                    self.reached.add_if(CoveragePoint::TimedOutAgain, timeouts > 0);
+                }
                 self.reached.add(CoveragePoint::SharedTimedOut);
                 self.reached.add_if(CoveragePoint::ExtensionEnded, was_extended);
             }
@@ -116,8 +124,9 @@ impl Topics {
             let next = self.now.procs[key].info.next;
             let new = next..end.min(next + self.queue(key).room_for_new.min(count.into()));
             let end = self.fitting_end(&key.0, new);
-            let (seqs, attempts) = self.proc(key).next_records(end, stamp, count);
+            let (seqs, attempts, timeouts) = self.proc(key).next_records(end, stamp, count);
             let id = self.issue(key, seqs.clone(), attempts, holder);
+            self.claims.entry((key.0.clone(), id)).and_modify(|claim| claim.timeouts = timeouts);
             let open = Open { seqs, ends: stamp + timeout, was_extended: false };
             self.queue(key).open.insert(id.number, open);
             self.reached.add_if(CoveragePoint::RetryGranted, attempts > 0);
@@ -171,21 +180,24 @@ impl Proc {
     /// Removes an ended claim. Queues the claim's records for another delivery, unless the records
     /// are finished.
     pub(super) fn end_shared(&mut self, number: u64, claim: &Claim, now: u64, delay: Option<u64>) {
-        let (seqs, attempts) = (claim.seqs.clone(), claim.attempts);
+        let (seqs, attempts, timeouts) = (claim.seqs.clone(), claim.attempts, claim.timeouts);
         let retry = match claim.fate {
             Fate::Open | Fate::Acked | Fate::Buried | Fate::Moved | Fate::Orphaned => None,
-            Fate::Returned => Some(Retry { seqs, attempts, is_split: false, due: now }),
+            Fate::Returned => Some(Retry { seqs, attempts, is_split: false, timeouts, due: now }),
             Fate::Failed => {
                 // A failure does not count as an attempt if the claim had several records, or if
                 // the claim was granted only to move its record to the dead-letter topic.
                 let counts = seqs.clone().count() == 1 && !claim.is_dead;
                 let attempts = attempts + u32::from(counts);
-                let least = if claim.is_dead { SECOND } else { 0 };
+                let (backoff, timeouts) = match claim.is_dead {
+                    true => (self.delay(attempts).max(SECOND), timeouts),
+                    false => (self.jittered_delay(seqs.start, attempts), 0),
+                };
                 let delay = match counts && self.is_exhausted(attempts) {
                     true => 0,
-                    false => delay.unwrap_or(self.delay(attempts).max(least)),
+                    false => delay.unwrap_or(backoff),
                 };
-                Some(Retry { seqs, attempts, is_split: true, due: now + delay })
+                Some(Retry { seqs, attempts, is_split: true, timeouts, due: now + delay })
             }
         };
         let queue = self.queue.as_mut().expect("the proc is shared");
@@ -193,21 +205,30 @@ impl Proc {
         queue.retries.extend(retry);
     }
 
+    /// The backoff of a record, less up to a fifth if the proc has jitter.
+    fn jittered_delay(&self, seq: u64, attempts: u32) -> u64 {
+        let mut input = (self.next_claim.proc << 1 >> 1).to_be_bytes().to_vec();
+        input.extend(seq.to_be_bytes());
+        input.extend(u64::from(attempts).to_be_bytes());
+        let most = if self.has_jitter { self.delay(attempts) / 1000 * 200 } else { 0 };
+        self.delay(attempts) - XxHash64::oneshot(0, &input) % (most + 1)
+    }
+
     /// Takes the records for the next claim. These are the records of the earliest due retry or, if
-    /// no retry is due, new records. Returns the `seq`s of the records and their number of failed
-    /// attempts.
-    fn next_records(&mut self, end: u64, stamp: u64, count: u32) -> (Range<u64>, u32) {
+    /// no retry is due, new records. Returns the `seq`s of the records, and their numbers of failed
+    /// attempts and of consecutive timeouts.
+    fn next_records(&mut self, end: u64, stamp: u64, count: u32) -> (Range<u64>, u32, u32) {
         let queue = self.queue.as_mut().expect("the proc is shared");
         let most = queue.room().min(count.into());
         let Some(place) = queue.due_retry(stamp) else {
             let first = self.info.next;
             self.info.next = end.min(first + most);
-            return (first..self.info.next, 0);
+            return (first..self.info.next, 0, 0);
         };
-        let Retry { seqs, attempts, is_split, .. } = &mut queue.retries[place];
+        let Retry { seqs, attempts, is_split, timeouts, .. } = &mut queue.retries[place];
         let first = seqs.start;
         seqs.start = seqs.end.min(first + if *is_split { 1 } else { most });
-        let taken = (first..seqs.start, *attempts);
+        let taken = (first..seqs.start, *attempts, *timeouts);
         queue.retries.retain(|retry| !retry.seqs.is_empty());
         taken
     }
