@@ -178,7 +178,8 @@ pub use ring_core::shard::topic::headers::Headers;
 pub use ring_core::shard::topic::id::{ClaimId, ClaimToken, LogId, Offset, Position, ScheduleId};
 pub use ring_core::shard::topic::options::Backoff;
 pub use ring_core::shard::topic::query::{
-    Log, ProcInfo, ProcStatus, RecordPage, ScheduleInfo, TopicAnswer, TopicInfo, TopicQuery,
+    LastFailure, Log, ProcInfo, ProcStatus, RecordPage, ScheduleInfo, Timeouts, TopicAnswer,
+    TopicInfo, TopicQuery, TopicStatus,
 };
 pub use ring_core::shard::transaction::TransactionCounts;
 pub use ring_core::shard::transaction::command::{InDoubt, LockedKey, Op, OpenTransactions, TxnId};
@@ -193,6 +194,7 @@ pub use sys::fd_limit::raise_descriptor_limit;
 pub use topic::{
     Appends, Claim, CommitOptions, Committed, Logs, Proc, ProcOptions, ProcSettings, Processor,
     ProcessorOptions, ProcessorSettings, Prune, Record, RecordId, Records, Subscription, Topic,
+    Written, work,
 };
 pub use tracing::Dispatch;
 pub use transaction::Transaction;

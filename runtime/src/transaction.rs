@@ -1,7 +1,9 @@
 //! Transactions: atomic changes across partitions, semaphores and topics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
 use std::hash::{BuildHasher, RandomState};
+use std::ops::{Bound, RangeBounds};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -45,8 +47,11 @@ struct Gathered {
     /// The first value read, by partition and key.
     reads: BTreeMap<(Bytes, Bytes), Option<Value>>,
     scans: Vec<Op<Bytes>>,
-    /// The operations added by `expect`, `release` and `ack`.
+    /// The operations added by `expect`, `release`, `ack` and the like. The write of a key moves
+    /// here when an increment follows it.
     stated: Vec<Op<Bytes>>,
+    /// The keys that were incremented since their last write. Their values are unknown.
+    incremented: BTreeSet<(Bytes, Bytes)>,
     /// The last write, by partition and key.
     changes: BTreeMap<(Bytes, Bytes), Option<Bytes>>,
     /// The expiry of each key in `changes`. Keys with `Expiry::Never` have no entry.
@@ -172,13 +177,17 @@ impl Transaction {
     /// Reads a key. The transaction commits only if no other writer has changed the key since.
     ///
     /// # Errors
-    /// The same as [`Partition::get`].
+    /// [`Refused::Invalid`] if the transaction has incremented the key, and the errors of
+    /// [`Partition::get`].
     pub async fn get(
         &self,
         partition: &str,
         key: impl Into<Bytes>,
     ) -> Result<Option<Bytes>, Error> {
         let place = (name(partition), key.into());
+        if self.gathered.lock().incremented.contains(&place) {
+            return Err(Refused::Invalid { what: READ_AFTER_INCREMENT }.into());
+        }
         if let Some(known) = self.gathered.lock().known(&place) {
             return Ok(known);
         }
@@ -196,6 +205,9 @@ impl Transaction {
     pub async fn scan(&self, partition: &str, range: Range) -> Result<Vec<(Bytes, Bytes)>, Error> {
         if range.limit == Some(0) {
             return Ok(Vec::new());
+        }
+        if self.gathered.lock().has_increment_in(partition, &range) {
+            return Err(Refused::Invalid { what: READ_AFTER_INCREMENT }.into());
         }
         let own = self.gathered.lock().changes_in(partition, &range);
         let removed = len_u64(own.iter().filter(|(_, value)| value.is_none()).count());
@@ -243,10 +255,61 @@ impl Transaction {
         self.gathered.lock().change((name(partition), key.into()), None, Expiry::Never);
     }
 
+    /// Adds to a decimal 64-bit integer without reading it, so concurrent increments do not
+    /// conflict. An absent key counts as 0, and an existing key keeps its expiry. The transaction
+    /// cannot read the key afterwards. This needs version 7 of the cluster's data format.
+    ///
+    /// The commit fails with [`Error::Conflict`] if the value is not an integer, or if the sum
+    /// overflows or is outside `bounds`. [`Conflict::increment`] then gives the cause.
+    ///
+    /// ```
+    /// # async fn pay(node: &libring::Node) -> Result<(), libring::Error> {
+    /// let payment = node.transaction();
+    /// payment.increment("accounts", "ada", -30, 0..);
+    /// payment.increment("shop", "till", 30, ..);
+    /// payment.commit().await
+    /// # }
+    /// ```
+    pub fn increment(
+        &self,
+        partition: &str,
+        key: impl Into<Bytes>,
+        by: i64,
+        bounds: impl RangeBounds<i64>,
+    ) {
+        let inclusive = |bound: Bound<&i64>, step| match bound {
+            Bound::Included(&bound) => Some(Some(bound)),
+            Bound::Excluded(bound) => bound.checked_add(step).map(Some),
+            Bound::Unbounded => Some(None),
+        };
+        let both = inclusive(bounds.start_bound(), 1).zip(inclusive(bounds.end_bound(), -1));
+        let (min, max) = both.unwrap_or((Some(1), Some(0))); // No integer is within the bounds.
+        let (partition, key) = (name(partition), key.into());
+        let (place, gathered) = ((partition.clone(), key.clone()), &mut *self.gathered.lock());
+        if let Some(value) = gathered.changes.remove(&place) {
+            gathered.stated.push(write(place.clone(), value, gathered.expiries.remove(&place)));
+        }
+        gathered.stated.push(Op::Increment { partition, key, by, min, max });
+        gathered.incremented.insert(place);
+    }
+
     /// Makes the commit conditional on the key matching `expect`, ignoring the transaction's own
     /// writes. Combined with `put`, this is a compare-and-set.
     pub fn expect(&self, partition: &str, key: impl Into<Bytes>, expect: Expect<Bytes>) {
         let op = Op::Expect { partition: name(partition), key: key.into(), expect };
+        self.gathered.lock().stated.push(op);
+    }
+
+    /// Makes the commit conditional on the lease being held at that moment, without releasing it.
+    /// Several leases in one transaction must have names with the same `{partition}` prefix. This
+    /// needs version 7 of the cluster's data format.
+    pub fn expect_held(&self, lease: &Lease) {
+        self.expect_held_as(lease.name(), lease.holder().clone(), lease.token());
+    }
+
+    /// Like [`Transaction::expect_held`], for a named holder.
+    pub fn expect_held_as(&self, semaphore: &str, holder: impl Into<Bytes>, token: Token) {
+        let op = Op::ExpectHeld { name: name(semaphore), holder: holder.into(), token };
         self.gathered.lock().stated.push(op);
     }
 
@@ -316,7 +379,7 @@ impl Transaction {
     }
 
     async fn send(self) -> Result<Vec<LogId>, NotCommitted> {
-        let Gathered { reads, scans, stated, changes, expiries, mut logs } =
+        let Gathered { reads, scans, stated, changes, expiries, mut logs, incremented: _ } =
             self.gathered.into_inner();
         let remembered = reads.len() + scans.len();
         let reads = reads.into_iter().map(|((partition, key), found)| {
@@ -325,12 +388,7 @@ impl Transaction {
         });
         let changes = changes.into_iter().map(|(place, value)| {
             let expiry = expiries.get(&place).copied();
-            let (partition, key) = place;
-            match (value, expiry) {
-                (Some(value), Some(expiry)) => Op::PutWith { partition, key, value, expiry },
-                (Some(value), None) => Op::Put { partition, key, value },
-                (None, _) => Op::Delete { partition, key },
-            }
+            write(place, value, expiry)
         });
         let ops = reads.chain(scans).chain(stated.iter().cloned()).chain(changes);
         let ops = ops.chain(logs.take_ops()).collect();
@@ -352,7 +410,9 @@ impl Transaction {
         let place = usize::try_from(conflict.op).unwrap_or(usize::MAX).checked_sub(remembered);
         Err(match place.and_then(|place| stated.get(place)) {
             None => NotCommitted::Stale(conflict),
-            Some(Op::Release { .. }) => NotCommitted::Failed(SemaphoreError::NotHeld.into()),
+            Some(Op::Release { .. } | Op::ExpectHeld { .. }) => {
+                NotCommitted::Failed(SemaphoreError::NotHeld.into())
+            }
             Some(_) => NotCommitted::Failed(Error::Conflict(conflict)),
         })
     }
@@ -389,6 +449,7 @@ impl Gathered {
                 self.expiries.insert(place.clone(), expiry);
             }
         }
+        self.incremented.remove(&place);
         self.changes.insert(place, value);
     }
 
@@ -396,6 +457,12 @@ impl Gathered {
     fn known(&self, place: &(Bytes, Bytes)) -> Option<Option<Bytes>> {
         let read = || Some(self.reads.get(place)?.as_ref().map(|found| found.value.clone()));
         self.changes.get(place).cloned().or_else(read)
+    }
+
+    fn has_increment_in(&self, partition: &str, range: &Range) -> bool {
+        let first = self.incremented.range((name(partition), range.from.clone())..).next();
+        first
+            .is_some_and(|(of, key)| of == partition && range.to.as_ref().is_none_or(|to| key < to))
     }
 
     fn changes_in(&self, partition: &str, range: &Range) -> Vec<(Bytes, Option<Bytes>)> {
@@ -438,10 +505,24 @@ fn condition(partition: &str, range: &Range, items: &[Item], is_cut: bool) -> Op
     Op::ExpectRange { partition: name(partition), from, to, keys, revision }
 }
 
+fn write(
+    (partition, key): (Bytes, Bytes),
+    value: Option<Bytes>,
+    expiry: Option<Expiry>,
+) -> Op<Bytes> {
+    match (value, expiry) {
+        (Some(value), Some(expiry)) => Op::PutWith { partition, key, value, expiry },
+        (Some(value), None) => Op::Put { partition, key, value },
+        (None, _) => Op::Delete { partition, key },
+    }
+}
+
 fn name(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
+const READ_AFTER_INCREMENT: &str =
+    "a read of a key that this transaction has incremented: read the key first";
 /// The maximum backoff after the first conflict. It doubles with each conflict, up to `PAUSE_MAX`.
 const PAUSE_FIRST: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(250);

@@ -29,3 +29,4 @@ mod tls;
 mod topic;
 mod transaction;
 mod transport;
+mod workers;

@@ -391,7 +391,8 @@ async fn a_dead_letter_names_its_origin_and_is_replayed_once() {
         assert_eq!(first.unwrap() + second.unwrap(), 1);
         assert_eq!(text(&node, topic.name()).await, "aa");
         let again = claim(&topic.existing_proc("work")).await;
-        assert_eq!((again.logs[0].id.seq, again.reclaims, again.headers(0)), (1, 0, traced()));
+        let headers = Headers::new([("trace", "17"), (Headers::REPLAY_ID, &id)]).unwrap();
+        assert_eq!((again.logs[0].id.seq, again.reclaims, again.headers(0)), (1, 0, headers));
     }
 }
 

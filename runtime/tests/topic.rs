@@ -406,8 +406,8 @@ async fn a_disabled_proc_is_reported_to_each_kind_of_consumer() {
         processor.stop().await;
     }
     heard.wait(
-        "proc \"work\" of topic \"jobs\" is disabled and delivers no records: fix the cause, then \
-         run `ring topic resume work`",
+        "proc \"work\" of topic \"jobs\" is disabled and delivers no records. `ring topic procs \
+         jobs` shows its last error: fix the cause, then run `ring topic resume work`",
     );
     node.wait_for_procs(&["work", "typo"], MINUTE).await.unwrap();
     let warnings = heard.lines("the wait for procs ");

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use libring::{Bytes, Error, Expect, Range, Refused, SemaphoreError, Transaction};
+use libring::{Bytes, Error, Expect, KeyError, Range, Refused, SemaphoreError, Transaction};
 use tokio::task::JoinSet;
 
 use crate::common::{members, one, open_all};
@@ -187,4 +187,45 @@ async fn empty_and_widest_transactions_commit_and_larger_ones_are_refused() {
     assert!(matches!(t.commit().await, Err(Error::Refused(Refused::Invalid { .. }))));
     let forgotten = async { while !node.open_transactions(MINUTE).await.unwrap().is_empty() {} };
     tokio::time::timeout(MINUTE, forgotten).await.expect("nothing stays open");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_increments_never_conflict_and_keep_their_bounds() {
+    let nodes = open_all(&members(3, None)).await;
+    nodes[0].partition("stock").put("n", "20").await.unwrap();
+    let mut buyers = JoinSet::new();
+    for (buyer, node) in nodes.iter().cycle().take(32).enumerate() {
+        let t = node.transaction().with_deadline(MINUTE);
+        t.increment(&format!("basket-{}", buyer % 8), "n", 1, ..);
+        t.increment("stock", "n", -1, 0..);
+        buyers.spawn(t.commit());
+    }
+    let refusals = buyers.join_all().await.into_iter().filter_map(Result::err);
+    let cause = |error| if let Error::Conflict(it) = error { it.increment } else { None };
+    assert_eq!(refusals.map(cause).collect::<Vec<_>>(), [Some(KeyError::OutOfBounds); 12]);
+
+    let (t, mut sold) = (nodes[0].transaction(), 0);
+    for basket in 0..8 {
+        sold += number(&t, &format!("basket-{basket}")).await.unwrap();
+    }
+    assert_eq!((sold, number(&t, "stock").await), (20, Ok(0)));
+    t.increment("stock", "n", 1, ..);
+    assert!(matches!(t.get("stock", "n").await, Err(Error::Refused(Refused::Invalid { .. }))));
+}
+
+#[tokio::test]
+async fn a_commit_can_depend_on_a_lease_that_it_keeps() {
+    let node = one(4).await;
+    let lease = node.election("boss").elect("me").await.unwrap();
+    let (name, holder, token) = (lease.name().to_owned(), lease.holder().clone(), lease.token());
+    let commit = async |value: &'static str| {
+        let t = node.transaction();
+        t.expect_held_as(&name, holder.clone(), token);
+        ["a", "b", "c"].into_iter().for_each(|partition| t.put(partition, "n", value));
+        t.commit().await
+    };
+    assert_eq!((commit("1").await, lease.is_held()), (Ok(()), true));
+    lease.release().await.unwrap();
+    assert_eq!(commit("2").await, Err(SemaphoreError::NotHeld.into()));
+    assert_eq!(number(&node.transaction(), "a").await, Ok(1));
 }

@@ -125,10 +125,14 @@ impl Operation {
             TopicAction::Write(TopicCommand::Commit { .. } | TopicCommand::Publish { .. }) => {
                 Self::on("commit to topic", topic)
             }
-            TopicAction::Write(TopicCommand::Cancel(_)) => Self::on("cancel in topic", topic),
+            TopicAction::Write(TopicCommand::Cancel(_) | TopicCommand::CancelAndFree(_)) => {
+                Self::on("cancel in topic", topic)
+            }
             TopicAction::Write(TopicCommand::Delete) => Self::on("delete of topic", topic),
             TopicAction::Write(TopicCommand::Collect(_)) => Self::on("gc of topic", topic),
-            TopicAction::Write(TopicCommand::Retain(_)) => Self::on("retain of topic", topic),
+            TopicAction::Write(TopicCommand::Retain(_) | TopicCommand::RetainFinished(_)) => {
+                Self::on("retain of topic", topic)
+            }
             TopicAction::Ask { query, shard } => match query {
                 TopicQuery::Range { .. } | TopicQuery::Page { .. } => {
                     Self::on("range of topic", topic)
@@ -136,18 +140,21 @@ impl Operation {
                 TopicQuery::Tail { .. } | TopicQuery::Follow { .. } => {
                     Self::on("tail of topic", topic)
                 }
-                TopicQuery::Info => Self::on("info of topic", topic),
+                TopicQuery::Info | TopicQuery::Describe | TopicQuery::WasCancelled { .. } => {
+                    Self::on("info of topic", topic)
+                }
                 TopicQuery::Schedule => Self::on("read of the schedule of topic", topic),
                 TopicQuery::LastAttempt { name, .. } => Self::on("reclaim for proc", name),
                 TopicQuery::Next { name, .. }
                 | TopicQuery::Poll { name, .. }
+                | TopicQuery::Granted { name, .. }
                 | TopicQuery::Claims { name, .. } => Self::on("claim from proc", name),
                 TopicQuery::Proc { name, waits: true } => Self::on("wait for proc", name),
-                TopicQuery::Proc { name, waits: false } | TopicQuery::Inspect { name } => {
-                    Self::on("inspect of proc", name)
-                }
+                TopicQuery::Proc { name, waits: false }
+                | TopicQuery::Inspect { name }
+                | TopicQuery::Diagnose { name } => Self::on("inspect of proc", name),
                 TopicQuery::Find => Self::on("lookup of proc", topic),
-                TopicQuery::Topics => Self::new("list of topics"),
+                TopicQuery::Topics | TopicQuery::DescribeAll => Self::new("list of topics"),
                 TopicQuery::Procs { .. } | TopicQuery::InspectAll { .. } if shard.is_some() => {
                     Self::new("list of procs")
                 }
@@ -178,6 +185,7 @@ impl Operation {
             ProcOp::Ack(_) | ProcOp::End { ending: Ending::Ack, .. } => "ack for proc",
             ProcOp::Reclaim(_)
             | ProcOp::Bury(_)
+            | ProcOp::StoreError(_)
             | ProcOp::End { ending: Ending::Fail { .. } | Ending::Bury, .. } => "reclaim for proc",
             ProcOp::Return { .. } | ProcOp::End { ending: Ending::Return, .. } => {
                 "give-back of a claim to proc"
@@ -194,8 +202,9 @@ impl Operation {
             | Op::ExpectRange { partition, .. }
             | Op::Put { partition, .. }
             | Op::PutWith { partition, .. }
+            | Op::Increment { partition, .. }
             | Op::Delete { partition, .. } => partition,
-            Op::Release { name, .. } => name,
+            Op::Release { name, .. } | Op::ExpectHeld { name, .. } => name,
             Op::Topic { topic, .. } => topic,
         });
         match ops.split_first() {

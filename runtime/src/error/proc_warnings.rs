@@ -6,8 +6,9 @@ use ring_core::shard::topic::id::Offset;
 #[must_use]
 pub fn explain_disabled(topic: &str, name: &str) -> String {
     format!(
-        "proc {name:?} of topic {topic:?} is disabled and delivers no records: fix the cause, then \
-         run `ring topic resume {}`",
+        "proc {name:?} of topic {topic:?} is disabled and delivers no records. `ring topic procs \
+         {}` shows its last error: fix the cause, then run `ring topic resume {}`",
+        argument(topic),
         argument(name)
     )
 }

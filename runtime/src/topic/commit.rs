@@ -44,6 +44,8 @@ pub struct Committed {
     /// True if an earlier commit had the same deduplication key. In that case nothing was added,
     /// and the ids refer to the earlier commit's records.
     pub is_duplicate: bool,
+    /// True if this is a duplicate, and a scheduled record of the earlier commit was cancelled.
+    pub is_cancelled: bool,
 }
 
 /// The records of one transaction, grouped by topic and due time. Used by bindings, which submit
@@ -90,9 +92,16 @@ impl Topic {
     /// # Errors
     /// See [`Topic`].
     pub async fn cancel(&self, id: ScheduleId) -> Result<bool, Error> {
-        let reply = self.call(TopicAction::Write(TopicCommand::Cancel(id))).await?;
-        let Reply::Topic(TopicOutcome::Cancelled(removed)) = reply else { return wrong(&reply) };
-        Ok(removed)
+        self.unschedule(TopicCommand::Cancel(id)).await
+    }
+
+    /// Like [`Topic::cancel`], but also frees the deduplication key with which the record was
+    /// committed. It needs version 7 of the cluster's data format.
+    ///
+    /// # Errors
+    /// See [`Topic`].
+    pub async fn cancel_and_free_key(&self, id: ScheduleId) -> Result<bool, Error> {
+        self.unschedule(TopicCommand::CancelAndFree(id)).await
     }
 
     /// Returns the number of scheduled records, and when the first of them is due.
@@ -102,6 +111,12 @@ impl Topic {
     pub async fn scheduled(&self) -> Result<ScheduleInfo, Error> {
         let answer = self.ask(TopicQuery::Schedule).await?;
         if let TopicAnswer::Schedule(info) = answer { Ok(info) } else { wrong_answer(answer) }
+    }
+
+    async fn unschedule(&self, command: TopicCommand<Bytes>) -> Result<bool, Error> {
+        let reply = self.call(TopicAction::Write(command)).await?;
+        let Reply::Topic(TopicOutcome::Cancelled(removed)) = reply else { return wrong(&reply) };
+        Ok(removed)
     }
 
     async fn publish(
@@ -121,10 +136,9 @@ impl Topic {
             let ids = self.commit_all(records.bodies).await?;
             return Ok(Committed { ids, ..Committed::default() });
         }
-        let reply =
-            self.call(TopicAction::Write(TopicCommand::Publish { records, dedupe })).await?;
+        let (reply, is_cancelled) = self.write(TopicCommand::Publish { records, dedupe }).await?;
         let Reply::Topic(TopicOutcome::Published(receipt)) = reply else { return wrong(&reply) };
-        Ok(receipt.into())
+        Ok(Committed { is_cancelled, ..receipt.into() })
     }
 }
 
@@ -215,9 +229,9 @@ impl From<Receipt> for Committed {
         let ids = (0..count.into()).map(|place| first.plus(place));
         match is_scheduled {
             true => {
-                Self { ids: Vec::new(), scheduled: ids.map(Into::into).collect(), is_duplicate }
+                Self { scheduled: ids.map(Into::into).collect(), is_duplicate, ..Self::default() }
             }
-            false => Self { ids: ids.collect(), scheduled: Vec::new(), is_duplicate },
+            false => Self { ids: ids.collect(), is_duplicate, ..Self::default() },
         }
     }
 }

@@ -12,7 +12,7 @@ use ring_core::error::Refused;
 use ring_core::ids::GroupId;
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::query::{
-    LISTED_MAX, ProcInfo, ProcStatus, TopicAnswer, TopicInfo, TopicQuery,
+    LISTED_MAX, ProcInfo, ProcStatus, TopicAnswer, TopicInfo, TopicQuery, TopicStatus,
 };
 use ring_core::time::Instant;
 use tokio::sync::oneshot;
@@ -25,21 +25,35 @@ use crate::shared::calls::Answer;
 use crate::sys::coop::on_any_executor;
 
 impl Node {
-    /// Lists all topics, sorted by name. The list is not a consistent snapshot.
+    /// Lists the topics to which a record was appended, sorted by name. The list is not a
+    /// consistent snapshot.
     ///
     /// # Errors
     /// See [`Topic`].
     pub async fn topics(&self) -> Result<Vec<TopicInfo>, Error> {
+        Ok(self.list_topics(TopicQuery::Topics).await?.into_iter().map(|it| it.info).collect())
+    }
+
+    /// Like [`Node::topics`], with the details of [`Topic::status`], and with the topics that have
+    /// only scheduled records.
+    ///
+    /// # Errors
+    /// See [`Topic`].
+    pub async fn topic_statuses(&self) -> Result<Vec<TopicStatus>, Error> {
+        self.list_topics(TopicQuery::DescribeAll).await
+    }
+
+    async fn list_topics(&self, query: TopicQuery) -> Result<Vec<TopicStatus>, Error> {
         let mut all = Vec::new();
-        self.list(TopicQuery::Topics, None, |answer| {
-            let TopicAnswer::Topics(page) = answer else { return wrong_answer(answer) };
-            let next =
-                page.get(LISTED_MAX - 1).map(|last| (last.topic.clone(), TopicQuery::Topics));
+        self.list(query.clone(), None, |answer| {
+            let answer = answer.since_7();
+            let TopicAnswer::Described(page) = answer else { return wrong_answer(answer) };
+            let next = page.get(LISTED_MAX - 1).map(|it| (it.info.topic.clone(), query.clone()));
             all.extend(page);
             Ok(next)
         })
         .await?;
-        all.sort_by(|a, b| a.topic.cmp(&b.topic));
+        all.sort_by(|a, b| a.info.topic.cmp(&b.info.topic));
         Ok(all)
     }
 
@@ -115,6 +129,8 @@ impl Node {
     /// therefore covers records that the procs produce for each other. With no names, it waits for
     /// all procs except those that [`Topic::replay`] creates.
     ///
+    /// The name of a processor with several sources stands for all its procs.
+    ///
     /// The call waits for retries, but not for scheduled records.
     ///
     /// A disabled or missing proc counts as done. A warning is logged if a named proc is missing or
@@ -135,7 +151,7 @@ impl Node {
     }
 
     async fn wait_for_procs_until(&self, names: &[&str], end: Instant) -> Result<(), Error> {
-        let mut procs = self.procs_named(names).await?;
+        let mut procs = self.procs_named(names, end).await?;
         let mut before = None;
         // If two consecutive rounds find all procs done at the same positions, then all procs were
         // done at the same moment between the rounds.
@@ -166,7 +182,7 @@ impl Node {
         let mut missing: BTreeSet<&str> = names.iter().copied().collect();
         for ProcInfo { topic, name, lag, .. } in found {
             let (topic, name) = (show_name(topic), show_name(name));
-            missing.remove(&*name);
+            missing.retain(|given| *given != name && !is_proc_of(given, &topic, &name));
             if *lag > 0 {
                 let why = explain_disabled(&topic, &name);
                 self.warn_of_proc(&format!("the wait for procs ends with a lag of {lag}: {why}"));
@@ -175,12 +191,12 @@ impl Node {
         for name in missing {
             self.warn_of_proc(&format!(
                 "the wait for procs skips {name:?}: there is no such proc. Check the name with \
-                 `ring topic procs`; a processor with several sources has procs named NAME__TOPIC"
+                 `ring topic procs`"
             ));
         }
     }
 
-    async fn procs_named(&self, names: &[&str]) -> Result<Vec<Proc>, Error> {
+    async fn procs_named(&self, names: &[&str], end: Instant) -> Result<Vec<Proc>, Error> {
         let mut procs = Vec::new();
         if names.is_empty() {
             for ProcInfo { topic, name, .. } in self.procs().await? {
@@ -192,8 +208,22 @@ impl Node {
                 }
             }
         }
+        let mut missing = Vec::new();
         for name in names {
-            procs.extend(unless_gone(self.find_proc(name).await)?);
+            match unless_gone(self.find_proc(name).await)? {
+                Some(proc) => procs.push(proc),
+                None => missing.push(name),
+            }
+        }
+        // A name that is no proc may be a processor. An outage of an unrelated shard must not fail
+        // the wait.
+        let within = (self.time_until(end) / 2).min(self.inner.shared.options.deadline);
+        let all = if missing.is_empty() { Vec::new() } else { self.procs_within(within).await?.0 };
+        for ProcInfo { topic, name, .. } in all {
+            let (topic, name) = (show_name(&topic), show_name(&name));
+            if missing.iter().any(|processor| is_proc_of(processor, &topic, &name)) {
+                procs.push(self.topic(&topic).existing_proc(&name));
+            }
         }
         Ok(procs)
     }
@@ -275,6 +305,11 @@ async fn take_answered(
         Poll::Pending
     })
     .await
+}
+
+/// Whether a proc is that of a processor with several sources.
+fn is_proc_of(processor: &str, topic: &str, proc: &str) -> bool {
+    proc.strip_prefix(processor).and_then(|rest| rest.strip_prefix("__")) == Some(topic)
 }
 
 fn statuses_in(answer: TopicAnswer) -> Result<Vec<ProcStatus>, Error> {

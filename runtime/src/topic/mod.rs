@@ -9,7 +9,8 @@
 //! | `settings.rs` | the options of procs |
 //! | `replay.rs` | moving dead letters back to their source topics |
 //! | `lists.rs` | operations on all topics or all procs |
-//! | `processor.rs` | handlers that claim and process records automatically |
+//! | `processor.rs`, `work/` | handlers that process records automatically; their loop |
+//! | `writes.rs` | warnings about writes |
 
 mod commit;
 mod lists;
@@ -18,12 +19,15 @@ mod processor;
 mod records;
 mod replay;
 mod settings;
+pub mod work;
+mod writes;
 
 pub use commit::{Appends, CommitOptions, Committed};
 pub use proc::{Claim, Proc, Subscription};
 pub use processor::{Processor, ProcessorOptions, ProcessorSettings};
 pub use records::{Logs, Record, RecordId, Records};
 pub use settings::{ProcOptions, ProcSettings};
+pub use writes::Written;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +38,7 @@ use ring_core::ids::len_u64;
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::command::{Excess, Retention, TopicCommand, TopicError, TopicOutcome};
 use ring_core::shard::topic::id::LogId;
-use ring_core::shard::topic::query::{TopicAnswer, TopicInfo, TopicQuery};
+use ring_core::shard::topic::query::{TopicAnswer, TopicInfo, TopicQuery, TopicStatus};
 use ring_core::time::nanos;
 
 use crate::error::Error;
@@ -159,12 +163,23 @@ impl Topic {
         if let TopicAnswer::Topic(info) = answer { Ok(info) } else { wrong_answer(answer) }
     }
 
+    /// Like [`Topic::info`], with the number of scheduled records. It also succeeds for a topic
+    /// that has only scheduled records.
+    ///
+    /// # Errors
+    /// The same as [`Topic::info`].
+    pub async fn status(&self) -> Result<TopicStatus, Error> {
+        let answer = self.ask(TopicQuery::Describe).await?.since_7();
+        let TopicAnswer::Described(mut all) = answer else { return wrong_answer(answer) };
+        all.pop().ok_or(TopicError::NoTopic.into())
+    }
+
     /// Prunes the topic once, and returns the number of records removed.
     ///
     /// # Errors
     /// The same as [`Topic::info`].
     pub async fn gc(&self, prune: Prune) -> Result<u64, Error> {
-        let reply = self.call(TopicAction::Write(TopicCommand::Collect(prune.into()))).await?;
+        let (reply, _) = self.write(TopicCommand::Collect(prune.into())).await?;
         let Reply::Topic(TopicOutcome::Collected(count)) = reply else { return wrong(&reply) };
         Ok(count)
     }
@@ -177,7 +192,17 @@ impl Topic {
     pub async fn retain(&self, prune: Prune, interval: Duration) -> Result<(), Error> {
         let retention = Retention { excess: prune.into(), interval: nanos(interval) };
         let retention = (prune != Prune::default()).then_some(retention);
-        self.call(TopicAction::Write(TopicCommand::Retain(retention))).await.map(|_| ())
+        self.write(TopicCommand::Retain(retention)).await.map(|_| ())
+    }
+
+    /// Like [`Topic::retain`], but the rule removes only finished records: while the topic has no
+    /// proc, it removes nothing. It needs version 7 of the cluster's data format.
+    ///
+    /// # Errors
+    /// [`Refused::Invalid`](crate::Refused::Invalid) if `prune` has no limit. See also [`Topic`].
+    pub async fn retain_finished(&self, prune: Prune, interval: Duration) -> Result<(), Error> {
+        let retention = Retention { excess: prune.into(), interval: nanos(interval) };
+        self.write(TopicCommand::RetainFinished(retention)).await.map(|_| ())
     }
 
     /// Removes the topic's records, scheduled records, deduplication keys and retention rule. A

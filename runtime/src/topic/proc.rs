@@ -17,13 +17,16 @@ use ring_core::shard::semaphore::command::countable;
 use ring_core::shard::topic::command::{OnMaxReclaims, ProcOp, ProcRules, TopicError};
 use ring_core::shard::topic::headers::{ERROR_BYTES_MAX, Headers};
 use ring_core::shard::topic::id::{ClaimToken, LogId, Offset, is_subscription};
-use ring_core::shard::topic::query::{Log, ProcInfo, ProcStatus, TopicAnswer, TopicQuery};
+use ring_core::shard::topic::query::{
+    LastFailure, Log, ProcInfo, ProcStatus, TopicAnswer, TopicQuery,
+};
 use ring_core::time::Instant;
 use tokio::sync::{Mutex, oneshot};
 
-use super::{CommitOptions, ProcOptions, ProcSettings, Topic, accepted, nanos, wrong_answer};
+use super::{
+    CommitOptions, ProcOptions, ProcSettings, Topic, accepted, nanos, unless_gone, wrong_answer,
+};
 use crate::error::Error;
-use crate::error::proc_warnings::explain_ignored_offset;
 use crate::node::Node;
 use crate::shared::calls::{Answer, wrong};
 use crate::sys::coop::on_any_executor;
@@ -55,8 +58,6 @@ pub struct Claim {
     /// number of failed attempts to process the record.
     pub reclaims: u32,
     headers: Vec<Headers>,
-    /// Whether the proc delays the next delivery after a failure.
-    pub(super) has_backoff: bool,
     /// The earliest [`Instant`] at which the claim can time out. All clones share this value, so
     /// they all see an extension.
     until: Option<Arc<AtomicU64>>,
@@ -277,40 +278,26 @@ impl Node {
         wait: Duration,
         claimer: Claimer,
     ) -> Result<Claiming, Error> {
-        let deadline = procs.iter().map(|proc| proc.topic.deadline).max().unwrap_or_default();
-        let deadline = Some(deadline.saturating_add(wait));
-        let (procs, given) = procs.iter().map(|it| (it.source.clone(), it.given.clone())).unzip();
-        let (skips_disabled, ahead) = match claimer {
-            Claimer::One => (false, 0),
-            Claimer::Any { ahead } => (true, ahead),
-        };
-        let wish = ClaimWish { procs, count, wait, skips_disabled };
-        let action = TopicAction::ClaimWith { wish, given, ahead };
+        let (action, deadline) = claim_action(procs, count, wait, claimer);
         let ((sender, answer), shared) = (oneshot::channel(), self.inner.shared.clone());
         let done = move |_, result| {
             if let Err(unheard) = sender.send(result) {
                 shared.calls.on_unheard(&unheard);
             }
         };
-        let request = self.submit("", Action::Topic(action), deadline, done)?;
+        let request = self.submit("", action, Some(deadline), done)?;
         Ok(Claiming { node: self.clone(), request, answer })
     }
 }
 
 impl Claiming {
     pub(super) async fn answer(&mut self) -> Result<Option<Claim>, Error> {
-        let reply = accepted(
-            on_any_executor(&mut self.answer).await.unwrap_or(Err(Refused::Halted.into()))?,
-        )?;
-        if matches!(reply, Reply::Claimed(None)) {
-            return Ok(None);
-        }
-        let Reply::Delivered(delivery) = reply else { return wrong(&reply) };
-        let Delivery { claimed, headers, has_backoff, .. } = *delivery;
-        let Claimed { token, logs, reclaims, until } = claimed;
-        let (until, node) = (until.map(|until| Arc::new(until.0.into())), self.node.clone());
-        let is_reclaimed = Arc::new(AtomicBool::new(false));
-        Ok(Some(Claim { logs, token, reclaims, headers, has_backoff, until, is_reclaimed, node }))
+        let reply =
+            on_any_executor(&mut self.answer).await.unwrap_or(Err(Refused::Halted.into()))?;
+        Ok(delivery_in(reply)?.map(|delivery| {
+            let until = delivery.claimed.until.map(|until| Arc::new(until.0.into()));
+            Claim::new(&self.node, *delivery, until)
+        }))
     }
 }
 
@@ -350,6 +337,16 @@ impl Proc {
     /// shared), and [`Refused::Invalid`] if `settings` has an offset. See also [`Proc::inspect`].
     pub async fn update(&self, settings: ProcSettings) -> Result<(), Error> {
         self.change(ProcOp::Configure { options: settings.0.into(), creates: false }).await
+    }
+
+    /// Creates the proc, or applies this handle's options to it and keeps its other options. Unlike
+    /// [`Proc::update`], it works with every version of the cluster's data format. Returns the
+    /// proc's state before the call, if it existed.
+    ///
+    /// # Errors
+    /// The same as [`Proc::create`].
+    pub async fn apply_options(&self) -> Result<Option<ProcStatus>, Error> {
+        self.apply(|found| !self.given.are_in(found)).await
     }
 
     /// Moves the proc to a position among the retained records. All open claims end, and all
@@ -392,6 +389,19 @@ impl Proc {
         if let TopicAnswer::Status(status) = answer { Ok(status) } else { wrong_answer(answer) }
     }
 
+    /// Like [`Proc::status`], but also returns why a serial proc's last claim failed. The cause is
+    /// kept until the proc moves on or is resumed. It is `None` before version 7 of the cluster's
+    /// data format.
+    ///
+    /// # Errors
+    /// The same as [`Proc::inspect`].
+    pub async fn diagnose(&self) -> Result<(ProcStatus, Option<LastFailure>), Error> {
+        let query = TopicQuery::Diagnose { name: self.source.name.clone() };
+        let answer = self.topic.ask(query).await?.since_7();
+        let TopicAnswer::Diagnosis(status, failure) = answer else { return wrong_answer(answer) };
+        Ok((status, failure))
+    }
+
     /// Stops delivery. Unacked records are retained, and an open claim stays valid.
     ///
     /// # Errors
@@ -420,27 +430,44 @@ impl Proc {
         TopicQuery::Proc { name: self.source.name.clone(), waits }
     }
 
-    /// Creates the proc of a processor (a loop that runs a handler on each claim), and returns its
-    /// reclaim timeout. If the proc already exists (`found`), only the options that were set
-    /// explicitly are applied.
-    pub(super) async fn prepare(
+    /// Like [`Proc::apply_options`], for a processor that starts. It always writes, so that the
+    /// node reports a disabled proc again.
+    pub(super) async fn prepare(&self) -> Result<Option<ProcStatus>, Error> {
+        self.apply(|_| true).await
+    }
+
+    async fn apply(
         &self,
-        found: Option<&ProcInfo>,
-    ) -> Result<Option<Duration>, Error> {
+        must_write: impl FnOnce(&ProcStatus) -> bool,
+    ) -> Result<Option<ProcStatus>, Error> {
         let (offset, _) = self.options()?;
-        if let Some(offset) = found.and_then(|info| self.given.ignored_offset(info)) {
-            self.topic.node.warn_of_proc(&explain_ignored_offset(self.name(), offset));
-        }
-        let before = found.map(|info| info.rules.clone()).unwrap_or_default();
-        let rules = self.given.over(&before);
-        let timeout = rules.reclaim_timeout.map(Duration::from_nanos);
-        match self.given.exceeds_rules() {
-            true => self.configure(self.given.clone()).await?,
-            false => {
-                self.change(ProcOp::Create { offset, updates: rules != before, rules }).await?
+        let query = TopicQuery::Inspect { name: self.source.name.clone() };
+        let answer = unless_gone(self.topic.ask(query).await)?;
+        let has_version_6 = matches!(answer, Some(TopicAnswer::Status(_)));
+        let found = match answer.map(TopicAnswer::since_6) {
+            Some(TopicAnswer::Status(found)) => Some(found),
+            Some(other) => return wrong_answer(other),
+            None => None,
+        };
+        if let Some(found) = &found {
+            if self.given.shared.is_some_and(|shared| shared != found.is_shared) {
+                return Err(TopicError::WrongKind.into());
+            }
+            if !must_write(found) {
+                return Ok(Some(found.clone()));
             }
         }
-        Ok(timeout)
+        let shared = self.given.shared.filter(|&shared| shared);
+        let op = if has_version_6 || (GivenOptions { shared, ..self.given.clone() }).exceeds_rules()
+        {
+            ProcOp::Configure { options: self.given.clone().into(), creates: true }
+        } else {
+            // This replaces all rules, and so undoes a change that was made since the query.
+            let before = found.as_ref().map(|it| it.info.rules.clone()).unwrap_or_default();
+            let rules = self.given.over(&before);
+            ProcOp::Create { offset, updates: rules != before, rules }
+        };
+        self.change(op).await.map(|()| found)
     }
 
     /// Creates or changes the proc. Like `ProcOp::Create`, this fails on an existing shared proc,
@@ -462,6 +489,12 @@ impl Proc {
 }
 
 impl Claim {
+    pub(super) fn new(node: &Node, delivery: Delivery, until: Option<Arc<AtomicU64>>) -> Self {
+        let Delivery { claimed: Claimed { token, logs, reclaims, .. }, headers, .. } = delivery;
+        let (is_reclaimed, node) = (Arc::default(), node.clone());
+        Self { logs, token, reclaims, headers, until, is_reclaimed, node }
+    }
+
     /// A lower bound on the time until the claim expires, or `None` if it has no timeout.
     #[must_use]
     pub fn left(&self) -> Option<Duration> {
@@ -619,6 +652,31 @@ impl Drop for Claiming {
             Err(_) => drop(self.node.abandon(self.request)),
         }
     }
+}
+
+/// The call that claims from these procs, and its timeout.
+pub(super) fn claim_action(
+    procs: &[Proc],
+    count: u32,
+    wait: Duration,
+    claimer: Claimer,
+) -> (Action, Duration) {
+    let deadline = procs.iter().map(|proc| proc.topic.deadline).max().unwrap_or_default();
+    let (procs, given) = procs.iter().map(|it| (it.source.clone(), it.given.clone())).unzip();
+    let (skips_disabled, ahead) = match claimer {
+        Claimer::One => (false, 0),
+        Claimer::Any { ahead } => (true, ahead),
+    };
+    let wish = ClaimWish { procs, count, wait, skips_disabled };
+    (Action::Topic(TopicAction::ClaimWith { wish, given, ahead }), deadline.saturating_add(wait))
+}
+
+pub(super) fn delivery_in(reply: Reply) -> Result<Option<Box<Delivery>>, Error> {
+    let reply = accepted(reply)?;
+    if matches!(reply, Reply::Claimed(None)) {
+        return Ok(None);
+    }
+    if let Reply::Delivered(delivery) = reply { Ok(Some(delivery)) } else { wrong(&reply) }
 }
 
 /// Commits a transaction together with an ack. Returns no ids if the claim was already acked.

@@ -1,27 +1,26 @@
-//! Processors: loops that *claim* a topic's records (take them exclusively), run a handler on them,
-//! and commit the handler's output together with the ack.
+//! Processors: handlers that run on the claimed records of topics. A handler's output is committed
+//! together with the ack.
 //!
-//! The loops run on the node's own threads, and each run of a handler is a separate task. A handler
-//! that panics or hangs therefore cannot keep its claim open.
+//! The worker loop is in `work/`. This file has its settings, and runs each handler as a task.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::future::pending;
-use std::pin::{Pin, pin};
+use std::any::Any;
+use std::collections::BTreeSet;
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::call::{AHEAD_RUN_TIME, Failure, GivenOptions};
+use ring_core::call::{Failure, GivenOptions};
 use ring_core::error::Refused;
-use ring_core::shard::topic::command::{PERIOD_MIN, TopicError};
+use ring_core::shard::topic::command::TopicError;
 use ring_core::shard::topic::id::is_topic;
-use tokio::runtime::Handle;
-use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::{oneshot, watch};
 
-use super::proc::{Claimer, LONG_WAIT};
+use super::work::{Cancellation, Outcome, Report, Run, SetupError, WorkLoop};
 use super::{Claim, Proc, ProcOptions, ProcSettings};
 use crate::error::Error;
 use crate::node::Node;
@@ -50,12 +49,12 @@ pub struct ProcessorOptions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct ProcessorSettings {
-    from: Vec<String>,
-    to: Vec<String>,
-    count: u32,
-    concurrency: Option<usize>,
+    pub(super) from: Vec<String>,
+    pub(super) to: Vec<String>,
+    pub(super) count: u32,
+    pub(super) concurrency: Option<usize>,
     max_run_time: Option<Duration>,
-    proc: ProcSettings,
+    pub(super) proc: ProcSettings,
 }
 
 /// A processor running on this node. Dropping it stops it without waiting. Its procs remain.
@@ -63,25 +62,16 @@ pub struct ProcessorSettings {
 #[must_use = "a processor stops when it is dropped"]
 pub struct Processor {
     procs: Vec<Proc>,
-    stop: watch::Sender<bool>,
-    /// Receives the error that ended each loop. The channel closes when the last loop ends.
-    ended: mpsc::UnboundedReceiver<Error>,
+    work: WorkLoop,
+    end: watch::Receiver<End>,
 }
 
-type Run = Pin<Box<dyn Future<Output = Result<Vec<Bytes>, HandlerError>> + Send>>;
+/// Set when the loop has ended, with the error if one has stopped it.
+type End = Option<Option<Error>>;
 
-/// The state shared by the loops of one processor.
-struct Work {
-    node: Node,
-    options: ProcessorSettings,
-    /// The reclaim timeout of each input topic's proc when the processor started.
-    timeouts: BTreeMap<Bytes, Duration>,
-    /// Whether the latest run of the handler was short enough for the node to prefetch claims.
-    is_quick: AtomicBool,
-    handler: Arc<dyn Fn(Claim) -> Run + Send + Sync>,
-    executor: Handle,
-    stop: watch::Sender<bool>,
-    ended: mpsc::UnboundedSender<Error>,
+tokio::task_local! {
+    /// Identifies the processor whose handler the current task runs.
+    static CURRENT: watch::Receiver<End>;
 }
 
 impl Node {
@@ -91,8 +81,8 @@ impl Node {
     ///
     /// After an error, a panic or a claim timeout, the records are redelivered, and a handler that
     /// is still running is cancelled by dropping its future. The handler's other side effects may
-    /// therefore happen twice. The handler runs on the same executor as request handlers, and must
-    /// not block.
+    /// therefore happen twice. The handler runs on the same executor as request handlers, and
+    /// should not block: a handler that does cannot be cancelled.
     ///
     /// # Errors
     /// [`Refused::Invalid`] for invalid options, and the errors of [`Proc::create`].
@@ -135,55 +125,30 @@ impl Node {
     where
         F: Future<Output = Result<Vec<Bytes>, HandlerError>> + Send + 'static,
     {
-        options.check()?;
-        let (mut procs, mut timeouts) = (Vec::new(), BTreeMap::new());
-        for topic in &options.from {
-            let long = format!("{name}__{topic}");
-            let (usual, other) =
-                if options.from.len() > 1 { (&*long, name) } else { (name, &*long) };
-            let known = self.topic(topic).procs().await?;
-            let find = |name: &str| known.iter().find(|proc| proc.name == name);
-            let name = if find(other).is_some() && find(usual).is_none() { other } else { usual };
-            let proc = self.topic(topic).proc_with(name, options.proc.clone());
-            let prepared = proc.prepare(find(name)).await;
-            if matches!(prepared, Err(Error::Topic(TopicError::NameTaken))) {
-                self.explain_name_taken(topic, name).await;
+        let is_plain = !options.proc.0.exceeds_rules();
+        let prepared = self.prepare_work(name, options).await;
+        let prepared = prepared.map_err(|SetupError { error, explanation }| {
+            let Some(text) = explanation else { return error };
+            self.warn_of_proc(&text);
+            // A program that does not know shared procs expects this error.
+            if is_plain { TopicError::NameTaken.into() } else { error }
+        })?;
+        let executor = self.inner.executor().ok_or(Failure::Closed { maybe: false })?;
+        let (procs, handler) = (prepared.procs().to_vec(), Arc::new(handler));
+        let (ended, end) = watch::channel(None);
+        let (node, current) = (self.clone(), end.clone());
+        let on_run = move |run| {
+            let task = process(node.clone(), run, Arc::clone(&handler));
+            executor.spawn(CURRENT.scope(current.clone(), task));
+        };
+        let (node, proc) = (self.clone(), procs[0].name().to_owned());
+        let work = prepared.start(on_run, move |error| {
+            if let Some(error) = &error {
+                node.inner.shared.logger.run(|| tracing::warn!(proc, %error, "a processor stops"));
             }
-            let timeout = prepared?;
-            timeouts.extend(timeout.map(|timeout| (topic.clone().into(), timeout)));
-            procs.push(self.topic(topic).existing_proc(name));
-        }
-        let lists = match options.slots() {
-            slots if options.is_shared() || slots < procs.len() => vec![procs.clone(); slots],
-            _ => procs.iter().map(|proc| vec![proc.clone()]).collect(),
-        };
-        let (stop, (end, ended)) = (watch::Sender::new(false), mpsc::unbounded_channel());
-        let work = Arc::new(Work {
-            node: self.clone(),
-            options,
-            timeouts,
-            is_quick: AtomicBool::new(false),
-            handler: Arc::new(move |claim| Box::pin(handler(claim))),
-            executor: self.inner.executor().ok_or(Failure::Closed { maybe: false })?,
-            stop: stop.clone(),
-            ended: end,
+            ended.send_replace(Some(error));
         });
-        for list in lists {
-            self.spawn(Arc::clone(&work).serve(list));
-        }
-        Ok(Processor { procs, stop, ended })
-    }
-
-    /// Logs which of the two causes of [`TopicError::NameTaken`] applies.
-    async fn explain_name_taken(&self, topic: &str, name: &str) {
-        let Ok(found) = self.find_proc(name).await else { return };
-        let owner = found.topic().name();
-        let text = if owner == topic {
-            format!("the proc {name:?} is shared: use ProcessorSettings::shared")
-        } else {
-            format!("the proc {name:?} belongs to the topic {owner:?}, not to {topic:?}")
-        };
-        self.warn_of_proc(&text);
+        Ok(Processor { procs, work, end })
     }
 }
 
@@ -248,15 +213,20 @@ impl ProcessorSettings {
         Self { proc: given.into(), ..self }
     }
 
-    fn is_shared(&self) -> bool {
+    pub(super) fn is_shared(&self) -> bool {
         self.proc.0.shared == Some(true)
     }
 
-    fn slots(&self) -> usize {
+    pub(super) fn slots(&self) -> usize {
         self.concurrency.unwrap_or(if self.is_shared() { CONCURRENCY_DEFAULT } else { usize::MAX })
     }
 
-    fn check(&self) -> Result<(), Refused> {
+    /// `None` if claims are not extended.
+    pub(super) fn run_time(&self) -> Option<Duration> {
+        self.max_run_time.or(self.is_shared().then_some(RUN_TIME_DEFAULT))
+    }
+
+    pub(super) fn check(&self) -> Result<(), Refused> {
         let what = if self.from.is_empty() {
             "a processor without a topic to read from"
         } else if self.count == 0 || self.slots() == 0 {
@@ -286,249 +256,100 @@ impl Processor {
         &self.procs
     }
 
-    /// Stops claiming records and waits for the runs in progress and their acks.
-    pub async fn stop(mut self) {
-        self.stop.send_replace(true);
-        while self.ended.recv().await.is_some() {}
+    /// Stops claiming records and waits for the runs in progress and their acks. Inside one of the
+    /// processor's own handlers, it does not wait.
+    pub async fn stop(self) {
+        self.stop_after(None).await;
+    }
+
+    /// Like [`Processor::stop`], but waits for at most `limit`. It then cancels the handlers that
+    /// still run, and releases their claims without counting an attempt.
+    pub async fn stop_within(self, limit: Duration) {
+        self.stop_after(Some(limit)).await;
     }
 
     /// Resolves if the processor stops by itself, because one of its procs was destroyed or the
     /// node has stopped.
     pub async fn ended(&mut self) -> Error {
-        self.ended.recv().await.unwrap_or(Failure::Closed { maybe: false }.into())
+        let end = self.end.wait_for(Option::is_some).await;
+        let error = end.ok().and_then(|end| end.clone().flatten());
+        error.unwrap_or(Failure::Closed { maybe: false }.into())
+    }
+
+    async fn stop_after(mut self, limit: Option<Duration>) {
+        self.work.stop(limit);
+        if CURRENT.try_with(|current| current.same_channel(&self.end)) != Ok(true) {
+            self.ended().await;
+        }
     }
 }
 
 impl Drop for Processor {
     fn drop(&mut self) {
-        self.stop.send_replace(true);
+        self.work.stop(None);
     }
 }
 
-impl Work {
-    async fn serve(self: Arc<Self>, procs: Vec<Proc>) {
-        // For a shared proc, a task in `ending` acks or fails the previous claim while the loop
-        // runs the handler on the next claim.
-        let (mut stop, mut ending) = (self.stop.subscribe(), JoinSet::new());
-        loop {
-            let claimed = tokio::select! {
-                biased;
-                _ = stop.wait_for(|&stops| stops) => break,
-                claimed = self.claim(&procs) => claimed,
-            };
-            match claimed {
-                Ok(Some(claim)) if claim.left() == Some(Duration::ZERO) => {
-                    self.node.give_back(&claim.token);
-                }
-                Ok(Some(claim)) => self.process(claim, &mut ending).await,
-                Ok(None) => {}
-                Err(error) if may_pass(&error) => sleep(PAUSE_FIRST).await,
-                Err(error) => {
-                    // All loops may fail for the same reason, so only the first one logs it.
-                    if !self.stop.send_replace(true) {
-                        tracing::warn!(proc = procs[0].name(), %error, "a processor stops");
-                    }
-                    drop(self.ended.send(error));
-                }
+/// Runs the handler on one claim.
+async fn process<F>(node: Node, run: Run, handler: Arc<impl Fn(Claim) -> F>)
+where
+    F: Future<Output = Result<Vec<Bytes>, HandlerError>>,
+{
+    let (cancel, cancelled) = oneshot::channel();
+    if !run.begin(move |cause| drop(cancel.send(cause))) {
+        return;
+    }
+    let claim = run.claim();
+    let (token, first) = (claim.token.clone(), claim.logs[0].id);
+    let is_reclaimed = Arc::clone(&claim.is_reclaimed);
+    let warn = move |text: &str, problem: &str| {
+        let logger = &node.inner.shared.logger;
+        logger.run(|| tracing::warn!(claim = %token, log = %first, problem, "{text}"));
+    };
+    let mut handled = pin!(async { handler(claim).await.map_err(|error| error.text) });
+    let handled = poll_fn(|context| {
+        let polled = catch_unwind(AssertUnwindSafe(|| handled.as_mut().poll(context)));
+        polled.unwrap_or_else(|panic| Poll::Ready(Err(describe_panic(&*panic))))
+    });
+    let outcome = tokio::select! {
+        biased;
+        Ok(cause) = cancelled => {
+            if cause != Cancellation::Aborted {
+                warn(FAILED, &cause.to_string());
             }
-        }
-        ending.join_next().await;
-    }
-
-    async fn claim(&self, procs: &[Proc]) -> Result<Option<Claim>, Error> {
-        let is_ahead = self.options.is_shared() && self.is_quick.load(Ordering::Relaxed);
-        let ahead = if is_ahead { self.options.slots().try_into().unwrap_or(0) } else { 0 };
-        self.node
-            .claim(procs, self.options.count, LONG_WAIT, Claimer::Any { ahead })?
-            .answer()
-            .await
-    }
-
-    async fn process(self: &Arc<Self>, claim: Claim, ending: &mut JoinSet<()>) {
-        let started = Instant::now();
-        let Some(output) = self.run(&claim).await else {
-            // The application's runtime has shut down. This does not count as a failed claim.
-            self.node.give_back(&claim.token);
-            self.stop.send_replace(true);
             return;
-        };
-        if !self.options.is_shared() {
-            return Arc::clone(self).end(claim, output).await;
         }
-        self.is_quick.store(started.elapsed() < AHEAD_RUN_TIME, Ordering::Relaxed);
-        // Keep this claim open until the previous claim has been acked or failed.
-        tokio::select! {
-            biased;
-            _ = ending.join_next() => {}
-            _ = self.keep_open(&claim) => drop(ending.join_next().await),
-        }
-        ending.spawn(Arc::clone(self).end(claim, output));
-    }
-
-    /// Runs the handler. Returns `None` if its executor has shut down.
-    async fn run(&self, claim: &Claim) -> Option<Result<Vec<Bytes>, String>> {
-        let (handler, given) = (Arc::clone(&self.handler), claim.clone());
-        let mut task = JoinSet::new(); // Aborts its task when dropped.
-        task.spawn_on(async move { handler(given).await }, &self.executor);
-        let joined = tokio::select! {
-            biased;
-            joined = task.join_next() => joined?,
-            problem = self.time_out(claim) => return Some(Err(problem)),
-        };
-        match joined {
-            Ok(output) => Some(output.map_err(|error| error.text)),
-            Err(ended) if ended.is_cancelled() => None,
-            Err(panic) => Some(Err(panic.to_string())),
-        }
-    }
-
-    /// Waits until the handler must be cancelled, and returns the reason.
-    async fn time_out(&self, claim: &Claim) -> String {
-        let default = self.options.is_shared().then_some(RUN_TIME_DEFAULT);
-        let Some(limit) = self.options.max_run_time.or(default) else {
-            // The handler may extend the claim itself.
-            while claim.left() != Some(Duration::ZERO) {
-                sleep(claim.left().unwrap_or(Duration::MAX)).await;
+        result = handled => match result {
+            Ok(bodies) if bodies.is_empty() && is_reclaimed.load(Ordering::Relaxed) => {
+                Outcome::Released
             }
-            return "the handler took longer than reclaim_timeout".into();
-        };
-        let lost = timeout(limit, self.keep_open(claim)).await;
-        lost.unwrap_or_else(|_| format!("the handler took longer than max_run_time ({limit:?})"))
-    }
-
-    /// Extends a claim whenever a third of its timeout has passed. Returns only if the claim is
-    /// lost. The result is the reason for the loss.
-    async fn keep_open(&self, claim: &Claim) -> String {
-        let Some(first) = claim.left() else { return pending().await };
-        let time = self.timeouts.get(&claim.token.topic).map_or(first, |&time| time.max(first));
-        let time = time.max(Duration::from_nanos(PERIOD_MIN));
-        let left = || claim.left().unwrap_or_default();
-        loop {
-            sleep(left().saturating_sub(time / 3 * 2)).await;
-            let extended = timeout(left(), claim.extend(time)).await;
-            match extended.unwrap_or(Err(Failure::Deadline.into())) {
-                Ok(()) => {}
-                // The handler has acked the claim itself.
-                Err(Error::Topic(TopicError::Acked)) => return pending().await,
-                Err(error) => {
-                    let is_lost = matches!(error, Error::Topic(_));
-                    if !is_lost {
-                        sleep(PAUSE_FIRST.min(left())).await;
-                    }
-                    if is_lost || left().is_zero() {
-                        return format!("the claim could not be extended: {error}");
-                    }
-                }
+            Ok(bodies) => Outcome::Succeeded(bodies),
+            Err(error) => {
+                warn(FAILED, &error);
+                Outcome::Failed { error, delay: None }
             }
-        }
-    }
-
-    /// Acks a claim and commits the handler's output. Fails the claim if the handler failed or its
-    /// output is rejected.
-    async fn end(self: Arc<Self>, claim: Claim, output: Result<Vec<Bytes>, String>) {
-        let acked = match output {
-            Ok(bodies) if bodies.is_empty() && claim.is_reclaimed.load(Ordering::Relaxed) => return,
-            Ok(bodies) => self.ack(&claim, bodies).await,
-            Err(problem) => Err(problem),
-        };
-        let Err(problem) = acked else { return };
-        tracing::warn!(claim = %claim.token, log = %claim.logs[0].id, problem, "a processor failed");
-        if !claim.has_backoff {
-            // Pause before failing the claim, and keep it open meanwhile. Otherwise other nodes
-            // would retry immediately and exhaust `max_reclaims`.
-            let pause = PAUSE_FIRST * (1 << claim.reclaims.min(DOUBLINGS_MAX));
-            sleep(claim.left().map_or(pause, |left| left.min(pause))).await;
-        }
-        // Any remaining error means that the claim has ended or the node has stopped.
-        drop(self.retry(|| claim.reclaim_with(None, Some(&problem))).await);
-    }
-
-    /// Commits the handler's output with the ack. Returns an error only if the output itself caused
-    /// the commit to fail.
-    async fn ack(&self, claim: &Claim, bodies: Vec<Bytes>) -> Result<(), String> {
-        let mut logs = Vec::new();
-        for topic in &self.options.to {
-            logs.extend(bodies.iter().map(|body| (topic.clone(), body.clone())));
-        }
-        let attempts = AtomicUsize::new(0);
-        let mut acked = pin!(self.retry(|| {
-            attempts.fetch_add(1, Ordering::Relaxed);
-            claim.ack_commit(logs.clone())
-        }));
-        let time_limit = claim.left().map_or(Duration::MAX, |left| left / 4 * 3);
-        let result = match timeout(time_limit, &mut acked).await {
-            Ok(result) => result,
-            Err(_) => {
-                // Release the claim, so that an outage of the output's shard does not count as a
-                // failed claim. The ack and the release now race, and only the first to commit
-                // takes effect.
-                self.node.give_back(&claim.token);
-                acked.await
-            }
-        };
-        // After a retry, the earlier attempt may have committed the output.
-        let expects_ids = !logs.is_empty() && attempts.load(Ordering::Relaxed) == 1;
-        match result {
-            Ok(ids) if ids.is_empty() && expects_ids => {
-                tracing::warn!(
-                    claim = %claim.token,
-                    "a handler's output is discarded, because its claim was already acked: \
-                     append the output in the transaction that acks"
-                );
-                Ok(())
-            }
-            Ok(_) | Err(Error::Topic(TopicError::NoProc)) => Ok(()),
-            Err(error) if !is_fault_of_output(&error) => {
-                self.node.give_back(&claim.token);
-                tracing::warn!(
-                    claim = %claim.token,
-                    %error,
-                    "a handler succeeded, but its ack did not: the records may be delivered again"
-                );
-                Ok(())
-            }
-            Err(error) => Err(error.to_string()),
-        }
-    }
-
-    /// Retries a call on a claim until it has a definite outcome or the processor stops.
-    async fn retry<T, F>(&self, call: impl Fn() -> F) -> Result<T, Error>
-    where
-        F: Future<Output = Result<T, Error>>,
-    {
-        loop {
-            match call().await {
-                Err(error) if may_pass(&error) && !*self.stop.borrow() => sleep(PAUSE_FIRST).await,
-                result => return result,
-            }
-        }
-    }
+        },
+    };
+    run.finish(outcome, move |report| match report {
+        Report::Done | Report::Ignored => {}
+        Report::OutputDiscarded => warn(
+            "a handler's output is discarded: append the output in the transaction that acks",
+            "its claim was already acked",
+        ),
+        Report::OutputRejected(error) => warn(FAILED, &error.to_string()),
+        Report::NotAcked(error) => warn(
+            "a handler succeeded, but its ack did not: the records may be delivered again",
+            &error.to_string(),
+        ),
+    });
 }
 
-/// Whether an error is transient: caused by an outage or by load.
-fn may_pass(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::Refused(Refused::Full { .. })
-            | Error::Failed(Failure::Deadline | Failure::OutcomeUnknown | Failure::Locked)
-    )
+fn describe_panic(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    format!("the handler panicked: {}", text.or(panic.downcast_ref().copied()).unwrap_or("?"))
 }
 
-/// Whether an ack failed because of the handler's output. Other causes are an outage, the end of
-/// the claim, and a stopped node.
-fn is_fault_of_output(error: &Error) -> bool {
-    let has_ended = matches!(
-        error,
-        Error::Topic(TopicError::Fenced)
-            | Error::Failed(Failure::Closed { .. })
-            | Error::Refused(Refused::Halted)
-    );
-    !has_ended && !may_pass(error)
-}
-
-/// The backoff after the first failure. It doubles with each failure, up to 2.56 s.
-const PAUSE_FIRST: Duration = Duration::from_millis(20);
-const DOUBLINGS_MAX: u32 = 7;
+const FAILED: &str = "a processor failed";
 /// The default concurrency of a shared processor.
 const CONCURRENCY_DEFAULT: usize = 16;
 const CONCURRENCY_MAX: usize = 4096;

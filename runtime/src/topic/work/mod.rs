@@ -1,0 +1,424 @@
+//! The worker loop, on which the processors of all languages and `ring topic work` run. It claims
+//! records, offers each claim to its *host* as a [`Run`], keeps the claim open, and ends it as the
+//! host reports. Rust programs should use [`Node::processor_with`].
+//!
+//! The loop runs on the node's threads, so a host that is blocked loses no claim. `state.rs` holds
+//! its rules, and this file performs their effects.
+
+mod setup;
+mod state;
+
+pub use setup::{Prepared, SetupError};
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ring_core::call::{Action, Delivery, Failure, Reply, TopicAction, TransactionAction};
+use ring_core::ids::RequestId;
+use ring_core::shard::command::show_name;
+use ring_core::shard::topic::command::{ProcOp, TopicOp};
+use ring_core::shard::topic::id::ClaimToken;
+use ring_core::shard::transaction::command::Op;
+use ring_core::time::Instant;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use self::state::{ABANDON_TIME, Effect, RunId, State, Terms};
+use super::proc::{Claimer, LONG_WAIT, claim_action, delivery_in};
+use super::{Claim, Proc, accepted};
+use crate::error::Error;
+use crate::node::Node;
+use crate::sys::locks::Mutex;
+
+/// Controls a running loop. Dropping this handle has no effect.
+#[derive(Clone)]
+pub struct WorkLoop(Arc<Driver>);
+
+/// A claim that is offered to the host. It occupies one of the loop's slots until it is finished or
+/// dropped. Dropping a run that is neither withdrawn nor cancelled means that the host is gone: the
+/// claim is released, and the loop stops.
+pub struct Run {
+    /// `None` once the run is finished.
+    driver: Option<Arc<Driver>>,
+    id: RunId,
+    delivery: Box<Delivery>,
+    until: Option<Arc<AtomicU64>>,
+    node: Node,
+}
+
+/// The result of a handler.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Outcome {
+    /// Acks the claim, and appends these bodies to each output topic atomically.
+    Succeeded(Vec<Bytes>),
+    /// Counts a failed attempt.
+    Failed {
+        /// The text for the dead letter.
+        error: String,
+        /// Replaces the proc's backoff.
+        delay: Option<Duration>,
+    },
+    /// Returns the records without counting an attempt.
+    Released,
+}
+
+/// What has become of an [`Outcome`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Report {
+    /// The loop has acted on the outcome.
+    Done,
+    /// The handler had acked the claim itself, so its output is discarded.
+    OutputDiscarded,
+    /// The output cannot be committed, and the attempt has failed.
+    OutputRejected(Error),
+    /// The ack has failed, and the records may be delivered again.
+    NotAcked(Error),
+    /// The run was cancelled or withdrawn before, so the outcome is ignored.
+    Ignored,
+}
+
+/// Why a handler must stop.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Cancellation {
+    /// The run has reached this `max_run_time`.
+    TooLong(Duration),
+    /// The claim has timed out in a loop that does not extend claims.
+    TimedOut,
+    /// The claim has ended, or could not be extended in time.
+    Lost(Error),
+    /// The loop was aborted, and the claim is released.
+    Aborted,
+}
+
+struct Driver {
+    node: Node,
+    name: String,
+    /// The procs from which each lane claims.
+    lanes: Vec<Vec<Proc>>,
+    count: u32,
+    outputs: Vec<Bytes>,
+    on_run: Box<dyn Fn(Run) + Send + Sync>,
+    inner: Mutex<Inner>,
+    /// Wakes the timer task.
+    timer: Notify,
+}
+
+struct Inner {
+    state: State<Box<Delivery>>,
+    /// Whether a thread is performing effects. Other threads then only queue theirs, which keeps
+    /// all effects in order.
+    is_performing: bool,
+    /// When the timer task wakes by itself.
+    wakes_at: Option<Instant>,
+    /// The claim calls in flight. A call may complete before `submit` has returned its id, so both
+    /// moments toggle the id.
+    claim_calls: BTreeSet<RequestId>,
+    on_end: Option<Box<dyn FnOnce(Option<Error>) + Send>>,
+}
+
+/// Aborts the loop if the node's threads drop the timer task.
+struct Timer(Arc<Driver>);
+
+impl Prepared {
+    /// Starts the loop. `on_run` receives each run, and `on_end` is called last, with the error if
+    /// one has stopped the loop. Both may be called on any thread, and must not block.
+    pub fn start(
+        self,
+        on_run: impl Fn(Run) + Send + Sync + 'static,
+        on_end: impl FnOnce(Option<Error>) + Send + 'static,
+    ) -> WorkLoop {
+        let Self { node, name, lanes, count, outputs, plan, .. } = self;
+        let inner = Mutex::new(Inner {
+            state: State::new(plan, lanes.len()),
+            is_performing: false,
+            wakes_at: None,
+            claim_calls: BTreeSet::new(),
+            on_end: Some(Box::new(on_end)),
+        });
+        let (on_run, timer) = (Box::new(on_run), Notify::new());
+        let driver = Arc::new(Driver { node, name, lanes, count, outputs, on_run, inner, timer });
+        driver.step(State::on_timer);
+        driver.node.spawn(Timer(Arc::clone(&driver)).run());
+        WorkLoop(driver)
+    }
+}
+
+impl WorkLoop {
+    /// Stops claiming. The loop ends when its handlers have finished and their claims have ended.
+    /// If that takes longer than `limit`, the loop is aborted.
+    pub fn stop(&self, limit: Option<Duration>) {
+        self.0.step(|state, now| state.stop(now, limit));
+    }
+
+    /// Cancels all runs and releases their claims. The loop waits for no handler, and for at most
+    /// 1 s for the claims to end.
+    pub fn abort(&self) {
+        self.0.step(|state, now| state.abort(now, None));
+    }
+}
+
+impl Run {
+    /// The claimed records, as the node received them.
+    #[must_use]
+    pub fn delivery(&self) -> &Delivery {
+        &self.delivery
+    }
+
+    /// The claim. Its [`Claim::left`] follows the loop's extensions.
+    pub fn claim(&self) -> Claim {
+        Claim::new(&self.node, Delivery::clone(&self.delivery), self.until.clone())
+    }
+
+    /// As [`Claim::left`].
+    #[must_use]
+    pub fn left(&self) -> Option<Duration> {
+        self.until.as_deref().map(|until| self.node.time_until(state::read(until)))
+    }
+
+    /// Reports that the handler starts now. Returns false if the run was withdrawn, because the
+    /// host took too long or the loop is stopping; drop the run then. `on_cancel` is called at most
+    /// once, on any thread, and must not block. This method itself calls nothing back.
+    #[must_use]
+    pub fn begin(&self, on_cancel: impl FnOnce(Cancellation) + Send + 'static) -> bool {
+        let Some(driver) = &self.driver else { return false };
+        let mut inner = driver.inner.lock();
+        let has_begun = inner.state.begin(driver.now(), self.id, Box::new(on_cancel));
+        driver.wake_timer(&mut inner);
+        has_begun
+    }
+
+    /// Whether [`Run::begin`] would succeed now.
+    #[must_use]
+    pub fn is_offered(&self) -> bool {
+        self.driver.as_ref().is_some_and(|driver| driver.inner.lock().state.is_offered(self.id))
+    }
+
+    /// Reports that the handler has ended. `report` is called once the claim has ended, on any
+    /// thread, and must not block.
+    pub fn finish(mut self, mut outcome: Outcome, report: impl FnOnce(Report) + Send + 'static) {
+        let Some(driver) = self.driver.take() else { return };
+        if let (Outcome::Succeeded(bodies), []) = (&mut outcome, &driver.outputs[..]) {
+            bodies.clear();
+        }
+        driver.step(|state, now| state.finish(now, self.id, outcome, Box::new(report)));
+    }
+}
+
+impl Drop for Run {
+    fn drop(&mut self) {
+        if let Some(driver) = self.driver.take() {
+            driver.step(|state, now| state.on_dropped(now, self.id));
+        }
+    }
+}
+
+impl Driver {
+    /// Passes an input to the state, and performs the effects.
+    fn step(self: &Arc<Self>, input: impl FnOnce(&mut State<Box<Delivery>>, Instant)) {
+        let mut inner = self.inner.lock();
+        input(&mut inner.state, self.now());
+        self.wake_timer(&mut inner);
+        if std::mem::replace(&mut inner.is_performing, true) {
+            return;
+        }
+        while let Some(effect) = inner.state.next_effect() {
+            drop(inner);
+            self.perform(effect);
+            inner = self.inner.lock();
+        }
+        inner.is_performing = false;
+    }
+
+    fn wake_timer(&self, inner: &mut Inner) {
+        let Some(due) = inner.state.deadline() else { return };
+        if inner.wakes_at.is_none_or(|at| due < at) {
+            inner.wakes_at = Some(due);
+            self.timer.notify_one();
+        }
+    }
+
+    fn perform(self: &Arc<Self>, effect: Effect<Box<Delivery>>) {
+        match effect {
+            Effect::Claim { lane, ahead, waits } => self.claim(lane, ahead, waits),
+            Effect::CancelClaimCalls => {
+                let requests = self.inner.lock().claim_calls.clone();
+                for request in requests {
+                    self.node.abandon(request);
+                }
+            }
+            Effect::Offer { id, claim: delivery, until } => {
+                let (driver, node) = (Some(Arc::clone(self)), self.node.clone());
+                (self.on_run)(Run { driver, id, delivery, until, node });
+            }
+            Effect::Cancel(on_cancel, cause) => on_cancel(cause),
+            Effect::Extend { id, token, time } => {
+                let until = self.node.extended_until(time);
+                let action = TopicAction::Extend { name: token.name, id: token.id, time };
+                self.call(&token.topic, Action::Topic(action), None, move |state, now, result| {
+                    state.on_extended(now, id, result.map(|_| until));
+                });
+            }
+            Effect::Ack { id, token, output, timeout } => {
+                self.end(id, b"", self.ack(token, &output), timeout);
+            }
+            Effect::Fail { id, token, error, delay, timeout } => {
+                let (name, error) = (token.name, Some(error));
+                let action = TopicAction::Fail { name, id: token.id, delay, error };
+                self.end(id, &token.topic, Action::Topic(action), timeout);
+            }
+            Effect::Release { id, token, timeout } => {
+                let op = ProcOp::Return { id: token.id, holder: None };
+                let action = TopicAction::Proc { name: token.name, op };
+                self.end(id, &token.topic, Action::Topic(action), timeout);
+            }
+            Effect::ReleaseUnawaited(token) => self.node.give_back(&token),
+            Effect::Report(receiver, report) => receiver(report),
+            Effect::WarnOfStall(time) => self.node.warn_of_proc(&format!(
+                "the processor {:?} has started no handler for {time:?}, and claims nothing until \
+                 it does: is its event loop blocked? Run blocking work on a thread or in a process",
+                self.name
+            )),
+            Effect::WarnOfAbandoned(token) => self.node.warn_of_proc(&format!(
+                "the handler of claim {token} still runs {ABANDON_TIME:?} after its cancellation, \
+                 and no longer counts towards `concurrency`: make it observe the cancellation"
+            )),
+            Effect::End(error) => {
+                let on_end = self.inner.lock().on_end.take();
+                self.timer.notify_one();
+                on_end.into_iter().for_each(|on_end| on_end(error.clone()));
+            }
+        }
+    }
+
+    fn claim(self: &Arc<Self>, lane: usize, ahead: u32, waits: bool) {
+        let wait = if waits { LONG_WAIT } else { Duration::ZERO };
+        let (action, deadline) =
+            claim_action(&self.lanes[lane], self.count, wait, Claimer::Any { ahead });
+        let this = Arc::clone(self);
+        let done = move |request, result: Result<Reply, Error>| {
+            this.toggle(request);
+            let claim = result.and_then(delivery_in).map(|it| it.map(|it| (terms_of(&it), it)));
+            this.step(|state, now| state.on_claimed(now, lane, claim));
+        };
+        match self.node.submit("", action, Some(deadline), done) {
+            Ok(request) => self.toggle(request),
+            Err(error) => self.step(|state, now| state.on_claimed(now, lane, Err(error))),
+        }
+    }
+
+    fn toggle(&self, request: RequestId) {
+        let calls = &mut self.inner.lock().claim_calls;
+        if !calls.remove(&request) {
+            calls.insert(request);
+        }
+    }
+
+    fn ack(&self, ClaimToken { topic, name, id }: ClaimToken, output: &[Bytes]) -> Action {
+        let mut ops = vec![Op::Topic { topic, op: TopicOp::Proc { name, op: ProcOp::Ack(id) } }];
+        ops.extend(self.outputs.iter().filter(|_| !output.is_empty()).map(|topic| {
+            let op = TopicOp::Append { ms: None, bodies: output.to_vec() };
+            Op::Topic { topic: topic.clone(), op }
+        }));
+        Action::Transaction(TransactionAction::Commit { ops })
+    }
+
+    /// Makes a call that ends a claim.
+    fn end(self: &Arc<Self>, id: RunId, topic: &[u8], action: Action, timeout: Duration) {
+        self.call(topic, action, Some(timeout), move |state, now, result| {
+            state.on_ended(now, id, result.map(drop));
+        });
+    }
+
+    fn call(
+        self: &Arc<Self>,
+        topic: &[u8],
+        action: Action,
+        timeout: Option<Duration>,
+        input: impl FnOnce(&mut State<Box<Delivery>>, Instant, Result<Reply, Error>)
+        + Copy
+        + Send
+        + 'static,
+    ) {
+        let this = Arc::clone(self);
+        let done = move |_, result: Result<Reply, Error>| {
+            this.step(|state, now| input(state, now, result.and_then(accepted)));
+        };
+        if let Err(error) = self.node.submit(&show_name(topic), action, timeout, done) {
+            self.step(|state, now| input(state, now, Err(error)));
+        }
+    }
+
+    fn now(&self) -> Instant {
+        self.node.inner.shared.clock.instant()
+    }
+}
+
+impl Timer {
+    async fn run(self) {
+        let Self(driver) = &self;
+        loop {
+            let due = {
+                let mut inner = driver.inner.lock();
+                if inner.on_end.is_none() {
+                    return;
+                }
+                inner.wakes_at = inner.state.deadline();
+                inner.wakes_at
+            };
+            let time = due.map_or(Duration::MAX, |due| driver.node.time_until(due));
+            if timeout(time, driver.timer.notified()).await.is_err() {
+                driver.step(State::on_timer);
+            }
+        }
+    }
+}
+
+impl Drop for Timer {
+    fn drop(&mut self) {
+        self.0.step(|state, now| state.abort(now, Some(Failure::Closed { maybe: false }.into())));
+    }
+}
+
+impl fmt::Debug for WorkLoop {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("WorkLoop").field(&self.0.name).finish()
+    }
+}
+
+impl fmt::Debug for Run {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Run").field(&self.delivery.claimed.token).finish()
+    }
+}
+
+impl fmt::Display for Cancellation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::TooLong(limit) => {
+                write!(f, "the handler took longer than max_run_time ({limit:?})")
+            }
+            Self::TimedOut => f.write_str("the handler took longer than reclaim_timeout"),
+            Self::Lost(error) => write!(f, "the claim could not be extended: {error}"),
+            Self::Aborted => f.write_str("the processor or its node is stopping"),
+        }
+    }
+}
+
+fn terms_of(delivery: &Delivery) -> Terms {
+    let Delivery { claimed, has_backoff, runs_alone, timeout, .. } = delivery;
+    Terms {
+        token: claimed.token.clone(),
+        until: claimed.until.map(|until| Arc::new(until.0.into())),
+        timeout: *timeout,
+        failures: claimed.reclaims,
+        has_backoff: *has_backoff,
+        runs_alone: *runs_alone,
+    }
+}

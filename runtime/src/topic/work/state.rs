@@ -1,0 +1,421 @@
+//! The rules of the worker loop, without I/O and without a clock. A *lane* is a group of slots that
+//! claim from the same procs. `C` is the content of a claim, which this file only passes on.
+//!
+//! Invariants:
+//!
+//! 1. A lane's claim calls and unfinished handlers never exceed its slots. A cancelled handler
+//!    counts until it ends, for at most `ABANDON_TIME`.
+//! 2. A claim fails only after its handler has begun. An offer that the host does not take in time
+//!    is *withdrawn*: its claim is released, and its slot stays unused until the host shows life.
+//! 3. While a run with `runs_alone` is offered or running, the loop holds no other claim.
+
+mod run;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use ring_core::call::{AHEAD_RUN_TIME, Failure};
+use ring_core::error::Refused;
+use ring_core::shard::topic::id::ClaimToken;
+use ring_core::time::Instant;
+
+use self::run::{Context, Gate, Run};
+use super::{Cancellation, Outcome, Report};
+use crate::error::Error;
+
+/// The state of one loop.
+pub(super) struct State<C> {
+    plan: Plan,
+    phase: Phase,
+    /// The first error that has stopped the loop.
+    error: Option<Error>,
+    lanes: Vec<Lane>,
+    runs: BTreeMap<RunId, Box<Run<C>>>,
+    last_id: u64,
+    timers: BTreeSet<(Instant, RunId)>,
+    /// When claiming resumes after a transient error.
+    resumes_at: Option<Instant>,
+    /// Whether the latest run was short enough for the node to read claims ahead.
+    is_quick: bool,
+    isolation: Isolation,
+    host: Host,
+    /// When an aborted loop stops waiting for its claims to end.
+    gives_up_at: Option<Instant>,
+    effects: VecDeque<Effect<C>>,
+}
+
+/// How the host responds to offers.
+#[derive(Default)]
+struct Host {
+    /// Whether a stall was reported, and the host has shown no life since.
+    is_stalled: bool,
+    last_begin: Option<Instant>,
+    /// How late the host was when it last missed all of its offers. Offers last longer than this,
+    /// since a host that is always slow would otherwise never begin a run.
+    lag: Duration,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Plan {
+    /// The slots of each lane.
+    pub(super) slots: usize,
+    pub(super) is_shared: bool,
+    /// `None` if claims are not extended.
+    pub(super) max_run_time: Option<Duration>,
+    /// Whether a claim stays open after `max_run_time`, until its handler has ended.
+    pub(super) outlasts_cancellation: bool,
+    /// The timeout of a call. A stopping loop tries to end a claim for this long.
+    pub(super) timeout: Duration,
+}
+
+/// What the loop must know of a claim.
+#[derive(Clone, Debug)]
+pub(super) struct Terms {
+    pub(super) token: ClaimToken,
+    /// The earliest time at which the claim can time out. The handler may raise it too.
+    pub(super) until: Option<Arc<AtomicU64>>,
+    pub(super) timeout: Option<Duration>,
+    pub(super) failures: u32,
+    pub(super) has_backoff: bool,
+    pub(super) runs_alone: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct RunId(u64);
+
+/// Work for the driver. `Claim` completes with `on_claimed`, `Extend` with `on_extended`, and
+/// `Ack`, `Fail` and `Release` with `on_ended`.
+pub(super) enum Effect<C> {
+    Claim { lane: usize, ahead: u32, waits: bool },
+    CancelClaimCalls,
+    Offer { id: RunId, claim: C, until: Option<Arc<AtomicU64>> },
+    Cancel(OnCancel, Cancellation),
+    Extend { id: RunId, token: ClaimToken, time: Duration },
+    Ack { id: RunId, token: ClaimToken, output: Vec<bytes::Bytes>, timeout: Duration },
+    Fail { id: RunId, token: ClaimToken, error: String, delay: Option<Duration>, timeout: Duration },
+    Release { id: RunId, token: ClaimToken, timeout: Duration },
+    ReleaseUnawaited(ClaimToken),
+    Report(OnReport, Report),
+    WarnOfStall(Duration),
+    WarnOfAbandoned(ClaimToken),
+    End(Option<Error>),
+}
+
+pub(super) type OnCancel = Box<dyn FnOnce(Cancellation) + Send>;
+pub(super) type OnReport = Box<dyn FnOnce(Report) + Send>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Working,
+    Stopping {
+        since: Instant,
+        aborts_at: Option<Instant>,
+    },
+    /// The loop waits for no handler.
+    Aborted,
+    Ended,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Lane {
+    calls: usize,
+    runs: usize,
+    /// The runs that occupy a slot.
+    busy: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Isolation {
+    None,
+    /// This run is alone, or waits to be.
+    Of(RunId),
+    /// A run has just ended alone. Its former neighbours are usually next, so the loop claims one
+    /// record at a time.
+    Probing,
+}
+
+impl<C> State<C> {
+    /// The loop begins to claim at the first `on_timer`.
+    pub(super) fn new(plan: Plan, lanes: usize) -> Self {
+        Self {
+            plan,
+            phase: Phase::Working,
+            error: None,
+            lanes: vec![Lane::default(); lanes],
+            runs: BTreeMap::new(),
+            last_id: 0,
+            timers: BTreeSet::new(),
+            resumes_at: None,
+            is_quick: false,
+            isolation: Isolation::None,
+            host: Host::default(),
+            gives_up_at: None,
+            effects: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn next_effect(&mut self) -> Option<Effect<C>> {
+        self.effects.pop_front()
+    }
+
+    /// When `on_timer` must next be called.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let runs = self.timers.first().map(|&(at, _)| at);
+        [runs, self.resumes_at, self.aborts_at(), self.gives_up_at].into_iter().flatten().min()
+    }
+
+    pub(super) fn on_timer(&mut self, now: Instant) {
+        self.resumes_at = self.resumes_at.filter(|&at| at > now);
+        if self.aborts_at().is_some_and(|at| at <= now) {
+            self.abort(now, None);
+        }
+        if self.gives_up_at.is_some_and(|at| at <= now) {
+            self.give_up(now);
+        }
+        while let Some(&(at, id)) = self.timers.first()
+            && at <= now
+        {
+            self.change(now, id, |_, _| ());
+        }
+        self.proceed(now);
+    }
+
+    pub(super) fn on_claimed(
+        &mut self,
+        now: Instant,
+        lane: usize,
+        result: Result<Option<(Terms, C)>, Error>,
+    ) {
+        self.lanes[lane].calls -= 1;
+        let was_probing = self.isolation == Isolation::Probing;
+        if was_probing {
+            self.isolation = Isolation::None;
+        }
+        match result {
+            Ok(Some((terms, claim))) => self.admit(now, lane, (terms, claim), was_probing),
+            Ok(None) | Err(Error::Failed(Failure::Interrupted)) => {}
+            Err(error) if is_transient(&error) => self.resumes_at = Some(now + RETRY_PAUSE),
+            Err(error) if is_node_stopped(&error) => self.abort(now, Some(error)),
+            Err(error) => {
+                self.error.get_or_insert(error);
+                self.stop(now, None);
+            }
+        }
+        self.proceed(now);
+    }
+
+    pub(super) fn is_offered(&self, id: RunId) -> bool {
+        self.runs.get(&id).is_some_and(|run| run.is_offered())
+    }
+
+    /// Has no effects, so that a host may call it while it holds a lock.
+    pub(super) fn begin(&mut self, now: Instant, id: RunId, on_cancel: OnCancel) -> bool {
+        let Some(run) = self.runs.get_mut(&id).filter(|run| run.is_offered()) else { return false };
+        let lag = run.offered_at().map_or(self.host.lag, |at| now.since(at).min(self.host.lag));
+        self.host = Host { is_stalled: false, last_begin: Some(now), lag };
+        run.begin(now, on_cancel);
+        Self::set_timer(&mut self.timers, run, run.next_due(&self.plan));
+        true
+    }
+
+    pub(super) fn finish(&mut self, now: Instant, id: RunId, outcome: Outcome, report: OnReport) {
+        let Some(run) = self.runs.get(&id) else {
+            return self.effects.push_back(Effect::Report(report, Report::Ignored));
+        };
+        self.is_quick = run.running_for(now).is_some_and(|time| time < AHEAD_RUN_TIME);
+        self.change(now, id, |run, context| run.finish(context, outcome, report));
+        self.proceed(now);
+    }
+
+    /// Handles a run that the host has dropped without an outcome.
+    pub(super) fn on_dropped(&mut self, now: Instant, id: RunId) {
+        let run = self.runs.get(&id);
+        let is_host_gone = run.is_some_and(|run| run.expects_outcome());
+        if let Some(at) = run.and_then(|run| run.offered_at())
+            && self.host.last_begin < Some(at)
+        {
+            self.host.lag = now.since(at);
+        }
+        self.host.is_stalled = false;
+        self.is_quick = false;
+        if is_host_gone {
+            self.stop(now, None);
+        }
+        self.change(now, id, |run, context| run.finish(context, Outcome::Released, Box::new(drop)));
+        self.proceed(now);
+    }
+
+    /// `result` is the time until which the claim is sure to be open.
+    pub(super) fn on_extended(&mut self, now: Instant, id: RunId, result: Result<Instant, Error>) {
+        self.change(now, id, |run, context| run.on_extended(context, result));
+        self.proceed(now);
+    }
+
+    pub(super) fn on_ended(&mut self, now: Instant, id: RunId, result: Result<(), Error>) {
+        self.change(now, id, |run, context| run.on_ended(context, result));
+        self.proceed(now);
+    }
+
+    pub(super) fn stop(&mut self, now: Instant, limit: Option<Duration>) {
+        let limit = limit.map(|limit| now + limit);
+        match self.phase {
+            Phase::Working => {
+                self.phase = Phase::Stopping { since: now, aborts_at: limit };
+                self.wind_down(now);
+            }
+            Phase::Stopping { since, aborts_at } => {
+                let aborts_at = aborts_at.into_iter().chain(limit).min();
+                self.phase = Phase::Stopping { since, aborts_at };
+            }
+            Phase::Aborted | Phase::Ended => {}
+        }
+    }
+
+    /// `error` is set if the node has stopped.
+    pub(super) fn abort(&mut self, now: Instant, error: Option<Error>) {
+        let is_node_stopped = error.is_some();
+        if let Phase::Working | Phase::Stopping { .. } = self.phase {
+            self.error = self.error.take().or(error);
+            (self.phase, self.gives_up_at) = (Phase::Aborted, Some(now + LAST_TRY));
+            self.wind_down(now);
+        }
+        if is_node_stopped {
+            self.give_up(now);
+        }
+    }
+
+    fn give_up(&mut self, now: Instant) {
+        self.gives_up_at = None;
+        for id in self.runs.keys().copied().collect::<Vec<RunId>>() {
+            self.on_ended(now, id, Err(Failure::OutcomeUnknown.into()));
+        }
+    }
+
+    fn wind_down(&mut self, now: Instant) {
+        self.effects.push_back(Effect::CancelClaimCalls);
+        for id in self.runs.keys().copied().collect::<Vec<RunId>>() {
+            self.change(now, id, Run::on_stopping);
+        }
+        self.proceed(now);
+    }
+
+    fn admit(&mut self, now: Instant, lane: usize, (terms, claim): (Terms, C), is_alone: bool) {
+        self.last_id += 1;
+        let id = RunId(self.last_id);
+        let gate = if self.phase != Phase::Working || self.isolation != Isolation::None {
+            Gate::Closed
+        } else if terms.runs_alone {
+            self.isolation = Isolation::Of(id);
+            self.effects.push_back(Effect::CancelClaimCalls);
+            if is_alone { Gate::Open } else { Gate::OtherClaims }
+        } else {
+            Gate::Open
+        };
+        let run = Run::new((id, lane), terms, claim, gate, (now, &self.plan));
+        self.lanes[lane].runs += 1;
+        self.lanes[lane].busy += 1;
+        self.runs.insert(id, Box::new(run));
+        self.change(now, id, |_, _| ());
+    }
+
+    /// Applies an input to a run, and then the run's deadlines.
+    fn change(
+        &mut self,
+        now: Instant,
+        id: RunId,
+        input: impl FnOnce(&mut Run<C>, &mut Context<C>),
+    ) {
+        let Some(run) = self.runs.get_mut(&id) else { return };
+        let (plan, lane) = (&self.plan, &mut self.lanes[run.lane]);
+        lane.busy -= usize::from(run.occupies_slot(plan));
+        let (effects, host) = (&mut self.effects, &mut self.host);
+        let mut context = Context { now, plan, phase: self.phase, host, effects };
+        input(run, &mut context);
+        run.advance(&mut context);
+        lane.busy += usize::from(run.occupies_slot(plan));
+        Self::set_timer(&mut self.timers, run, run.next_due(plan));
+        if run.is_over() {
+            lane.runs -= 1;
+            self.runs.remove(&id);
+            if self.isolation == Isolation::Of(id) {
+                self.isolation = Isolation::Probing;
+            }
+        }
+    }
+
+    fn set_timer(timers: &mut BTreeSet<(Instant, RunId)>, run: &mut Run<C>, due: Option<Instant>) {
+        if let Some(before) = std::mem::replace(&mut run.due, due) {
+            timers.remove(&(before, run.id));
+        }
+        timers.extend(due.map(|due| (due, run.id)));
+    }
+
+    /// Starts the claim calls that free slots allow, or ends a loop that is stopping.
+    fn proceed(&mut self, now: Instant) {
+        let has_calls = || self.lanes.iter().any(|lane| lane.calls > 0);
+        match (self.phase, self.isolation) {
+            (Phase::Working, _) if self.resumes_at.is_some() => {}
+            (Phase::Working, Isolation::None) => self.fill_slots(),
+            (Phase::Ended, _) => {}
+            _ if has_calls() => {}
+            (Phase::Working, Isolation::Of(id)) if self.runs.len() == 1 => {
+                self.change(now, id, Run::on_alone);
+            }
+            (Phase::Working, Isolation::Probing) if self.runs.is_empty() => {
+                self.lanes[0].calls += 1;
+                self.effects.push_back(Effect::Claim { lane: 0, ahead: 0, waits: false });
+            }
+            (Phase::Working, _) => {}
+            _ if !self.runs.is_empty() => {}
+            (Phase::Stopping { .. } | Phase::Aborted, _) => {
+                (self.phase, self.gives_up_at) = (Phase::Ended, None);
+                self.effects.push_back(Effect::End(self.error.take()));
+            }
+        }
+    }
+
+    fn fill_slots(&mut self) {
+        let Plan { slots, is_shared, .. } = self.plan;
+        let ahead = if is_shared && self.is_quick { slots.try_into().unwrap_or(0) } else { 0 };
+        for (index, lane) in self.lanes.iter_mut().enumerate() {
+            // Each slot may have one more claim whose end is in flight.
+            while lane.calls + lane.busy < slots && lane.calls + lane.runs < 2 * slots {
+                lane.calls += 1;
+                self.effects.push_back(Effect::Claim { lane: index, ahead, waits: true });
+            }
+        }
+    }
+
+    fn aborts_at(&self) -> Option<Instant> {
+        if let Phase::Stopping { aborts_at, .. } = self.phase { aborts_at } else { None }
+    }
+}
+
+pub(super) fn read(until: &AtomicU64) -> Instant {
+    Instant(until.load(Ordering::Relaxed))
+}
+
+/// Whether an error is caused by an outage or by load.
+fn is_transient(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Refused(Refused::Full { .. })
+            | Error::Failed(Failure::Deadline | Failure::OutcomeUnknown | Failure::Locked)
+    )
+}
+
+fn is_node_stopped(error: &Error) -> bool {
+    matches!(error, Error::Failed(Failure::Closed { .. }) | Error::Refused(Refused::Halted))
+}
+
+/// How long a cancelled handler keeps its slot.
+pub(super) const ABANDON_TIME: Duration = Duration::from_secs(60);
+/// The timeout of the last call to end a claim, in a loop that has no time left.
+const LAST_TRY: Duration = Duration::from_secs(1);
+/// The pause before a call is repeated after a transient error.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,527 @@
+//! One run: the stages of its handler and of its claim, which end independently.
+
+use std::collections::VecDeque;
+use std::mem;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ring_core::call::Failure;
+use ring_core::shard::topic::command::{PERIOD_MIN, TopicError};
+use ring_core::shard::ttl::LIFE_MAX;
+use ring_core::time::Instant;
+
+use super::{
+    ABANDON_TIME, Effect, Host, LAST_TRY, OnCancel, OnReport, Phase, Plan, RETRY_PAUSE, RunId,
+    Terms, is_node_stopped, is_transient, read,
+};
+use crate::error::Error;
+use crate::topic::work::{Cancellation, Outcome, Report};
+
+pub(super) struct Run<C> {
+    pub(super) id: RunId,
+    pub(super) lane: usize,
+    /// The run's entry in the loop's timers.
+    pub(super) due: Option<Instant>,
+    terms: Terms,
+    handler: Handler<C>,
+    claim: Claim,
+    /// The receiver and the content of the report that follows the end of the claim.
+    report: Option<(OnReport, Report)>,
+}
+
+/// The parts of the loop that a run uses.
+pub(super) struct Context<'a, C> {
+    pub(super) now: Instant,
+    pub(super) plan: &'a Plan,
+    pub(super) phase: Phase,
+    pub(super) host: &'a mut Host,
+    pub(super) effects: &'a mut VecDeque<Effect<C>>,
+}
+
+/// What a claim waits for before it is offered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Gate {
+    Open,
+    /// The claim is not wanted.
+    Closed,
+    OtherClaims,
+    /// The node still releases the claims that it has read ahead.
+    Until(Instant),
+    /// An extension must succeed. It follows all earlier releases in the node's session.
+    Extension,
+}
+
+enum Handler<C> {
+    Waiting(C, Gate),
+    Offered {
+        since: Instant,
+        withdraws_at: Instant,
+    },
+    Withdrawn {
+        since: Instant,
+        warns_at: Option<Instant>,
+    },
+    Running {
+        since: Instant,
+        on_cancel: OnCancel,
+    },
+    /// Cancelled, but its outcome still counts: see `Plan::outlasts_cancellation`.
+    Overdue {
+        abandons_at: Instant,
+        cause: Cancellation,
+    },
+    Cancelled {
+        abandons_at: Instant,
+    },
+    Ended,
+}
+
+enum Claim {
+    /// `extends_at` is `None` while an extension is in flight, and if claims are not extended.
+    Open {
+        extends_at: Option<Instant>,
+        last_error: Option<Error>,
+    },
+    AckedByHandler,
+    /// `sends_at` is `None` while the call is in flight.
+    Ending {
+        ending: Ending,
+        since: Instant,
+        sends_at: Option<Instant>,
+    },
+    Ended,
+}
+
+enum Ending {
+    Ack {
+        output: Vec<Bytes>,
+        is_repeated: bool,
+        /// When the claim is released if the ack is still pending, so that an outage of the
+        /// output's shard costs no attempt. Only the first of the two calls to commit takes effect.
+        releases_at: Option<Instant>,
+    },
+    Fail {
+        error: String,
+        delay: Option<Duration>,
+    },
+    Release,
+}
+
+impl<C> Run<C> {
+    pub(super) fn new(
+        (id, lane): (RunId, usize),
+        terms: Terms,
+        content: C,
+        mut gate: Gate,
+        (now, plan): (Instant, &Plan),
+    ) -> Self {
+        let (left, period) = (left(&terms, now), period(&terms));
+        let mut extends_at = plan.max_run_time.map(|_| next_extension(&terms, now));
+        if gate == Gate::Open && extends_at.is_some() && left.is_some_and(|it| it < period / 2) {
+            (gate, extends_at) = (Gate::Extension, Some(now));
+        }
+        let (handler, claim) =
+            (Handler::Waiting(content, gate), Claim::Open { extends_at, last_error: None });
+        Self { id, lane, due: None, terms, handler, claim, report: None }
+    }
+
+    pub(super) fn is_offered(&self) -> bool {
+        matches!(self.handler, Handler::Offered { .. })
+    }
+
+    /// When the run was offered, if its handler has not begun.
+    pub(super) fn offered_at(&self) -> Option<Instant> {
+        if let Handler::Offered { since, .. } | Handler::Withdrawn { since, .. } = self.handler {
+            Some(since)
+        } else {
+            None
+        }
+    }
+
+    pub(super) fn expects_outcome(&self) -> bool {
+        matches!(
+            self.handler,
+            Handler::Offered { .. } | Handler::Running { .. } | Handler::Overdue { .. }
+        )
+    }
+
+    pub(super) fn running_for(&self, now: Instant) -> Option<Duration> {
+        if let Handler::Running { since, .. } = self.handler {
+            Some(now.since(since))
+        } else {
+            None
+        }
+    }
+
+    /// A serial proc offers nothing before its claim has ended, so its slot waits for that too.
+    pub(super) fn occupies_slot(&self, plan: &Plan) -> bool {
+        if plan.is_shared { !matches!(self.handler, Handler::Ended) } else { !self.is_over() }
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        matches!((&self.handler, &self.claim), (Handler::Ended, Claim::Ended))
+    }
+
+    /// When `advance` must next be called.
+    pub(super) fn next_due(&self, plan: &Plan) -> Option<Instant> {
+        let handler = match self.handler {
+            Handler::Waiting(_, Gate::Until(at)) => Some(at),
+            Handler::Waiting(..) => self.until(),
+            Handler::Offered { withdraws_at, .. } => Some(withdraws_at),
+            Handler::Withdrawn { warns_at, .. } => warns_at,
+            Handler::Running { since, .. } => {
+                earliest(plan.max_run_time.map(|limit| since + limit), self.until())
+            }
+            Handler::Overdue { abandons_at, .. } | Handler::Cancelled { abandons_at } => {
+                Some(abandons_at)
+            }
+            Handler::Ended => None,
+        };
+        let claim = match self.claim {
+            Claim::Open { extends_at, .. } => extends_at,
+            Claim::Ending { ending: Ending::Ack { releases_at, .. }, sends_at, .. } => {
+                earliest(releases_at, sends_at)
+            }
+            Claim::Ending { sends_at, .. } => sends_at,
+            Claim::AckedByHandler | Claim::Ended => None,
+        };
+        earliest(handler, claim)
+    }
+
+    pub(super) fn begin(&mut self, now: Instant, on_cancel: OnCancel) {
+        self.handler = Handler::Running { since: now, on_cancel };
+    }
+
+    pub(super) fn finish(&mut self, context: &mut Context<C>, outcome: Outcome, report: OnReport) {
+        let is_expected = self.expects_outcome();
+        self.handler = Handler::Ended;
+        if !is_expected {
+            return context.effects.push_back(Effect::Report(report, Report::Ignored));
+        }
+        let has_output = matches!(&outcome, Outcome::Succeeded(output) if !output.is_empty());
+        let is_discarded = has_output && matches!(self.claim, Claim::AckedByHandler);
+        self.report =
+            Some((report, if is_discarded { Report::OutputDiscarded } else { Report::Done }));
+        match outcome {
+            Outcome::Succeeded(output) => {
+                let now = context.now;
+                let releases_at = left(&self.terms, now).map(|left| now + left / 4 * 3);
+                self.end(context, Ending::Ack { output, is_repeated: false, releases_at });
+            }
+            Outcome::Failed { error, delay } => self.end(context, Ending::Fail { error, delay }),
+            Outcome::Released => self.end(context, Ending::Release),
+        }
+    }
+
+    /// Called while the loop holds no other claim and has no claim call in flight.
+    pub(super) fn on_alone(&mut self, context: &mut Context<C>) {
+        if let Handler::Waiting(_, gate @ Gate::OtherClaims) = &mut self.handler {
+            *gate = Gate::Until(context.now + SETTLE_TIME);
+        }
+    }
+
+    pub(super) fn on_stopping(&mut self, context: &mut Context<C>) {
+        let is_aborted = context.phase == Phase::Aborted;
+        let has_begun = matches!(
+            self.handler,
+            Handler::Running { .. } | Handler::Overdue { .. } | Handler::Cancelled { .. }
+        );
+        if is_aborted || !has_begun {
+            if let Handler::Running { on_cancel, .. } =
+                mem::replace(&mut self.handler, Handler::Ended)
+            {
+                context.effects.push_back(Effect::Cancel(on_cancel, Cancellation::Aborted));
+            }
+            self.end(context, Ending::Release);
+        }
+        if let Claim::Ending { sends_at: Some(at), .. } = &mut self.claim {
+            *at = context.now;
+        }
+    }
+
+    pub(super) fn on_extended(&mut self, context: &mut Context<C>, result: Result<Instant, Error>) {
+        if !matches!(self.claim, Claim::Open { .. }) {
+            return;
+        }
+        match (result, &mut self.handler) {
+            (Ok(until), handler) => {
+                if let Handler::Waiting(_, gate @ Gate::Extension) = handler {
+                    *gate = Gate::Open;
+                }
+                self.raise(until);
+                let extends_at = Some(next_extension(&self.terms, context.now));
+                self.claim = Claim::Open { extends_at, last_error: None };
+            }
+            (Err(_), Handler::Waiting(_, gate)) => *gate = Gate::Closed,
+            (Err(Error::Topic(TopicError::Acked)), _) => {
+                self.raise(NEVER);
+                self.claim = Claim::AckedByHandler;
+            }
+            (Err(error @ Error::Topic(_)), Handler::Running { .. }) => {
+                self.claim = Claim::Ended;
+                self.cancel(context, Cancellation::Lost(error));
+            }
+            (Err(Error::Topic(_)), Handler::Offered { withdraws_at, .. }) => {
+                *withdraws_at = context.now;
+            }
+            (Err(Error::Topic(_)), Handler::Overdue { .. }) => self.claim = Claim::Ended,
+            (Err(error), _) => {
+                let extends_at = Some(context.now + RETRY_PAUSE);
+                self.claim = Claim::Open { extends_at, last_error: Some(error) };
+            }
+        }
+    }
+
+    /// Handles the result of an ack, a failure or a release.
+    pub(super) fn on_ended(&mut self, context: &mut Context<C>, result: Result<(), Error>) {
+        let Claim::Ending { mut ending, since, .. } = mem::replace(&mut self.claim, Claim::Ended)
+        else {
+            return;
+        };
+        let Err(error) = result else { return };
+        // The node itself repeats a release.
+        let repeats = !matches!(ending, Ending::Release) && !context.time_for(since).is_zero();
+        if is_transient(&error) && repeats {
+            if let Ending::Ack { is_repeated, .. } = &mut ending {
+                *is_repeated = true;
+            }
+            self.claim = Claim::Ending { ending, since, sends_at: Some(context.now + RETRY_PAUSE) };
+            return;
+        }
+        let Ending::Ack { output, is_repeated, .. } = ending else { return };
+        let report = if error == TopicError::Acked.into() {
+            // After a repetition, the earlier call may have committed the output.
+            if output.is_empty() || is_repeated { Report::Done } else { Report::OutputDiscarded }
+        } else if error == TopicError::NoProc.into() {
+            Report::Done
+        } else if error == TopicError::Fenced.into() || is_node_stopped(&error) {
+            Report::NotAcked(error)
+        } else if is_transient(&error) {
+            context.effects.push_back(Effect::ReleaseUnawaited(self.terms.token.clone()));
+            Report::NotAcked(error)
+        } else {
+            self.start_ending(context, Ending::Fail { error: error.to_string(), delay: None });
+            Report::OutputRejected(error)
+        };
+        self.report.iter_mut().for_each(|(_, content)| *content = report.clone());
+    }
+
+    /// Acts on the deadlines that have passed.
+    pub(super) fn advance(&mut self, context: &mut Context<C>) {
+        self.advance_handler(context);
+        self.advance_claim(context);
+        if let Claim::Ended = self.claim
+            && let Some((receiver, report)) = self.report.take()
+        {
+            context.effects.push_back(Effect::Report(receiver, report));
+        }
+    }
+
+    fn advance_handler(&mut self, context: &mut Context<C>) {
+        let now = context.now;
+        let has_timed_out = self.until().is_some_and(|until| until <= now);
+        match &mut self.handler {
+            Handler::Waiting(_, gate) if has_timed_out || *gate == Gate::Closed => {
+                self.handler = Handler::Ended;
+                self.end(context, Ending::Release);
+            }
+            Handler::Waiting(_, Gate::Open) => self.offer(context),
+            Handler::Waiting(_, gate) if matches!(*gate, Gate::Until(at) if at <= now) => {
+                *gate = Gate::Extension;
+                if let Claim::Open { extends_at: Some(at), .. } = &mut self.claim {
+                    *at = now;
+                }
+            }
+            &mut Handler::Offered { since, withdraws_at } if withdraws_at <= now => {
+                let warns_at = Some(since + period(&self.terms));
+                self.handler = Handler::Withdrawn { since, warns_at };
+                self.end(context, Ending::Release);
+                self.advance_handler(context);
+            }
+            Handler::Withdrawn { warns_at, .. } if warns_at.is_some_and(|at| at <= now) => {
+                *warns_at = None;
+                if !mem::replace(&mut context.host.is_stalled, true) {
+                    context.effects.push_back(Effect::WarnOfStall(period(&self.terms)));
+                }
+            }
+            &mut Handler::Running { since, .. } => match context.plan.max_run_time {
+                Some(limit) if since + limit <= now => {
+                    self.cancel(context, Cancellation::TooLong(limit));
+                }
+                Some(_) if has_timed_out => {
+                    let last = if let Claim::Open { last_error, .. } = &self.claim {
+                        last_error.clone()
+                    } else {
+                        None
+                    };
+                    self.cancel(
+                        context,
+                        Cancellation::Lost(last.unwrap_or(Failure::Deadline.into())),
+                    );
+                }
+                None if has_timed_out => self.cancel(context, Cancellation::TimedOut),
+                Some(_) | None => {}
+            },
+            &mut Handler::Overdue { abandons_at, ref cause } if abandons_at <= now => {
+                let ending = Ending::Fail { error: cause.to_string(), delay: None };
+                self.handler = Handler::Cancelled { abandons_at };
+                self.end(context, ending);
+                self.advance_handler(context);
+            }
+            &mut Handler::Cancelled { abandons_at } if abandons_at <= now => {
+                self.handler = Handler::Ended;
+                context.effects.push_back(Effect::WarnOfAbandoned(self.terms.token.clone()));
+            }
+            Handler::Waiting(..)
+            | Handler::Offered { .. }
+            | Handler::Withdrawn { .. }
+            | Handler::Overdue { .. }
+            | Handler::Cancelled { .. }
+            | Handler::Ended => {}
+        }
+    }
+
+    fn advance_claim(&mut self, context: &mut Context<C>) {
+        let (id, token) = (self.id, || self.terms.token.clone());
+        let is_due = |at: &mut Option<Instant>| at.take_if(|at| *at <= context.now).is_some();
+        match &mut self.claim {
+            Claim::Open { extends_at, .. } => {
+                if is_due(extends_at) {
+                    let time = period(&self.terms);
+                    context.effects.push_back(Effect::Extend { id, token: token(), time });
+                }
+            }
+            Claim::Ending { ending, since, sends_at } => {
+                let is_late = if let Ending::Ack { releases_at, .. } = ending {
+                    is_due(releases_at)
+                } else {
+                    false
+                };
+                if is_due(sends_at) {
+                    let (token, timeout) = (token(), context.time_for(*since).max(LAST_TRY));
+                    context.effects.push_back(match ending {
+                        Ending::Ack { output, .. } => {
+                            Effect::Ack { id, token, output: output.clone(), timeout }
+                        }
+                        Ending::Fail { error, delay } => {
+                            Effect::Fail { id, token, error: error.clone(), delay: *delay, timeout }
+                        }
+                        Ending::Release => Effect::Release { id, token, timeout },
+                    });
+                }
+                if is_late {
+                    context.effects.push_back(Effect::ReleaseUnawaited(token()));
+                }
+            }
+            Claim::AckedByHandler | Claim::Ended => {}
+        }
+    }
+
+    fn offer(&mut self, context: &mut Context<C>) {
+        let since = context.now;
+        let left = left(&self.terms, since).unwrap_or(Duration::MAX);
+        let is_extended = context.plan.max_run_time.is_some();
+        let longest =
+            period(&self.terms).min(if is_extended { Duration::MAX } else { left / 3 * 2 });
+        let wait = OFFER_TIME.min(left / 3).max(longest.min(2 * context.host.lag));
+        let offered = Handler::Offered { since, withdraws_at: since + wait };
+        if let Handler::Waiting(claim, _) = mem::replace(&mut self.handler, offered) {
+            let until = self.terms.until.clone();
+            context.effects.push_back(Effect::Offer { id: self.id, claim, until });
+        }
+    }
+
+    /// Cancels the running handler, and fails the attempt.
+    fn cancel(&mut self, context: &mut Context<C>, cause: Cancellation) {
+        let waits = context.plan.outlasts_cancellation && matches!(cause, Cancellation::TooLong(_));
+        let abandons_at = context.now + ABANDON_TIME;
+        let next = if waits {
+            Handler::Overdue { abandons_at, cause: cause.clone() }
+        } else {
+            Handler::Cancelled { abandons_at }
+        };
+        let Handler::Running { on_cancel, .. } = mem::replace(&mut self.handler, next) else {
+            return;
+        };
+        if !waits {
+            self.end(context, Ending::Fail { error: cause.to_string(), delay: None });
+        }
+        context.effects.push_back(Effect::Cancel(on_cancel, cause));
+    }
+
+    /// Ends the claim, unless it is ending or has ended already.
+    fn end(&mut self, context: &Context<C>, ending: Ending) {
+        match self.claim {
+            Claim::Open { .. } => self.start_ending(context, ending),
+            Claim::AckedByHandler => self.claim = Claim::Ended,
+            Claim::Ending { .. } | Claim::Ended => {}
+        }
+    }
+
+    fn start_ending(&mut self, context: &Context<C>, ending: Ending) {
+        // Without a backoff, keep the failed claim for a moment. Other nodes would otherwise use up
+        // the record's attempts at once.
+        let pauses = matches!(ending, Ending::Fail { delay: None, .. })
+            && !self.terms.has_backoff
+            && context.phase == Phase::Working;
+        let since = context.now;
+        let pause = RETRY_PAUSE * (1 << self.terms.failures.min(DOUBLINGS_MAX));
+        let pause = left(&self.terms, since).map_or(pause, |left| pause.min(left / 4 * 3));
+        let sends_at = Some(if pauses { since + pause } else { since });
+        self.claim = Claim::Ending { ending, since, sends_at };
+    }
+
+    fn until(&self) -> Option<Instant> {
+        self.terms.until.as_deref().map(read).filter(|&until| until != NEVER)
+    }
+
+    fn raise(&self, to: Instant) {
+        if let Some(until) = &self.terms.until {
+            until.fetch_max(to.0, Ordering::Relaxed);
+        }
+    }
+}
+
+impl<C> Context<'_, C> {
+    /// The time left for the next call to end a claim, if the first such call began at `first`.
+    fn time_for(&self, first: Instant) -> Duration {
+        match self.phase {
+            Phase::Working => self.plan.timeout,
+            Phase::Stopping { since, .. } => (first.max(since) + self.plan.timeout).since(self.now),
+            Phase::Aborted | Phase::Ended => Duration::ZERO,
+        }
+    }
+}
+
+fn left(terms: &Terms, now: Instant) -> Option<Duration> {
+    terms.until.as_deref().map(|until| read(until).since(now))
+}
+
+/// The time by which each extension prolongs a claim.
+fn period(terms: &Terms) -> Duration {
+    let [least, most] = [PERIOD_MIN, LIFE_MAX].map(Duration::from_nanos);
+    terms.timeout.unwrap_or(2 * CHECK_INTERVAL).clamp(least, most)
+}
+
+/// A claim is extended whenever a third of its timeout has passed.
+fn next_extension(terms: &Terms, now: Instant) -> Instant {
+    let spare = left(terms, now).map(|left| left.saturating_sub(period(terms) / 3 * 2));
+    now + spare.unwrap_or(CHECK_INTERVAL).clamp(RETRY_PAUSE, CHECK_INTERVAL)
+}
+
+fn earliest(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
+    one.into_iter().chain(other).min()
+}
+
+/// The end of a claim that its handler has acked.
+const NEVER: Instant = Instant(u64::MAX);
+/// The time for which a host without lag may leave an offer untaken.
+const OFFER_TIME: Duration = Duration::from_secs(1);
+/// The longest time between two extensions. Each also checks that the claim has not ended.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a run that must be alone waits for the node to release the claims that it has read
+/// ahead, which the node keeps for 100 ms.
+const SETTLE_TIME: Duration = Duration::from_millis(150);
+/// The pause after a failure doubles up to 2.56 s.
+const DOUBLINGS_MAX: u32 = 7;
