@@ -9,6 +9,29 @@
 #define RING_UNREADY_STOPPING 7
 #define RING_UNREADY_HALTED 8
 #define RING_UNREADY_STALLED 9
+#define RING_ARG_FROM 1
+#define RING_ARG_TO 2
+#define RING_ARG_CONCURRENCY 3
+#define RING_ARG_MAX_RUN_TIME 4
+#define RING_ARG_STOP_WITHIN 5
+#define RING_ARG_OUTPUT 6
+#define RING_ARG_ERROR 7
+#define RING_ARG_DELAY 8
+#define RING_ARG_RELEASE 9
+#define RING_ARG_AMOUNT 10
+#define RING_ARG_MIN 11
+#define RING_ARG_MAX 12
+#define RING_ARG_FINISHED 13
+#define RING_ARG_FREE_KEY 14
+#define RING_ARG_PROC 15
+#define RING_ARG_SCHEDULED 16
+#define RING_ARG_CANCELLED 17
+#define RING_ARG_WAIT_FOR_CANCELLED 18
+#define RING_RESULT_NUMBERS 1
+#define RING_RESULT_BYTES 2
+#define RING_RESULT_JSON 3
+#define RING_RESULT_PACKED 4
+#define RING_RESULT_EVENTS 5
 #define RING_UP 1
 #define RING_DOWN 2
 #define RING_EV_DONE 1
@@ -76,6 +99,8 @@
 #define RING_STEP_PUT 3
 #define RING_STEP_DELETE 4
 #define RING_STEP_RELEASE 5
+#define RING_STEP_INCREMENT 8
+#define RING_STEP_EXPECT_HELD 9
 #define RING_OP_GET 1
 #define RING_OP_PUT 2
 #define RING_OP_DELETE 3
@@ -183,6 +208,7 @@
 #define RING_OP_EXTEND 55
 #define RING_OP_PROC_UPDATE 56
 #define RING_OP_PROC_SEEK 57
+#define RING_OP_PROC_APPLY 68
 #define RING_SKIP_START 64
 #define RING_SKIP_END 128
 #define RING_SKIP_DISABLED 256
@@ -198,6 +224,13 @@
 #define RING_EV_LOG 32
 #define RING_EV_PROC_DISABLED 34
 #define RING_EV_RECORD 37
+#define RING_OP_WORK 64
+#define RING_OP_WORK_STOP 65
+#define RING_OP_RUN_BEGIN 66
+#define RING_OP_RUN_FINISH 67
+#define RING_EV_WORKING 38
+#define RING_EV_RUN 39
+#define RING_EV_RUN_CANCELLED 40
 #define RING_BACKUP_TAKE 1
 #define RING_BACKUP_CHECK 2
 #define RING_BACKUP_LIST 3
@@ -221,6 +254,15 @@ typedef struct {
   const uint8_t *ptr;
   size_t len;
 } ring_bytes_t;
+typedef struct {
+  ring_bytes_t symbol;
+  ring_bytes_t name;
+  ring_bytes_t link;
+  uint32_t flags;
+  uint32_t more_flags;
+  uint32_t result;
+  uint32_t reserved;
+} ring_op_info_t;
 typedef struct {
   ring_bytes_t name;
   uint32_t unit;
@@ -348,6 +390,12 @@ typedef struct {
   int64_t backoff_max_ns;
 } ring_proc_options_t;
 typedef struct {
+  uint32_t name;
+  uint32_t index;
+  int64_t number;
+  ring_bytes_t bytes;
+} ring_arg_t;
+typedef struct {
   uint32_t size;
   uint16_t op;
   uint16_t flags;
@@ -392,6 +440,8 @@ typedef struct {
   int64_t amount;
   uint32_t ahead;
   uint32_t reserved3;
+  const ring_arg_t *args;
+  size_t n_args;
 } ring_op_t;
 typedef struct {
   uint32_t size;
@@ -482,9 +532,11 @@ typedef struct {
 #define RING_NOT_INTEGER -40
 #define RING_OVERFLOW -41
 #define RING_TOO_LARGE -42
+#define RING_OUT_OF_BOUNDS -43
 uint32_t ring_abi(void);
 const char *ring_version(void);
 const char *ring_status_name(ring_status_t s);
+ring_status_t ring_op_info(uint32_t op, ring_op_info_t *out);
 uint32_t ring_slot(ring_bytes_t key);
 ring_status_t ring_limit_info(uint32_t index, ring_limit_info_t *out);
 ring_status_t ring_cq_open(const ring_cq_options_t *o, ring_cq_t **out, ring_error_t *err);

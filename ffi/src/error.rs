@@ -58,16 +58,23 @@ pub(crate) fn code_of(error: &Error) -> ring_status_t {
         Error::Failed(failure) => code_of_failure(failure),
         Error::Request(failure) => code_of_request(failure),
         Error::Leave(_) => status::RING_INVALID,
-        Error::Key(KeyError::NotAnInteger) => status::RING_NOT_INTEGER,
-        Error::Key(KeyError::Overflow) => status::RING_OVERFLOW,
-        Error::Key(KeyError::TooLarge) => status::RING_TOO_LARGE,
+        Error::Key(error) => code_of_key(*error),
         Error::Track(TrackError::NotMine(_) | TrackError::Mine) => status::RING_CONFLICT,
         Error::Track(TrackError::Full) => status::RING_AGAIN,
         Error::Semaphore(error) => code_of_semaphore(*error),
         Error::Topic(error) => code_of_topic(*error),
         Error::Denied(_) => status::RING_DENIED,
-        Error::Conflict(_) => status::RING_CONFLICT,
+        Error::Conflict(conflict) => conflict.increment.map_or(status::RING_CONFLICT, code_of_key),
         Error::Incomplete(_) => status::RING_OUTCOME_UNKNOWN,
+    }
+}
+
+fn code_of_key(error: KeyError) -> ring_status_t {
+    match error {
+        KeyError::NotAnInteger => status::RING_NOT_INTEGER,
+        KeyError::Overflow => status::RING_OVERFLOW,
+        KeyError::TooLarge => status::RING_TOO_LARGE,
+        KeyError::OutOfBounds => status::RING_OUT_OF_BOUNDS,
     }
 }
 

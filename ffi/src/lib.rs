@@ -17,7 +17,7 @@
 //! `unsafe` code is denied except in these modules:
 //!
 //! - all of `export`, and `sys::raw`: they dereference the host's pointers;
-//! - `op` itself, `op::keys`, `op::options`, `op::semaphore`, `op::transaction`,
+//! - `op` itself, `op::args`, `op::keys`, `op::options`, `op::semaphore`, `op::transaction`,
 //!   `op::topic::commit` and `op::topic::read`: they read the byte views and arrays in an
 //!   operation;
 //! - `sys::guard`, `sys::wake` and `node::transport::socket`: they make system calls.

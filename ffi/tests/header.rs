@@ -1,4 +1,11 @@
-//! Checks that `include/ring.h` matches the sources, and that `exports.txt` matches the header.
+//! Checks that `include/ring.h` and the packages' tables of errors match the sources, and that
+//! `exports.txt` matches the header.
+
+#[path = "../src/header/status.rs"]
+#[allow(dead_code, non_camel_case_types, unreachable_pub, reason = "a module of the library")]
+mod status;
+#[path = "../src/header/status_table.rs"]
+mod status_table;
 
 use std::collections::BTreeSet;
 use std::env;
@@ -7,18 +14,21 @@ use std::path::{Path, PathBuf};
 
 use cbindgen::{Builder, Config, DocumentationStyle, Language, Style};
 
+use self::status_table::STATUSES;
+
 #[test]
 fn the_header_is_fresh() {
     let header = header();
     let declarations = declarations(&header);
-    for (name, made) in [("ring.h", header), ("ring.cdef.h", declarations)] {
-        let place = root().join("include").join(name);
+    let includes = [("include/ring.h", header), ("include/ring.cdef.h", declarations)];
+    for (name, made) in includes.into_iter().chain(error_tables()) {
+        let place = root().join(name);
         if env::var_os("RING_WRITE_HEADER").is_some() {
             fs::write(&place, &made).expect("the header can be written");
             continue;
         }
         let found = fs::read_to_string(&place).expect("the header is committed");
-        assert!(found == made, "include/{name} does not match the sources: run `make header`");
+        assert!(found == made, "{name} does not match the sources: run `make header`");
     }
 }
 
@@ -34,14 +44,43 @@ fn the_list_of_exports_is_what_the_header_declares() {
     assert_eq!(declared, listed);
 }
 
+#[test]
+fn every_status_of_the_header_has_a_row() {
+    let source = include_str!("../src/header/status.rs");
+    let codes = STATUSES.iter().map(|status| -status.code);
+    assert!(codes.eq((0..).take(source.matches(": ring_status_t = ").count())));
+}
+
+/// Returns the files of the packages that list the status codes, with fresh lists.
+fn error_tables() -> [(&'static str, String); 2] {
+    let (mut union, mut classes) = (String::new(), String::new());
+    for status in STATUSES.iter().filter(|status| status.code != 0) {
+        let symbol = status.symbol.trim_end_matches('\0');
+        union += &format!("\n  | '{symbol}'");
+        classes.extend(status.python.map(|class| format!("\n    lib.{symbol}: {class},")));
+    }
+    let replace = |name: &'static str, start: &str, list: String, end: &str| {
+        let text = fs::read_to_string(root().join(name)).expect("the file is committed");
+        let (head, rest) = text.split_once(start).expect("the file has the list");
+        let (_, tail) = rest.split_once(end).expect("the list has an end");
+        (name, format!("{head}{start}{list}{end}{tail}"))
+    };
+    [
+        replace("bindings/node/errors.d.ts", "export type ErrorCode =", union, ";"),
+        replace("bindings/python/src/libring/_errors.py", "type[RingError]]] = {", classes, "\n}"),
+    ]
+}
+
 fn header() -> String {
     let mut builder = Builder::new().with_config(config());
     let types = [
         "header/status",
+        "header/args",
         "header/types",
         "header/sans_io",
         "header/keys",
         "header/topic",
+        "header/work",
         "header/backup",
     ];
     let exports = [

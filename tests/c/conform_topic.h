@@ -111,20 +111,40 @@ static void subscribe(member_t *on, ring_op_t op, ring_proc_t *proc) {
   ring_events_release(&made, 1);
 }
 
-static void process(member_t *on, ring_op_t claim) {
-  ring_event_t ev[2];
-  for (; done(on, &claim, ev) && ev->status == RING_OK; ring_events_release(ev, 2)) {
-    ring_log_t one;
-    ring_bytes_t rest = ring_logs(ev);
-    CHECK(ring_log_next(&rest, &one));
-    ring_pair_t output = {bytes("to"), upper(one.body)};
-    ring_op_t ack = ring_op(RING_OP_ACK);
-    ack.key = ring_event_claim(ev);
-    ack.logs = &output;
-    ack.n_logs = 1;
-    CHECK(well(on, &ack, &ev[1]));
+static void process(member_t *on, ring_op_t work) {
+  ring_event_t ev, end;
+  ring_arg_t args[] = {ring_arg_bytes(RING_ARG_TO, bytes("to")),
+                       ring_arg(RING_ARG_CONCURRENCY, (int64_t)number("concurrency"))};
+  ring_op_t wait = ring_op(RING_OP_WAIT_FOR_PROCS), stop = ring_op(RING_OP_WORK_STOP);
+  wait.procs = work.procs;
+  wait.n_procs = 1;
+  work.args = args;
+  work.n_args = raw("concurrency") ? 2 : 1;
+  CHECK(begin(on, &work));
+  while ((ev = take(work.tag, 0)).kind != RING_EV_DONE || ev.id != stop.target) {
+    ring_op_t run = ring_op(RING_OP_RUN_BEGIN);
+    ring_bytes_t rest = ring_records(&ev);
+    ring_record_t one;
+    run.target = ev.id;
+    if (ev.kind == RING_EV_WORKING) { /* the wait's DONE gets the tag of the loop */
+      stop.target = ev.id;
+      wait.tag = work.tag;
+      CHECK_STATUS(ring_submit(on->node, queue, &wait, NULL), RING_OK);
+    } else if (ev.kind == RING_EV_DONE) {
+      CHECK_STATUS(ring_call(on->node, &stop, &end, NULL), RING_OK);
+    } else if (ring_call(on->node, &run, &end, NULL) == RING_OK) {
+      CHECK(ring_record_next(&rest, &one));
+      ring_arg_t output = ring_arg_bytes(RING_ARG_OUTPUT, upper(one.body));
+      run.op = RING_OP_RUN_FINISH;
+      run.args = &output;
+      run.n_args = 1;
+      CHECK_STATUS(ring_call(on->node, &run, &end, NULL), RING_OK);
+    } else {
+      ring_events_release(&end, 1);
+    }
+    ring_events_release(&ev, 1);
   }
-  ring_events_release(ev, 1);
+  CHECK_STATUS(ev.status, RING_OK);
 }
 
 static void with_procs(member_t *on, uint16_t code) {
@@ -232,7 +252,7 @@ static const struct listed_call {
     LISTED("find_proc", RING_OP_PROC_INSPECT, with_topic),
     LISTED("wait_for_procs", RING_OP_WAIT_FOR_PROCS, with_procs),
     LISTED("subscribe", RING_OP_SUBSCRIBE, with_procs),
-    LISTED("processor", RING_OP_CLAIM, with_procs),
+    LISTED("processor", RING_OP_WORK, with_procs),
     LISTED("publish", RING_OP_COMMIT, with_logs),
     LISTED("unschedule", RING_OP_UNSCHEDULE, with_topic),
     LISTED("scheduled", RING_OP_SCHEDULED, with_topic),

@@ -4,7 +4,8 @@
 static ring_step_t steps[WORDS];
 static ring_write_options_t step_options[WORDS];
 static ring_pair_t step_headers[WORDS][WORDS];
-static size_t n_steps, step_bytes;
+static ring_arg_t step_args[WORDS];
+static size_t n_steps, n_step_args, step_bytes;
 
 /* Copies bytes to storage that stays valid until the next transaction begins. */
 static ring_bytes_t lasting(ring_bytes_t view) {
@@ -26,6 +27,14 @@ static ring_step_t *add_step(uint16_t kind, ring_bytes_t name, ring_bytes_t key)
   }
   options->headers = step_headers[n_steps];
   return &steps[n_steps++];
+}
+
+/* Gives the last step an argument, if the call has this pair. */
+static void add_arg(uint32_t name, const char *pair) {
+  if (!raw(pair)) return;
+  CHECK(n_step_args < WORDS);
+  step_args[n_step_args] = ring_arg(name, strtoll(raw(pair), NULL, 10));
+  step_args[n_step_args++].index = (uint32_t)n_steps - 1;
 }
 
 static ring_bytes_t read_key(member_t *on) {
@@ -63,26 +72,28 @@ static void commit(member_t *on) {
   ring_event_t ev;
   ring_op_t op = ring_op(RING_OP_TRANSACT);
   op.steps = steps;
+  op.args = step_args;
+  op.n_args = n_step_args;
   op.write_options = step_options;
   op.n_steps = op.n_write_options = n_steps;
   if (!well(on, &op, &ev) && ev.status == RING_CONFLICT) {
     const ring_step_t *step = &steps[ring_event_step(&ev)];
     put_bytes("in", step->partition);
     put_bytes("key", step->key);
-    if (step->kind == RING_STEP_RELEASE) failed(NULL, RING_NOT_HELD);
+    if (step->kind == RING_STEP_RELEASE || step->kind == RING_STEP_EXPECT_HELD) failed(NULL, RING_NOT_HELD);
   }
   ring_events_release(&ev, 1);
 }
 
 static int transaction(member_t *on) {
   if (is("transact")) {
-    n_steps = step_bytes = 0;
+    n_steps = n_step_args = step_bytes = 0;
     ring_bytes_t value = read_key(on);
     add_step(RING_STEP_DELETE, bytes("in"), bytes("key"));
     add_step(RING_STEP_PUT, bytes("to"), bytes("key"))->value = value;
     commit(on);
   } else if (is("transaction")) {
-    n_steps = step_bytes = 0;
+    n_steps = n_step_args = step_bytes = 0;
   } else if (is("txn_get")) {
     read_key(on);
   } else if (is("txn_scan")) {
@@ -96,11 +107,19 @@ static int transaction(member_t *on) {
     step->expect = number("revision");
     step->value = lasting(bytes("expect"));
     if (raw("expect")) step->flags = RING_IF_VALUE;
-  } else if (is("txn_release")) {
+  } else if (is("txn_increment")) {
+    add_step(RING_STEP_INCREMENT, bytes("in"), bytes("key"));
+    add_arg(RING_ARG_AMOUNT, "by");
+    add_arg(RING_ARG_MIN, "min");
+    add_arg(RING_ARG_MAX, "max");
+  } else if (is("txn_expect_held_as")) {
+    add_step(RING_STEP_EXPECT_HELD, bytes("name"), bytes("holder"))->expect = number("token");
+  } else if (is("txn_release") || is("txn_expect_held")) {
+    uint16_t kind = is("txn_release") ? RING_STEP_RELEASE : RING_STEP_EXPECT_HELD;
     held_t *at = held_as(on);
     CHECK(at);
     ring_bytes_t holder = {(const uint8_t *)at->holder, at->holder_len};
-    add_step(RING_STEP_RELEASE, ring_text(at->name), holder)->expect = at->token;
+    add_step(kind, ring_text(at->name), holder)->expect = at->token;
   } else if (is("txn_release_as")) {
     add_step(RING_STEP_RELEASE, bytes("name"), bytes("holder"))->expect = number("token");
   } else if (is("txn_append")) {

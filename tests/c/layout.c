@@ -114,7 +114,7 @@ AT(ring_step_t, expect, 8);
 AT(ring_step_t, partition, 16);
 AT(ring_step_t, key, 32);
 AT(ring_step_t, value, 48);
-SIZE(ring_op_t, 360);
+SIZE(ring_op_t, 376);
 AT(ring_op_t, size, 0);
 AT(ring_op_t, op, 4);
 AT(ring_op_t, flags, 6);
@@ -159,6 +159,23 @@ AT(ring_op_t, dedupe_window_ns, 336);
 AT(ring_op_t, amount, 344);
 AT(ring_op_t, ahead, 352);
 AT(ring_op_t, reserved3, 356);
+AT(ring_op_t, args, 360);
+AT(ring_op_t, n_args, 368);
+
+SIZE(ring_arg_t, 32);
+AT(ring_arg_t, name, 0);
+AT(ring_arg_t, index, 4);
+AT(ring_arg_t, number, 8);
+AT(ring_arg_t, bytes, 16);
+
+SIZE(ring_op_info_t, 64);
+AT(ring_op_info_t, symbol, 0);
+AT(ring_op_info_t, name, 16);
+AT(ring_op_info_t, link, 32);
+AT(ring_op_info_t, flags, 48);
+AT(ring_op_info_t, more_flags, 52);
+AT(ring_op_info_t, result, 56);
+AT(ring_op_info_t, reserved, 60);
 
 SIZE(ring_write_options_t, 48);
 AT(ring_write_options_t, flags, 0);

@@ -450,6 +450,32 @@ static void work_queue(void) {
 }
 
 /* A counter that expires an hour after its first increment. */
+/* A worker loop that runs one job and stops. */
+static void worker(void) {
+  ring_proc_t proc = ring_proc(ring_text("fruit"), ring_text("press"));
+  proc.flags = RING_PROC_SHARED;
+  succeed(with_proc(RING_OP_PROC_APPLY, &proc));
+  succeed(on_key(RING_OP_COMMIT, "", "grapes"));
+  ring_op_t stop = ring_op(RING_OP_WORK_STOP);
+  stop.target = begin(with_proc(RING_OP_WORK, &proc), 70);
+  for (int ended = 0; !ended;) {
+    ring_event_t event = next_event();
+    ended = event.kind == RING_EV_DONE && event.tag == 70;
+    if (event.kind == RING_EV_RUN) {
+      ring_op_t op = ring_op(RING_OP_RUN_BEGIN);
+      op.target = event.id;
+      ring_event_t begun = call(op);
+      if (begun.status == RING_OK) { /* the handler runs here, on ring_records(&event) */
+        op.op = RING_OP_RUN_FINISH;
+        succeed(op);
+        succeed(stop);
+      }
+      release(begun);
+    }
+    release(event);
+  }
+}
+
 static void counter(void) {
   ring_op_t op = on_key(RING_OP_INCREMENT, "sold", "");
   op.amount = 3;
@@ -514,6 +540,7 @@ int main(void) {
   remove_logs();
   schedule();
   work_queue();
+  worker();
   counter();
   many_keys();
   replication();

@@ -1,4 +1,4 @@
-//! Exports: the library's version, status names and key slots.
+//! Exports: the library's version, the names of statuses and operations, and key slots.
 
 #![expect(unsafe_code, reason = "exported names")]
 
@@ -6,8 +6,11 @@ use std::ffi::c_char;
 
 use libring::slot_of;
 
+use crate::header::args::ring_op_info_t;
 use crate::header::status::{self, ring_status_t};
+use crate::header::status_table::STATUSES;
 use crate::header::types::ring_bytes_t;
+use crate::op::table::Row;
 use crate::sys::{guard, raw};
 
 /// The ABI number of this header. The library's ring_abi() must return the same number.
@@ -40,7 +43,25 @@ pub extern "C" fn ring_version() -> *const c_char {
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub extern "C" fn ring_status_name(s: ring_status_t) -> *const c_char {
-    status::name(s).as_ptr()
+    let found = STATUSES.iter().find(|status| status.code == s);
+    found.map_or("RING_UNKNOWN_STATUS\0", |status| status.symbol).as_ptr().cast()
+}
+
+/// Describes the operation `op`, one of RING_OP_*. The codes of operations count up from 1.
+/// Ownership: none.
+/// Threads: any, also in callbacks; never blocks.
+/// Returns: RING_OK, RING_NOT_FOUND (this release has no such operation), RING_INVALID.
+// SAFETY: as for ring_abi().
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_op_info(op: u32, out: *mut ring_op_info_t) -> ring_status_t {
+    let describe = || {
+        let Some(row) = u16::try_from(op).ok().and_then(Row::of) else {
+            return Ok(status::RING_NOT_FOUND);
+        };
+        // SAFETY: the caller's out pointer.
+        unsafe { raw::write(out, row.info(), "out") }.map(|()| status::RING_OK)
+    };
+    guard::run_or(|fault| fault.code, describe)
 }
 
 /// Computes a key's slot, 0 to 65,535, as used in RING_EV_MOVE and RING_EV_STEAL. It is the same on

@@ -4,6 +4,7 @@
 
 use std::mem::{offset_of, size_of};
 
+use super::args::{ring_arg_t, ring_op_info_t};
 use super::backup::ring_backup_t;
 use super::keys::ring_write_options_t;
 use super::limits::{ring_limit_info_t, ring_limit_t};
@@ -29,7 +30,9 @@ layout!(ring_limit_t, 24, name: 0, value: 16);
 layout!(ring_limit_info_t, 48, name: 0, unit: 16, reserved: 20, lowest: 24, highest: 32, default_value: 40);
 layout!(ring_change_t, 40, op: 0, reserved: 4, key: 8, value: 24);
 layout!(ring_step_t, 64, kind: 0, flags: 2, keys: 4, expect: 8, partition: 16, key: 32, value: 48);
-layout!(ring_op_t, 360, size: 0, op: 4, flags: 6, tag: 8, timeout_ns: 16, target: 24, expect: 32, limit: 40, partition: 48, key: 64, value: 80, compare: 96, changes: 112, n_changes: 120, route: 128, headers: 144, n_headers: 152, streams: 160, n_streams: 168, code: 176, reserved: 180, more_flags: 184, reserved2: 188, lease_ns: 192, steps: 200, n_steps: 208, logs: 216, n_logs: 224, procs: 232, n_procs: 240, wait_ns: 248, age_ns: 256, max_bytes: 264, write_options: 272, n_write_options: 280, proc_options: 288, n_proc_options: 296, keys: 304, n_keys: 312, dedupe: 320, dedupe_window_ns: 336, amount: 344, ahead: 352, reserved3: 356);
+layout!(ring_op_t, 376, size: 0, op: 4, flags: 6, tag: 8, timeout_ns: 16, target: 24, expect: 32, limit: 40, partition: 48, key: 64, value: 80, compare: 96, changes: 112, n_changes: 120, route: 128, headers: 144, n_headers: 152, streams: 160, n_streams: 168, code: 176, reserved: 180, more_flags: 184, reserved2: 188, lease_ns: 192, steps: 200, n_steps: 208, logs: 216, n_logs: 224, procs: 232, n_procs: 240, wait_ns: 248, age_ns: 256, max_bytes: 264, write_options: 272, n_write_options: 280, proc_options: 288, n_proc_options: 296, keys: 304, n_keys: 312, dedupe: 320, dedupe_window_ns: 336, amount: 344, ahead: 352, reserved3: 356, args: 360, n_args: 368);
+layout!(ring_arg_t, 32, name: 0, index: 4, number: 8, bytes: 16);
+layout!(ring_op_info_t, 64, symbol: 0, name: 16, link: 32, flags: 48, more_flags: 52, result: 56, reserved: 60);
 layout!(ring_write_options_t, 48, flags: 0, reserved: 4, ttl_ns: 8, delay_ns: 16, at_ms: 24, headers: 32, n_headers: 40);
 layout!(ring_proc_options_t, 24, max_pending: 0, reserved: 4, backoff_min_ns: 8, backoff_max_ns: 16);
 layout!(ring_proc_t, 80, flags: 0, max_reclaims: 4, reclaim_timeout_ns: 8, topic: 16, name: 32, offset: 48, dead_letter: 64);

@@ -6,17 +6,21 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `status` | status codes |
+//! | `status`, `status_table` | status codes, and their names in each language |
 //! | `types` | options, operations and events |
-//! | `keys`, `topic`, `backup`, `limits`, `transport`, `sans_io` | the items of these features |
+//! | `args` | tagged arguments, and the description of an operation |
+//! | `keys`, `topic`, `work`, `backup`, `limits`, `transport`, `sans_io` | their features' items |
 //! | `layout` | compile-time assertions of struct sizes and field offsets |
 
+pub(crate) mod args;
 pub(crate) mod backup;
 pub(crate) mod keys;
 mod layout;
 pub(crate) mod limits;
 pub(crate) mod sans_io;
 pub(crate) mod status;
+pub(crate) mod status_table;
 pub(crate) mod topic;
 pub(crate) mod transport;
 pub(crate) mod types;
+pub(crate) mod work;

@@ -1,4 +1,5 @@
 //! Status codes. They are constants, not an enum, because the host program may pass any integer.
+//! Each has a row in `status_table.rs`.
 
 /// The result of a call or an operation: RING_OK or a negative code. See ring_status_name().
 pub type ring_status_t = i32;
@@ -68,6 +69,7 @@ pub const RING_RESET: ring_status_t = -20;
 /// - sending or handling requests, tracking keys, and metrics;
 /// - ranges, tails and subscriptions of topics;
 /// - listing procs, inspecting a proc without naming its topic, and waiting for procs;
+/// - worker loops;
 /// - operations on all topics or all semaphores at once.
 ///
 /// For a backup, this code means that a later release wrote the file.
@@ -121,56 +123,8 @@ pub const RING_NOT_INTEGER: ring_status_t = -40;
 pub const RING_OVERFLOW: ring_status_t = -41;
 /// The requested values are too large for one response: get fewer keys.
 pub const RING_TOO_LARGE: ring_status_t = -42;
-
-/// The name of a code as the header spells it, NUL-terminated.
-pub(crate) fn name(status: ring_status_t) -> &'static std::ffi::CStr {
-    match status {
-        RING_OK => c"RING_OK",
-        RING_AGAIN => c"RING_AGAIN",
-        RING_CLOSED => c"RING_CLOSED",
-        RING_CANCELLED => c"RING_CANCELLED",
-        RING_TIMEOUT => c"RING_TIMEOUT",
-        RING_INVALID => c"RING_INVALID",
-        RING_MISUSE => c"RING_MISUSE",
-        RING_NOT_LEADER => c"RING_NOT_LEADER",
-        RING_CONFLICT => c"RING_CONFLICT",
-        RING_OUTCOME_UNKNOWN => c"RING_OUTCOME_UNKNOWN",
-        RING_IO => c"RING_IO",
-        RING_FORKED => c"RING_FORKED",
-        RING_PANICKED => c"RING_PANICKED",
-        RING_TOO_SMALL => c"RING_TOO_SMALL",
-        RING_NOT_FOUND => c"RING_NOT_FOUND",
-        RING_HALTED => c"RING_HALTED",
-        RING_INTERRUPTED => c"RING_INTERRUPTED",
-        RING_HANDLER_ERROR => c"RING_HANDLER_ERROR",
-        RING_NO_HANDLER => c"RING_NO_HANDLER",
-        RING_COMPACTED => c"RING_COMPACTED",
-        RING_RESET => c"RING_RESET",
-        RING_UNSUPPORTED => c"RING_UNSUPPORTED",
-        RING_TAKEN => c"RING_TAKEN",
-        RING_FENCED => c"RING_FENCED",
-        RING_NOT_HELD => c"RING_NOT_HELD",
-        RING_OLD_CLUSTER => c"RING_OLD_CLUSTER",
-        RING_LOCKED => c"RING_LOCKED",
-        RING_NO_TOPIC => c"RING_NO_TOPIC",
-        RING_NO_PROC => c"RING_NO_PROC",
-        RING_NAME_TAKEN => c"RING_NAME_TAKEN",
-        RING_DISABLED => c"RING_DISABLED",
-        RING_ACKED => c"RING_ACKED",
-        RING_NO_CLAIM => c"RING_NO_CLAIM",
-        RING_COLLECTED => c"RING_COLLECTED",
-        RING_DENIED => c"RING_DENIED",
-        RING_BAD_BACKUP => c"RING_BAD_BACKUP",
-        RING_EXISTS => c"RING_EXISTS",
-        RING_DELETED => c"RING_DELETED",
-        RING_IN_USE => c"RING_IN_USE",
-        RING_WRONG_KIND => c"RING_WRONG_KIND",
-        RING_NOT_INTEGER => c"RING_NOT_INTEGER",
-        RING_OVERFLOW => c"RING_OVERFLOW",
-        RING_TOO_LARGE => c"RING_TOO_LARGE",
-        _ => c"RING_UNKNOWN_STATUS",
-    }
-}
+/// The sum of an increment is outside its bounds. Nothing happened.
+pub const RING_OUT_OF_BOUNDS: ring_status_t = -43;
 
 /// The cluster has not formed yet, or has not admitted the node yet.
 pub const RING_UNREADY_STARTING: u64 = 1;

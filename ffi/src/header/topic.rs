@@ -73,7 +73,7 @@ pub const RING_PROC_DISABLE: u32 = 16;
 /// With `dedupe`, all records must have the same topic and due time. If the topic still remembers
 /// that key from an earlier commit, nothing is added, and DONE has the ids of that earlier commit.
 /// For any commit with `dedupe`, `a` in DONE is 1 for a duplicate, and `b` is 1 if the ids are
-/// schedule ids.
+/// schedule ids. With RING_ARG_CANCELLED, `a` is 2 for a duplicate whose record was cancelled.
 pub const RING_OP_COMMIT: u16 = 29;
 /// Reads at most `limit` records (0: all) of topic `partition`, from `key` to `value`, both
 /// inclusive. A bound is "MS-SEQ", "MS", ":SEQ" or empty. RING_REVERSE returns the same records,
@@ -86,7 +86,7 @@ pub const RING_OP_RANGE: u16 = 30;
 pub const RING_OP_TAIL: u16 = 31;
 /// Returns statistics of topic `partition`. DONE: `a` is the number of retained records, `b` their
 /// size in bytes, `data` a JSON object: topic, length, bytes, last, retention. With an empty name,
-/// `data` is a JSON array of all topics.
+/// `data` is a JSON array of all topics. Argument: RING_ARG_SCHEDULED.
 pub const RING_OP_TOPICS: u16 = 32;
 /// Removes the records of topic `partition` (empty: of all topics) that exceed a limit selected by
 /// RING_BY_AGE, RING_BY_BYTES or RING_BY_COUNT. Records that a proc has yet to ack are kept. DONE:
@@ -94,7 +94,7 @@ pub const RING_OP_TOPICS: u16 = 32;
 pub const RING_OP_GC: u16 = 33;
 /// Sets the retention policy of topic `partition`. The cluster then removes records as RING_OP_GC
 /// does, each within `wait_ns` of exceeding a limit (at least 100 ms; 0: 30 s). Without any
-/// RING_BY_* flag, the operation removes the policy.
+/// RING_BY_* flag, the operation removes the policy. Argument: RING_ARG_FINISHED.
 pub const RING_OP_RETAIN: u16 = 34;
 /// Creates the single proc in `procs`. If the proc exists, its position is kept and its other
 /// options are replaced, except for those that `proc_options` leaves unset. Errors:
@@ -130,7 +130,7 @@ pub const RING_OP_GIVE_BACK: u16 = 40;
 /// created_ms, claimed_ms, acked_ms, token (the token of a serial proc's open claim, or null),
 /// shared, max_pending (null for a serial proc), backoff (min_ms and max_ms, or null), pending,
 /// retries, and oldest and oldest_ms (the id and time of the oldest unfinished record, or null).
-/// Errors: RING_NO_PROC.
+/// After a failed claim of a serial proc, last_error has the cause. Errors: RING_NO_PROC.
 pub const RING_OP_PROC_INSPECT: u16 = 41;
 /// Disables proc `key` of topic `partition`, so that the proc delivers no more records. An open
 /// claim stays valid.
@@ -148,6 +148,7 @@ pub const RING_OP_PROCS: u16 = 45;
 pub const RING_OP_WAIT_FOR_PROCS: u16 = 46;
 /// Removes the scheduled record with schedule id `key`, "DUE-NUMBER", from topic `partition`. DONE:
 /// `a` is 1 if it was removed and will never be appended, and 0 if there is no such record.
+/// Argument: RING_ARG_FREE_KEY.
 pub const RING_OP_UNSCHEDULE: u16 = 51;
 /// Returns statistics of the schedule of topic `partition`. DONE: `a` is the number of scheduled
 /// records, `b` the first due time in milliseconds since 1970 (0 if `a` is 0).
@@ -159,7 +160,7 @@ pub const RING_OP_TOPIC_DELETE: u16 = 53;
 /// Moves each record of the dead-letter topic `partition` to topic `key` (empty: to the topic that
 /// it came from), exactly once. `timeout_ns` applies to each batch. DONE: `a` is the number of
 /// records moved. After a failure or a cancellation some records may have moved, and the operation
-/// is safe to repeat.
+/// is safe to repeat. Argument: RING_ARG_PROC.
 pub const RING_OP_REPLAY: u16 = 54;
 /// Keeps the claim with token `key` open for at least `lease_ns` from now, 100 ms to 10 years.
 /// DONE: `a` is the number of nanoseconds for which the claim is guaranteed to stay open, counted
@@ -171,6 +172,11 @@ pub const RING_OP_PROC_UPDATE: u16 = 56;
 /// Moves proc `key` of topic `partition` to offset `value` (see ring_proc_t), which must not be
 /// empty. The operation ends all open claims of the proc, and drops all its pending retries.
 pub const RING_OP_PROC_SEEK: u16 = 57;
+/// Creates the single proc in `procs`, or replaces the options that are set and keeps its others.
+/// Unlike RING_OP_PROC_UPDATE, it works in a cluster of any release. DONE: if the proc existed,
+/// `data` is its earlier state, as for RING_OP_PROC_INSPECT. Errors: RING_NAME_TAKEN,
+/// RING_WRONG_KIND.
+pub const RING_OP_PROC_APPLY: u16 = 68;
 
 /// In `more_flags`. RING_OP_RANGE: excludes the records at `key`.
 pub const RING_SKIP_START: u32 = 64;

@@ -419,7 +419,7 @@ pub struct ring_step_t {
     pub flags: u16,
     /// RING_STEP_EXPECT_RANGE: how many keys the range must have.
     pub keys: u32,
-    /// A revision; for RING_STEP_RELEASE, the token.
+    /// A revision; for RING_STEP_RELEASE and RING_STEP_EXPECT_HELD, the token.
     pub expect: u64,
     /// The name of the partition, semaphore, lock or election, UTF-8.
     pub partition: ring_bytes_t,
@@ -442,6 +442,12 @@ pub const RING_STEP_DELETE: u16 = 4;
 /// Releases the lease of holder `key` with token `expect`. The step is also a condition: the holder
 /// must still have the lease.
 pub const RING_STEP_RELEASE: u16 = 5;
+/// Adds RING_ARG_AMOUNT to `key`, as RING_OP_INCREMENT does. The shard computes the sum, so that
+/// concurrent increments do not conflict. RING_ARG_MIN and RING_ARG_MAX bound the sum. Errors, with
+/// the step in `a`: RING_OUT_OF_BOUNDS, RING_NOT_INTEGER, RING_OVERFLOW.
+pub const RING_STEP_INCREMENT: u16 = 8;
+/// A condition: holder `key` still has the lease with token `expect`, and keeps it.
+pub const RING_STEP_EXPECT_HELD: u16 = 9;
 
 /// An operation. Zero the struct, then set `size`, `op` and the fields that the operation needs.
 /// Everything that it points to is copied before the call returns.
@@ -560,6 +566,10 @@ pub struct ring_op_t {
     pub ahead: u32,
     /// Must be 0.
     pub reserved3: u32,
+    /// The tagged arguments, in any order. Later releases add arguments here instead of fields.
+    pub args: *const crate::header::args::ring_arg_t,
+    /// The number of arguments.
+    pub n_args: usize,
 }
 
 /// Reads a key. DONE: `data` is the value and `a` its revision; RING_NOT_FOUND if the key does not

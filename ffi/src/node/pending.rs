@@ -28,6 +28,7 @@ use crate::op::pager::Pager;
 use crate::op::request::handler::{Route, Session};
 use crate::op::request::stream::Stream;
 use crate::op::semaphore::Waiting;
+use crate::op::topic::work::{Runs, Worker};
 use crate::queue::sink::{Sink, Target};
 use crate::queue::{Event, Queue, User};
 use crate::sys::sync::lock;
@@ -55,6 +56,7 @@ pub(crate) struct PendingOps {
     ops: Mutex<Ops>,
     pub(crate) pagers: Mutex<BTreeMap<u64, Arc<Pager>>>,
     pub(crate) sessions: Mutex<Sessions>,
+    pub(crate) runs: Mutex<Runs>,
     streams: Mutex<BTreeMap<u64, Arc<Stream>>>,
 }
 
@@ -91,7 +93,9 @@ impl Ops {
     fn count_of(&mut self, op_kind: &OpKind) -> Option<&mut usize> {
         match op_kind {
             OpKind::Request(..) | OpKind::Task { .. } => Some(&mut self.requests),
-            OpKind::Handle(_) | OpKind::Track(_) | OpKind::Loop(_) => Some(&mut self.lasting),
+            OpKind::Handle(_) | OpKind::Track(_) | OpKind::Loop(_) | OpKind::Work(_) => {
+                Some(&mut self.lasting)
+            }
             OpKind::Respond => None, // bounded by the number of delivered requests
             OpKind::Hold(_) | OpKind::Claim(_) => None, // bounded by core's limit on calls
         }
@@ -109,6 +113,7 @@ pub(crate) enum OpKind {
     /// An outgoing request, and whether it accepts the streams of its response.
     Request(Canceller, bool),
     Handle(Arc<Route>),
+    Work(Arc<Worker>),
     Respond,
     /// A short task.
     Task {
@@ -131,6 +136,7 @@ pub(crate) enum OpKind {
 enum Found {
     Request(Canceller),
     Handle(Arc<Route>),
+    Work(Arc<Worker>),
     Respond,
     Hold(Arc<Waiting>),
     Claim(Arc<OnceLock<RequestId>>),
@@ -170,7 +176,7 @@ impl PendingOps {
         self.was_given(id) && (1..=count).contains(&index)
     }
 
-    fn was_given(&self, id: u64) -> bool {
+    pub(crate) fn was_given(&self, id: u64) -> bool {
         id >= PENDING_BIT
             && (id & !PENDING_BIT) >> NUMBER_SHIFT < self.given.load(Ordering::Relaxed)
     }
@@ -205,6 +211,12 @@ impl PendingOps {
 
     pub(crate) fn has_op(&self, id: u64) -> bool {
         lock(&self.ops).all.contains_key(&id)
+    }
+
+    pub(crate) fn worker(&self, id: u64) -> Option<Arc<Worker>> {
+        let ops = lock(&self.ops);
+        let OpKind::Work(worker) = &ops.all.get(&id)?.op_kind else { return None };
+        Some(Arc::clone(worker))
     }
 
     /// Adds events of an operation, unless the operation has ended: no event may follow its DONE.
@@ -274,6 +286,7 @@ impl Handle {
         let found = lock(&self.pending.ops).all.get(&id).map(|entry| match &entry.op_kind {
             OpKind::Request(canceller, _) => Found::Request(canceller.clone()),
             OpKind::Handle(route) => Found::Handle(Arc::clone(route)),
+            OpKind::Work(worker) => Found::Work(Arc::clone(worker)),
             OpKind::Respond => Found::Respond,
             OpKind::Hold(waiting) => Found::Hold(Arc::clone(waiting)),
             OpKind::Task { changes } => Found::Task { changes: *changes },
@@ -306,6 +319,7 @@ impl Handle {
                 }
                 ended
             }
+            Some(Found::Work(worker)) => worker.cancel() || self.end_op(id, Err(cancelled())),
             Some(Found::Respond) => false,
             None => {
                 let session = lock(&self.pending.sessions).open.remove(&id);
@@ -319,7 +333,7 @@ impl Handle {
         self.jobs.cancel_all();
         let lasts = |entry: &Entry| match entry.op_kind {
             OpKind::Handle(_) | OpKind::Track(_) | OpKind::Hold(_) | OpKind::Claim(_) => true,
-            OpKind::Loop(_) => true,
+            OpKind::Loop(_) | OpKind::Work(_) => true,
             OpKind::Request(..) | OpKind::Respond | OpKind::Task { .. } => false,
         };
         let pagers: Vec<u64> = lock(&self.pending.pagers).keys().copied().collect();
@@ -336,7 +350,8 @@ impl Handle {
     pub(crate) fn end_pending(&self) {
         self.jobs.stop();
         let sessions = std::mem::take(&mut *lock(&self.pending.sessions));
-        drop(sessions); // with no lock held
+        let runs = std::mem::take(&mut *lock(&self.pending.runs));
+        drop((sessions, runs)); // with no lock held
         let streams = std::mem::take(&mut *lock(&self.pending.streams));
         for stream in streams.into_values() {
             stream.end();
@@ -356,6 +371,7 @@ impl Handle {
                     self.fault(libring::Error::Failed(Failure::Closed { maybe: false }))
                 }
                 OpKind::Handle(_)
+                | OpKind::Work(_)
                 | OpKind::Respond
                 | OpKind::Track(_)
                 | OpKind::Hold(_)

@@ -10,7 +10,6 @@ use ring_core::ids::len_u64;
 use ring_core::shard::kv::query::MANY_KEYS_MAX;
 use ring_core::time::nanos;
 
-use super::check_flags;
 use super::options::WriteOptions;
 use crate::error::Fault;
 use crate::header::keys::{RING_OP_GET_MANY, RING_OP_INCREMENT, RING_OP_TTL};
@@ -27,7 +26,6 @@ use crate::sys::raw;
 /// # Safety
 /// Every view (pointer and length) and array in `op` is readable, as is every view in those arrays.
 pub(crate) unsafe fn read(op: &ring_op_t) -> Result<Action, Fault> {
-    check_flags(op, if op.op == RING_OP_CAS { RING_IF_VALUE | RING_REMOVE } else { 0 })?;
     // SAFETY: guaranteed by the caller.
     let copy = |view, what| unsafe { raw::bytes(view, what) }.map(Bytes::copy_from_slice);
     let (key, value) = (|| copy(op.key, "key"), || copy(op.value, "value"));

@@ -24,8 +24,12 @@ pub(crate) enum Loop {
     },
     /// Deletes a topic together with its procs (durable consumers).
     DeleteTopic,
-    /// Moves dead letters to the given topic, or to their source topics if no topic is given.
-    Replay(Option<String>),
+    /// Moves dead letters to `to`, or else to their source topics.
+    Replay {
+        to: Option<String>,
+        /// The proc whose letters are moved; `None` for all letters.
+        of: Option<String>,
+    },
 }
 
 impl Loop {
@@ -35,7 +39,7 @@ impl Loop {
             Self::DeleteRange(..) => Operation::on("delete of a range in", subject),
             Self::Partitions { .. } => Operation::new("list of partitions"),
             Self::DeleteTopic => Operation::on("delete of topic", subject),
-            Self::Replay(_) => Operation::on("replay of topic", subject),
+            Self::Replay { .. } => Operation::on("replay of topic", subject),
         }
     }
 }
@@ -67,8 +71,12 @@ impl Handle {
             Loop::DeleteTopic => self.begin_lasting(tag, sink, true, |_| async move {
                 topic.force_delete().await.map(|()| (0, Bytes::new()))
             }),
-            Loop::Replay(to) => self.begin_lasting(tag, sink, true, |_| async move {
-                Ok((topic.replay(to.as_deref()).await?, Bytes::new()))
+            Loop::Replay { to, of } => self.begin_lasting(tag, sink, true, |_| async move {
+                let moved = match of {
+                    Some(proc) => topic.replay_of(&proc, to.as_deref()).await,
+                    None => topic.replay(to.as_deref()).await,
+                };
+                Ok((moved?, Bytes::new()))
             }),
         }
     }

@@ -3,6 +3,7 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `table`, `args` | what each operation accepts; its tagged arguments |
 //! | `keys` | key writes, counter increments, and multi-key reads |
 //! | `options` | the expiry of a key; the headers and due time of a record |
 //! | `loops` | operations that repeat calls, such as the deletion of a range |
@@ -15,6 +16,7 @@
 
 #![expect(unsafe_code, reason = "reads the host's views")]
 
+mod args;
 #[deny(unsafe_code)]
 pub(crate) mod backup;
 pub(crate) mod keys;
@@ -28,6 +30,8 @@ pub(crate) mod request;
 #[deny(unsafe_code)]
 pub(crate) mod scan;
 pub(crate) mod semaphore;
+#[deny(unsafe_code)]
+pub(crate) mod table;
 #[deny(unsafe_code)]
 pub(crate) mod topic;
 pub(crate) mod transaction;
@@ -44,31 +48,33 @@ use ring_core::request::{HEADERS_MAX, STREAMS_MAX};
 use ring_core::shard::command::WATCH_WAIT;
 use serde_json::{Value, json};
 
+use self::args::Args;
 use self::loops::Loop;
-use self::options::KEY_FLAGS;
 use self::request::handler::{HandlerSpec, Reply};
 use self::request::{Ask, Awaited, Parts, To};
 use self::scan::{Changes, Pages, Paging};
 use self::semaphore::Hold;
+use self::table::Row;
+use self::topic::work::WorkOp;
 use crate::error::Fault;
 use crate::header::keys::*;
 use crate::header::topic::{
-    RING_OP_ACK, RING_OP_COMMIT, RING_OP_EXTEND, RING_OP_PROC_SEEK, RING_OP_UNSCHEDULE,
+    RING_OP_COMMIT, RING_OP_PROC_APPLY, RING_OP_PROC_SEEK, RING_OP_UNSCHEDULE,
     RING_OP_WAIT_FOR_PROCS,
 };
 use crate::header::types::{
-    RING_AFTER, RING_BY_HAND, RING_CODE_DROPPED, RING_CODE_PANICKED, RING_CODE_TOO_LARGE,
-    RING_DOWN, RING_ERROR, RING_EV_DONE, RING_EXCLUSIVE, RING_FORCE, RING_LEAD, RING_LOCAL,
-    RING_NEXT, RING_ONCE, RING_ONE_WAY, RING_OP_ACQUIRE, RING_OP_BATCH, RING_OP_CAS,
+    RING_AFTER, RING_CODE_DROPPED, RING_CODE_PANICKED, RING_CODE_TOO_LARGE, RING_DOWN, RING_ERROR,
+    RING_EV_DONE, RING_FORCE, RING_LOCAL, RING_ONCE, RING_ONE_WAY, RING_OP_ACQUIRE, RING_OP_BATCH,
     RING_OP_CLUSTER_ID, RING_OP_CREATE, RING_OP_DESTROY, RING_OP_DRAIN, RING_OP_GET,
     RING_OP_HANDLE, RING_OP_HOLDERS, RING_OP_INFO, RING_OP_JOIN, RING_OP_LEAVE, RING_OP_MEMBERS,
     RING_OP_METRICS, RING_OP_OBSERVE, RING_OP_OWNERS, RING_OP_PUT, RING_OP_RELEASE, RING_OP_RENEW,
     RING_OP_REPLICA, RING_OP_REPLICATION, RING_OP_REQUEST, RING_OP_RESPOND, RING_OP_SCAN,
     RING_OP_SERVE, RING_OP_SET_REPLICATION, RING_OP_SLOT_OWNERS, RING_OP_STATUS, RING_OP_TRACK,
-    RING_OP_TRANSACT, RING_OP_WATCH, RING_PREFIX, RING_REST, RING_REVERSE, RING_SHARED,
-    RING_STREAMS, RING_TO_LEADER, RING_TO_MEMBER, RING_TRY, RING_UP, RING_WHILE_UP,
-    RING_WITH_CLIENTS, ring_bytes_t, ring_op_t, ring_pair_t, ring_stream_t,
+    RING_OP_TRANSACT, RING_OP_WATCH, RING_PREFIX, RING_REST, RING_REVERSE, RING_STREAMS,
+    RING_TO_LEADER, RING_TO_MEMBER, RING_UP, RING_WITH_CLIENTS, ring_bytes_t, ring_op_t,
+    ring_pair_t, ring_stream_t,
 };
+use crate::header::work::{RING_OP_RUN_FINISH, RING_OP_WORK, RING_OP_WORK_STOP};
 use crate::queue::Event;
 use crate::sys::raw;
 
@@ -87,6 +93,7 @@ pub(crate) enum What {
     Topic(Box<topic::Call>),
     Job(Box<topic::jobs::Job>),
     Loop(Loop),
+    Work(WorkOp),
     /// Acquires a permit, a lock or a leadership.
     Hold(Box<Hold>),
     /// Lists the semaphores with the most waiters.
@@ -130,6 +137,7 @@ impl What {
             Self::Pages(_) | Self::Request(_) | Self::Respond(_) => true,
             Self::Handle(_) | Self::Track(..) | Self::Hold(_) | Self::Job(_) => true,
             Self::Loop(_) => false,
+            Self::Work(op) => matches!(op, WorkOp::Start(_)),
             Self::Topic(call) => call.wait().is_some(),
             Self::Call(_) | Self::Status(_) | Self::Leave { .. } | Self::Ask(_) => false,
             Self::Join(_) | Self::Metrics | Self::Serve | Self::Drain | Self::Contended => false,
@@ -234,6 +242,7 @@ impl Op<'_> {
             What::Topic(call) => Operation::of(&call.topic, &call.action),
             What::Job(job) => job.operation(self.partition),
             What::Loop(work) => work.operation(self.partition),
+            What::Work(op) => op.operation(),
             What::Hold(hold) => Operation::acquire(self.partition, hold.want),
             What::Contended => Operation::new("list of semaphores"),
             &What::Status(Some(member)) => Operation::of("", &Action::Status { member }),
@@ -272,11 +281,15 @@ impl Op<'_> {
     pub(crate) unsafe fn read<'a>(op: *const ring_op_t) -> Result<Op<'a>, Fault> {
         // SAFETY: guaranteed by the caller.
         let op = unsafe { raw::read(op, "ring_op_t")? };
-        check_fields(&op)?;
+        let args = match Row::of(op.op) {
+            // SAFETY: guaranteed by the caller.
+            Some(row) => check_fields(&op, row).and_then(|()| unsafe { Args::read(&op, row) })?,
+            None => Args::default(),
+        };
         // SAFETY: the caller guarantees that every view (pointer and length) in `op` is readable.
         let partition = unsafe { raw::text(op.partition, "partition")? };
         // SAFETY: as above.
-        let what = unsafe { read_what(&op)? };
+        let what = unsafe { read_what(&op, args)? };
         let mut timeout = nanos(op.timeout_ns);
         if let What::Pages(Paging::Watch(_) | Paging::Election(_)) = &what {
             // A replica delays its response while nothing changes, and the timeout must exceed that
@@ -288,40 +301,15 @@ impl Op<'_> {
 }
 
 /// Returns an error if the host has set a field that the operation would ignore.
-fn check_fields(op: &ring_op_t) -> Result<(), Fault> {
-    let known = match op.op {
-        RING_OP_ACQUIRE => RING_EXCLUSIVE | RING_SHARED | RING_LEAD | RING_TRY | RING_BY_HAND,
-        RING_OP_PUT | RING_OP_CAS => KEY_FLAGS,
-        RING_OP_INCREMENT => RING_WHILE_UP,
-        other => topic::read::flags_of(other),
-    };
-    let sets_key = matches!(op.op, RING_OP_PUT | RING_OP_CAS | RING_OP_INCREMENT);
-    let takes_lease = sets_key || matches!(op.op, RING_OP_ACQUIRE | RING_OP_RENEW | RING_OP_EXTEND);
-    let has_elements =
-        matches!(op.op, RING_OP_BATCH | RING_OP_TRANSACT | RING_OP_COMMIT | RING_OP_ACK);
-    let text = if op.reserved != 0 || op.reserved2 != 0 || op.reserved3 != 0 {
-        "reserved: 0"
-    } else if op.more_flags & !known != 0 {
-        let unknown = op.more_flags & !known;
-        return Err(Fault::invalid(format!("op {}: unknown more_flags {unknown:#x}", op.op)));
-    } else if op.lease_ns != 0 && !takes_lease {
-        "lease_ns: only with RING_OP_ACQUIRE, RING_OP_RENEW, RING_OP_PUT, RING_OP_CAS, \
-         RING_OP_INCREMENT and RING_OP_EXTEND"
-    } else if op.n_steps != 0 && op.op != RING_OP_TRANSACT {
-        "steps: only with RING_OP_TRANSACT"
-    } else if op.code != 0 && (op.op != RING_OP_RESPOND || op.flags & RING_ERROR == 0) {
-        "code: only with RING_OP_RESPOND and RING_ERROR"
-    } else if op.n_write_options != 0 && !has_elements && !sets_key {
-        "write_options: only with RING_OP_PUT, RING_OP_CAS, RING_OP_INCREMENT, RING_OP_BATCH, \
-         RING_OP_TRANSACT, RING_OP_COMMIT and RING_OP_ACK"
-    } else if op.n_keys != 0 && op.op != RING_OP_GET_MANY {
-        "keys: only with RING_OP_GET_MANY"
-    } else if op.amount != 0 && op.op != RING_OP_INCREMENT {
-        "amount: only with RING_OP_INCREMENT"
-    } else {
-        return topic::read::check_fields(op);
-    };
-    Err(Fault::invalid(text))
+fn check_fields(op: &ring_op_t, row: &Row) -> Result<(), Fault> {
+    if op.reserved != 0 || op.reserved2 != 0 || op.reserved3 != 0 {
+        return Err(Fault::invalid("reserved: 0"));
+    }
+    row.check(op)?;
+    if op.code != 0 && op.flags & RING_ERROR == 0 {
+        return Err(Fault::invalid("code: only with RING_ERROR"));
+    }
+    topic::read::check_fields(op)
 }
 
 /// Decodes a member id as `ring.h` encodes it; 0 is `None`.
@@ -336,59 +324,53 @@ pub(crate) fn nanos(ns: i64) -> Option<Duration> {
 
 /// # Safety
 /// Every view in `op` meets the requirements of [`raw::bytes`].
-unsafe fn read_what(op: &ring_op_t) -> Result<What, Fault> {
+unsafe fn read_what(op: &ring_op_t, args: Args<'_>) -> Result<What, Fault> {
     // SAFETY: guaranteed by the caller.
     let copy =
         |view: ring_bytes_t, what| unsafe { raw::bytes(view, what) }.map(Bytes::copy_from_slice);
-    let known = |flags: u16| check_flags(op, flags);
     let consistency = match op.flags & RING_LOCAL {
         0 => Consistency::Linearizable,
         _ => Consistency::Local,
     };
     let call = match op.op {
-        RING_OP_GET => {
-            known(RING_LOCAL)?;
-            Action::Get { key: copy(op.key, "key")?, consistency }
-        }
+        RING_OP_GET => Action::Get { key: copy(op.key, "key")?, consistency },
         RING_OP_PUT..=RING_OP_BATCH | RING_OP_TTL..=RING_OP_GET_MANY => {
             // SAFETY: guaranteed by the caller.
             unsafe { keys::read(op)? }
         }
         RING_OP_DELETE_RANGE => {
-            known(RING_PREFIX)?;
             let (from, to) = range(op.flags, copy(op.key, "key")?, copy(op.value, "value")?)?;
             return Ok(What::Loop(Loop::DeleteRange(from, to)));
         }
         RING_OP_PARTITIONS => {
-            known(0)?;
             // SAFETY: guaranteed by the caller.
             let after = Some(unsafe { raw::text(op.key, "key")? }).filter(|name| !name.is_empty());
             let limit = usize::try_from(op.limit).ok().filter(|&it| it != 0).unwrap_or(usize::MAX);
             return Ok(What::Loop(Loop::Partitions { after: after.map(str::to_owned), limit }));
         }
         // SAFETY: guaranteed by the caller.
-        RING_OP_TRANSACT => return known(0).and_then(|()| unsafe { transaction::read(op) }),
-        RING_OP_COMMIT..=RING_OP_WAIT_FOR_PROCS | RING_OP_UNSCHEDULE..=RING_OP_PROC_SEEK => {
+        RING_OP_TRANSACT => return unsafe { transaction::read(op, args) },
+        RING_OP_WORK_STOP..=RING_OP_RUN_FINISH => return WorkOp::read(op, &args).map(What::Work),
+        RING_OP_COMMIT..=RING_OP_WAIT_FOR_PROCS
+        | RING_OP_UNSCHEDULE..=RING_OP_PROC_SEEK
+        | RING_OP_PROC_APPLY
+        | RING_OP_WORK => {
             // SAFETY: guaranteed by the caller.
-            return unsafe { topic::read::read(op) };
+            return unsafe { topic::read::read(op, &args) };
         }
         RING_OP_SCAN => {
-            known(RING_PREFIX | RING_REVERSE | RING_LOCAL)?;
             return scan(op, copy(op.key, "key")?, copy(op.value, "value")?, consistency);
         }
         RING_OP_STATUS => {
-            known(0)?;
             return Ok(What::Status(member(op.target)));
         }
         RING_OP_LEAVE => {
-            known(RING_FORCE)?;
             let force = op.flags & RING_FORCE != 0;
             return Ok(What::Leave { member: member(op.target), force });
         }
-        RING_OP_INFO => known(0).map(|()| Action::Info)?,
-        RING_OP_REPLICATION => known(0).map(|()| Action::Replication)?,
+        RING_OP_INFO => Action::Info,
+        RING_OP_REPLICATION => Action::Replication,
         RING_OP_SET_REPLICATION => {
-            known(0)?;
             Action::SetReplication { replicas: u32::try_from(op.limit).unwrap_or(u32::MAX) }
         }
         RING_OP_OWNERS | RING_OP_SLOT_OWNERS | RING_OP_MEMBERS | RING_OP_CLUSTER_ID => {
@@ -416,7 +398,6 @@ unsafe fn read_what(op: &ring_op_t) -> Result<What, Fault> {
 /// # Safety
 /// As for [`read_what`].
 unsafe fn read_query(op: &ring_op_t) -> Result<LocalQuery, Fault> {
-    check_flags(op, if op.op == RING_OP_MEMBERS { RING_WITH_CLIENTS } else { 0 })?;
     let count = usize::try_from(op.limit.max(1)).unwrap_or(usize::MAX);
     Ok(match op.op {
         RING_OP_OWNERS => {
@@ -442,67 +423,45 @@ unsafe fn read_own(op: &ring_op_t) -> Result<What, Fault> {
     // SAFETY: guaranteed by the caller.
     let copy =
         |view: ring_bytes_t, what| unsafe { raw::bytes(view, what) }.map(Bytes::copy_from_slice);
-    let known = |flags: u16| check_flags(op, flags);
     match op.op {
         RING_OP_WATCH => {
-            known(RING_PREFIX | RING_AFTER)?;
             let (from, to) = range(op.flags, copy(op.key, "key")?, copy(op.value, "value")?)?;
             let after = (op.flags & RING_AFTER != 0).then_some(Revision(op.expect));
             Ok(What::Pages(Paging::Watch(Changes::new(from, to, after))))
         }
         RING_OP_REQUEST => {
-            known(RING_TO_MEMBER | RING_TO_LEADER | RING_ONE_WAY | RING_ONCE | RING_STREAMS)?;
             // SAFETY: guaranteed by the caller.
             Ok(What::Request(Box::new(unsafe { read_request(op)? })))
         }
         RING_OP_RESPOND => {
-            known(RING_ERROR)?;
             // SAFETY: guaranteed by the caller.
             Ok(What::Respond(Box::new(unsafe { read_reply(op)? })))
         }
         RING_OP_HANDLE => {
-            known(RING_REST)?;
             // SAFETY: guaranteed by the caller.
             Ok(What::Handle(unsafe { read_handler_spec(op)? }))
         }
         RING_OP_TRACK => {
-            known(RING_NEXT)?;
             let awaited = match op.flags {
                 0 => Awaited::Leaving,
                 _ => Awaited::LeavingOrNext,
             };
             Ok(What::Track(copy(op.key, "key")?, awaited))
         }
-        RING_OP_REPLICA => {
-            known(0)?;
-            Ok(What::Track(copy(op.key, "key")?, Awaited::Coming))
-        }
-        RING_OP_METRICS => {
-            known(0)?;
-            Ok(What::Metrics)
-        }
+        RING_OP_REPLICA => Ok(What::Track(copy(op.key, "key")?, Awaited::Coming)),
+        RING_OP_METRICS => Ok(What::Metrics),
         RING_OP_SERVE | RING_OP_DRAIN => {
-            known(0)?;
             Ok(if op.op == RING_OP_SERVE { What::Serve } else { What::Drain })
         }
         RING_OP_JOIN => {
-            known(0)?;
             // SAFETY: guaranteed by the caller.
             let address = unsafe { raw::text(op.value, "value")? };
             Ok(What::Join(address.to_owned()))
         }
         _ => {
-            known(0)?;
             // SAFETY: guaranteed by the caller.
             unsafe { semaphore::read(op) }
         }
-    }
-}
-
-pub(crate) fn check_flags(op: &ring_op_t, flags: u16) -> Result<(), Fault> {
-    match op.flags & !flags {
-        0 => Ok(()),
-        unknown => Err(Fault::invalid(format!("op {}: unknown flags {unknown:#x}", op.op))),
     }
 }
 

@@ -8,15 +8,18 @@ use libring::{Appends, Conflict, Error, Expect, Expiry, Op, Revision, Token};
 use ring_core::ids::len_usize;
 use ring_core::shard::transaction::command::OPS_MAX;
 
+use super::args::Args;
 use super::options::WriteOptions;
 use super::topic::read::ack;
 use super::topic::{Call, Ending};
 use super::{What, range};
 use crate::error::Fault;
+use crate::header::args::{RING_ARG_AMOUNT, RING_ARG_MAX, RING_ARG_MIN};
 use crate::header::topic::{RING_STEP_ACK, RING_STEP_APPEND};
 use crate::header::types::{
-    RING_IF_VALUE, RING_PREFIX, RING_STEP_DELETE, RING_STEP_EXPECT, RING_STEP_EXPECT_RANGE,
-    RING_STEP_PUT, RING_STEP_RELEASE, ring_op_t, ring_step_t,
+    RING_IF_VALUE, RING_PREFIX, RING_STEP_DELETE, RING_STEP_EXPECT, RING_STEP_EXPECT_HELD,
+    RING_STEP_EXPECT_RANGE, RING_STEP_INCREMENT, RING_STEP_PUT, RING_STEP_RELEASE, ring_op_t,
+    ring_step_t,
 };
 use crate::node::event::failed;
 use crate::queue::Event;
@@ -26,7 +29,7 @@ use crate::sys::raw;
 ///
 /// # Safety
 /// Every step is readable, and so is every view (pointer and length) in a step.
-pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
+pub(crate) unsafe fn read(op: &ring_op_t, mut args: Args<'_>) -> Result<What, Fault> {
     // SAFETY: guaranteed by the caller.
     let steps = unsafe { raw::array(op.steps, op.n_steps, OPS_MAX, "steps")? };
     // SAFETY: guaranteed by the caller.
@@ -35,12 +38,13 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
     for (place, step) in (0..).zip(steps) {
         let named = |fault: Fault| Fault::invalid(format!("steps[{place}]: {}", fault.text));
         // SAFETY: guaranteed by the caller.
-        let read = unsafe { read_step(step, (options, len_usize(u64::from(place))), &mut logs) };
+        let read = unsafe { read_step(step, (options, &mut args, place), &mut logs) };
         if let Some(op) = read.map_err(named)? {
             ops.push(op);
             places.push(place);
         }
     }
+    args.check_taken()?;
     ops.extend(logs.take_ops());
     Ok(What::Topic(Box::new(Call::transaction(ops, Ending::Steps(logs, places)))))
 }
@@ -57,14 +61,14 @@ pub(crate) fn conflict(tag: u64, id: u64, conflict: Box<Conflict>) -> Event {
 /// Every view in `step` meets the requirements of [`raw::bytes`].
 unsafe fn read_step(
     step: &ring_step_t,
-    (options, place): (WriteOptions<'_>, usize),
+    (options, args, index): (WriteOptions<'_>, &mut Args<'_>, u32),
     logs: &mut Appends,
 ) -> Result<Option<Op<Bytes>>, Fault> {
     // SAFETY: guaranteed by the caller.
     let copy = |view, what| unsafe { raw::bytes(view, what) }.map(Bytes::copy_from_slice);
     let (partition, key) = (copy(step.partition, "partition")?, copy(step.key, "key")?);
     let value = || copy(step.value, "value");
-    let revision = Revision(step.expect);
+    let (revision, place) = (Revision(step.expect), len_usize(index.into()));
     if !matches!(step.kind, RING_STEP_PUT | RING_STEP_APPEND) {
         options.check_none(place)?;
     }
@@ -86,8 +90,16 @@ unsafe fn read_step(
             | Expiry::Lease(_)) => Op::PutWith { partition, key, value: value()?, expiry },
         },
         (RING_STEP_DELETE, 0) => Op::Delete { partition, key },
-        (RING_STEP_RELEASE, 0) if step.expect == 0 => {
-            return Err(Fault::invalid("expect: a release needs the holder's token"));
+        (RING_STEP_INCREMENT, 0) => {
+            let [by, min, max] =
+                [RING_ARG_AMOUNT, RING_ARG_MIN, RING_ARG_MAX].map(|name| args.take(index, name));
+            Op::Increment { partition, key, by: by.unwrap_or(1), min, max }
+        }
+        (RING_STEP_RELEASE | RING_STEP_EXPECT_HELD, 0) if step.expect == 0 => {
+            return Err(Fault::invalid("expect: a step on a lease needs the holder's token"));
+        }
+        (RING_STEP_EXPECT_HELD, 0) => {
+            Op::ExpectHeld { name: partition, holder: key, token: Token(step.expect) }
         }
         (RING_STEP_RELEASE, 0) => {
             Op::Release { name: partition, holder: key, token: Token(step.expect) }

@@ -8,6 +8,7 @@ use std::ffi::c_char;
 use std::mem::{MaybeUninit, align_of, offset_of, size_of};
 
 use crate::error::Fault;
+use crate::header::args::ring_arg_t;
 use crate::header::backup::ring_backup_t;
 use crate::header::keys::ring_write_options_t;
 use crate::header::limits::ring_limit_t;
@@ -49,6 +50,7 @@ unsafe impl Sized32 for ring_op_t {
         offset_of!(ring_op_t, steps),
         offset_of!(ring_op_t, logs),
         offset_of!(ring_op_t, write_options),
+        offset_of!(ring_op_t, args),
     ];
 }
 // SAFETY: as above.
@@ -152,6 +154,8 @@ unsafe impl Plain for ring_proc_options_t {}
 unsafe impl Plain for ring_write_options_t {}
 // SAFETY: views.
 unsafe impl Plain for ring_pair_t {}
+// SAFETY: a view and integers.
+unsafe impl Plain for ring_arg_t {}
 // SAFETY: a view and an integer.
 unsafe impl Plain for ring_limit_t {}
 // SAFETY: a view and integers.

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use libring::{
-    ClaimToken, Error, Log, LogId, OnMaxReclaims, Retention, TopicAnswer, TopicInfo, TopicOutcome,
+    ClaimToken, Error, LastFailure, Log, LogId, OnMaxReclaims, Reply, Retention, TopicAnswer,
+    TopicError, TopicOutcome, TopicStatus,
 };
 use ring_core::call::Delivery;
 use ring_core::ids::len_u64;
@@ -51,16 +52,30 @@ pub(crate) fn done(event: Event, outcome: TopicOutcome) -> Event {
 
 /// The DONE of a query.
 pub(crate) fn found(event: Event, answer: TopicAnswer) -> Event {
-    let answer = answer.since_6();
-    if let TopicAnswer::Topic(info) = &answer {
-        Event { a: info.length, b: info.bytes, data: topic_json(info).to_string().into(), ..event }
-    } else if let TopicAnswer::Status(proc) = &answer {
-        Event { a: proc.info.lag, data: proc_json(proc).to_string().into(), ..event }
+    let answer = answer.since_7();
+    if let TopicAnswer::Diagnosis(proc, failure) = &answer {
+        Event { a: proc.info.lag, data: diagnosis_json(proc, failure.as_ref()), ..event }
     } else if let TopicAnswer::Schedule(schedule) = answer {
         Event { a: schedule.records, b: schedule.next_due_ms.unwrap_or(0), ..event }
     } else {
         wrong_kind(&event)
     }
+}
+
+/// The DONE of RING_OP_TOPICS for one topic. `done` converts any other reply.
+pub(super) fn described(
+    reply: Result<Reply, Error>,
+    has_scheduled: bool,
+    done: impl FnOnce(Result<Reply, Error>) -> Event,
+) -> Event {
+    let Ok(Reply::TopicAnswer(answer)) = reply else { return done(reply) };
+    let all = if let TopicAnswer::Described(all) = answer.since_7() { all } else { Vec::new() };
+    let Some(topic) = all.first().filter(|topic| has_scheduled || !topic.is_only_scheduled())
+    else {
+        return done(Err(TopicError::NoTopic.into()));
+    };
+    let data = topic_json(topic, has_scheduled).to_string().into();
+    Event { a: topic.info.length, b: topic.info.bytes, data, ..done(Ok(Reply::Committed)) }
 }
 
 /// The event for a record that was read from a topic, in the format that ring_event_record() reads.
@@ -117,22 +132,30 @@ pub(super) fn nanos_left(left: Option<Duration>) -> u64 {
     left.and_then(|left| left.as_nanos().try_into().ok()).unwrap_or(u64::MAX)
 }
 
-pub(super) fn topic_json(info: &TopicInfo) -> Value {
+/// Fields that release 0.3.0 lacks are present only on request, or if their feature is in use.
+pub(super) fn topic_json(topic: &TopicStatus, has_scheduled: bool) -> Value {
+    let info = &topic.info;
     let retention = |Retention { excess, interval }| {
-        json!({
+        let rule = json!({
             "age_ms": excess.age.map(millis),
             "bytes": excess.bytes,
             "count": excess.count,
             "interval_ms": millis(interval),
-        })
+        });
+        with(rule, "finished", topic.removes_only_finished.then_some(true))
     };
-    json!({
+    let json = json!({
         "topic": text(&info.topic),
         "length": info.length,
         "bytes": info.bytes,
         "last": info.last.to_string(),
         "retention": info.retention.map(retention),
-    })
+    });
+    with(json, "scheduled", has_scheduled.then_some(topic.scheduled))
+}
+
+pub(super) fn diagnosis_json(proc: &ProcStatus, failure: Option<&LastFailure>) -> Bytes {
+    with(proc_json(proc), "last_error", failure.map(ToString::to_string)).to_string().into()
 }
 
 pub(super) fn proc_json(proc: &ProcStatus) -> Value {
@@ -169,6 +192,13 @@ pub(super) fn proc_json(proc: &ProcStatus) -> Value {
         "oldest": proc.oldest.map(|id| id.to_string()),
         "oldest_ms": proc.oldest.map(|id| id.ms),
     })
+}
+
+fn with(mut object: Value, name: &str, value: Option<impl Into<Value>>) -> Value {
+    if let (Value::Object(fields), Some(value)) = (&mut object, value) {
+        fields.insert(name.into(), value.into());
+    }
+    object
 }
 
 fn fields_of(headers: &Headers) -> Bytes {

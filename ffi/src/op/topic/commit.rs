@@ -95,7 +95,7 @@ fn write(
         headers.extend(records.iter().map(|record| record.headers.encoded().clone()));
     }
     let ending = match dedupe {
-        Some(_) => Ending::Deduplicated,
+        Some(_) => Ending::Deduplicated { reports_cancelled: false },
         None => Ending::Run(len_u64(records.len())),
     };
     let bodies = records.into_iter().map(|record| record.body).collect();

@@ -7,13 +7,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use libring::{Error, Offset, Operation, Position, ProcOp, Prune, Topic};
+use libring::{Error, GivenOptions, Offset, Operation, Position, ProcOp, Prune, Source, Topic};
 use ring_core::ids::len_u64;
 use ring_core::shard::topic::headers::Headers;
 use serde_json::Value;
 use tokio::sync::oneshot;
 
-use super::answers::{proc_json, record, topic_json};
+use super::answers::{diagnosis_json, proc_json, record, topic_json};
 use super::text;
 use crate::error::Fault;
 use crate::header::topic::RING_EV_LOG;
@@ -32,7 +32,10 @@ pub(crate) enum Job {
         limit: u64,
         has_headers: bool,
     },
-    Topics,
+    Topics {
+        has_scheduled: bool,
+    },
+    Apply((Source, GivenOptions)),
     Procs,
     Find(String),
     Gc(Prune),
@@ -66,7 +69,8 @@ impl Job {
                 Operation::on("range of topic", topic)
             }
             Self::Read { reading: Reading::Tail(_), .. } => Operation::on("tail of topic", topic),
-            Self::Topics => Operation::new("list of topics"),
+            Self::Apply((proc, _)) => Operation::on("update of proc", &proc.name),
+            Self::Topics { .. } => Operation::new("list of topics"),
             Self::Procs if topic.is_empty() => Operation::new("list of procs"),
             Self::Procs => Operation::on("list of procs of topic", topic),
             Self::Find(name) => Operation::on("inspect of proc", name),
@@ -86,7 +90,8 @@ impl Handle {
         sink: Sink,
     ) -> Result<u64, Fault> {
         let (node, about) = (self.node.clone(), (tag, timeout));
-        let topic = node.topic(topic).with_deadline(timeout.unwrap_or(self.deadline));
+        let deadline = timeout.unwrap_or(self.deadline);
+        let topic = node.topic(topic).with_deadline(deadline);
         match job {
             Job::Read { reading, limit, has_headers } => {
                 let (handle, queue) = (Arc::clone(self), sink.queue()?);
@@ -102,8 +107,16 @@ impl Handle {
                 node.wait_for_procs(&names, timeout.unwrap_or(NO_LIMIT)).await?;
                 Ok((0, Bytes::new()))
             }),
-            Job::Topics => self.begin_counting(about, sink, false, async move {
-                Ok(list(&node.topics().await?, topic_json))
+            Job::Apply((proc, given)) => self.begin_counting(about, sink, true, async move {
+                let topic = node.topic(&text(&proc.topic)).with_deadline(deadline);
+                let found =
+                    topic.proc_with(&text(&proc.name), given.into()).apply_options().await?;
+                Ok((0, found.map(|proc| diagnosis_json(&proc, None)).unwrap_or_default()))
+            }),
+            Job::Topics { has_scheduled } => self.begin_counting(about, sink, false, async move {
+                let mut topics = node.topic_statuses().await?;
+                topics.retain(|topic| has_scheduled || !topic.is_only_scheduled());
+                Ok(list(&topics, |topic| topic_json(topic, has_scheduled)))
             }),
             Job::Procs => self.begin_counting(about, sink, false, async move {
                 let is_all = topic.name().is_empty();
@@ -115,8 +128,8 @@ impl Handle {
                 Ok(list(&procs, proc_json))
             }),
             Job::Find(name) => self.begin_counting(about, sink, false, async move {
-                let proc = node.find_proc(&name).await?.status().await?;
-                Ok((proc.info.lag, proc_json(&proc).to_string().into()))
+                let (proc, failure) = node.find_proc(&name).await?.diagnose().await?;
+                Ok((proc.info.lag, diagnosis_json(&proc, failure.as_ref())))
             }),
             Job::Gc(prune) => self.begin_counting(about, sink, true, async move {
                 Ok((node.gc(prune).await?, Bytes::new()))
@@ -189,7 +202,7 @@ impl Reader {
     }
 }
 
-fn list<T>(all: &[T], json: fn(&T) -> Value) -> (u64, Bytes) {
+fn list<T>(all: &[T], json: impl Fn(&T) -> Value) -> (u64, Bytes) {
     (len_u64(all.len()), all.iter().map(json).collect::<Value>().to_string().into())
 }
 

@@ -9,12 +9,14 @@
 //! | `answers.rs` | encoding of ids, claims and states for events |
 //! | `claims.rs` | claims and subscriptions, which are undone if the host never receives them |
 //! | `jobs.rs` | operations that run a future of the Rust API |
+//! | `work.rs` | worker loops and their runs |
 
 pub(crate) mod answers;
 mod claims;
 mod commit;
 pub(crate) mod jobs;
 pub(crate) mod read;
+pub(crate) mod work;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +24,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use libring::{
     Action, Appends, ClaimToken, Error, Op, ProcOp, Reply, RequestId, TopicAction, TopicError,
-    TopicOutcome, TransactionAction,
+    TopicOutcome, TransactionAction, Written,
 };
 use ring_core::ids::len_usize;
 
@@ -44,7 +46,13 @@ pub(crate) enum Ending {
     /// A commit of this number of records to one topic.
     Run(u64),
     /// A commit with a deduplication key.
-    Deduplicated,
+    Deduplicated {
+        reports_cancelled: bool,
+    },
+    /// The state of one topic.
+    Described {
+        has_scheduled: bool,
+    },
     /// An extension of a claim, with the time in nanoseconds for which the claim is sure to stay
     /// open.
     Extension(u64),
@@ -92,13 +100,18 @@ impl Ending {
         done: impl FnOnce(Result<Reply, Error>) -> Event,
     ) -> Event {
         match (self, &answer) {
-            (Self::Deduplicated, &Ok(Reply::Topic(TopicOutcome::Published(receipt)))) => Event {
-                a: receipt.is_duplicate.into(),
-                b: receipt.is_scheduled.into(),
-                ..done(answer)
-            },
+            (Self::Deduplicated { .. }, &Ok(Reply::Topic(TopicOutcome::Published(receipt)))) => {
+                Event {
+                    a: receipt.is_duplicate.into(),
+                    b: receipt.is_scheduled.into(),
+                    ..done(answer)
+                }
+            }
             (&Self::Extension(a), Ok(Reply::Topic(TopicOutcome::Done))) => {
                 Event { a, ..done(answer) }
+            }
+            (&Self::Described { has_scheduled }, Ok(Reply::TopicAnswer(_))) => {
+                answers::described(answer, has_scheduled, done)
             }
             _ => done(self.apply(answer)),
         }
@@ -146,11 +159,21 @@ impl Handle {
             );
         }
         let (this, Call { topic, action, ending }) = (Arc::clone(self), call);
-        let callback = move |request: RequestId, answer| {
-            let event = ending.event(answer, |answer| this.event_of(tag, request.0, answer));
+        let end = move |request: RequestId, answer, is_cancelled_duplicate: bool| {
+            let mut event = ending.event(answer, |answer| this.event_of(tag, request.0, answer));
+            if let Ending::Deduplicated { reports_cancelled: true } = ending {
+                event.a += u64::from(is_cancelled_duplicate);
+            }
             this.emit_end(&sink, event);
         };
-        self.submit_action(&topic, action, timeout, callback)
+        let Action::Topic(TopicAction::Write(command)) = action else {
+            return self
+                .submit_action(&topic, action, timeout, move |id, answer| end(id, answer, false));
+        };
+        let done =
+            move |id, written: Written| end(id, written.result, written.is_cancelled_duplicate);
+        let begun = self.node.submit_write(&topic, command, timeout, done);
+        begun.map(|request| request.0).map_err(|error| self.fault(error))
     }
 }
 

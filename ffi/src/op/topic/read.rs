@@ -20,57 +20,34 @@ use ring_core::shard::topic::options::Backoff;
 use ring_core::time;
 
 use super::jobs::{Job, Reading};
+use super::work::WorkOp;
 use super::{Call, Ending, commit};
 use crate::error::Fault;
+use crate::header::args::*;
 use crate::header::topic::*;
-use crate::header::types::{RING_FORCE, RING_REVERSE, ring_op_t};
+use crate::header::types::ring_op_t;
+use crate::header::work::RING_OP_WORK;
+use crate::op::args::Args;
 use crate::op::loops::Loop;
-use crate::op::{What, check_flags, nanos};
+use crate::op::{What, nanos};
 use crate::sys::raw;
 
 /// The procs of an operation, each with the options that the host program has set.
 type Procs = Vec<(Source, GivenOptions)>;
 
-/// The `more_flags` that an operation on topics accepts.
-pub(crate) fn flags_of(op: u16) -> u32 {
-    match op {
-        RING_OP_RANGE => RING_SKIP_START | RING_SKIP_END | RING_WITH_HEADERS,
-        RING_OP_TAIL => RING_WITH_HEADERS,
-        RING_OP_CLAIM => RING_SKIP_DISABLED | RING_WITH_HEADERS,
-        RING_OP_RECLAIM => RING_DELAYED,
-        RING_OP_GC | RING_OP_RETAIN => RING_BY_AGE | RING_BY_BYTES | RING_BY_COUNT,
-        _ => 0,
-    }
-}
-
-/// Returns an error if the host has set a topic-related field that the operation would ignore.
+/// Returns an error if the topic-related fields contradict each other.
 pub(crate) fn check_fields(op: &ring_op_t) -> Result<(), Fault> {
-    let takes_procs = matches!(
-        op.op,
-        RING_OP_PROC_CREATE | RING_OP_PROC_UPDATE | RING_OP_SUBSCRIBE | RING_OP_CLAIM
-    );
     let commits = matches!(op.op, RING_OP_COMMIT | RING_OP_ACK);
     // Release 0.2.0 ignored `headers` on a commit, so hosts built against it may still set that
     // field.
     let has_write_options = len_usize(op.size.into()) > offset_of!(ring_op_t, write_options);
     let prunes = matches!(op.op, RING_OP_GC | RING_OP_RETAIN);
-    let text = if op.n_logs != 0 && !commits {
-        "logs: only with RING_OP_COMMIT and RING_OP_ACK"
-    } else if op.n_procs != 0 && !takes_procs && op.op != RING_OP_WAIT_FOR_PROCS {
-        "procs: allowed only to create or update a proc, subscribe, claim, or wait for procs"
-    } else if op.n_proc_options != 0 && (!takes_procs || op.n_proc_options != op.n_procs) {
-        "proc_options: one for each of `procs`, to create or update a proc, subscribe or claim"
-    } else if op.ahead != 0 && op.op != RING_OP_CLAIM {
-        "ahead: only with RING_OP_CLAIM"
-    } else if op.dedupe.len != 0 && op.op != RING_OP_COMMIT {
-        "dedupe: only with RING_OP_COMMIT"
+    let text = if op.n_proc_options != 0 && op.n_proc_options != op.n_procs {
+        "proc_options: none, or one for each of `procs`"
     } else if op.dedupe_window_ns < 0 || (op.dedupe_window_ns != 0 && op.dedupe.len == 0) {
         "dedupe_window_ns: must not be negative, and requires `dedupe`"
     } else if op.n_headers != 0 && commits && has_write_options {
         "headers: only for requests; put a record's headers in `write_options`"
-    } else if op.wait_ns != 0 && !matches!(op.op, RING_OP_CLAIM | RING_OP_RETAIN | RING_OP_RECLAIM)
-    {
-        "wait_ns: only with RING_OP_CLAIM, RING_OP_RECLAIM and RING_OP_RETAIN"
     } else if op.age_ns < 0 || (op.age_ns != 0 && op.more_flags & RING_BY_AGE == 0) {
         "age_ns: must not be negative, and requires RING_BY_AGE"
     } else if op.max_bytes != 0 && op.more_flags & RING_BY_BYTES == 0 {
@@ -87,13 +64,7 @@ pub(crate) fn check_fields(op: &ring_op_t) -> Result<(), Fault> {
 ///
 /// # Safety
 /// Every view (pointer and length) and array in `op` is readable, as is every view in those arrays.
-pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
-    let known = match op.op {
-        RING_OP_RANGE => RING_REVERSE,
-        RING_OP_TOPIC_DELETE => RING_FORCE,
-        _ => 0,
-    };
-    check_flags(op, known)?;
+pub(crate) unsafe fn read(op: &ring_op_t, args: &Args<'_>) -> Result<What, Fault> {
     // SAFETY: guaranteed by the caller.
     let text = |view, what| unsafe { raw::text(view, what) };
     let (topic, key) = (text(op.partition, "partition")?, text(op.key, "key")?);
@@ -103,7 +74,11 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
     let job = match op.op {
         RING_OP_COMMIT | RING_OP_ACK => {
             // SAFETY: guaranteed by the caller.
-            return Ok(What::Topic(Box::new(unsafe { commit::read(op, topic, key)? })));
+            let mut call = unsafe { commit::read(op, topic, key)? };
+            if let Ending::Deduplicated { reports_cancelled } = &mut call.ending {
+                *reports_cancelled = args.is_on(RING_ARG_CANCELLED);
+            }
+            return Ok(What::Topic(Box::new(call)));
         }
         RING_OP_RANGE => {
             let bound = |text: &str, skip: u32| match text {
@@ -119,7 +94,11 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
         RING_OP_TAIL => {
             Job::Read { reading: Reading::Tail(parse(or_first(key))?), limit, has_headers }
         }
-        RING_OP_TOPICS if topic.is_empty() => Job::Topics,
+        RING_OP_TOPICS if topic.is_empty() => {
+            Job::Topics { has_scheduled: args.is_on(RING_ARG_SCHEDULED) }
+        }
+        RING_OP_WORK => return WorkOp::start(single(procs)?, limit, args).map(What::Work),
+        RING_OP_PROC_APPLY => Job::Apply(single(procs)?),
         RING_OP_GC if topic.is_empty() => Job::Gc(prune(op)),
         RING_OP_PROC_INSPECT if topic.is_empty() => Job::Find(key.to_owned()),
         RING_OP_PROCS => Job::Procs,
@@ -130,7 +109,9 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
         },
         RING_OP_TOPIC_DELETE if op.flags != 0 => return Ok(What::Loop(Loop::DeleteTopic)),
         RING_OP_REPLAY => {
-            return Ok(What::Loop(Loop::Replay((!key.is_empty()).then(|| key.to_owned()))));
+            let to = (!key.is_empty()).then(|| key.to_owned());
+            let of = args.texts(RING_ARG_PROC, "RING_ARG_PROC")?.pop().map(str::to_owned);
+            return Ok(What::Loop(Loop::Replay { to, of }));
         }
         RING_OP_CLAIM => {
             let (procs, given) = procs.into_iter().unzip();
@@ -154,7 +135,7 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
             let seek = ProcOp::Seek(parse(text(op.value, "value")?)?);
             return Ok(What::Topic(Box::new(Call::on_proc(topic.as_bytes(), owned(key), seek))));
         }
-        _ => return Ok(What::Topic(Box::new(call(op, topic, key, procs)?))),
+        _ => return Ok(What::Topic(Box::new(call(op, (topic, key), procs, args)?))),
     };
     Ok(What::Job(Box::new(job)))
 }
@@ -165,16 +146,27 @@ pub(crate) fn ack(token: &str) -> Result<Op<Bytes>, Fault> {
     Ok(Op::Topic { topic, op: TopicOp::Proc { name, op: ProcOp::Ack(id) } })
 }
 
-fn call(op: &ring_op_t, topic: &str, key: &str, procs: Procs) -> Result<Call, Fault> {
+fn call(
+    op: &ring_op_t,
+    (topic, key): (&str, &str),
+    procs: Procs,
+    args: &Args<'_>,
+) -> Result<Call, Fault> {
     let ask = |query| TopicAction::Ask { query, shard: None };
     let action = match op.op {
-        RING_OP_TOPICS => ask(TopicQuery::Info),
-        RING_OP_PROC_INSPECT => ask(TopicQuery::Inspect { name: owned(key) }),
+        RING_OP_TOPICS => {
+            let ending = Ending::Described { has_scheduled: args.is_on(RING_ARG_SCHEDULED) };
+            return Ok(Call { ending, ..Call::new(topic.as_bytes(), ask(TopicQuery::Describe)) });
+        }
+        RING_OP_PROC_INSPECT => ask(TopicQuery::Diagnose { name: owned(key) }),
         RING_OP_GC => TopicAction::Write(TopicCommand::Collect(prune(op).into())),
         RING_OP_RETAIN => {
             let interval = if op.wait_ns > 0 { op.wait_ns.unsigned_abs() } else { INTERVAL_NS };
             let retention = Retention { excess: prune(op).into(), interval };
-            TopicAction::Write(TopicCommand::Retain((op.more_flags != 0).then_some(retention)))
+            TopicAction::Write(match args.is_on(RING_ARG_FINISHED) {
+                true => TopicCommand::RetainFinished(retention),
+                false => TopicCommand::Retain((op.more_flags != 0).then_some(retention)),
+            })
         }
         RING_OP_PROC_CREATE => {
             let (topic, name, op) = creation(procs, true)?;
@@ -193,6 +185,9 @@ fn call(op: &ring_op_t, topic: &str, key: &str, procs: Procs) -> Result<Call, Fa
                 ending,
                 ..Call::new(&topic, TopicAction::Extend { name, id, time })
             });
+        }
+        RING_OP_UNSCHEDULE if args.is_on(RING_ARG_FREE_KEY) => {
+            TopicAction::Write(TopicCommand::CancelAndFree(parse(key)?))
         }
         RING_OP_UNSCHEDULE => TopicAction::Write(TopicCommand::Cancel(parse(key)?)),
         RING_OP_SCHEDULED => ask(TopicQuery::Schedule),

@@ -1,0 +1,258 @@
+//! The table of operations: what each accepts, and how error messages name it. The packages read it
+//! through `ring_op_info`.
+
+use self::Field::*;
+use super::options::KEY_FLAGS;
+use crate::error::Fault;
+use crate::header::args::*;
+use crate::header::keys::*;
+use crate::header::topic::*;
+use crate::header::types::*;
+use crate::header::work::*;
+
+/// One operation.
+#[derive(Clone, Copy)]
+pub(crate) struct Row {
+    code: u16,
+    pub(super) symbol: &'static str,
+    name: &'static str,
+    /// The words between the name and the subject.
+    link: &'static str,
+    result: u32,
+    flags: u16,
+    more_flags: u32,
+    fields: &'static [Field],
+    /// The tagged arguments.
+    pub(super) args: &'static [u32],
+}
+
+/// A field of `ring_op_t` that is refused unless the operation's row lists it. Operations ignore
+/// the older fields that they do not use, as in release 0.1.0.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Field {
+    Lease,
+    Steps,
+    Code,
+    WriteOptions,
+    Keys,
+    Amount,
+    Logs,
+    Procs,
+    ProcOptions,
+    Ahead,
+    Dedupe,
+    Wait,
+}
+
+impl Row {
+    pub(crate) fn of(code: u16) -> Option<&'static Self> {
+        ROWS.get(usize::from(code).checked_sub(1)?).filter(|row| row.code == code)
+    }
+
+    pub(crate) fn info(&self) -> ring_op_info_t {
+        let [symbol, name, link] =
+            [self.symbol, self.name, self.link].map(|text| ring_bytes_t::lend(text.as_bytes()));
+        let (flags, more_flags, result) = (self.flags.into(), self.more_flags, self.result);
+        ring_op_info_t { symbol, name, link, flags, more_flags, result, reserved: 0 }
+    }
+
+    /// Returns an error if the host has set a flag or a field that the operation would ignore.
+    pub(super) fn check(&self, op: &ring_op_t) -> Result<(), Fault> {
+        let flags = u32::from(op.flags & !self.flags);
+        for (what, unknown) in [("flags", flags), ("more_flags", op.more_flags & !self.more_flags)]
+        {
+            if unknown != 0 {
+                return Err(Fault::invalid(format!("op {}: unknown {what} {unknown:#x}", op.op)));
+            }
+        }
+        let fields = [
+            (Lease, "lease_ns", op.lease_ns != 0),
+            (Steps, "steps", op.n_steps != 0),
+            (Code, "code", op.code != 0),
+            (WriteOptions, "write_options", op.n_write_options != 0),
+            (Keys, "keys", op.n_keys != 0),
+            (Amount, "amount", op.amount != 0),
+            (Logs, "logs", op.n_logs != 0),
+            (Procs, "procs", op.n_procs != 0),
+            (ProcOptions, "proc_options", op.n_proc_options != 0),
+            (Ahead, "ahead", op.ahead != 0),
+            (Dedupe, "dedupe", op.dedupe.len != 0),
+            (Wait, "wait_ns", op.wait_ns != 0),
+        ];
+        match fields.iter().find(|(field, _, is_set)| *is_set && !self.fields.contains(field)) {
+            Some((field, name, _)) => Err(only_with(name, |row| row.fields.contains(field))),
+            None => Ok(()),
+        }
+    }
+
+    const fn flags(self, flags: u16) -> Self {
+        Self { flags, ..self }
+    }
+
+    const fn more_flags(self, more_flags: u32) -> Self {
+        Self { more_flags, ..self }
+    }
+
+    const fn fields(self, fields: &'static [Field]) -> Self {
+        Self { fields, ..self }
+    }
+
+    const fn args(self, args: &'static [u32]) -> Self {
+        Self { args, ..self }
+    }
+}
+
+/// The error for a field or an argument that only some other operations accept.
+pub(super) fn only_with(name: &str, accepts: impl Fn(&Row) -> bool) -> Fault {
+    let symbols: Vec<&str> = ROWS.iter().filter(|row| accepts(row)).map(|row| row.symbol).collect();
+    Fault::invalid(format!("{name}: only with {}", symbols.join(", ")))
+}
+
+macro_rules! row {
+    ($code:ident, $name:literal, $link:literal, $result:ident) => {
+        Row {
+            code: $code,
+            symbol: stringify!($code),
+            name: $name,
+            link: $link,
+            result: $result,
+            flags: 0,
+            more_flags: 0,
+            fields: &[],
+            args: &[],
+        }
+    };
+}
+
+const BY_ANY: u32 = RING_BY_AGE | RING_BY_BYTES | RING_BY_COUNT;
+
+/// In the order of the codes.
+const ROWS: &[Row] = &[
+    row!(RING_OP_GET, "get", "in", RING_RESULT_BYTES).flags(RING_LOCAL),
+    row!(RING_OP_PUT, "put", "in", RING_RESULT_NUMBERS)
+        .more_flags(KEY_FLAGS)
+        .fields(&[Lease, WriteOptions]),
+    row!(RING_OP_DELETE, "delete", "in", RING_RESULT_NUMBERS),
+    row!(RING_OP_CAS, "compare-and-set", "in", RING_RESULT_NUMBERS)
+        .flags(RING_IF_VALUE | RING_REMOVE)
+        .more_flags(KEY_FLAGS)
+        .fields(&[Lease, WriteOptions]),
+    row!(RING_OP_BATCH, "batch", "in", RING_RESULT_NUMBERS).fields(&[WriteOptions]),
+    row!(RING_OP_SCAN, "scan", "of", RING_RESULT_EVENTS)
+        .flags(RING_PREFIX | RING_REVERSE | RING_LOCAL),
+    row!(RING_OP_STATUS, "status", "", RING_RESULT_JSON),
+    row!(RING_OP_OWNERS, "owners", "of key", RING_RESULT_PACKED),
+    row!(RING_OP_MEMBERS, "list of members", "", RING_RESULT_JSON).flags(RING_WITH_CLIENTS),
+    row!(RING_OP_LEAVE, "leave", "", RING_RESULT_JSON).flags(RING_FORCE),
+    row!(RING_OP_REQUEST, "request", "to route", RING_RESULT_PACKED)
+        .flags(RING_TO_MEMBER | RING_TO_LEADER | RING_ONE_WAY | RING_ONCE | RING_STREAMS),
+    row!(RING_OP_HANDLE, "handler", "of route", RING_RESULT_EVENTS).flags(RING_REST),
+    row!(RING_OP_RESPOND, "response to a request", "", RING_RESULT_NUMBERS)
+        .flags(RING_ERROR)
+        .fields(&[Code]),
+    row!(RING_OP_WATCH, "watch", "of", RING_RESULT_EVENTS).flags(RING_PREFIX | RING_AFTER),
+    row!(RING_OP_TRACK, "track", "of key", RING_RESULT_NUMBERS).flags(RING_NEXT),
+    row!(RING_OP_REPLICA, "replica", "of key", RING_RESULT_NUMBERS),
+    row!(RING_OP_INFO, "info", "of", RING_RESULT_JSON),
+    row!(RING_OP_METRICS, "metrics", "", RING_RESULT_BYTES),
+    row!(RING_OP_JOIN, "join", "", RING_RESULT_NUMBERS),
+    row!(RING_OP_SERVE, "serve", "", RING_RESULT_NUMBERS),
+    row!(RING_OP_ACQUIRE, "acquire", "of", RING_RESULT_BYTES)
+        .more_flags(RING_EXCLUSIVE | RING_SHARED | RING_LEAD | RING_TRY | RING_BY_HAND)
+        .fields(&[Lease]),
+    row!(RING_OP_RENEW, "renew", "of a lease on", RING_RESULT_BYTES).fields(&[Lease]),
+    row!(RING_OP_RELEASE, "release", "of a lease on", RING_RESULT_NUMBERS),
+    row!(RING_OP_CREATE, "create", "of semaphore", RING_RESULT_NUMBERS),
+    row!(RING_OP_DESTROY, "destroy", "of semaphore", RING_RESULT_NUMBERS),
+    row!(RING_OP_HOLDERS, "read of the holders", "of", RING_RESULT_JSON),
+    row!(RING_OP_OBSERVE, "observe", "of election", RING_RESULT_EVENTS),
+    row!(RING_OP_TRANSACT, "transaction", "on", RING_RESULT_PACKED)
+        .fields(&[Steps, WriteOptions])
+        .args(&[RING_ARG_AMOUNT, RING_ARG_MIN, RING_ARG_MAX]),
+    row!(RING_OP_COMMIT, "commit", "to topic", RING_RESULT_PACKED)
+        .fields(&[WriteOptions, Logs, Dedupe])
+        .args(&[RING_ARG_CANCELLED]),
+    row!(RING_OP_RANGE, "range", "of topic", RING_RESULT_EVENTS)
+        .flags(RING_REVERSE)
+        .more_flags(RING_SKIP_START | RING_SKIP_END | RING_WITH_HEADERS),
+    row!(RING_OP_TAIL, "tail", "of topic", RING_RESULT_EVENTS).more_flags(RING_WITH_HEADERS),
+    row!(RING_OP_TOPICS, "info", "of topic", RING_RESULT_JSON).args(&[RING_ARG_SCHEDULED]),
+    row!(RING_OP_GC, "gc", "of topic", RING_RESULT_NUMBERS).more_flags(BY_ANY),
+    row!(RING_OP_RETAIN, "retain", "of topic", RING_RESULT_NUMBERS)
+        .more_flags(BY_ANY)
+        .fields(&[Wait])
+        .args(&[RING_ARG_FINISHED]),
+    row!(RING_OP_PROC_CREATE, "create", "of proc", RING_RESULT_NUMBERS)
+        .fields(&[Procs, ProcOptions]),
+    row!(RING_OP_SUBSCRIBE, "subscribe", "to topic", RING_RESULT_BYTES)
+        .fields(&[Procs, ProcOptions]),
+    row!(RING_OP_CLAIM, "claim", "from proc", RING_RESULT_PACKED)
+        .more_flags(RING_SKIP_DISABLED | RING_WITH_HEADERS)
+        .fields(&[Procs, ProcOptions, Ahead, Wait]),
+    row!(RING_OP_ACK, "ack", "of claim", RING_RESULT_PACKED).fields(&[WriteOptions, Logs]),
+    row!(RING_OP_RECLAIM, "reclaim", "of claim", RING_RESULT_NUMBERS)
+        .more_flags(RING_DELAYED)
+        .fields(&[Wait]),
+    row!(RING_OP_GIVE_BACK, "give-back", "of claim", RING_RESULT_NUMBERS),
+    row!(RING_OP_PROC_INSPECT, "inspect", "of proc", RING_RESULT_JSON),
+    row!(RING_OP_PROC_DISABLE, "disable", "of proc", RING_RESULT_NUMBERS),
+    row!(RING_OP_PROC_RESUME, "resume", "of proc", RING_RESULT_NUMBERS),
+    row!(RING_OP_PROC_DESTROY, "destroy", "of proc", RING_RESULT_NUMBERS),
+    row!(RING_OP_PROCS, "list of procs", "of topic", RING_RESULT_JSON),
+    row!(RING_OP_WAIT_FOR_PROCS, "wait", "for proc", RING_RESULT_NUMBERS).fields(&[Procs]),
+    row!(RING_OP_REPLICATION, "read of the number of replicas", "", RING_RESULT_NUMBERS),
+    row!(RING_OP_SET_REPLICATION, "change of the number of replicas", "", RING_RESULT_NUMBERS),
+    row!(RING_OP_CLUSTER_ID, "id of the cluster", "", RING_RESULT_NUMBERS),
+    row!(RING_OP_SLOT_OWNERS, "owners of a slot", "", RING_RESULT_PACKED),
+    row!(RING_OP_UNSCHEDULE, "cancel", "in topic", RING_RESULT_NUMBERS).args(&[RING_ARG_FREE_KEY]),
+    row!(RING_OP_SCHEDULED, "read of the schedule", "of topic", RING_RESULT_NUMBERS),
+    row!(RING_OP_TOPIC_DELETE, "delete", "of topic", RING_RESULT_NUMBERS).flags(RING_FORCE),
+    row!(RING_OP_REPLAY, "replay", "of topic", RING_RESULT_NUMBERS).args(&[RING_ARG_PROC]),
+    row!(RING_OP_EXTEND, "extend", "of claim", RING_RESULT_NUMBERS).fields(&[Lease]),
+    row!(RING_OP_PROC_UPDATE, "update", "of proc", RING_RESULT_NUMBERS)
+        .fields(&[Procs, ProcOptions]),
+    row!(RING_OP_PROC_SEEK, "seek", "of proc", RING_RESULT_NUMBERS),
+    row!(RING_OP_TTL, "ttl", "in", RING_RESULT_NUMBERS),
+    row!(RING_OP_INCREMENT, "increment", "in", RING_RESULT_BYTES)
+        .more_flags(RING_WHILE_UP)
+        .fields(&[Lease, WriteOptions, Amount]),
+    row!(RING_OP_GET_MANY, "get of many keys", "in", RING_RESULT_PACKED).fields(&[Keys]),
+    row!(RING_OP_DELETE_RANGE, "delete of a range", "in", RING_RESULT_NUMBERS).flags(RING_PREFIX),
+    row!(RING_OP_PARTITIONS, "list of partitions", "with prefix", RING_RESULT_JSON),
+    row!(RING_OP_DRAIN, "drain", "", RING_RESULT_NUMBERS),
+    row!(RING_OP_WORK, "processor", "for proc", RING_RESULT_EVENTS)
+        .fields(&[Procs, ProcOptions])
+        .args(&[
+            RING_ARG_FROM,
+            RING_ARG_TO,
+            RING_ARG_CONCURRENCY,
+            RING_ARG_MAX_RUN_TIME,
+            RING_ARG_WAIT_FOR_CANCELLED,
+        ]),
+    row!(RING_OP_WORK_STOP, "stop of a processor", "", RING_RESULT_NUMBERS)
+        .args(&[RING_ARG_STOP_WITHIN]),
+    row!(RING_OP_RUN_BEGIN, "start of a run", "", RING_RESULT_NUMBERS),
+    row!(RING_OP_RUN_FINISH, "end of a run", "", RING_RESULT_NUMBERS).args(&[
+        RING_ARG_OUTPUT,
+        RING_ARG_ERROR,
+        RING_ARG_DELAY,
+        RING_ARG_RELEASE,
+    ]),
+    row!(RING_OP_PROC_APPLY, "update", "of proc", RING_RESULT_JSON).fields(&[Procs, ProcOptions]),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_operation_of_the_header_has_a_row() {
+        let header = include_str!("../../../include/ring.h");
+        let defined = header.lines().filter_map(|line| line.strip_prefix("#define RING_OP_"));
+        assert_eq!(defined.clone().count(), ROWS.len());
+        for (name, code) in defined.filter_map(|line| line.split_once(' ')) {
+            let symbol = Row::of(code.parse().unwrap()).map(|row| row.symbol);
+            assert_eq!(symbol, Some(&*format!("RING_OP_{name}")));
+        }
+    }
+}

@@ -1,0 +1,319 @@
+//! Worker loops and their runs. The loop itself is in the runtime; this file converts its callbacks
+//! to events, and the host's operations to its inputs.
+//!
+//! A run stays in `PendingOps::runs` until the host finishes it or fails to begin it, or its loop
+//! ends. Dropping a run calls the loop, so no lock may be held then.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use libring::work::{Cancellation, Outcome, Prepared, Report, Run, WorkLoop};
+use libring::{Error, GivenOptions, Operation, ProcessorSettings, Source, TopicError};
+use ring_core::ids::len_u64;
+use serde_json::Value;
+
+use super::{answers, text};
+use crate::error::{Fault, code_of};
+use crate::header::args::*;
+use crate::header::status;
+use crate::header::types::{RING_EV_DONE, ring_op_t};
+use crate::header::work::*;
+use crate::node::Handle;
+use crate::node::event::failed;
+use crate::node::pending::{Entry, OpKind, cancelled};
+use crate::op::args::Args;
+use crate::queue::sink::Sink;
+use crate::queue::{Event, Queue};
+use crate::sys::sync::lock;
+
+/// An operation on a loop or on a run.
+pub(crate) enum WorkOp {
+    Start(Box<Start>),
+    Stop { work: u64, limit: Option<Duration> },
+    Begin { run: u64 },
+    Finish { run: u64, outcome: Outcome },
+}
+
+pub(crate) struct Start {
+    name: String,
+    settings: ProcessorSettings,
+    waits_for_cancelled: bool,
+}
+
+/// The state of one RING_OP_WORK.
+pub(crate) struct Worker {
+    id: u64,
+    tag: u64,
+    queue: Arc<Queue>,
+    /// `None` while the procs are being prepared.
+    work: Mutex<Option<WorkLoop>>,
+    is_cancelled: AtomicBool,
+}
+
+/// The runs of all loops, by id.
+pub(crate) type Runs = BTreeMap<u64, Offer>;
+
+pub(crate) struct Offer {
+    worker: Arc<Worker>,
+    run: Run,
+    has_begun: bool,
+}
+
+impl WorkOp {
+    pub(super) fn start(
+        (proc, given): (Source, GivenOptions),
+        count: u64,
+        args: &Args<'_>,
+    ) -> Result<Self, Fault> {
+        let first = text(&proc.topic);
+        let mut from = args.texts(RING_ARG_FROM, "RING_ARG_FROM")?;
+        from.insert(0, &first);
+        let mut settings = ProcessorSettings::new(&from)
+            .to(&args.texts(RING_ARG_TO, "RING_ARG_TO")?)
+            .count(count.max(1).try_into().unwrap_or(u32::MAX))
+            .proc(given.into());
+        if let Some(runs) = args.number(RING_ARG_CONCURRENCY) {
+            settings = settings.concurrency(runs.try_into().unwrap_or(usize::MAX));
+        }
+        if let Some(time) = args.time(RING_ARG_MAX_RUN_TIME) {
+            settings = settings.max_run_time(time);
+        }
+        let waits_for_cancelled = args.is_on(RING_ARG_WAIT_FOR_CANCELLED);
+        Ok(Self::Start(Box::new(Start { name: text(&proc.name), settings, waits_for_cancelled })))
+    }
+
+    /// Reads an operation other than RING_OP_WORK.
+    pub(crate) fn read(op: &ring_op_t, args: &Args<'_>) -> Result<Self, Fault> {
+        Ok(match op.op {
+            RING_OP_WORK_STOP => {
+                Self::Stop { work: op.target, limit: args.time(RING_ARG_STOP_WITHIN) }
+            }
+            RING_OP_RUN_BEGIN => Self::Begin { run: op.target },
+            _ => Self::Finish { run: op.target, outcome: outcome_of(args)? },
+        })
+    }
+
+    /// The operation's name for error messages.
+    pub(crate) fn operation(&self) -> Operation {
+        match self {
+            Self::Start(start) => Operation::on("processor", &start.name),
+            Self::Stop { .. } => Operation::new("stop of a processor"),
+            Self::Begin { .. } => Operation::new("start of a run"),
+            Self::Finish { .. } => Operation::new("end of a run"),
+        }
+    }
+}
+
+impl Worker {
+    /// Aborts the loop, whose DONE follows. Returns false if the loop has not started.
+    pub(crate) fn cancel(&self) -> bool {
+        self.is_cancelled.store(true, Ordering::SeqCst);
+        self.work().inspect(WorkLoop::abort).is_some()
+    }
+
+    fn work(&self) -> Option<WorkLoop> {
+        lock(&self.work).clone()
+    }
+
+    fn emit(&self, handle: &Handle, event: Event) {
+        handle.pending.push_while_open(
+            self.id,
+            &self.queue,
+            vec![Event { tag: self.tag, ..event }],
+        );
+    }
+}
+
+impl Handle {
+    pub(crate) fn begin_work(
+        self: &Arc<Self>,
+        tag: u64,
+        op: WorkOp,
+        sink: Sink,
+    ) -> Result<u64, Fault> {
+        let done = Event { tag, kind: RING_EV_DONE, ..Event::default() };
+        let event = match op {
+            WorkOp::Start(start) => return self.prepare_work(tag, *start, sink),
+            WorkOp::Finish { run, outcome } => return self.finish_run(tag, run, outcome, sink),
+            WorkOp::Stop { work, limit } => {
+                let worker = self.pending.worker(self.known(work)?);
+                if let Some(running) = worker.as_ref().and_then(|worker| worker.work()) {
+                    running.stop(limit);
+                } else if let Some(worker) = worker {
+                    self.end_op(work, Ok(0));
+                    worker.cancel(); // the loop may have started meanwhile
+                }
+                done
+            }
+            WorkOp::Begin { run } => match self.begin_run(self.known(run)?)? {
+                Some(b) => Event { b, ..done },
+                None => failed(tag, 0, &Fault::new(status::RING_CANCELLED, "the run is withdrawn")),
+            },
+        };
+        self.emit_end(&sink, event);
+        Ok(0)
+    }
+
+    fn prepare_work(
+        self: &Arc<Self>,
+        tag: u64,
+        Start { name, settings, waits_for_cancelled }: Start,
+        sink: Sink,
+    ) -> Result<u64, Fault> {
+        self.pending.check_lasting(self.tracks_max)?;
+        let (queue, id) = (sink.queue()?, self.pending.new_op(0));
+        let (work, is_cancelled) = (Mutex::new(None), AtomicBool::new(false));
+        let worker = Arc::new(Worker { id, tag, queue, work, is_cancelled });
+        self.pending.add_op(id, Entry { tag, sink, op_kind: OpKind::Work(Arc::clone(&worker)) });
+        let this = Arc::clone(self);
+        self.spawn(async move {
+            match this.node.prepare_work(&name, settings).await {
+                Ok(prepared) if waits_for_cancelled => {
+                    this.start_work(&worker, prepared.wait_for_cancelled_runs());
+                }
+                Ok(prepared) => this.start_work(&worker, prepared),
+                Err(failure) => {
+                    let mut fault = this.fault(failure.error);
+                    fault.text = failure.explanation.map_or(fault.text, Into::into);
+                    this.end_op(id, Err(fault));
+                }
+            }
+        });
+        if self.closing.load(Ordering::SeqCst) {
+            self.cancel_pending(id); // a concurrent close may have missed this operation
+        }
+        Ok(id)
+    }
+
+    fn start_work(self: &Arc<Self>, worker: &Arc<Worker>, prepared: Prepared) {
+        // A host that reacts to RING_EV_WORKING must find the loop.
+        let mut work = lock(&worker.work);
+        let names: Value = prepared.procs().iter().map(|proc| proc.name()).collect();
+        let (a, data) = (len_u64(prepared.concurrency()), names.to_string().into());
+        worker.emit(
+            self,
+            Event { id: worker.id, kind: RING_EV_WORKING, a, data, ..Event::default() },
+        );
+        // The worker owns the loop, which keeps this callback after its end.
+        let (this, owner) = (Arc::clone(self), Arc::downgrade(worker));
+        let on_run = move |run| {
+            let Some(owner) = owner.upgrade() else { return };
+            this.safely(|| this.on_run(&owner, run));
+        };
+        let (this, owner) = (Arc::clone(self), Arc::clone(worker));
+        let started =
+            prepared.start(on_run, move |error| this.safely(|| this.on_end(&owner, error)));
+        *work = Some(started.clone());
+        drop(work);
+        if worker.is_cancelled.load(Ordering::SeqCst) || !self.pending.has_op(worker.id) {
+            started.abort();
+        }
+    }
+
+    fn on_run(&self, worker: &Arc<Worker>, run: Run) {
+        let id = self.pending.new_op(0);
+        let event = Event { id, kind: RING_EV_RUN, ..Event::default() };
+        let event = answers::claimed(event, run.delivery(), run.left(), true);
+        let offer = Offer { worker: Arc::clone(worker), run, has_begun: false };
+        lock(&self.pending.runs).insert(id, offer);
+        worker.emit(self, event);
+    }
+
+    fn on_end(&self, worker: &Worker, error: Option<Error>) {
+        let is_own = |_: &u64, offer: &mut Offer| offer.worker.id == worker.id;
+        let runs: Vec<(u64, Offer)> = lock(&self.pending.runs).extract_if(.., is_own).collect();
+        drop(runs);
+        let result = match error {
+            _ if worker.is_cancelled.load(Ordering::SeqCst) => Err(cancelled()),
+            Some(error) => Err(self.fault(error)),
+            None => Ok(0),
+        };
+        self.end_op(worker.id, result);
+    }
+
+    /// Returns the nanoseconds that the claim has left, or `None` if the run was withdrawn.
+    fn begin_run(self: &Arc<Self>, id: u64) -> Result<Option<u64>, Fault> {
+        let mut runs = lock(&self.pending.runs);
+        let Some(offer) = runs.get_mut(&id) else { return Ok(None) };
+        if offer.has_begun {
+            return Err(Fault::new(status::RING_MISUSE, "the run has begun already"));
+        }
+        let (this, worker) = (Arc::clone(self), Arc::clone(&offer.worker));
+        offer.has_begun =
+            offer.run.begin(move |cause| worker.emit(&this, cancellation(id, &cause)));
+        if offer.has_begun {
+            return Ok(Some(answers::nanos_left(offer.run.left())));
+        }
+        let withdrawn = runs.remove(&id);
+        drop(runs);
+        drop(withdrawn);
+        Ok(None)
+    }
+
+    fn finish_run(
+        self: &Arc<Self>,
+        tag: u64,
+        run: u64,
+        outcome: Outcome,
+        sink: Sink,
+    ) -> Result<u64, Fault> {
+        let mut runs = lock(&self.pending.runs);
+        let is_early = runs.get(&self.known(run)?).is_some_and(|offer| !offer.has_begun);
+        if is_early && outcome != Outcome::Released {
+            return Err(Fault::new(status::RING_MISUSE, "submit RING_OP_RUN_BEGIN first"));
+        }
+        let offer = runs.remove(&run);
+        drop(runs);
+        let (id, this) = (self.pending.new_op(0), Arc::clone(self));
+        self.pending.add_op(id, Entry { tag, sink, op_kind: OpKind::Task { changes: true } });
+        match offer {
+            Some(offer) => offer.run.finish(outcome, move |it| this.safely(|| this.report(id, it))),
+            None => self.report(id, Report::Ignored),
+        }
+        Ok(id)
+    }
+
+    fn report(&self, id: u64, report: Report) {
+        let Some(Entry { tag, sink, .. }) = self.pending.take_op(id) else { return };
+        let event = match report {
+            Report::Done => Event { tag, id, kind: RING_EV_DONE, ..Event::default() },
+            Report::OutputDiscarded => failed(tag, id, &Error::from(TopicError::Acked).into()),
+            Report::OutputRejected(error) => Event { a: 1, ..failed(tag, id, &self.fault(error)) },
+            Report::NotAcked(error) => failed(tag, id, &self.fault(error)),
+            Report::Ignored | _ => failed(tag, id, &cancelled()),
+        };
+        self.emit_end(&sink, event);
+    }
+
+    fn known(&self, target: u64) -> Result<u64, Fault> {
+        let text = "target: this node has never assigned that id";
+        if self.pending.was_given(target) { Ok(target) } else { Err(Fault::invalid(text)) }
+    }
+}
+
+fn outcome_of(args: &Args<'_>) -> Result<Outcome, Fault> {
+    let output: Vec<Bytes> = args.views(RING_ARG_OUTPUT).map(Bytes::copy_from_slice).collect();
+    let (error, delay) = (args.views(RING_ARG_ERROR).next().map(text), args.time(RING_ARG_DELAY));
+    match (error, delay, args.is_on(RING_ARG_RELEASE)) {
+        (None, None, false) => Ok(Outcome::Succeeded(output)),
+        (None, None, true) if output.is_empty() => Ok(Outcome::Released),
+        (Some(error), delay, false) if output.is_empty() => Ok(Outcome::Failed { error, delay }),
+        _ => Err(Fault::invalid(
+            "args: give RING_ARG_OUTPUT; or RING_ARG_ERROR, perhaps with RING_ARG_DELAY; or \
+             RING_ARG_RELEASE",
+        )),
+    }
+}
+
+fn cancellation(id: u64, cause: &Cancellation) -> Event {
+    let status = match cause {
+        Cancellation::Aborted => status::RING_CANCELLED,
+        Cancellation::Lost(error) => code_of(error),
+        Cancellation::TooLong(_) | Cancellation::TimedOut | _ => status::RING_TIMEOUT,
+    };
+    let data = cause.to_string().into();
+    Event { id, kind: RING_EV_RUN_CANCELLED, status, data, ..Event::default() }
+}
