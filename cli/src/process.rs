@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use libring::Keys;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use crate::child::platform::ignored;
 use crate::exit::{Code, Stop, say};
 
 /// The two stop signals, SIGINT and SIGTERM.
@@ -13,23 +14,32 @@ use crate::exit::{Code, Stop, say};
 pub(crate) struct Signals {
     interrupt: Signal,
     terminate: Signal,
+    hangup: Option<Signal>,
 }
 
 impl Signals {
     /// Catches both signals, so that they no longer end the process.
     pub(crate) fn new() -> Result<Self, Stop> {
-        let listen = |kind| signal(kind).map_err(|e| Stop::io("cannot listen for signals", &e));
         Ok(Self {
             interrupt: listen(SignalKind::interrupt())?,
             terminate: listen(SignalKind::terminate())?,
+            hangup: None,
         })
     }
 
-    /// Resolves at the next Ctrl-C or SIGTERM.
+    /// Makes SIGHUP a stop signal too, unless it is ignored, as under `nohup`.
+    pub(crate) fn with_hangup(self) -> Result<Self, Stop> {
+        let is_ignored = !ignored(&[rustix::process::Signal::HUP]).is_empty();
+        let hangup = (!is_ignored).then(|| listen(SignalKind::hangup())).transpose()?;
+        Ok(Self { hangup, ..self })
+    }
+
+    /// Resolves at the next stop signal.
     pub(crate) async fn stop(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
             _ = self.terminate.recv() => {}
+            Some(()) = async { self.hangup.as_mut()?.recv().await } => {}
         }
     }
 
@@ -53,6 +63,10 @@ impl Signals {
             self.stop().await;
         }
     }
+}
+
+fn listen(kind: SignalKind) -> Result<Signal, Stop> {
+    signal(kind).map_err(|e| Stop::io("cannot listen for signals", &e))
 }
 
 /// Signals within this time of the first one count as duplicates.

@@ -66,6 +66,7 @@ programs! {
     transport: [], valgrind: false;
     waiting: [], valgrind: true;
     watch: ["ADDRESS", "SECOND"], valgrind: false;
+    work: [], valgrind: true;
 }
 
 fn run_case(case: &Case) {

@@ -263,6 +263,62 @@ fn a_command_is_stopped_with_its_claim_its_time_or_its_worker() {
 }
 
 #[test]
+fn a_fault_or_a_stop_of_the_worker_costs_no_attempt() {
+    let cluster = Cluster::start();
+    cluster.run("topic commit t a").ok();
+    let mut command = cluster.0.calling(&[0], &["topic", "work", "t", "p", "--", "yes"]);
+    let (reader, writer) = std::io::pipe().expect("a pipe");
+    drop(reader);
+    let closed = command.stdout(writer).output().expect("the command starts");
+    assert!(String::from_utf8_lossy(&closed.stderr).contains("stdout is closed"), "{closed:?}");
+
+    // A supervisor signals every process of the service. The script's grandparent is the worker.
+    let worker = "$(cut -d ' ' -f 4 /proc/$PPID/stat)";
+    for signal in ["TERM", "HUP"] {
+        cluster.work("", &format!("kill -{signal} {worker} $$; sleep 600")).wait_exit().ok();
+    }
+    assert_eq!(cluster.proc(["lag", "pending", "reclaims"]), json!([1, 0, 0]));
+}
+
+#[test]
+fn a_command_gets_the_cluster_and_unambiguous_headers_and_may_leave_a_process() {
+    let cluster = Cluster::start();
+    cluster.run("topic commit t a --header user_id=7 --header user-id=8").ok();
+    let script = r#"
+        echo "header ${RING_HEADER_USER_ID-unset}"
+        (until "$RING" topic procs t --json | grep -q '"lag":0'; do :; done; echo late >&2) &"#;
+    let mut command =
+        cluster.0.calling(&[0], &["topic", "work", "t", "p", "--", "sh", "-c", script]);
+    command.env("RING", ring().get_program()).env_remove("RING_CONNECT");
+    let worker = Program::spawn(command);
+    let _: String = worker.wait_line("header unset");
+    let _: String = worker.wait_line("RING_HEADER_USER_ID is not set");
+    let _: String = worker.wait_line("late");
+}
+
+#[test]
+fn lists_show_schedules_rules_and_last_errors() {
+    let cluster = Cluster::start();
+    let id = cluster.line("topic commit t a --delay 1h --dedupe k");
+    cluster.run("topic retain t --finished").refused(2, &["--age"]);
+    cluster.run("topic retain t --age 0s").refused(0, &["has no proc"]);
+    cluster.run("topic retain t --age 0s --finished").ok();
+    let listed = &cluster.json("topic list")["topics"][0];
+    assert_eq!([&listed["scheduled"], &listed["retention"]["finished"]], [&json!(1), &json!(true)]);
+    cluster.run(&format!("topic cancel t {id} --free-key")).ok();
+    assert_eq!(cluster.json("topic commit t a --dedupe k")["duplicate"], false);
+
+    let failing = cluster.work("--max-reclaims 1 --until-done", "echo no route >&2; exit 3");
+    assert_ne!(failing.wait_exit().code, Some(0), "the proc is disabled");
+    assert_eq!(
+        cluster.proc(["status", "last_error"]),
+        json!(["disabled", "exit code 3: no route"])
+    );
+    cluster.0.run(&["txn", "-e", "increment p n -5 --min -5"]).ok();
+    cluster.0.run(&["txn", "-e", "increment p n -1 --min -5"]).refused(1, &["increment of"]);
+}
+
+#[test]
 fn keys_expire_count_and_are_deleted_by_range() {
     let cluster = Cluster::start();
     let has_ttl = |key: &str| cluster.json(&format!("kv ttl {key}"))["ttl_ms"].is_u64();

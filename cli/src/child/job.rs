@@ -23,7 +23,7 @@ use crate::exit::{Code, Stop};
 pub(crate) struct Job<'a> {
     pub(crate) command: &'a [OsString],
     /// Changes to the environment; `None` removes a variable.
-    pub(crate) variables: BTreeMap<OsString, Option<String>>,
+    pub(crate) variables: BTreeMap<OsString, Option<OsString>>,
     pub(crate) stdin: &'a [u8],
     pub(crate) reserve: Reserve,
     /// How many trailing bytes of the command's stderr to keep.
@@ -106,9 +106,8 @@ fn reap(guard: Pid) -> Result<Option<WaitStatus>, Stop> {
     Ok(seen.map(|(_, status)| status))
 }
 
-/// Copies a pipe to stderr until the command has exited, and returns the last `kept` bytes. It does
-/// not wait for end of file, because a background process started by the command may keep the pipe
-/// open.
+/// Copies a pipe to stderr until the command has exited, and returns the last `kept` bytes. A
+/// background process of the command may keep the pipe open, so a task copies the rest.
 async fn relay(
     mut from: pipe::Receiver,
     kept: usize,
@@ -133,6 +132,11 @@ async fn relay(
         tail.drain(..tail.len().saturating_sub(kept));
     }
     drop(stderr.flush().await);
+    tokio::spawn(async move {
+        while let Ok(count @ 1..) = from.read(&mut buffer).await {
+            drop(stderr.write_all(&buffer[..count]).await);
+        }
+    });
     tail
 }
 

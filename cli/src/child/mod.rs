@@ -10,7 +10,7 @@ pub(crate) mod countdown;
 pub(crate) mod guard;
 mod interpreter;
 pub(crate) mod job;
-mod platform;
+pub(crate) mod platform;
 
 use std::ffi::OsString;
 use std::io;

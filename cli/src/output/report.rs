@@ -100,6 +100,23 @@ impl<S: Subscriber> Layer<S> for JsonLines {
     }
 }
 
+/// Prints the library's warnings about topics and procs, and no other log output.
+pub(crate) fn show_topic_warnings() {
+    let filter = filter_fn(|metadata| metadata.target() == "libring::procs");
+    let filter = filter.with_max_level_hint(LevelFilter::WARN);
+    tracing_subscriber::registry().with(Warnings.with_filter(filter)).init();
+}
+
+struct Warnings;
+
+impl<S: Subscriber> Layer<S> for Warnings {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let mut fields = Fields(Map::new());
+        event.record(&mut fields);
+        fields.0.get("message").and_then(Value::as_str).into_iter().for_each(exit::say);
+    }
+}
+
 struct Fields(Map<String, Value>);
 
 impl Visit for Fields {

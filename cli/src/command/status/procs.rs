@@ -5,7 +5,7 @@ use std::time::Duration;
 use libring::{GroupId, Node, ProcStatus};
 use serde_json::{Value, json};
 
-use crate::command::topic::{json_of_proc, table_of_procs};
+use crate::command::topic::{is_full, json_of_proc, table_of_procs};
 use crate::output;
 
 /// The procs of the shards that answered.
@@ -30,7 +30,7 @@ impl Procs {
     }
 
     /// Returns a line for each of the first `NAMED_MAX` disabled procs. If there are more, a final
-    /// line gives the number omitted.
+    /// line gives the number omitted. The first `NAMED_MAX` full procs follow.
     pub(crate) fn problems(&self) -> Vec<String> {
         let line = |ProcStatus { info, .. }: &ProcStatus| {
             let [topic, name] = [&info.topic, &info.name].map(|it| String::from_utf8_lossy(it));
@@ -42,6 +42,14 @@ impl Procs {
             let more = output::count(more, "more disabled proc");
             lines.push(format!("{more}: `ring topic procs` lists all"));
         }
+        lines.extend(self.behind.iter().filter(|proc| is_full(proc)).take(NAMED_MAX).map(|proc| {
+            format!(
+                "proc {:?} has {} retries, and delivers no new record until some end: fix the \
+                 cause of the failures",
+                String::from_utf8_lossy(&proc.info.name),
+                proc.retries
+            )
+        }));
         lines
     }
 

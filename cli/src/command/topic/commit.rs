@@ -89,7 +89,11 @@ impl Commit {
             (false, _) => id + "\n",
             (true, None) => format!("{}\n", json!({ field: id })),
             (true, Some(_)) => {
-                format!("{}\n", json!({ field: id, "duplicate": done.is_duplicate }))
+                let mut line = json!({ field: id, "duplicate": done.is_duplicate });
+                if done.is_cancelled {
+                    line["cancelled"] = true.into();
+                }
+                format!("{line}\n")
             }
         };
         match output::write(appended.chain(scheduled).map(line).collect::<String>().as_bytes()) {

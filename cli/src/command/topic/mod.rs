@@ -9,7 +9,7 @@ mod record;
 pub(crate) mod typos;
 mod work;
 
-pub(crate) use procs::{json_of as json_of_proc, table as table_of_procs};
+pub(crate) use procs::{is_full, json_of as json_of_proc, table as table_of_procs};
 
 use std::ops::Bound;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use libring::{
     Bytes, Diagnostics, Error, Logs, Node, Offset, Position, Prune, ScheduleId, TopicError,
-    TopicInfo,
+    TopicStatus,
 };
 use serde_json::{Value, json};
 
@@ -50,6 +50,9 @@ enum Verb {
         topic: String,
         /// The id that `commit` printed
         schedule_id: ScheduleId,
+        /// Also free the --dedupe key with which the record was committed
+        #[arg(long)]
+        free_key: bool,
     },
     /// Print the records between two bounds
     Range(Range),
@@ -90,6 +93,9 @@ enum Verb {
         /// Maximum delay before an eligible record is removed
         #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "30s")]
         interval: Duration,
+        /// Remove only finished records, and so nothing while the topic has no proc
+        #[arg(long, requires = "Limits")]
+        finished: bool,
     },
     /// Remove a topic with its records and its schedule
     Delete {
@@ -106,6 +112,9 @@ enum Verb {
         /// Move all of them to this topic instead
         #[arg(long, value_name = "TOPIC")]
         to: Option<String>,
+        /// Move only the letters of this proc
+        #[arg(long, value_name = "PROC")]
+        proc: Option<String>,
     },
     /// Run a command for each record of a proc
     Work(work::Work),
@@ -163,21 +172,24 @@ pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
     if let Verb::Commit(commit) = &args.verb {
         drop(commit.options()?); // Report usage errors before connecting.
     }
+    output::report::show_topic_warnings();
     let (node, json) = (connect(common, common.timeout_or(DEADLINE)).await?, common.json);
     let format = if json { Format::Json } else { Format::Text };
     match &args.verb {
         Verb::Commit(commit) => commit.run(&node, json).await,
         Verb::Scheduled { topic } => scheduled(&node.topic(topic), json).await,
-        Verb::Cancel { topic, schedule_id } => cancel(&node.topic(topic), *schedule_id, json).await,
+        Verb::Cancel { topic, schedule_id, free_key } => {
+            cancel(&node.topic(topic), *schedule_id, *free_key, json).await
+        }
         Verb::Delete { topic, force } => delete(&node.topic(topic), *force, json).await,
-        Verb::Replay { topic, to } => {
-            let moved = node.topic(topic).replay(to.as_deref()).await;
+        Verb::Replay { topic, to, proc } => {
+            let moved = replay(&node.topic(topic), proc.as_deref(), to.as_deref()).await;
             // If the response to a claim call was lost, closing the node releases that claim.
             drop(node.close().await);
             let moved = moved.map_err(failed("replay of", topic))?;
             output::emit(json, || format!("moved {moved}"), || json!({ "moved": moved }))
         }
-        Verb::Work(args) => work::run(&node, args).await,
+        Verb::Work(args) => work::run(&node, common, args).await,
         Verb::Range(range) => {
             let format = if range.raw { Format::Raw } else { format };
             print(&range.topic, range.logs(&node), false, format).await
@@ -193,9 +205,11 @@ pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
         Verb::List { topic } => {
             let all = match topic {
                 Some(topic) => {
-                    vec![node.topic(topic).info().await.map_err(failed("info of", topic))?]
+                    vec![node.topic(topic).status().await.map_err(failed("info of", topic))?]
                 }
-                None => node.topics().await.map_err(|e| Stop::call("list of topics", &e))?,
+                None => {
+                    node.topic_statuses().await.map_err(|e| Stop::call("list of topics", &e))?
+                }
             };
             let value = || json!({ "topics": all.iter().map(json_of).collect::<Value>() });
             output::emit(json, || table(&all), value)
@@ -209,16 +223,8 @@ pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
             };
             output::emit(json, || format!("removed {removed}"), || json!({ "removed": removed }))
         }
-        Verb::Retain { topic, limits, interval } => {
-            node.topic(topic)
-                .retain(limits.into(), *interval)
-                .await
-                .map_err(failed("retain of", topic))?;
-            output::emit(
-                json,
-                || format!("keeps {}", kept(limits.into())),
-                || json!({ "set": true }),
-            )
+        Verb::Retain { topic, limits, interval, finished } => {
+            retain(&node.topic(topic), (limits.into(), *finished), *interval, json).await
         }
         Verb::Proc(verb) => {
             let result = procs::run(&node, verb, json).await;
@@ -257,9 +263,46 @@ async fn scheduled(topic: &libring::Topic, json: bool) -> Result<(), Stop> {
     output::emit(json, text, || json!({ "records": info.records, "next_due_ms": info.next_due_ms }))
 }
 
-async fn cancel(topic: &libring::Topic, id: ScheduleId, json: bool) -> Result<(), Stop> {
+/// Moves the letters of `proc`, or all letters.
+pub(crate) async fn replay(
+    letters: &libring::Topic,
+    proc: Option<&str>,
+    to: Option<&str>,
+) -> Result<u64, Error> {
+    match proc {
+        Some(proc) => letters.replay_of(proc, to).await,
+        None => letters.replay(to).await,
+    }
+}
+
+async fn retain(
+    topic: &libring::Topic,
+    (prune, only_finished): (Prune, bool),
+    interval: Duration,
+    json: bool,
+) -> Result<(), Stop> {
+    let set = match only_finished {
+        true => topic.retain_finished(prune, interval).await,
+        false => topic.retain(prune, interval).await,
+    };
+    set.map_err(failed("retain of", topic.name()))?;
+    output::emit(
+        json,
+        || format!("keeps {}", kept(prune, only_finished)),
+        || json!({ "set": true }),
+    )
+}
+
+async fn cancel(
+    topic: &libring::Topic,
+    id: ScheduleId,
+    frees_key: bool,
+    json: bool,
+) -> Result<(), Stop> {
     let name = topic.name();
-    if !topic.cancel(id).await.map_err(failed("cancel in", name))? {
+    let removed =
+        if frees_key { topic.cancel_and_free_key(id).await } else { topic.cancel(id).await };
+    if !removed.map_err(failed("cancel in", name))? {
         let text = format!(
             "no scheduled record {id} in topic \"{name}\": it has been appended or cancelled, or \
              was never scheduled"
@@ -327,8 +370,9 @@ async fn print(topic: &str, mut logs: Logs, follows: bool, format: Format) -> Re
     }
 }
 
-fn table(all: &[TopicInfo]) -> String {
-    let row = |info: &TopicInfo| {
+fn table(all: &[TopicStatus]) -> String {
+    let row = |topic: &TopicStatus| {
+        let info = &topic.info;
         let excess = info.retention.map(|retention| retention.excess).unwrap_or_default();
         let age = excess.age.map(Duration::from_nanos);
         vec![
@@ -336,27 +380,34 @@ fn table(all: &[TopicInfo]) -> String {
             info.length.to_string(),
             output::bytes(info.bytes),
             info.last.to_string(),
-            kept(Prune { age, bytes: excess.bytes, count: excess.count }),
+            kept(
+                Prune { age, bytes: excess.bytes, count: excess.count },
+                topic.removes_only_finished,
+            ),
+            topic.scheduled.to_string(),
         ]
     };
-    let head = ["TOPIC", "LENGTH", "SIZE", "LAST", "KEEPS"];
+    let head = ["TOPIC", "LENGTH", "SIZE", "LAST", "KEEPS", "SCHEDULED"];
     output::table(&head, all.iter().map(row).collect()).trim_end().to_owned()
 }
 
-fn kept(Prune { age, bytes, count }: Prune) -> String {
+fn kept(Prune { age, bytes, count }: Prune, only_finished: bool) -> String {
     let limits =
         [age.map(output::span), bytes.map(output::bytes), count.map(|n| format!("{n} logs"))];
-    let limits: Vec<String> = limits.into_iter().flatten().collect();
+    let unfinished = only_finished.then(|| String::from("all unfinished"));
+    let limits: Vec<String> = limits.into_iter().chain([unfinished]).flatten().collect();
     if limits.is_empty() { String::from("all") } else { limits.join(", ") }
 }
 
-pub(crate) fn json_of(info: &TopicInfo) -> Value {
+pub(crate) fn json_of(topic: &TopicStatus) -> Value {
+    let info = &topic.info;
     let retention = info.retention.map(|retention| {
         json!({
             "age_ms": retention.excess.age.map(|age| age / 1_000_000),
             "bytes": retention.excess.bytes,
             "count": retention.excess.count,
             "interval_ms": retention.interval / 1_000_000,
+            "finished": topic.removes_only_finished,
         })
     });
     json!({
@@ -365,6 +416,7 @@ pub(crate) fn json_of(info: &TopicInfo) -> Value {
         "bytes": info.bytes,
         "last": info.last.to_string(),
         "retention": retention,
+        "scheduled": topic.scheduled,
     })
 }
 

@@ -1,11 +1,7 @@
 //! The flags that set the options of a proc (durable consumer).
 
-use std::time::Duration;
-
 use clap::{Args, ValueEnum};
-use libring::{
-    Backoff, Error, GivenOptions, Offset, OnMaxReclaims, ProcOptions, ProcRules, Topic, TopicError,
-};
+use libring::{Backoff, Error, GivenOptions, Offset, OnMaxReclaims, Topic};
 use ring_core::time::nanos;
 
 use crate::exit;
@@ -63,30 +59,11 @@ impl ProcFlags {
     /// Creates the proc. If the proc already exists, applies the given options to it.
     pub(super) async fn apply(&self, topic: &Topic, name: &str) -> Result<(), Error> {
         let given = self.given();
-        let proc = topic.existing_proc(name);
-        let found = match proc.status().await {
-            Err(Error::Topic(TopicError::NoProc)) => {
-                return topic.proc_with(name, given.into()).create().await;
-            }
-            found => found?,
-        };
-        if let Some(offset) = given.ignored_offset(&found.info) {
-            exit::aside(&format!("ring: {}", libring::explain_ignored_offset(name, offset)));
+        let found = topic.proc_with(name, given.clone().into()).apply_options().await?;
+        if let Some(offset) = found.and_then(|found| given.ignored_offset(&found.info)) {
+            exit::say(&libring::explain_ignored_offset(name, offset));
         }
-        if given.are_in(&found) {
-            return Ok(());
-        }
-        if given.exceeds_rules() || found.is_shared {
-            return proc.update(GivenOptions { offset: None, ..given }.into()).await;
-        }
-        // Use `create`, because `update` does not work in a cluster whose data format is older than
-        // version 6.
-        let ProcRules { max_reclaims, reclaim_timeout, on_max_reclaims } =
-            given.over(&found.info.rules);
-        let offset = given.offset.unwrap_or_default();
-        let reclaim_timeout = reclaim_timeout.map(Duration::from_nanos);
-        let options = ProcOptions { offset, max_reclaims, reclaim_timeout, on_max_reclaims };
-        topic.proc(name, options).create().await
+        Ok(())
     }
 
     fn given(&self) -> GivenOptions {

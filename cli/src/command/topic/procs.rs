@@ -7,7 +7,10 @@ use libring::{
     Backoff, ClaimToken, Error, Node, Offset, OnMaxReclaims, ProcInfo, ProcOptions, ProcStatus,
     TopicError,
 };
+use ring_core::shard::command::show_name;
+use ring_core::shard::topic::options::UNFINISHED_MAX;
 use serde_json::{Value, json};
+use tokio::task::JoinSet;
 
 use super::failed;
 use super::options::ProcFlags;
@@ -183,11 +186,37 @@ async fn list(node: &Node, topic: Option<&str>, json: bool) -> Result<(), Stop> 
         }
         None => node.proc_statuses().await.map_err(|e| Stop::call("list of procs", &e))?,
     };
-    output::emit(
-        json,
-        || table(&all).trim_end().to_owned(),
-        || json!({ "procs": all.iter().map(json_of).collect::<Value>() }),
-    )
+    let errors = last_errors(node, &all).await;
+    let text = || {
+        let lines = all.iter().zip(&errors).filter_map(|(proc, error)| {
+            let (name, error) = (output::show(&proc.info.name), text::escape(error.as_ref()?));
+            Some(format!("\nlast error of {name}: {error}"))
+        });
+        table(&all).trim_end().to_owned() + &lines.collect::<String>()
+    };
+    let rows = all.iter().zip(&errors).map(|(proc, error)| {
+        let mut row = json_of(proc);
+        row["last_error"] = json!(error);
+        row
+    });
+    output::emit(json, text, || json!({ "procs": rows.collect::<Value>() }))
+}
+
+/// Why the last claim of each proc failed. Only the first `DIAGNOSED_MAX` failing procs are
+/// queried.
+async fn last_errors(node: &Node, all: &[ProcStatus]) -> Vec<Option<String>> {
+    let is_failing = |proc: &ProcStatus| proc.info.is_disabled || proc.info.reclaims > 0;
+    let failing = all.iter().enumerate().filter(|(_, proc)| !proc.is_shared && is_failing(proc));
+    let mut queries = JoinSet::new();
+    for (at, ProcStatus { info, .. }) in failing.take(DIAGNOSED_MAX) {
+        let proc = node.topic(&show_name(&info.topic)).existing_proc(&show_name(&info.name));
+        queries.spawn(async move { Some((at, proc.diagnose().await.ok()?.1?)) });
+    }
+    let mut errors = vec![None; all.len()];
+    for (at, failure) in queries.join_all().await.into_iter().flatten() {
+        errors[at] = Some(failure.to_string());
+    }
+    errors
 }
 
 pub(crate) fn table(all: &[ProcStatus]) -> String {
@@ -196,7 +225,7 @@ pub(crate) fn table(all: &[ProcStatus]) -> String {
         vec![
             output::show(&info.topic),
             output::show(&info.name),
-            String::from(status(info)),
+            String::from(status(proc)),
             format!(":{}", info.next),
             info.lag.to_string(),
             info.reclaims.to_string(),
@@ -223,7 +252,7 @@ pub(crate) fn json_of(proc: &ProcStatus) -> Value {
     json!({
         "topic": String::from_utf8_lossy(&info.topic),
         "name": String::from_utf8_lossy(&info.name),
-        "status": status(info),
+        "status": status(proc),
         "offset": info.offset.to_string(),
         "next": info.next,
         "lag": info.lag,
@@ -251,8 +280,17 @@ fn oldest_age(proc: &ProcStatus) -> Option<Duration> {
     proc.oldest.map(|id| now.saturating_sub(Duration::from_millis(id.ms)))
 }
 
-fn status(info: &ProcInfo) -> &'static str {
-    if info.is_disabled { "disabled" } else { "active" }
+/// Whether a shared proc has reached its limit of claims and retries, and delivers no new record.
+pub(crate) fn is_full(proc: &ProcStatus) -> bool {
+    proc.retries > 0 && proc.pending + proc.retries >= UNFINISHED_MAX.into()
+}
+
+fn status(proc: &ProcStatus) -> &'static str {
+    match (proc.info.is_disabled, is_full(proc)) {
+        (true, _) => "disabled",
+        (false, true) => "full",
+        (false, false) => "active",
+    }
 }
 
 fn token(info: &ProcInfo) -> Option<String> {
@@ -263,3 +301,5 @@ fn token(info: &ProcInfo) -> Option<String> {
 pub(super) fn refused(call: &str, name: &[u8], error: &Error) -> Stop {
     Stop::call(&format!("{call} \"{}\"", output::show(name)), error)
 }
+
+const DIAGNOSED_MAX: usize = 256;

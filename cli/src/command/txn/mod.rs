@@ -22,7 +22,7 @@ use crate::{output, text};
 #[derive(Debug, Args)]
 #[command(after_help = format!(
     "Script lines, quoted as in a shell:\n  {}\n`put` may end with --ttl TIME, \
-     --expires-at DATE or --keep-ttl, and \
+     --expires-at DATE or --keep-ttl, `increment` with --min N or --max N, and \
      `append` with --header NAME=VALUE, --delay TIME or --at DATE.",
     FORMS.join("\n  ")
 ))]
@@ -50,9 +50,20 @@ enum Verb {
     Put(Bytes, Expiry),
     Delete,
     Expect(Expect<Bytes>),
+    Increment(i64, Bounds),
     Release(Token),
+    ExpectHeld(Token),
     Append(CommitOptions),
     Ack(ClaimToken),
+}
+
+/// The flags of `increment`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Args)]
+struct Bounds {
+    #[arg(long, allow_negative_numbers = true)]
+    min: Option<i64>,
+    #[arg(long, allow_negative_numbers = true)]
+    max: Option<i64>,
 }
 
 /// Commits the script and prints the values that it read.
@@ -91,6 +102,10 @@ async fn carry_out(t: &Transaction, lines: &[Line]) -> Result<Vec<Option<Bytes>>
             Verb::Put(value, expiry) => t.put_with(name, key, value.clone(), *expiry),
             Verb::Delete => t.delete(name, key),
             Verb::Expect(expect) => t.expect(name, key, expect.clone()),
+            &Verb::Increment(by, Bounds { min, max }) => {
+                t.increment(name, key, by, min.unwrap_or(i64::MIN)..=max.unwrap_or(i64::MAX));
+            }
+            Verb::ExpectHeld(token) => t.expect_held_as(name, key, *token),
             Verb::Release(token) => t.release_as(name, key, *token),
             Verb::Append(options) => t.append_with(name, key, options.clone())?,
             Verb::Ack(token) => t.ack(token),
@@ -169,6 +184,13 @@ fn parse_line(words: &[String]) -> Result<Option<Line>, String> {
             let revision = Revision(number(revision.strip_prefix('v').unwrap_or(revision))?);
             (name, key, Verb::Expect(Expect::Revision(revision)))
         }
+        ["increment", name, key, by, ref rest @ ..] if are_flags(rest) => {
+            let by = by.parse().map_err(|_| format!("{by:?} is not a 64-bit integer"))?;
+            (name, key, Verb::Increment(by, parse_flags(rest)?))
+        }
+        ["expect-held", name, token, holder] => {
+            (name, holder, Verb::ExpectHeld(Token(number(token)?)))
+        }
         ["release", name, token, holder] => (name, holder, Verb::Release(Token(number(token)?))),
         ["append", topic, body, ref rest @ ..] if are_flags(rest) => {
             let options = parse_flags::<RecordFlags>(rest)?.options();
@@ -205,13 +227,15 @@ fn mistake(line: usize, problem: &str) -> Stop {
     Stop::new(Code::Usage, format!("txn: line {line}: {problem}"))
 }
 
-const FORMS: [&str; 9] = [
+const FORMS: [&str; 11] = [
     "get PARTITION KEY",
     "put PARTITION KEY VALUE",
     "del PARTITION KEY",
+    "increment PARTITION KEY AMOUNT",
     "expect PARTITION KEY VALUE",
     "expect-absent PARTITION KEY",
     "expect-revision PARTITION KEY REVISION",
+    "expect-held SEMAPHORE TOKEN HOLDER",
     "release SEMAPHORE TOKEN HOLDER",
     "append TOPIC BODY",
     "ack TOKEN",

@@ -37,7 +37,7 @@ enum Read {
 enum Write {
     Key { partition: String, key: Hex, revision: u64, value: Content },
     Resume { topic: String, proc: String },
-    Replay { topic: String },
+    Replay { topic: String, proc: Option<String> },
     Member { name: String, runs: bool },
 }
 
@@ -109,7 +109,7 @@ async fn write(console: &Console, call: Write) -> Result<Value, Stop> {
             keys::replace(node, &partition, key, revision, value).await
         }
         Write::Resume { topic, proc } => topics::resume(node, &topic, &proc).await,
-        Write::Replay { topic } => topics::replay(node, &topic).await,
+        Write::Replay { topic, proc } => topics::replay(node, &topic, proc.as_deref()).await,
         Write::Member { name, runs } => {
             let why = "only the console of `ring dev` can stop and start members";
             let members = console.members.as_ref().ok_or_else(|| Stop::new(Code::Refused, why))?;

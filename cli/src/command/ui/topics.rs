@@ -20,30 +20,34 @@ use crate::exit::{Code, Stop};
 
 /// One page of the topics with a prefix, sorted by name.
 pub(super) async fn list(node: &Node, prefix: &str, after: Option<String>) -> Result<Value, Stop> {
-    let rows = |answer| if let TopicAnswer::Topics(rows) = answer { Some(rows) } else { None };
+    let rows = |answer| if let TopicAnswer::Described(rows) = answer { Some(rows) } else { None };
     let start = after.as_deref().unwrap_or_default().max(prefix);
     // The listing begins after `start`, so it omits the topic whose name is the prefix itself.
     let exact = async {
         if after.is_some() || prefix.is_empty() {
             return None;
         }
-        node.topic(prefix).info().await.ok()
+        node.topic(prefix).status().await.ok()
     };
-    let (all, exact) = tokio::join!(ask(node, start, TopicQuery::Topics, rows), exact);
+    let (all, exact) = tokio::join!(ask(node, start, TopicQuery::DescribeAll, rows), exact);
     let mut all = all.map_err(failed("topics"))?;
     all.rows.extend(exact);
-    all.rows.retain(|info| info.topic.starts_with(prefix.as_bytes()));
-    all.rows.sort_by(|a, b| a.topic.cmp(&b.topic));
-    let next = all.cut().and(all.rows.last()).map(|last| show_name(&last.topic).into());
+    all.rows.retain(|it| it.info.topic.starts_with(prefix.as_bytes()));
+    all.rows.sort_by(|a, b| a.info.topic.cmp(&b.info.topic));
+    let next = all.cut().and(all.rows.last()).map(|last| show_name(&last.info.topic).into());
     Ok(all.json(all.rows.iter().map(json_of_topic).collect(), next))
 }
 
 /// One page of a topic's records, newest first. `topic` is null if the topic does not exist.
 pub(super) async fn records(node: &Node, name: &str, before: Option<u64>) -> Result<Value, Stop> {
     let topic = node.topic(name);
-    let Some(info) = if_exists(topic.info().await).map_err(failed("records"))? else {
+    let Some(status) = if_exists(topic.status().await).map_err(failed("records"))? else {
         return Ok(json!({ "topic": null, "rows": [], "next": null }));
     };
+    if status.is_only_scheduled() {
+        return Ok(json!({ "topic": json_of_topic(&status), "rows": [], "next": null }));
+    }
+    let info = &status.info;
     let end = before.map_or(Bound::Unbounded, |seq| Bound::Excluded(Position::Seq(seq)));
     let mut records = topic.revrange((Bound::Unbounded, end)).limit(len_u64(RECORDS_MAX));
     let (mut rows, mut bytes, mut oldest, mut is_dead) = (Vec::new(), 0, None, false);
@@ -65,7 +69,7 @@ pub(super) async fn records(node: &Node, name: &str, before: Option<u64>) -> Res
     let first = (info.last.seq + 1).saturating_sub(info.length);
     let dead = if is_dead { Some(dead_letters(node, name).await) } else { None };
     Ok(json!({
-        "topic": json_of_topic(&info),
+        "topic": json_of_topic(&status),
         "rows": rows,
         "next": oldest.filter(|seq| *seq > first),
         "dead_letters": dead.transpose().map_err(failed("dead letters"))?,
@@ -107,8 +111,8 @@ pub(super) async fn resume(node: &Node, topic: &str, proc: &str) -> Result<Value
     resumed.map(|()| json!({})).map_err(|e| Stop::call(&format!("resume of proc {proc:?}"), &e))
 }
 
-pub(super) async fn replay(node: &Node, topic: &str) -> Result<Value, Stop> {
-    let moved = node.topic(topic).replay(None).await;
+pub(super) async fn replay(node: &Node, topic: &str, proc: Option<&str>) -> Result<Value, Stop> {
+    let moved = crate::command::topic::replay(&node.topic(topic), proc, None).await;
     let moved = moved.map_err(|e| Stop::call(&format!("replay of topic {topic:?}"), &e))?;
     Ok(json!({ "moved": moved }))
 }
@@ -123,13 +127,13 @@ async fn ask<T>(
         |shard| Action::Topic(TopicAction::Ask { query: query.clone(), shard: Some(shard) });
     let rows = |reply| {
         let Reply::TopicAnswer(answer) = reply else { return None };
-        rows(answer.since_6())
+        rows(answer.since_7())
     };
     Listing::of(node, start, action, rows).await
 }
 
-/// Adds `dead_letters` to each proc. It is null without a dead-letter topic, or if the shard of
-/// that topic does not respond.
+/// Adds the number of its own `dead_letters` to each proc. It is null without a dead-letter topic,
+/// or if the shard of that topic does not respond. With `has_more_letters`, it is a lower bound.
 async fn json_of_procs(node: &Node, procs: &[ProcStatus]) -> Vec<Value> {
     let dead_topic = |proc: &ProcStatus| match &proc.info.rules.on_max_reclaims {
         OnMaxReclaims::DeadLetter(topic) => Some(topic.clone()),
@@ -139,14 +143,17 @@ async fn json_of_procs(node: &Node, procs: &[ProcStatus]) -> Vec<Value> {
     for topic in procs.iter().filter_map(dead_topic).collect::<BTreeSet<Bytes>>() {
         let node = node.clone();
         asked.spawn(async move {
-            let count = dead_letters(&node, &show_name(&topic)).await.ok()?;
-            Some((topic, count))
+            let letters = Letters::of(&node, &show_name(&topic)).await.ok()?;
+            Some((topic, letters))
         });
     }
-    let counts: BTreeMap<Bytes, u64> = asked.join_all().await.into_iter().flatten().collect();
-    let row = |proc| {
+    let counts: BTreeMap<Bytes, Letters> = asked.join_all().await.into_iter().flatten().collect();
+    let row = |proc: &ProcStatus| {
         let mut row = json_of_proc(proc);
-        row["dead_letters"] = json!(dead_topic(proc).and_then(|topic| counts.get(&topic)));
+        let letters = dead_topic(proc).and_then(|topic| counts.get(&topic));
+        let own = letters.map(|it| it.by_proc.get(&proc.info.name).copied().unwrap_or(0));
+        row["dead_letters"] = json!(own);
+        row["has_more_letters"] = letters.is_some_and(|it| it.has_more).into();
         row
     };
     procs.iter().map(row).collect()
@@ -155,9 +162,32 @@ async fn json_of_procs(node: &Node, procs: &[ProcStatus]) -> Vec<Value> {
 /// The number of records in a dead-letter topic that have not been replayed.
 async fn dead_letters(node: &Node, name: &str) -> Result<u64, Error> {
     let topic = node.topic(name);
-    match if_exists(topic.existing_proc(&format!("replay:{name}")).inspect().await)? {
-        Some(replay) => Ok(replay.lag),
-        None => Ok(if_exists(topic.length().await)?.unwrap_or(0)),
+    let mut first = topic.unreplayed().await?.limit(1);
+    let Some(first) = if_exists(first.next().await)?.flatten() else { return Ok(0) };
+    Ok((topic.info().await?.last.seq + 1).saturating_sub(first.id.seq))
+}
+
+/// The first letters of a dead-letter topic that have not been replayed.
+#[derive(Default)]
+struct Letters {
+    by_proc: BTreeMap<Bytes, u64>,
+    has_more: bool,
+}
+
+impl Letters {
+    async fn of(node: &Node, name: &str) -> Result<Self, Error> {
+        let (mut letters, mut count, mut bytes) = (Self::default(), 0, 0);
+        let mut records = node.topic(name).unreplayed().await?.limit(LETTERS_MAX + 1);
+        while let Some((record, headers)) = if_exists(records.next_with_headers().await)?.flatten()
+        {
+            if count == LETTERS_MAX || bytes > READ_BYTES_MAX {
+                return Ok(Self { has_more: true, ..letters });
+            }
+            (count, bytes) = (count + 1, bytes + record.body.len());
+            let proc = Bytes::copy_from_slice(headers.get(Headers::DEAD_PROC).unwrap_or_default());
+            *letters.by_proc.entry(proc).or_default() += 1;
+        }
+        Ok(letters)
     }
 }
 
@@ -168,6 +198,8 @@ fn if_exists<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
     }
 }
 
+/// The maximum number of dead letters that are read to count those of each proc.
+const LETTERS_MAX: u64 = 2000;
 /// The maximum number of records on a page.
 const RECORDS_MAX: usize = 20;
 /// The length up to which a record's body is shown.

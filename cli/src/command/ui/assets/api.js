@@ -20,11 +20,12 @@
  *   dev: {states: Record<string, string>, is_durable: boolean} | null}} Overview
  * @typedef {{key: string, label: string, value: Content, revision: number}} KeyRow
  * @typedef {{label: string, value: Content | null, revision: number, expires: string}} Key
- * @typedef {{topic: string, length: number, bytes: number, last: string}} Topic
+ * @typedef {{topic: string, length: number, bytes: number, last: string,
+ *   scheduled: number}} Topic
  * @typedef {{id: string, ms: number, body: Content, headers: [string, string][]}} TopicRecord
  * @typedef {{topic: string, name: string, status: string, shared: boolean, lag: number,
  *   pending: number, retries: number, reclaims: number, oldest_age_ms: number | null,
- *   dead_letter: string | null, dead_letters: number | null}} Proc
+ *   dead_letter: string | null, dead_letters: number | null, has_more_letters: boolean}} Proc
  * @typedef {{holder: string, value: string, token: number, left_ms: number}} Holder
  * @typedef {{name: string, kind: string, permits: number | null, held: number, waiting: number,
  *   holders: Holder[]}} Lock

@@ -29,15 +29,24 @@ function records(topic) {
   const result = read('records', { topic }, { before: positions.at(-1) });
   const { topic: info, dead_letters: dead } = result.data ?? {};
   const tools = h('div.buttons', {},
-    dead ? replay(topic, dead) : null,
+    dead ? replay({ topic }, count(dead, 'dead letter')) : null,
     h('a', { href: href('procs', { topic }) }, 'Show its procs'));
   return card(h('span.name', {}, topic), tools,
     info && facts([
       ['Records', number(info.length)], ['Size', size(info.bytes)], ['Last id', info.last],
-      ...(dead == null ? [] : [/** @type {[string, string]} */ (['Not replayed', number(dead)])]),
+      ...optional('Scheduled', info.scheduled || null), ...optional('Not replayed', dead),
     ]),
     paged(result, positions, info ? 'This topic has no records.' : 'This topic does not exist.',
       (rows) => h('ol.records', { 'aria-label': 'Records, newest first' }, rows.map(record))));
+}
+
+/**
+ * @param {string} name
+ * @param {number | null | undefined} value
+ * @returns {[string, string][]}
+ */
+function optional(name, value) {
+  return value == null ? [] : [[name, number(value)]];
 }
 
 /** @param {TopicRecord} record */
@@ -51,11 +60,11 @@ function record({ id, ms, body, headers }) {
       headers.map(([name, value]) => h('li', {}, h('span', {}, name), ' ', value))));
 }
 
-/** @param {string} topic @param {number} letters */
-function replay(topic, letters) {
+/** @param {{topic: string, proc?: string}} args @param {string} letters */
+function replay(args, letters) {
   return action({
-    verb: 'Replay', label: `Replay ${topic}`, call: 'replay', args: { topic },
-    question: `This moves ${count(letters, 'dead letter')} back to the source topics. `
+    verb: 'Replay', label: `Replay ${args.topic}`, call: 'replay', args,
+    question: `This moves ${letters} back to the source topics. `
       + 'Every proc of those topics receives them as new records.',
     done: ({ moved }) => `Replayed ${count(moved, 'dead letter')}.`,
   });
@@ -95,15 +104,20 @@ function procTable(rows) {
   const link = (topic, text = topic) => (
     h('a', { href: href('topics', { topic }), title: topic }, text));
   /** @param {Proc} proc */
-  const dead = ({ dead_letter: topic, dead_letters: letters }) => (
-    topic === null ? '–' : link(topic, letters === null ? 'unknown' : number(letters)));
+  const dead = ({ dead_letter: topic, dead_letters: letters, has_more_letters: hasMore }) => {
+    if (topic === null) return '–';
+    return link(topic, letters === null ? 'unknown' : `${number(letters)}${hasMore ? '+' : ''}`);
+  };
   /** @param {Proc} proc */
-  const actions = ({ topic, name, status, dead_letter: deadTopic, dead_letters: letters }) => [
+  const actions = ({
+    topic, name, status, dead_letter: deadTopic, dead_letters: letters, has_more_letters: hasMore,
+  }) => [
     status === 'disabled' && action({
       verb: 'Resume', label: `Resume ${name}`, call: 'resume', args: { topic, proc: name },
       done: () => `${name} is active again.`,
     }),
-    deadTopic && letters ? replay(deadTopic, letters) : null,
+    deadTopic && letters ? replay({ topic: deadTopic, proc: name },
+      `${hasMore ? 'at least ' : ''}${count(letters, 'dead letter')}`) : null,
   ];
   return table(rows, (proc) => JSON.stringify([proc.topic, proc.name]), [
     ['Proc', 'mono wide', (proc) => proc.name],

@@ -1,0 +1,88 @@
+//! The environment variables of the commands of `ring topic work`.
+
+use std::collections::BTreeMap;
+use std::env;
+use std::ffi::OsString;
+use std::path::{self, PathBuf};
+
+use libring::Headers;
+use ring_core::call::Delivery;
+use ring_core::shard::command::show_name;
+use serde_json::Map;
+
+use crate::command::topic::record::put_headers;
+use crate::exit::say;
+use crate::flags::Common;
+use crate::text;
+
+/// Changes to the environment; `None` removes a variable.
+type Variables = BTreeMap<OsString, Option<OsString>>;
+
+/// The changes that apply to every command.
+pub(super) struct Environment(Variables);
+
+impl Environment {
+    pub(super) fn new(common: &Common) -> Self {
+        // This worker may itself be the command of another worker. Unset the header variables that
+        // it inherited, because they describe a different record.
+        let inherited = env::vars_os().map(|(name, _)| (name, None));
+        let mut all: Variables = inherited
+            .filter(|(name, _)| name.as_encoded_bytes().starts_with(HEADER.as_bytes()))
+            .collect();
+        // A command that calls `ring` reaches the same cluster, from any directory.
+        let absolute = |path: &PathBuf| path::absolute(path).unwrap_or(path.clone()).into();
+        let given = [
+            ("RING_CONNECT", (!common.connect.is_empty()).then(|| common.connect.join(",").into())),
+            ("RING_CLUSTER", common.cluster.clone().map(OsString::from)),
+            ("RING_KEYS", common.keys.as_ref().map(absolute)),
+            ("RING_SECRET_FILE", common.secret_file.as_ref().map(absolute)),
+            ("RING_SINGLE_CONNECTION", common.single_connection.then(|| "1".into())),
+        ];
+        let given = given.into_iter().filter(|(_, value)| value.is_some());
+        all.extend(given.map(|(name, value)| (name.into(), value)));
+        if common.secret_file.is_some() {
+            all.insert("RING_SECRET".into(), None); // It would take precedence over the file.
+        }
+        Self(all)
+    }
+
+    /// The changes for the command of one claim.
+    pub(super) fn of(&self, Delivery { claimed, headers, .. }: &Delivery) -> Variables {
+        let (mut all, mut exact, id) = (self.0.clone(), Map::new(), claimed.logs[0].id);
+        let headers = headers.first().cloned().unwrap_or_default();
+        for (variable, values) in by_variable(&headers) {
+            if let [value] = values[..] {
+                let text = str::from_utf8(value).ok().filter(|text| !text.contains('\0'));
+                all.insert(variable.into(), text.map(OsString::from));
+            } else {
+                say(&format!(
+                    "record {id}: {variable} is not set, because several headers map to that name: \
+                     read RING_HEADERS instead"
+                ));
+            }
+        }
+        put_headers(&mut exact, &headers);
+        let own = [
+            ("RING_TOPIC", show_name(&claimed.token.topic)),
+            ("RING_PROC", show_name(&claimed.token.name)),
+            ("RING_RECORD_ID", id.to_string()),
+            ("RING_ATTEMPTS", claimed.reclaims.to_string()),
+            ("RING_CLAIM", claimed.token.to_string()),
+            ("RING_HEADERS", text::json_text(&exact.into())),
+        ];
+        all.extend(own.map(|(name, value)| (name.into(), Some(value.into()))));
+        all
+    }
+}
+
+/// The values of the headers, by the name of their variable.
+fn by_variable(headers: &Headers) -> BTreeMap<String, Vec<&[u8]>> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for (name, value) in headers.iter() {
+        let name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_").to_uppercase();
+        all.entry(format!("{HEADER}{name}")).or_default().push(value);
+    }
+    all
+}
+
+const HEADER: &str = "RING_HEADER_";
