@@ -1,5 +1,6 @@
 import type { Revision } from './index.js';
 
+// `make header` writes this list.
 /** The names of the error statuses in ring.h. */
 export type ErrorCode =
   | 'RING_AGAIN'
@@ -43,7 +44,8 @@ export type ErrorCode =
   | 'RING_WRONG_KIND'
   | 'RING_NOT_INTEGER'
   | 'RING_OVERFLOW'
-  | 'RING_TOO_LARGE';
+  | 'RING_TOO_LARGE'
+  | 'RING_OUT_OF_BOUNDS';
 
 /** The error of a failed call. */
 export class RingError extends Error {
@@ -62,9 +64,9 @@ export class RingError extends Error {
   readonly first: Revision | undefined;
   /** RING_CONFLICT: the semaphore's actual number of permits. */
   readonly permits: number | undefined;
-  /** RING_CONFLICT of a transaction: the partition. */
+  /** RING_CONFLICT or a failed increment of a transaction: the partition. */
   readonly partition: string | undefined;
-  /** RING_CONFLICT of a transaction: the key, or the first key of a range. */
+  /** The key in that partition, or the first key of a range. */
   readonly key: Buffer | undefined;
 }
 

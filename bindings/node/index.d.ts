@@ -550,7 +550,8 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   /** Appends records to any topics atomically. */
   commit(logs: readonly NewLog[], options?: CallOptions): Promise<LogId[]>;
   commit(log: NewLog, options?: CallOptions): Promise<LogId>;
-  topics(options?: CallOptions): Promise<TopicInfo[]>;
+  /** With `scheduled`, also lists the topics that have only scheduled records. */
+  topics(options?: CallOptions & { scheduled?: boolean | undefined }): Promise<TopicInfo[]>;
   procs(options?: CallOptions): Promise<ProcInfo[]>;
   /** As `topic.gc`, for every topic. */
   gc(options: PruneOptions): Promise<number>;
@@ -690,6 +691,11 @@ export class Transaction {
   /** Sets a key. A TTL counts from the commit. */
   put(partition: string, key: Bytes, value: Bytes, options?: Expiry): void;
   delete(partition: string, key: Bytes): void;
+  /**
+   * Adds `by` (default: 1) to a counter, as `partition.increment` does. Concurrent increments do
+   * not conflict. The commit fails with `RING_OUT_OF_BOUNDS` if the sum is outside the bounds.
+   */
+  increment(partition: string, key: Bytes, by?: number | bigint, bounds?: IncrementBounds): void;
   /** Adds a condition on the key's state before this transaction's changes. */
   expect(partition: string, key: Bytes, expect: Expect): void;
   /**
@@ -698,6 +704,10 @@ export class Transaction {
   release(lease: Lease): void;
   /** As `release`, for a lease acquired with `semaphore.acquireAs`. */
   releaseAs(name: string, holder: string, token: number): void;
+  /** The commit succeeds only if the lease is still held. The holder keeps the lease. */
+  expectHeld(lease: Lease): void;
+  /** As `expectHeld`, for a lease acquired with `semaphore.acquireAs`. */
+  expectHeldAs(name: string, holder: string, token: number): void;
   /** Appends a record as part of the transaction. `commit` resolves with the record ids. */
   append(topic: string, body: LogBody, options?: RecordOptions): void;
   /** Acks a claim as part of the commit. The commit succeeds only if the claim is still open. */
@@ -706,6 +716,12 @@ export class Transaction {
    * Applies all changes atomically. Await all reads first. Do not call it inside `node.transact`.
    */
   commit(): Promise<LogId[]>;
+}
+
+/** The lowest and the highest sum that a transaction's increment may produce. */
+export interface IncrementBounds {
+  min?: number | bigint | undefined;
+  max?: number | bigint | undefined;
 }
 
 /** The methods common to semaphores and locks. Waiters are served in FIFO order. */

@@ -43,6 +43,8 @@ export interface Deduplicated {
   duplicate: boolean;
   /** Whether the ids are schedule ids. */
   scheduled: boolean;
+  /** Present if this is a duplicate of a commit whose scheduled record was cancelled. */
+  cancelled?: true;
 }
 export interface Schedule {
   /** The number of scheduled records. */
@@ -154,7 +156,9 @@ export interface TopicInfo {
   bytes: number;
   /** The id of the last committed record, even if it has been removed. */
   last: LogId;
-  retention?: { age?: number; bytes?: number; count?: number; interval: number };
+  retention?: { age?: number; bytes?: number; count?: number; interval: number; finished?: true };
+  /** The number of scheduled records, from `node.topics({ scheduled: true })`. */
+  scheduled?: number;
 }
 export interface ProcInfo {
   topic: string;
@@ -194,6 +198,8 @@ export interface ProcInfo {
   oldestAt?: number;
   /** The age of the oldest unfinished record, in milliseconds. */
   oldestAge?: number;
+  /** Why the last claim of a serial proc failed. Only `inspect` returns it. */
+  lastError?: string;
 }
 
 export interface Logs extends AsyncIterableIterator<Log, undefined> {
@@ -219,7 +225,7 @@ export interface Subscription extends AsyncIterableIterator<Claim, undefined>, A
 
 /** The input of one run of a processor's handler. */
 export interface Batch extends Pick<Claim, 'logs' | 'topic' | 'token' | 'reclaims'> {
-  /** Aborted when the claim is lost, `maxRunTime` has passed, or the node closes. */
+  /** Aborted when the claim is lost, `maxRunTime` has passed, or the processor is aborted. */
   readonly signal: AbortSignal;
 }
 /** Returns nothing, one body, or an array of bodies or promises. A generator yields bodies. */
@@ -229,8 +235,12 @@ export interface Processor extends AsyncDisposable {
   readonly procs: Proc[];
   /** Resolves when the processor has stopped, with the error if one caused the stop. */
   readonly ended: Promise<RingError | undefined>;
-  /** Stops claiming records and waits for running handlers and their acks. The procs remain. */
-  stop(): Promise<void>;
+  /**
+   * Stops claiming records and waits for running handlers and their acks. The procs remain. After
+   * `timeout` milliseconds, it cancels the handlers and releases their claims without counting an
+   * attempt. If one of the processor's own handlers awaits the call, it does not wait.
+   */
+  stop(options?: { timeout?: number | undefined }): Promise<void>;
 }
 
 /** One record of a topic. Also exported as `Record`. */
@@ -272,8 +282,14 @@ export class Topic {
     bodies: readonly LogBody[],
     options?: PlainCommitOptions,
   ): Promise<(LogId | ScheduleId)[]>;
-  /** Removes a scheduled record. Returns false if it was already appended or cancelled. */
-  cancel(id: ScheduleId, options?: CallOptions): Promise<boolean>;
+  /**
+   * Removes a scheduled record. Returns false if it was already appended or cancelled. `freeKey`
+   * also frees the `dedupe` key with which it was committed.
+   */
+  cancel(
+    id: ScheduleId,
+    options?: CallOptions & { freeKey?: boolean | undefined },
+  ): Promise<boolean>;
   scheduled(options?: CallOptions): Promise<Schedule>;
   /**
    * Removes the topic with its records, schedule and retention rule. Fails if the topic has procs
@@ -282,9 +298,12 @@ export class Topic {
   delete(options?: CallOptions & { force?: boolean | undefined }): Promise<void>;
   /**
    * Moves each record of this dead-letter topic to the topic that it came from, or to `to`. Returns
-   * the number of records moved. `timeout` applies to each batch.
+   * the number of records moved. `timeout` applies to each batch. `proc` selects the letters of
+   * one proc.
    */
-  replay(options?: CallOptions & { to?: string | undefined }): Promise<number>;
+  replay(
+    options?: CallOptions & { to?: string | undefined; proc?: string | undefined },
+  ): Promise<number>;
   range(options?: LogRangeOptions): Logs;
   /** Yields the same records as `range` with the same bounds, newest first. */
   revrange(options?: LogRangeOptions): Logs;
@@ -299,9 +318,12 @@ export class Topic {
   gc(options: PruneOptions): Promise<number>;
   /**
    * Sets the retention rule. A record that exceeds a limit is removed within `interval`
-   * milliseconds (default: 30,000). With no limit given, clears the rule.
+   * milliseconds (default: 30,000). With no limit given, clears the rule. With `finished`, the rule
+   * removes nothing while the topic has no proc.
    */
-  retain(options?: PruneOptions & { interval?: number | undefined }): Promise<void>;
+  retain(
+    options?: PruneOptions & { interval?: number | undefined; finished?: boolean | undefined },
+  ): Promise<void>;
   /**
    * Returns a handle to a proc. The first claim creates the proc. On an existing proc, only the
    * given options are changed.

@@ -48,6 +48,7 @@ const { PLATFORM } = require('./platform.js');
  * @property {(status: number) => string} statusName
  * @property {{ readonly [name: string]: number }} constants
  * @property {[name: string, unit: number, lowest: number, highest: number][]} limits
+ * @property {[name: string, link: string][]} operations by their codes
  * @property {number} abi
  * @property {string} version
  */

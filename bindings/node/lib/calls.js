@@ -5,6 +5,7 @@
 const abort = require('./abort.js');
 const addon = require('./addon.js');
 const check = require('./check.js');
+const { flattenArgs } = require('./args.js');
 const { describe, isNamed, nameOf } = require('./describe.js');
 const { RingError, cancelled } = require('./error.js');
 const { addReader, drain, removeReader, TURN } = require('./dispatch.js');
@@ -22,7 +23,11 @@ const {
   RING_EV_BODY,
   RING_EV_WRITABLE,
 } = addon.constants;
+const { RING_EV_WORKING, RING_EV_RUN, RING_EV_RUN_CANCELLED } = addon.constants;
 const { words, floats, ids } = numbers;
+
+/** The events that precede the completion of their call. */
+const CALL_EVENTS = new Set([RING_EV_NEXT, RING_EV_WORKING, RING_EV_RUN, RING_EV_RUN_CANCELLED]);
 
 const OPTIONS = ['timeout', 'signal'];
 
@@ -42,6 +47,7 @@ const OPTIONS = ['timeout', 'signal'];
  * @property {number} flags
  * @property {(record: Record) => any} read
  * @property {number} [answer]
+ * @property {(error: RingError, record: Record) => void} [annotate] adds fields to its error
  * @property {string[]} [options] the names of its options, if it takes any besides `CallOptions`
  */
 /**
@@ -69,6 +75,7 @@ const OPTIONS = ['timeout', 'signal'];
  * @property {number} [window] milliseconds for which `dedupe` is remembered
  * @property {number} [ahead]
  * @property {bigint} [amount]
+ * @property {import('./args.js').Arg[]} [args]
  */
 
 /** An operation in flight. */
@@ -105,6 +112,7 @@ class Call {
       return;
     }
     const error = errorOf(record);
+    this.operation.annotate?.(error, record);
     if (this.cause) error.cause = this.cause;
     const isAborted = status === RING_CANCELLED || status === RING_OUTCOME_UNKNOWN;
     if (isAborted && this.signal?.aborted) error.causedBy(this.signal);
@@ -186,6 +194,7 @@ function submit(queue, operation, tag, timeout, partition, key, value, more) {
       more.writes,
       more.keys,
       more.dedupe,
+      more.args && flattenArgs(more.args),
     );
   }
   if (status === RING_OK) return undefined;
@@ -208,8 +217,8 @@ class Calls {
   /** This node's leases, by holder. @type {Map<string, Lease>} */
   leases = new Map();
   /**
-   * Functions that stop each processor and subscription when the node closes. Each takes a timeout
-   * in milliseconds.
+   * Functions that stop each subscription when the node closes. Each takes a timeout in
+   * milliseconds.
    * @type {Set<(timeout: number) => void>}
    */
   consumers = new Set();
@@ -288,7 +297,7 @@ class Calls {
       this.connections?.onCancelled(Number(record.id));
     } else if (kind === RING_EV_GONE) {
       this.handlers?.onGone(record.id, record.a === 1);
-    } else if (kind === RING_EV_NEXT) {
+    } else if (CALL_EVENTS.has(kind)) {
       this.#calls[record.tag]?.onEvent?.(record);
     } else {
       this.onEvent(record);

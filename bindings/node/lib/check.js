@@ -140,6 +140,17 @@ function positive(field, value, most = 0xffffffff) {
 
 /**
  * @param {string} field
+ * @param {any} value
+ * @returns {bigint}
+ */
+function int64(field, value) {
+  if (typeof value === 'bigint' ? BigInt.asIntN(64, value) === value : Number.isSafeInteger(value))
+    return BigInt(value);
+  throw wrong(field, 'a safe integer, or a bigint of 64 bits', value);
+}
+
+/**
+ * @param {string} field
  * @param {unknown} value
  * @returns {string[]}
  */
@@ -328,6 +339,7 @@ exports.expectation = expectation;
 exports.fields = fields;
 exports.filled = filled;
 exports.flag = flag;
+exports.int64 = int64;
 exports.invalid = invalid;
 exports.kindOf = kindOf;
 exports.lenientOptions = lenientOptions;

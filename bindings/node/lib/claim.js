@@ -3,11 +3,11 @@
 // Claims (topic records reserved for one worker), and the calls that extend or end a claim by its
 // token.
 
-const { inspect } = require('node:util');
 const { constants } = require('./addon.js');
 const check = require('./check.js');
 const { WORD, readHeaders, readWord } = require('./fields.js');
 const { Log, idsOf } = require('./log.js');
+const { textOf } = require('./thrown.js');
 const { flattenLogs } = require('./writes.js');
 
 /** @typedef {import('./calls.js').Calls} Calls */
@@ -30,15 +30,10 @@ const GIVE_BACK = { op: constants.RING_OP_GIVE_BACK, flags: 0, read: nothing };
 /** @type {Operation} */
 const EXTEND = { op: constants.RING_OP_EXTEND, flags: 0, read: (record) => record.a / 1e6 };
 
-/**
- * RING_CLAIM_HEADERS and RING_CLAIM_BACKOFF of ring.h. These flags are in the field `a` of a
- * claim's event. The low 32 bits of that field hold the number of earlier failed claims.
- */
-const [HAS_HEADERS, HAS_BACKOFF] = [2 ** 32, 2 ** 33];
+/** The low 32 bits of the field `a` of a claim's event hold the number of earlier failed claims. */
+const FLAGS_START = 2 ** 32;
 /** UINT64_MAX, rounded to a number. */
 const WITHOUT_END = 2 ** 64;
-/** Error texts are truncated to this length, because a dead letter keeps at most 1,024 bytes. */
-const ERROR_MAX = 1024;
 
 /**
  * A batch of records that is reserved for the caller. The reservation lasts until the caller acks
@@ -47,7 +42,6 @@ const ERROR_MAX = 1024;
 class Claim {
   #calls;
   #until;
-  #hasBackoff;
 
   /**
    * @param {Calls} calls
@@ -60,11 +54,10 @@ class Claim {
     const sign = token.indexOf('@');
     this.#calls = calls;
     this.#until = record.b === WITHOUT_END ? Infinity : performance.now() + record.b / 1e6;
-    this.#hasBackoff = record.a >= HAS_BACKOFF;
     this.token = token;
     this.proc = token.slice(token.indexOf('.', token.indexOf('.') + 1) + 1, sign);
     this.topic = token.slice(sign + 1);
-    this.reclaims = record.a % HAS_HEADERS;
+    this.reclaims = record.a % FLAGS_START;
     /** @type {Log[]} */
     this.logs = [];
     for (let at = first; at < data.length;) {
@@ -75,14 +68,6 @@ class Claim {
       this.logs.push(new Log(readWord(data, at), readWord(data, at + WORD), body, headers));
       at = begin + body.length;
     }
-  }
-
-  /**
-   * Whether the proc (durable consumer) itself delays the next delivery after a failure.
-   * @param {Claim} claim
-   */
-  static hasBackoff(claim) {
-    return claim.#hasBackoff;
   }
 
   /** Milliseconds for which the claim is guaranteed to stay open. */
@@ -159,17 +144,10 @@ async function extend(calls, token, time, options) {
  */
 async function reclaim(calls, token, options) {
   const { delay, error } = options ?? {};
-  const text = error === undefined ? undefined : textOf(error).slice(0, ERROR_MAX);
+  const text = error === undefined ? undefined : textOf(error);
   const more = delay === undefined ? undefined : { wait: check.time('delay', delay) };
   const key = check.text('token', token);
   await calls.run(more ? RECLAIM_LATER : RECLAIM, options, undefined, key, text, more);
-}
-
-/** Returns a message for any thrown value. @param {any} error */
-function textOf(error) {
-  if (typeof error === 'string') return error;
-  if (typeof error?.message === 'string') return error.message || String(error.name);
-  return inspect(error);
 }
 
 exports.Claim = Claim;

@@ -74,8 +74,26 @@ async function rejectAwaited(error) {
   throw error;
 }
 
+/**
+ * Whether the calling async function is awaited, directly or not, by a call of `waiter`. The caller
+ * must have been suspended before, so that only the functions that await it are on its stack.
+ * @param {Function} waiter an async function with a unique name
+ */
+function isAwaitedBy(waiter) {
+  const { stackTraceLimit, prepareStackTrace } = Error;
+  try {
+    Reflect.set(Error, 'stackTraceLimit', Infinity);
+    Reflect.set(Error, 'prepareStackTrace', undefined);
+    return String(capture().stack).includes(waiter.name);
+  } finally {
+    Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
+    Reflect.set(Error, 'prepareStackTrace', prepareStackTrace);
+  }
+}
+
 exports.BACKGROUND = BACKGROUND;
 exports.attach = attach;
 exports.capture = capture;
+exports.isAwaitedBy = isAwaitedBy;
 exports.rejectAwaited = rejectAwaited;
 exports.sample = sample;

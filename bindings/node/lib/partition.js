@@ -192,11 +192,10 @@ class Partition {
   async increment(key, by = 1, options = undefined) {
     const given = check.callOptions(options, ['ttl', 'expiresAt', 'whileUp']);
     const { ttl, expiresAt, whileUp, ...rest } = given;
-    if (typeof by === 'bigint' ? BigInt.asIntN(64, by) !== by : !Number.isSafeInteger(by))
-      throw check.wrong('by', 'a safe integer, or a bigint of 64 bits', by);
+    const amount = check.int64('by', by);
     const expiry = expiryOf({ ttl, expiresAt, whileUp });
     const operation = { op: RING_OP_INCREMENT, flags: (expiry?.flags ?? 0) << 16, read: sumOf };
-    const [name, more] = [this.name, { amount: BigInt(by), ...flattenExpiry(expiry) }];
+    const [name, more] = [this.name, { amount, ...flattenExpiry(expiry) }];
     const sum = await this.#calls.run(operation, rest, name, check.bytes('key', key), '', more);
     if (typeof by === 'bigint') return sum;
     // Warn instead of throwing, because the increment has already taken effect.

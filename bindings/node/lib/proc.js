@@ -11,7 +11,7 @@ const { describe } = require('./describe.js');
 const { RingError, cancelled } = require('./error.js');
 const { toCamel } = require('./json.js');
 const { BACKGROUND } = require('./origin.js');
-const { CHANGEABLE, OFFSET, changeOf, flattenProc, merge } = require('./rules.js');
+const { CHANGEABLE, OFFSET, flattenProc, merge } = require('./rules.js');
 const { warnOnce } = require('./warn.js');
 
 const { RING_OK, RING_NOT_FOUND, RING_OP_CLAIM, RING_SKIP_DISABLED, RING_WITH_HEADERS } = constants;
@@ -26,6 +26,12 @@ const nothing = () => undefined;
 
 const CREATE = { op: constants.RING_OP_PROC_CREATE, flags: 0, read: nothing };
 const UPDATE = { op: constants.RING_OP_PROC_UPDATE, flags: 0, read: nothing };
+/** @type {import('./calls.js').Operation} */
+const APPLY = {
+  op: constants.RING_OP_PROC_APPLY,
+  flags: 0,
+  read: (record) => (record.length > 0 ? infoOf(record) : undefined),
+};
 const SEEK = { op: constants.RING_OP_PROC_SEEK, flags: 0, read: nothing };
 const INSPECT = { op: constants.RING_OP_PROC_INSPECT, flags: 0, read: infoOf };
 const DISABLE = { op: constants.RING_OP_PROC_DISABLE, flags: 0, read: nothing };
@@ -38,7 +44,8 @@ const WAIT = { op: constants.RING_OP_WAIT_FOR_PROCS, flags: 0, read: nothing };
 const PASSING = ['RING_AGAIN', 'RING_TIMEOUT', 'RING_OUTCOME_UNKNOWN', 'RING_LOCKED'];
 /** In milliseconds: the duration of a long poll for records, and the pause after a failed poll. */
 const [LONG_WAIT, PAUSE] = [30_000, 20];
-const QUEUE_FIELDS = 'shared backoff pending retries oldest oldestAt oldestAge'.split(' ');
+const QUEUE_FIELDS = 'shared backoff pending retries oldest oldestAt oldestAge lastError'
+  .split(' ');
 
 /** A durable, named consumer of a topic. It delivers each record to one holder at a time. */
 class Proc {
@@ -80,51 +87,30 @@ class Proc {
   }
 
   /**
-   * Returns a function that waits for the next claim from any of these existing procs, and retries
-   * after transient errors. The function resolves with undefined once the signal is aborted. The
-   * function's argument is the maximum number of claims to prefetch (`ahead` in ring.h).
-   * @param {Calls} calls
-   * @param {Proc[]} all
+   * Waits for the next claim from an existing proc, and retries after transient errors. Resolves
+   * with undefined once the signal is aborted.
+   * @param {Proc} proc
    * @param {number} count
    * @param {AbortSignal} signal
-   * @returns {(ahead: number) => Promise<Claim | undefined>}
+   * @returns {Promise<Claim | undefined>}
    */
-  static poller(calls, all, count, signal) {
+  static async poll(proc, count, signal) {
+    const calls = proc.#calls;
     const operation = claiming(calls, RING_SKIP_DISABLED);
     const options = { signal, [BACKGROUND]: true };
-    const procs = all.flatMap((proc) => proc.#fields);
-    return async (ahead) => {
-      const more = { procs, limit: count, wait: LONG_WAIT, ahead };
-      while (!signal.aborted) {
-        try {
-          const claim = await calls.run(operation, options, undefined, undefined, undefined, more);
-          if (claim && !signal.aborted) return claim;
-          // The claim was already in the completion queue when the caller aborted.
-          await claim?.giveBack().catch(nothing);
-        } catch (error) {
-          if (mayPass(error)) await sleep(PAUSE);
-          else if (!signal.aborted) throw error;
-        }
+    const more = { procs: proc.#fields, limit: count, wait: LONG_WAIT };
+    while (!signal.aborted) {
+      try {
+        const claim = await calls.run(operation, options, undefined, undefined, undefined, more);
+        if (claim && !signal.aborted) return claim;
+        // The claim was already in the completion queue when the caller aborted.
+        await claim?.giveBack().catch(nothing);
+      } catch (error) {
+        if (mayPass(error)) await sleep(PAUSE);
+        else if (!signal.aborted) throw error;
       }
-      return undefined;
-    };
-  }
-
-  /**
-   * Creates a processor's proc. If the proc exists, its kind (serial or shared) must match the
-   * processor, and only the given options are changed.
-   * @param {Calls} calls
-   * @param {string} topic
-   * @param {string} name
-   * @param {ProcOptions} options
-   */
-  static async ensure(calls, topic, name, options) {
-    const { shared = false } = options;
-    const proc = new Proc(calls, topic, name, { ...options, shared });
-    if (await proc.#apply(undefined)) return;
-    // Omit `shared: false`, which is the default. Sending the option would fail on a cluster whose
-    // data format is older than version 6.
-    await proc.#write(CREATE, { ...options, shared: shared || undefined }, undefined);
+    }
+    return undefined;
   }
 
   /**
@@ -135,7 +121,7 @@ class Proc {
     await this.#write(CREATE, this.#given, options);
     this.#isPending = false;
     // The only purpose of this read is to warn if the offset was ignored, so it may fail silently.
-    if (this.#given?.offset) await this.#stored(options).catch(nothing);
+    if (this.#given?.offset) this.#warnOfOffset(await this.inspect(options).catch(nothing));
   }
 
   /**
@@ -221,41 +207,23 @@ class Proc {
   }
 
   /**
-   * Applies this handle's options to the stored proc, and leaves its other options unchanged.
+   * Creates the proc, or applies this handle's options and leaves its other options unchanged.
    * @param {CallOptions | undefined} options
-   * @returns {Promise<boolean>} false: the proc does not exist
    */
   async #apply(options) {
-    const stored = await this.#stored(options);
-    if (!stored) return false;
-    const change = changeOf(stored, this.#given ?? {});
-    if (change) await this.#write(change.isUpdate ? UPDATE : CREATE, change.options, options);
+    const stored = await this.#write(APPLY, this.#given, options);
     this.#isPending = false;
-    return true;
+    this.#warnOfOffset(stored);
   }
 
-  /**
-   * Returns the stored proc's status, if the proc exists. Warns if the proc was created with a
-   * different offset than this handle specifies.
-   * @param {CallOptions | undefined} options
-   * @returns {Promise<import('../index.js').ProcInfo | undefined>}
-   */
-  async #stored(options) {
-    const stored = await this.inspect(options).catch((error) => {
-      if (error.code !== 'RING_NO_PROC') throw error;
-    });
+  /** @param {import('../index.js').ProcInfo | undefined} stored */
+  #warnOfOffset(stored) {
     const offset = this.#given?.offset;
-    // Check the offset here, because the library checks it only in a create or claim call.
-    if (offset && !OFFSET.test(offset)) {
-      const text = 'offset: must be >, $>, MS-SEQ, MS or :SEQ';
-      throw new RingError(constants.RING_INVALID, text, `proc "${this.name}"`);
-    }
     if (stored && offset && offset !== stored.offset)
       warnOnce(
         `proc "${this.name}": offset "${offset}" is ignored, because the proc exists with offset ` +
           `"${stored.offset}" and keeps its position; destroy it to start elsewhere`,
       );
-    return stored;
   }
 
   /**
@@ -327,5 +295,4 @@ function mayPass(error) {
 exports.PROCS = PROCS;
 exports.Proc = Proc;
 exports.findProc = findProc;
-exports.mayPass = mayPass;
 exports.waitForProcs = waitForProcs;

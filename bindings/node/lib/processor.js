@@ -1,157 +1,197 @@
 // @ts-check
 'use strict';
-// Processors: handlers that claim (reserve) records automatically. Their output is committed
-// atomically with the ack of their input. A processor reads each source topic through a *proc*
-// (durable consumer). A *run* is one call of the handler. A *shared* processor handles many records
-// of a topic at once, in any order.
+// Processors: handlers that claim (reserve) records automatically. The library's worker loop
+// claims, extends and ends the claims on its own threads (RING_OP_WORK). This file only calls the
+// handler.
 
 const { setMaxListeners } = require('node:events');
+const { setImmediate } = require('node:timers');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { constants } = require('./addon.js');
+const { toNanos } = require('./args.js');
+const { Call } = require('./calls.js');
 const check = require('./check.js');
 const { Claim } = require('./claim.js');
-const { failAs } = require('./describe.js');
 const { safely } = require('./dispatch.js');
 const { RingError } = require('./error.js');
-const { BACKGROUND } = require('./origin.js');
-const { PROCS, Proc, findProc, mayPass } = require('./proc.js');
-const { PROC_OPTIONS } = require('./rules.js');
-const { Run, Runs } = require('./run.js');
-const { runnerOf } = require('./runner.js');
+const { attach, capture, isAwaitedBy } = require('./origin.js');
+const { Proc } = require('./proc.js');
+const { PROC_OPTIONS, flattenProc } = require('./rules.js');
+const { Run } = require('./run.js');
+const { INTERRUPTED, isModule, runnersOf } = require('./runner.js');
+const { givenDelay, textOf } = require('./thrown.js');
 const { warnOnce } = require('./warn.js');
 
-/** @typedef {import('./calls.js').Calls} Calls */
-/** @typedef {import('./runner.js').Runner} Runner */
-/**
- * @typedef {object} Work
- * @property {string[]} to
- * @property {number} count
- * @property {boolean} isShared
- * @property {number | undefined} maxRunTime if undefined, claims are not extended
- * @property {Map<string, number>} timeouts each source's `reclaimTimeout`, if claims are extended
- * @property {(error: any, claim?: any) => void} onError
- */
+const { RING_EV_RUN, RING_EV_WORKING, RING_CANCELLED, RING_TIMEOUT } = constants;
+const { RING_ARG_FROM, RING_ARG_TO, RING_ARG_CONCURRENCY, RING_ARG_MAX_RUN_TIME } = constants;
+const { RING_ARG_OUTPUT, RING_ARG_ERROR, RING_ARG_DELAY, RING_ARG_STOP_WITHIN } = constants;
+const { RING_ARG_RELEASE, RING_ARG_WAIT_FOR_CANCELLED } = constants;
 
-/** The first and the maximum exponential backoff after a failure, in milliseconds. */
-const [PAUSE_FIRST, PAUSE_MAX] = [20, 2560];
-/** The defaults of `concurrency` and `maxRunTime` for a shared processor. */
-const [SHARED_CONCURRENCY, SHARED_RUN_TIME] = [16, 3_600_000];
+/** @typedef {import('./args.js').Arg} Arg */
+/** @typedef {import('./calls.js').Calls} Calls */
+/** @typedef {import('./record.js').Record} Record */
+/** @typedef {import('./runner.js').Runner} Runner */
+/** @typedef {(error: any, claim?: any) => void} OnError */
+
+const nothing = () => undefined;
+
+const WORK = { op: constants.RING_OP_WORK, flags: 0, answer: RING_CANCELLED, read: nothing };
+const STOP = { op: constants.RING_OP_WORK_STOP, flags: 0, read: nothing };
+const BEGIN = { op: constants.RING_OP_RUN_BEGIN, flags: 0, read: nothing };
+const FINISH = { ...WORK, op: constants.RING_OP_RUN_FINISH };
+
+/** The pause after a worker thread has failed to start, in milliseconds. */
+const START_PAUSE = 2560;
 const SHARED_CONCURRENCY_MAX = 4096;
-/** A shared processor prefetches claims while its runs are shorter than this, in milliseconds. */
-const AHEAD_RUN_TIME = 50;
 /** The longest delay of a retry: 10 years. */
 const DELAY_MAX = 3650 * 24 * 3_600_000;
-/** @type {{}} */
-const ACK_OPTIONS = { [BACKGROUND]: true };
 const OPTIONS = [
   ...['from', 'to', 'count', 'concurrency', 'maxRunTime', 'restartAfter', 'onError'],
   ...PROC_OPTIONS,
 ];
 
-const nothing = () => undefined;
+let processors = 0;
 
 /** A handler running on this node. */
 class Processor {
   #calls;
-  #work;
+  #onError;
+  #newRunner;
+  #id = 0n;
   #stop = new AbortController();
-  #runs = new Runs();
-  /** The number of concurrent loops, each of which claims records and runs the handler. */
-  #concurrency;
-  /** Whether the last run took less than `AHEAD_RUN_TIME`. */
-  #isQuick = false;
-  /** @type {unknown} */
-  #error = undefined;
+  /** The runners that have no run. Those that are ready come last. @type {Runner[]} */
+  #idle = [];
+  /** The runs whose handlers have begun. @type {Map<bigint, Run>} */
+  #runs = new Map();
+  /** Awaits a handler. Its unique name lets `stop` find it on the stack. */
+  #wait;
+  /** @type {Proc[]} */
+  procs = [];
+  /**
+   * Resolves when the processor has stopped, with the error if one caused the stop.
+   * @type {Promise<unknown>}
+   */
+  ended = Promise.resolve();
 
   /**
    * @param {Calls} calls
-   * @param {Work} work
-   * @param {Proc[]} procs
-   * @param {Runner[]} runners one for each loop
+   * @param {(onError: OnError) => Runner} newRunner
+   * @param {OnError} onError
    */
-  constructor(calls, work, procs, runners) {
+  constructor(calls, newRunner, onError) {
     this.#calls = calls;
-    this.#work = work;
-    this.procs = procs;
+    this.#onError = onError;
+    this.#newRunner = () => newRunner((error) => this.#report(error));
+    const name = `libringProcessor${++processors}Run`;
+    this.#wait = { [name]: async (/** @type {Promise<any>} */ work) => await work }[name];
     setMaxListeners(0, this.#stop.signal);
-    calls.consumers.add(this.#onClose);
-    this.#concurrency = runners.length;
-    const servesAll = work.isShared || runners.length < procs.length;
-    const loops = runners.map((runner, i) => this.#serve(servesAll ? procs : [procs[i]], runner));
-    /** Resolves when the processor has stopped, with the error if one caused the stop. */
-    this.ended = Promise.all(loops).then(() => {
-      calls.consumers.delete(this.#onClose);
-      this.#runs.close();
-      return this.#error;
-    });
+  }
+
+  /**
+   * Loads the handler, and starts the loop. Resolves once the procs exist.
+   * @param {Processor} self
+   * @param {string[]} sources
+   * @param {import('./calls.js').More} more
+   */
+  static async start(self, sources, more) {
+    const origin = capture(Processor.start);
+    self.#idle.push(self.#newRunner());
+    try {
+      await self.#idle[0].start(self.#stop.signal);
+      await new Promise((onWorking, onRefused) => {
+        const done = new Promise((resolve, reject) => {
+          const call = new Call(resolve, reject, WORK, false);
+          call.onEvent = (record) => {
+            if (record.kind === RING_EV_WORKING) onWorking(self.#onWorking(record, sources));
+            else if (record.kind === RING_EV_RUN) self.#onRun(record);
+            else self.#onCancelled(record);
+          };
+          self.#id = self.#calls.begin(call, undefined, undefined, undefined, undefined, more);
+        });
+        self.ended = done.catch((error) => error).then((error) => {
+          onRefused(attach(error ?? new RingError(RING_CANCELLED, '', 'node.processor'), origin));
+          self.#close();
+          if (error && self.procs.length > 0) self.#report(error);
+          return error;
+        });
+      });
+    } catch (error) {
+      self.#close();
+      throw error;
+    }
   }
 
   /**
    * Stops claiming records and waits for running handlers and their acks. The procs remain.
-   * @param {unknown[]} surplus
+   * @param {{ timeout?: number }} [options]
    */
-  async stop(...surplus) {
-    check.noOptions('processor.stop', surplus);
+  async stop(options) {
+    // As a callback of `process.on` or `map`, this method receives other values.
+    if (options?.constructor === Object)
+      check.lenientOptions('processor.stop', options, ['timeout']);
+    const timeout = options?.timeout;
+    if (timeout !== undefined) check.time('timeout', timeout);
+    const args = /** @type {Arg[]} */ ([[RING_ARG_STOP_WITHIN, toNanos(timeout)]]);
+    const more = { target: this.#id, args };
     this.#stop.abort();
-    await this.ended;
+    // The call fails only if the node has stopped, which ends the loop too.
+    await this.#calls.run(STOP, undefined, undefined, undefined, undefined, more).catch(nothing);
+    if (!isAwaitedBy(this.#wait)) await this.ended;
   }
 
   [Symbol.asyncDispose]() {
     return this.stop();
   }
 
-  #onClose = (/** @type {number} */ timeout) => {
-    this.#stop.abort();
-    for (const run of this.#runs.all) {
-      run.claim.giveBack({ timeout }).catch(nothing);
-      run.cancel(new Error('the node is closing'));
+  /**
+   * @param {Record} record
+   * @param {string[]} sources
+   */
+  #onWorking(record, sources) {
+    /** @type {string[]} */
+    const names = JSON.parse(record.text());
+    this.procs = names.map((name, at) => new Proc(this.#calls, sources[at], name));
+    while (this.#idle.length < record.a) this.#putBack(this.#newRunner());
+  }
+
+  /** @param {Record} record */
+  #onRun(record) {
+    // With a task for each run, the outcome of a handler is sent before the next one can block.
+    setImmediate(this.#serve, new Run(record.id, new Claim(this.#calls, record)));
+  }
+
+  /** @param {Record} record */
+  #onCancelled(record) {
+    const run = this.#runs.get(record.id);
+    if (!run) return;
+    const text = record.text().replace(/_([a-z])/g, (_, first) => first.toUpperCase());
+    const isLost = record.status !== RING_CANCELLED && record.status !== RING_TIMEOUT;
+    const cause = isLost ? { cause: new RingError(record.status, text) } : undefined;
+    const reason = new Error(`proc "${run.claim.proc}": ${text}`, cause);
+    if (record.status !== RING_CANCELLED) this.#report(reason, run.claim);
+    safely(() => run.cancel(reason));
+  }
+
+  #serve = async (/** @type {Run} */ run) => {
+    const runner = this.#idle.pop() ?? this.#newRunner();
+    if ((runner.isReady || (await this.#prepare(runner))) && this.#begin(run)) {
+      /** @type {Arg[] | undefined} */
+      let outcome;
+      try {
+        const result = runner.run(run);
+        const bodies = Array.isArray(result) ? result : await this.#wait(result);
+        if (bodies.length > 0) outcome = bodies.map(toOutput);
+      } catch (error) {
+        if (!run.reason && error !== INTERRUPTED) this.#report(error, run.claim);
+        outcome = toFailure(error);
+      }
+      this.#finish(run, outcome);
     }
+    this.#putBack(runner);
   };
 
   /**
-   * @param {Proc[]} procs
-   * @param {Runner} runner
-   */
-  async #serve(procs, runner) {
-    const signal = this.#stop.signal;
-    const { count, isShared, maxRunTime, timeouts } = this.#work;
-    const nextClaim = Proc.poller(this.#calls, procs, count, signal);
-    /**
-     * The pending ack or reclaim of this loop's previous claim.
-     * @type {Promise<void> | undefined}
-     */
-    let ending;
-    try {
-      while (runner.isReady ? !signal.aborted : await this.#prepare(runner)) {
-        const claim = await nextClaim(isShared && this.#isQuick ? this.#concurrency : 0);
-        if (!claim || claim.left === 0 || signal.aborted) {
-          await claim?.giveBack().catch(nothing);
-          continue;
-        }
-        const run = new Run(this.#runs, claim, maxRunTime, timeouts.get(claim.topic) ?? 0);
-        let bodies, failure;
-        try {
-          bodies = await runner.run(run);
-        } catch (error) {
-          failure = error;
-        }
-        this.#isQuick = performance.now() - run.begun < AHEAD_RUN_TIME;
-        await ending;
-        ending = bodies ? this.#ack(run, bodies) : this.#fail(run, failure);
-        if (!isShared) await ending;
-      }
-    } catch (error) {
-      this.#error ??= error;
-      this.#stop.abort();
-      this.#report(error);
-    } finally {
-      runner.close();
-      await ending;
-    }
-  }
-
-  /**
-   * Starts the runner before claiming, so that a worker's startup does not use up the claim's time.
+   * Waits for a runner before the run begins, so that a thread's startup costs no attempt.
    * @param {Runner} runner
    * @returns {Promise<boolean>} false if the processor is stopping
    */
@@ -163,82 +203,56 @@ class Processor {
         return true;
       } catch (error) {
         if (!signal.aborted) this.#report(error);
-        await this.#pause(PAUSE_MAX);
+        await sleep(START_PAUSE, undefined, { signal }).catch(nothing);
       }
     }
     return false;
   }
 
-  /**
-   * Acks a run's claim, and commits its output.
-   * @param {Run} run
-   * @param {import('./runner.js').Bodies} bodies
-   */
-  async #ack(run, bodies) {
-    const { to } = this.#work;
-    const logs = to.flatMap((topic) => bodies.map((body) => ({ topic, body })));
-    run.onAcking();
+  /** Returns false if the library has withdrawn the run. @param {Run} run */
+  #begin(run) {
     try {
-      let attempts = 0;
-      const ids = await this.#insist(() => {
-        attempts++;
-        return run.claim.ackCommit(logs, ACK_OPTIONS);
-      });
-      // Warn only if the first attempt returned no ids. A retry also returns no ids if an earlier
-      // attempt has committed the output.
-      if (attempts === 1 && logs.length > 0 && ids.length === 0)
-        warnOnce(
-          `proc "${run.claim.proc}": the handler's output is discarded, because its claim was ` +
-            'already acked; append the output in the transaction that acks',
-        );
-    } catch (error) {
-      if (!mayPass(error)) return this.#fail(run, error);
-      // The processor is stopping during an outage. The handler has succeeded, so this attempt must
-      // not count as failed.
-      this.#report(error, run.claim);
-      await run.claim.giveBack().catch(nothing);
+      this.#calls.ask(BEGIN, undefined, 0, run.id);
+    } catch {
+      return false;
     }
-    run.onEnded();
+    this.#runs.set(run.id, run);
+    return true;
   }
 
   /**
    * @param {Run} run
-   * @param {unknown} error
+   * @param {Arg[] | undefined} args the outcome
    */
-  async #fail(run, error) {
-    const { claim } = run;
-    run.onFailing();
-    this.#report(error, claim);
-    const delay = retryDelayOf(error);
-    // Keep the claim during the pause, so that other nodes do not immediately use up the record's
-    // remaining attempts.
-    if (delay === undefined && !Claim.hasBackoff(claim))
-      await this.#pause(Math.min(PAUSE_FIRST * 2 ** claim.reclaims, PAUSE_MAX, claim.left));
-    // `#insist` retries transient errors. Any other error means that the claim has ended or the
-    // node has closed, so it is ignored.
-    await this.#insist(() => claim.reclaim({ delay, error })).catch(nothing);
-    run.onEnded();
-  }
-
-  /**
-   * Repeats a call on a claim until it has a clear outcome, or the processor stops.
-   * @template T
-   * @param {() => Promise<T>} call
-   */
-  async #insist(call) {
-    for (;;) {
-      try {
-        return await call();
-      } catch (error) {
-        if (!mayPass(error) || this.#stop.signal.aborted) throw error;
-        await this.#pause(PAUSE_FIRST);
-      }
+  #finish({ id, claim }, args) {
+    this.#runs.delete(id);
+    const onError = (/** @type {any} */ error) => {
+      if (error.code !== 'RING_ACKED') return this.#report(error, claim);
+      warnOnce(
+        `proc "${claim.proc}": the handler's output is discarded, because its claim was ` +
+          'already acked; append the output in the transaction that acks',
+      );
+    };
+    try {
+      const call = new Call(nothing, onError, FINISH, false);
+      this.#calls.begin(call, undefined, undefined, undefined, undefined, { target: id, args });
+    } catch (error) {
+      onError(error);
     }
   }
 
-  /** @param {number} time */
-  #pause(time) {
-    return sleep(time, undefined, { signal: this.#stop.signal }).catch(nothing);
+  /** @param {Runner} runner */
+  #putBack(runner) {
+    if (this.#stop.signal.aborted) return runner.close();
+    if (runner.isReady) return void this.#idle.push(runner);
+    // If this fails, the runner's next run tries again and reports the error.
+    runner.start(this.#stop.signal).catch(nothing);
+    this.#idle.unshift(runner);
+  }
+
+  #close() {
+    this.#stop.abort();
+    for (const runner of this.#idle.splice(0)) runner.close();
   }
 
   /**
@@ -246,7 +260,7 @@ class Processor {
    * @param {Claim} [claim]
    */
   #report(error, claim) {
-    if (!this.#calls.isClosing) safely(() => this.#work.onError(error, claim));
+    if (!this.#calls.isClosing) safely(() => this.#onError(error, claim));
   }
 }
 
@@ -261,68 +275,48 @@ async function processor(calls, name, options, handler) {
   const given = check.options(options, OPTIONS);
   const { from = [], to = [], count = 1, concurrency, maxRunTime, ...others } = given;
   const { restartAfter, onError, ...rules } = others;
-  const sources = topicsOf('from', from);
+  const [sources, outputs] = [topicsOf('from', from), topicsOf('to', to)];
   if (sources.length === 0) throw check.invalid('from: at least one input topic is required');
-  check.name('name', name);
+  const { shared = false } = rules;
+  const procs = flattenProc(sources[0], check.name('name', name), { ...rules, shared });
+  if (maxRunTime !== undefined) check.milliseconds('maxRunTime', maxRunTime);
+  if (concurrency !== undefined)
+    check.positive('concurrency', concurrency, shared ? SHARED_CONCURRENCY_MAX : undefined);
+  /** @type {Arg[]} */
+  const args = [
+    [RING_ARG_CONCURRENCY, concurrency],
+    [RING_ARG_MAX_RUN_TIME, toNanos(maxRunTime)],
+    [RING_ARG_WAIT_FOR_CANCELLED, Number(isModule(handler))],
+  ];
+  for (const topic of sources.slice(1)) args.push([RING_ARG_FROM, topic]);
+  for (const topic of outputs) args.push([RING_ARG_TO, topic]);
+  const more = { procs, limit: check.positive('count', count), args };
   const warn = (/** @type {unknown} */ error, /** @type {Claim | undefined} */ claim) =>
     console.error('libring: processor %s:', claim ? `${name} at ${claim.logs[0].id}` : name, error);
-  const isShared = rules.shared !== undefined && check.flag('shared', rules.shared);
-  if (maxRunTime !== undefined) check.milliseconds('maxRunTime', maxRunTime);
-  /** @type {Work} */
-  const work = {
-    to: topicsOf('to', to),
-    count: check.positive('count', count),
-    isShared,
-    maxRunTime: maxRunTime ?? (isShared ? SHARED_RUN_TIME : undefined),
-    timeouts: new Map(),
-    onError: check.callable('onError', onError ?? warn),
-  };
-  const length = isShared
-    ? check.positive('concurrency', concurrency ?? SHARED_CONCURRENCY, SHARED_CONCURRENCY_MAX)
-    : serialLoops(name, concurrency, sources.length);
-  const procs = [];
-  const runners = Array.from({ length }, () => runnerOf(handler, work.to.length > 0, restartAfter));
-  try {
-    const { signal } = new AbortController();
-    await Promise.all(runners.map((runner) => runner.start(signal)));
-    for (const topic of sources) {
-      const own = await procName(calls, name, topic, sources.length > 1);
-      await Proc.ensure(calls, topic, own, rules).catch(async (error) => {
-        throw (await explain(calls, error, topic, own, isShared).catch(nothing)) ?? error;
-      });
-      const proc = new Proc(calls, topic, own);
-      if (work.maxRunTime) work.timeouts.set(topic, (await proc.inspect()).reclaimTimeout ?? 0);
-      procs.push(proc);
-    }
-  } catch (error) {
-    for (const runner of runners) runner.close();
-    failAs('node.processor: setup')(error);
-  }
-  return new Processor(calls, work, procs, runners);
+  const report = check.callable('onError', onError ?? warn);
+  const made = new Processor(calls, runnersOf(handler, outputs.length > 0, restartAfter), report);
+  await Processor.start(made, sources, more);
+  return made;
 }
 
 /**
- * Replaces `error` with a more precise error if the existing proc with this name belongs to another
- * topic or has a different `shared` setting.
- * @param {Calls} calls
- * @param {any} error
- * @param {string} topic
- * @param {string} name the proc's name
- * @param {boolean} isShared
+ * @param {string | Uint8Array} body
+ * @returns {Arg}
  */
-async function explain(calls, error, topic, name, isShared) {
-  if (error.code !== 'RING_NAME_TAKEN' && error.code !== 'RING_WRONG_KIND') return undefined;
-  const found = await findProc(calls, name, undefined);
-  const because = (/** @type {string} */ text) =>
-    new RingError(constants[error.code], `the proc "${name}" ${text}`, 'node.processor');
-  if (found.topic !== topic)
-    return because(`belongs to the topic "${found.topic}", not to "${topic}"`);
-  if ((await found.inspect()).shared === isShared) return undefined;
-  return because(
-    isShared
-      ? 'is serial: omit `shared`, or choose another name'
-      : 'is shared, and `shared: true` is missing',
-  );
+function toOutput(body) {
+  return [RING_ARG_OUTPUT, body];
+}
+
+/**
+ * @param {unknown} error
+ * @returns {Arg[]}
+ */
+function toFailure(error) {
+  if (error === INTERRUPTED) return [[RING_ARG_RELEASE, 1]];
+  return [
+    [RING_ARG_ERROR, textOf(error)],
+    [RING_ARG_DELAY, toNanos(retryDelayOf(error))],
+  ];
 }
 
 /**
@@ -331,7 +325,7 @@ async function explain(calls, error, topic, name, isShared) {
  * @returns {number | undefined}
  */
 function retryDelayOf(error) {
-  const delay = error?.retryDelay;
+  const delay = givenDelay(error);
   if (delay === undefined || (typeof delay === 'number' && delay >= 0 && delay <= DELAY_MAX))
     return delay;
   const { message } = check.wrong('error.retryDelay', 'milliseconds, up to 10 years', delay);
@@ -340,38 +334,7 @@ function retryDelayOf(error) {
 }
 
 /**
- * Returns the number of loops of a processor that is not shared.
- * @param {string} name
- * @param {number | undefined} concurrency
- * @param {number} sources the number of source topics
- */
-function serialLoops(name, concurrency, sources) {
-  const most = check.positive('concurrency', concurrency ?? sources);
-  if (most > sources)
-    warnOnce(
-      `processor "${name}": concurrency is ${most}, but each proc allows one run at a time, and ` +
-        `the processor has ${sources} proc(s); set \`shared: true\` if order does not matter`,
-    );
-  return Math.min(sources, most);
-}
-
-/**
- * Returns the name of a processor's proc on a topic. An existing proc is preferred, so a topic
- * keeps its proc when other source topics are added or removed.
- * @param {Calls} calls
- * @param {string} name the processor's name
- * @param {string} topic
- * @param {boolean} hasOthers
- */
-async function procName(calls, name, topic, hasOthers) {
-  const names = hasOthers ? [`${name}__${topic}`, name] : [name, `${name}__${topic}`];
-  /** @type {{ name: string }[]} */
-  const known = await calls.run(PROCS, undefined, topic);
-  return names.find((one) => known.some((proc) => proc.name === one)) ?? names[0];
-}
-
-/**
- * Validates topic names. An invalid output name would otherwise fail every record.
+ * Validates topic names, so that an error can name its option.
  * @param {string} field
  * @param {string | string[]} topics
  */

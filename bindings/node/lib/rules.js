@@ -1,16 +1,13 @@
 // @ts-check
 'use strict';
-// Encodes the options of a proc (durable consumer) for the addon, and merges them with the stored
-// options.
+// Encodes the options of a proc (durable consumer) for the addon.
 
-const { isDeepStrictEqual } = require('node:util');
 const { constants } = require('./addon.js');
 const check = require('./check.js');
 
 const { RING_PROC_EXISTING, RING_PROC_CONTINUE, RING_PROC_DISABLE } = constants;
 const { RING_PROC_SHARED, RING_PROC_SERIAL } = constants;
 
-/** @typedef {import('../index.js').ProcInfo} ProcInfo */
 /** @typedef {import('../index.js').ProcOptions} ProcOptions */
 
 const OFFSET = /^(|>|\$>|\d+|\d+-\d+|:\d+)$/;
@@ -94,39 +91,8 @@ function merge(old, given) {
   return { ...old, ...Object.fromEntries(set), onMaxReclaims, deadLetter };
 }
 
-/**
- * Returns the `create` or `update` call that applies `given` to a stored proc. The proc's other
- * options stay unchanged.
- * @param {ProcInfo} stored
- * @param {ProcOptions} given
- * @returns {{ isUpdate: boolean, options: ProcOptions } | undefined} undefined if nothing changes
- */
-function changeOf(stored, given) {
-  /** @type {ProcOptions} */
-  const old = {
-    maxReclaims: stored.maxReclaims,
-    reclaimTimeout: stored.reclaimTimeout ?? Infinity,
-    onMaxReclaims: stored.onMaxReclaims === 'dead_letter' ? undefined : stored.onMaxReclaims,
-    deadLetter: stored.deadLetter,
-    shared: stored.shared,
-    maxPending: stored.maxPending,
-    backoff: stored.backoff ?? { min: 0, max: 0 },
-  };
-  const options = { ...given, offset: undefined };
-  const merged = merge(old, options);
-  const reclaimTimeout = Math.floor(Number(merged.reclaimTimeout));
-  if (isDeepStrictEqual({ ...merged, reclaimTimeout }, old)) return undefined;
-  const { shared, maxPending, backoff, ...rules } = merged;
-  if (stored.shared || shared || maxPending || backoff !== old.backoff)
-    return { isUpdate: true, options };
-  // Use `create`, because `update` requires version 6 of the cluster's data format. `create` works
-  // with every version, and replaces only the options in `rules`.
-  return { isUpdate: false, options: rules };
-}
-
 exports.CHANGEABLE = CHANGEABLE;
 exports.OFFSET = OFFSET;
 exports.PROC_OPTIONS = PROC_OPTIONS;
-exports.changeOf = changeOf;
 exports.flattenProc = flattenProc;
 exports.merge = merge;

@@ -13,8 +13,8 @@ const { outputOf } = require('./result.js');
 /** @typedef {import('./run.js').Run} Run */
 /** @typedef {(string | Uint8Array)[]} Bodies */
 /**
- * Runs a handler on one claim at a time. `start` rejects when its signal is aborted. `run` rejects
- * when the run is cancelled.
+ * Runs a handler on one claim at a time. `start` rejects when its signal is aborted. `run` settles
+ * when the handler has ended.
  * @typedef {object} Runner
  * @property {boolean} isReady whether `start` has nothing to do
  * @property {(signal: AbortSignal) => Promise<void>} start
@@ -27,6 +27,9 @@ const { outputOf } = require('./result.js');
  * refuses to run a file when that flag is set.
  */
 const PROGRAM = `import(${JSON.stringify(pathToFileURL(require.resolve('./worker.js')))})`;
+
+/** Thrown by a run that was stopped through no fault of its own. */
+const INTERRUPTED = Symbol('interrupted');
 
 /**
  * Runs a module on a worker thread. The thread is replaced when it dies, hangs or reaches `runsMax`
@@ -45,44 +48,38 @@ class Thread {
    * @type {(answer: { error?: unknown, bodies?: any }) => void}
    */
   #settle = () => {};
+  /** @type {Promise<void> | undefined} */
+  #starting = undefined;
+  #isBusy = false;
+  #onError;
 
   /**
    * @param {{ url: string, hasOutput: boolean }} workerData
    * @param {number} runsMax
+   * @param {(error: unknown) => void} onError receives the errors that belong to no current run
    */
-  constructor(workerData, runsMax) {
+  constructor(workerData, runsMax, onError) {
     this.#workerData = workerData;
     this.#runsMax = runsMax;
+    this.#onError = onError;
   }
 
   get isReady() {
-    return this.#worker !== undefined && this.#runs < this.#runsMax;
+    return this.#worker !== undefined && !this.#starting && this.#runs < this.#runsMax;
   }
 
   /** @param {AbortSignal} signal */
-  async start(signal) {
-    this.close();
-    const worker = new Worker(PROGRAM, { eval: true, workerData: this.#workerData });
-    const onEnd = (/** @type {unknown} */ error) => {
-      if (this.#worker !== worker) return;
-      this.#worker = undefined;
-      this.#settle({ error });
-    };
-    worker.on('message', (answer) => this.#worker === worker && this.#settle(answer));
-    worker.on('error', onEnd);
-    worker.on('exit', (code) => onEnd(new Error(`the worker has exited with code ${code}`)));
-    [this.#worker, this.#task, this.#runs] = [worker, undefined, 0];
-    this.#task = (await this.#answer((next) => unlessAborted(next, signal))).task;
+  start(signal) {
+    return (this.#starting ??= this.#spawn(signal).finally(() => (this.#starting = undefined)));
   }
 
   /** @param {Run} run */
   async run(run) {
     const { logs, topic, token, reclaims } = run.claim;
-    if (!this.isReady) await this.start(run.signal); // it may have died while it was idle
     this.#runs++;
     const plain = logs.map(({ ms, seq, body, rawHeaders }) => ({ ms, seq, body, rawHeaders }));
     this.#worker?.postMessage({ logs: plain, topic, token, reclaims });
-    return (await this.#answer((next) => run.unlessCancelled(next))).bodies;
+    return (await this.#answer(run.signal)).bodies;
   }
 
   close() {
@@ -90,39 +87,82 @@ class Thread {
     this.#worker = undefined;
   }
 
-  /** @param {(next: Promise<any>) => Promise<any>} guard rejects if the wait is cancelled */
-  async #answer(guard) {
-    const next = new Promise((resolve) => (this.#settle = resolve));
-    const answer = await guard(next).catch((error) => {
-      // The next attempt must not run concurrently with this attempt's child processes.
-      const started = this.#worker && this.#task ? children.descendantsOf(this.#task) : [];
-      this.close();
-      children.kill(started);
+  /** @param {AbortSignal} signal */
+  async #spawn(signal) {
+    this.close();
+    const worker = new Worker(PROGRAM, { eval: true, workerData: this.#workerData });
+    const onEnd = (/** @type {unknown} */ error) => {
+      if (this.#worker !== worker) return;
+      this.#worker = undefined;
+      if (this.#isBusy) this.#settle({ error });
+      else this.#onError(error);
+    };
+    worker.on('message', (answer) => {
+      if (this.#worker !== worker) return;
+      if (!answer.isLate) return this.#settle(answer);
+      this.#runs = Infinity; // after an uncaught error, the thread's state is not to be trusted
+      this.#onError(answer.error);
+      // The current run may wait for the work that has failed.
+      if (this.#isBusy) this.#settle({ error: INTERRUPTED });
+    });
+    worker.on('error', onEnd);
+    worker.on('exit', (code) => onEnd(new Error(`the worker has exited with code ${code}`)));
+    [this.#worker, this.#task, this.#runs] = [worker, undefined, 0];
+    this.#task = (await this.#answer(signal)).task;
+  }
+
+  /** Waits for the worker's reply. An abort kills the worker. @param {AbortSignal} signal */
+  async #answer(signal) {
+    this.#isBusy = true;
+    const next = new Promise((resolve) => {
+      this.#settle = (answer) => {
+        this.#isBusy = false;
+        resolve(answer);
+      };
+    });
+    const answer = await unlessAborted(next, signal).catch((error) => {
+      this.#kill();
       throw error;
     });
+    if (answer.error === INTERRUPTED) this.#kill();
     if (answer.retryDelay !== undefined) answer.error.retryDelay = answer.retryDelay;
     if ('error' in answer) throw answer.error;
     return answer;
   }
+
+  /** The next attempt must not run concurrently with this attempt's child processes. */
+  #kill() {
+    const started = this.#worker && this.#task ? children.descendantsOf(this.#task) : [];
+    this.close();
+    children.kill(started);
+  }
+}
+
+/**
+ * @param {unknown} handler
+ * @returns {handler is string | URL}
+ */
+function isModule(handler) {
+  return typeof handler === 'string' || handler instanceof URL;
 }
 
 /**
  * @param {unknown} handler a function, or the path or URL of a module
  * @param {boolean} hasOutput whether the handler's return value is used
  * @param {number | undefined} restartAfter
- * @returns {Runner}
+ * @returns {(onError: (error: unknown) => void) => Runner} a function that creates a runner
  */
-function runnerOf(handler, hasOutput, restartAfter) {
-  if (typeof handler === 'string' || handler instanceof URL) {
+function runnersOf(handler, hasOutput, restartAfter) {
+  if (isModule(handler)) {
     const isPath = typeof handler === 'string' && !handler.startsWith('file:');
     const url = String(isPath ? pathToFileURL(handler) : handler);
     if (restartAfter !== undefined) check.positive('restartAfter', restartAfter);
-    return new Thread({ url, hasOutput }, restartAfter ?? Infinity);
+    return (onError) => new Thread({ url, hasOutput }, restartAfter ?? Infinity, onError);
   }
   if (typeof handler !== 'function')
     throw check.wrong('handler', 'a function, or the path or URL of a module', handler);
   if (restartAfter !== undefined) throw check.invalid('restartAfter: needs a module handler');
-  return {
+  return () => ({
     isReady: true,
     async start() {},
     run(run) {
@@ -140,10 +180,10 @@ function runnerOf(handler, hasOutput, restartAfter) {
           Object.defineProperty(this, 'signal', property);
         },
       });
-      return returned === undefined ? [] : run.unlessCancelled(outputOf(returned, hasOutput, run));
+      return returned === undefined ? [] : outputOf(returned, hasOutput, run);
     },
     close() {},
-  };
+  });
 }
 
 /**
@@ -160,4 +200,6 @@ function unlessAborted(promise, signal) {
   });
 }
 
-exports.runnerOf = runnerOf;
+exports.INTERRUPTED = INTERRUPTED;
+exports.isModule = isModule;
+exports.runnersOf = runnersOf;

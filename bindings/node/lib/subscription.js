@@ -36,7 +36,7 @@ class Subscription {
    */
   constructor(calls, proc, count, signal) {
     this.#calls = calls;
-    this.#nextClaim = Proc.poller(calls, [proc], count, this.#end.signal);
+    this.#nextClaim = () => Proc.poll(proc, count, this.#end.signal);
     this.#signal = signal;
     this.proc = proc;
     calls.consumers.add(this.#drop);
@@ -50,7 +50,7 @@ class Subscription {
    */
   async next() {
     try {
-      const value = await this.#nextClaim(0);
+      const value = await this.#nextClaim();
       if (value) return { done: false, value };
     } catch (error) {
       this.#drop(); // `for await` does not call `return` after an error

@@ -15,10 +15,12 @@ const { DELIVERY, deliveryOf, flattenLogs, flattenWrites } = require('./writes.j
 
 const { RING_OP_COMMIT, RING_OP_RANGE, RING_OP_TAIL, RING_OP_TOPICS, RING_OP_GC } = constants;
 const { RING_OP_RETAIN, RING_EV_LOG, RING_REVERSE, RING_SKIP_START, RING_SKIP_END } = constants;
+const { RING_ARG_FINISHED, RING_ARG_FREE_KEY, RING_ARG_PROC, RING_ARG_CANCELLED } = constants;
 const { RING_BY_AGE, RING_BY_BYTES, RING_BY_COUNT, RING_EV_RECORD } = constants;
 
 /** @typedef {import('./calls.js').Calls} Calls */
 /** @typedef {import('./calls.js').CallOptions} CallOptions */
+/** @typedef {import('./calls.js').More} More */
 /** @typedef {import('./calls.js').Operation} Operation */
 /** @typedef {import('./record.js').Record} Record */
 /** @typedef {import('../index.js').CommitOptions} CommitOptions */
@@ -113,13 +115,15 @@ class Topic {
   /**
    * Removes a scheduled record. Returns false if it was already appended or cancelled.
    * @param {string} id
-   * @param {CallOptions} [options]
+   * @param {CallOptions & { freeKey?: boolean }} [options]
    */
   async cancel(id, options) {
-    check.callOptions(options);
+    const { freeKey = false, ...rest } = check.callOptions(options, ['freeKey']);
     if (typeof id === 'object' && id !== null && 'id' in id)
       throw check.wrong('id', "a string, such as the `.id` of a commit's result", id);
-    return this.#calls.run(UNSCHEDULE, options, this.name, check.text('id', id));
+    /** @type {More} */
+    const more = { args: [[RING_ARG_FREE_KEY, check.flag('freeKey', freeKey)]] };
+    return this.#calls.run(UNSCHEDULE, rest, this.name, check.text('id', id), undefined, more);
   }
 
   /**
@@ -144,12 +148,14 @@ class Topic {
   /**
    * Moves the records of this dead-letter topic back to their original topics. Returns the number
    * of records moved.
-   * @param {CallOptions & { to?: string }} [options]
+   * @param {CallOptions & { to?: string, proc?: string }} [options]
    */
   async replay(options) {
-    const { to, ...rest } = check.callOptions(options, ['to']);
+    const { to, proc, ...rest } = check.callOptions(options, ['to', 'proc']);
     const target = to === undefined ? undefined : check.name('to', to);
-    return this.#calls.run(REPLAY, rest, this.name, target);
+    /** @type {More} */
+    const more = { args: [[RING_ARG_PROC, proc === undefined ? proc : check.name('proc', proc)]] };
+    return this.#calls.run(REPLAY, rest, this.name, target, undefined, more);
   }
 
   /**
@@ -200,12 +206,15 @@ class Topic {
 
   /**
    * Sets the retention rule. With no limit given, clears the rule.
-   * @param {PruneOptions & { interval?: number }} [options]
+   * @param {PruneOptions & { interval?: number, finished?: boolean }} [options]
    */
   async retain(options) {
-    const { interval, ...given } = check.options(options, [...PRUNE, 'interval']);
+    const known = [...PRUNE, 'interval', 'finished'];
+    const { interval, finished = false, ...given } = check.options(options, known);
     const wait = interval === undefined ? 0 : check.milliseconds('interval', interval);
-    await prune(this.#calls, RING_OP_RETAIN, this.name, given, wait);
+    /** @type {More} */
+    const more = { wait, args: [[RING_ARG_FINISHED, check.flag('finished', finished)]] };
+    await prune(this.#calls, RING_OP_RETAIN, this.name, given, more);
   }
 
   /**
@@ -299,7 +308,7 @@ class Tail extends Logs {
 /**
  * Checks the options of a topic's commit.
  * @param {CommitOptions | undefined} options
- * @returns {import('./calls.js').More | undefined} undefined for a plain commit
+ * @returns {More | undefined} undefined for a plain commit
  */
 function publishingOf(options) {
   if (options === undefined || options === null) return undefined;
@@ -312,7 +321,7 @@ function publishingOf(options) {
   const key = check.bytes('dedupe', dedupe);
   if (key.length === 0) throw check.invalid('dedupe: must not be empty; omit the option instead');
   const window = dedupeWindow === undefined ? 0 : check.milliseconds('dedupeWindow', dedupeWindow);
-  return { writes, dedupe: key, window };
+  return { writes, dedupe: key, window, args: [[RING_ARG_CANCELLED, true]] };
 }
 
 /**
@@ -320,7 +329,8 @@ function publishingOf(options) {
  * @param {Record} record
  */
 function fateOf(record) {
-  return { duplicate: record.a === 1, scheduled: record.b === 1 };
+  const fate = { duplicate: record.a !== 0, scheduled: record.b === 1 };
+  return record.a === 2 ? { ...fate, cancelled: true } : fate;
 }
 
 /**
@@ -343,7 +353,7 @@ async function gc(calls, topic, options) {
   const given = check.options(options, PRUNE);
   if ((given.age ?? given.bytes ?? given.count) === undefined)
     throw check.invalid('gc: set `age`, `bytes` or `count`; `age: 0` removes all acked records');
-  return prune(calls, RING_OP_GC, topic, given, 0);
+  return prune(calls, RING_OP_GC, topic, given, {});
 }
 
 /**
@@ -351,15 +361,15 @@ async function gc(calls, topic, options) {
  * @param {number} op
  * @param {string | undefined} topic
  * @param {PruneOptions} options
- * @param {number} wait
+ * @param {More} further
  */
-function prune(calls, op, topic, { age, bytes, count, ...options }, wait) {
+function prune(calls, op, topic, { age, bytes, count, ...options }, further) {
   let flags = 0;
   if (age !== undefined) flags |= RING_BY_AGE;
   if (bytes !== undefined) flags |= RING_BY_BYTES;
   if (count !== undefined) flags |= RING_BY_COUNT;
   const more = {
-    wait,
+    ...further,
     age: age === undefined ? 0 : check.time('age', age),
     bytes: bytes === undefined ? 0 : check.count('bytes', bytes),
     limit: count === undefined ? 0 : check.count('count', count),

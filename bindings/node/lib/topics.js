@@ -3,6 +3,7 @@
 // The calls of a node that concern topics and procs (durable consumers).
 
 const { EventEmitter } = require('node:events');
+const { constants } = require('./addon.js');
 const check = require('./check.js');
 const { GIVE_BACK, ackCommit, extend, reclaim } = require('./claim.js');
 const { PROCS, Proc, findProc, waitForProcs } = require('./proc.js');
@@ -39,9 +40,13 @@ class Topics extends EventEmitter {
     return commit(this.#calls, logs, options);
   }
 
-  /** @param {CallOptions} [options] */
-  topics(options) {
-    return this.#calls.run(TOPICS, options);
+  /** @param {CallOptions & { scheduled?: boolean }} [options] */
+  async topics(options) {
+    const operation = { ...TOPICS, options: ['scheduled', 'timeout', 'signal'] };
+    const scheduled = check.flag('scheduled', options?.scheduled ?? false);
+    /** @type {import('./calls.js').More} */
+    const more = { args: [[constants.RING_ARG_SCHEDULED, scheduled]] };
+    return this.#calls.run(operation, options, undefined, undefined, undefined, more);
   }
 
   /** @param {CallOptions} [options] */

@@ -19,6 +19,8 @@ const { RING_NOT_HELD, RING_OP_TRANSACT, RING_IF_VALUE, RING_STEP_EXPECT } = add
 const { RING_STEP_EXPECT_RANGE, RING_STEP_PUT, RING_STEP_DELETE, RING_STEP_RELEASE } =
   addon.constants;
 const { RING_STEP_APPEND, RING_STEP_ACK, RING_OP_SCAN } = addon.constants;
+const { RING_STEP_INCREMENT, RING_STEP_EXPECT_HELD } = addon.constants;
+const { RING_ARG_AMOUNT, RING_ARG_MIN, RING_ARG_MAX } = addon.constants;
 
 /** @typedef {import('./calls.js').Calls} Calls */
 /** @typedef {import('./calls.js').CallOptions} CallOptions */
@@ -35,8 +37,10 @@ const { RING_STEP_APPEND, RING_STEP_ACK, RING_OP_SCAN } = addon.constants;
  * @property {number} [keys]
  * @property {number} [expect]
  * @property {import('./writes.js').Write} [write]
+ * @property {[name: number, value: bigint | undefined][]} [args]
  */
 
+const INCREMENT_ERRORS = ['RING_OUT_OF_BOUNDS', 'RING_NOT_INTEGER', 'RING_OVERFLOW'];
 /** The maximum total number of keys that the scans of one transaction may read. */
 const RANGE_KEYS_MAX = 4096;
 /** The first and the maximum exponential backoff after a conflict, in milliseconds. */
@@ -54,8 +58,10 @@ class Transaction {
   #reads = new Map();
   /** @type {Step[]} */
   #scans = [];
-  /** Expectations, releases, appends and acks. @type {Step[]} */
+  /** Conditions, appends, acks, and increments with the changes before them. @type {Step[]} */
   #stated = [];
+  /** The increments of keys that no later change has replaced. @type {Map<string, Step>} */
+  #increments = new Map();
   /** The last change of each key. @type {Map<string, Step>} */
   #changes = new Map();
   /** The ids of the appended records, after the commit. @type {string[]} */
@@ -124,6 +130,7 @@ class Transaction {
     const step = this.#step(RING_STEP_EXPECT, partition, key);
     const place = placeOf(step);
     if (this.#changes.has(place)) return copyOf(this.#changes.get(place)?.value);
+    if (this.#increments.has(place)) throw unknownSum();
     if (!this.#reads.has(place)) {
       this.#reading++;
       try {
@@ -147,10 +154,11 @@ class Transaction {
   async scan(partition, options) {
     const { from, to, reverse, limit } = rangeOf(options);
     const step = { ...this.#step(RING_STEP_EXPECT_RANGE, partition, from), value: to };
-    const own = [...this.#changes.values()].filter(
-      ({ partition: name, key }) =>
-        name === partition && key.compare(from) >= 0 && (!to.length || key.compare(to) < 0),
-    );
+    const isInRange = (/** @type {Step} */ { partition: name, key }) =>
+      name === partition && key.compare(from) >= 0 && (!to.length || key.compare(to) < 0);
+    const own = [...this.#changes.values()].filter(isInRange);
+    for (const [place, increment] of this.#increments)
+      if (isInRange(increment) && !this.#changes.has(place)) throw unknownSum();
     const wanted = Math.min(limit + own.filter(({ value }) => !value).length, RANGE_KEYS_MAX + 1);
     const items = [];
     this.#reading++;
@@ -209,6 +217,28 @@ class Transaction {
   }
 
   /**
+   * Adds to a counter. The shard computes the sum, so concurrent increments do not conflict.
+   * @param {string} partition
+   * @param {Bytes} key
+   * @param {number | bigint} [by]
+   * @param {import('../index.js').IncrementBounds} [bounds]
+   */
+  increment(partition, key, by = 1, bounds = undefined) {
+    const { min, max } = check.options(bounds, ['min', 'max']);
+    const step = this.#step(RING_STEP_INCREMENT, partition, key);
+    step.args = [
+      [RING_ARG_AMOUNT, check.int64('by', by)],
+      [RING_ARG_MIN, min === undefined ? min : check.int64('min', min)],
+      [RING_ARG_MAX, max === undefined ? max : check.int64('max', max)],
+    ];
+    const place = placeOf(step);
+    const earlier = this.#changes.get(place);
+    this.#changes.delete(place);
+    this.#stated.push(...(earlier ? [earlier, step] : [step]));
+    this.#increments.set(place, step);
+  }
+
+  /**
    * Adds a condition on a key. It is checked before the transaction's own changes are applied.
    * @param {string} partition
    * @param {Bytes} key
@@ -237,10 +267,26 @@ class Transaction {
    * @param {number} token
    */
   releaseAs(name, holder, token) {
-    check.name('name', name);
-    const step = this.#step(RING_STEP_RELEASE, name, check.name('holder', holder));
-    step.expect = check.positive('token', token, Number.MAX_SAFE_INTEGER);
-    this.#stated.push(step);
+    this.#addLease(RING_STEP_RELEASE, name, holder, token);
+  }
+
+  /**
+   * Adds the condition that a lease is still held, and keeps the lease.
+   * @param {Lease} lease
+   */
+  expectHeld(lease) {
+    if (!(lease instanceof Lease)) throw check.wrong('lease', 'a Lease', lease);
+    this.expectHeldAs(lease.name, lease.holder, lease.token);
+  }
+
+  /**
+   * As `expectHeld`, for a lease that was acquired with `semaphore.acquireAs`.
+   * @param {string} name
+   * @param {string} holder
+   * @param {number} token
+   */
+  expectHeldAs(name, holder, token) {
+    this.#addLease(RING_STEP_EXPECT_HELD, name, holder, token);
   }
 
   /**
@@ -291,6 +337,18 @@ class Transaction {
     return { kind, partition: check.name('partition', partition), key: owned('key', key) };
   }
 
+  /**
+   * @param {number} kind
+   * @param {string} name
+   * @param {string} holder
+   * @param {number} token
+   */
+  #addLease(kind, name, holder, token) {
+    const step = this.#step(kind, check.name('name', name), check.name('holder', holder));
+    step.expect = check.positive('token', token, Number.MAX_SAFE_INTEGER);
+    this.#stated.push(step);
+  }
+
   #mustBeOpen() {
     if (this.#isOver) throw misuse('already ended; begin a new transaction');
   }
@@ -328,7 +386,11 @@ class Transaction {
       if (record.length > 0) this.#ids = idsOf(record);
       return undefined;
     };
-    const operation = { op: RING_OP_TRANSACT, flags: 0, answer: RING_CONFLICT, read };
+    const annotate = (/** @type {RingError} */ error, /** @type {Record} */ { a: place }) => {
+      if (!INCREMENT_ERRORS.includes(error.code)) return;
+      Object.assign(error, { partition: steps[place].partition, key: steps[place].key });
+    };
+    const operation = { op: RING_OP_TRANSACT, flags: 0, answer: RING_CONFLICT, read, annotate };
     const conflict = await this.#calls
       .run(operation, this.#options, undefined, undefined, undefined, flatten(steps))
       .catch((error) => {
@@ -341,7 +403,7 @@ class Transaction {
       });
     if (!conflict) return undefined;
     const { kind, partition, key } = steps[conflict.place];
-    if (kind === RING_STEP_RELEASE) {
+    if (kind === RING_STEP_RELEASE || kind === RING_STEP_EXPECT_HELD) {
       const text = `the lease of "${partition}" had ended; nothing changed`;
       throw new RingError(RING_NOT_HELD, text, CALL);
     }
@@ -349,6 +411,11 @@ class Transaction {
     if (conflict.place < reads.length) return error;
     throw error;
   }
+}
+
+function unknownSum() {
+  const text = 'a key cannot be read after its increment: the sum is not known before the commit';
+  return new RingError(RING_INVALID, text, CALL);
 }
 
 /** @param {string} text */
@@ -406,7 +473,10 @@ function flatten(steps) {
   );
   const views = steps.flatMap(({ partition, key, value }) => [partition, key, value]);
   const writes = flattenWrites(steps.map(({ write }) => write));
-  return { steps: [Buffer.from(numbers.buffer), ...views], writes };
+  /** @type {import('./args.js').Arg[]} */
+  const args = [];
+  steps.forEach((step, at) => step.args?.forEach(([name, value]) => args.push([name, value, at])));
+  return { steps: [Buffer.from(numbers.buffer), ...views], writes, args };
 }
 
 exports.Transaction = Transaction;

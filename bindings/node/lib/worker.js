@@ -2,13 +2,17 @@
 'use strict';
 // A processor's worker thread. It loads the handler's module and replies to each batch of records.
 
+const { AsyncLocalStorage } = require('node:async_hooks');
 const { inspect } = require('node:util');
 const { parentPort, workerData } = require('node:worker_threads');
 const { ownTask } = require('./children.js');
 const { Log } = require('./log.js');
 const { outputOf } = require('./result.js');
+const { givenDelay, textOf } = require('./thrown.js');
 
 const port = /** @type {import('node:worker_threads').MessagePort} */ (parentPort);
+/** The run that has started the current work. @type {AsyncLocalStorage<{ hasEnded: boolean }>} */
+const runs = new AsyncLocalStorage();
 
 /**
  * Rebuilds a `Log`, whose Buffers arrive from the parent as plain `Uint8Array`s.
@@ -32,23 +36,59 @@ async function answer(what) {
   port.postMessage(what);
 }
 
+/**
+ * @param {Function} handler
+ * @param {{ logs: Log[] }} batch
+ */
+async function run(handler, batch) {
+  const state = { hasEnded: false };
+  try {
+    // This signal is never aborted: if the handler times out, the whole thread is terminated.
+    const { signal } = new AbortController();
+    const bodies = await runs.run(state, () => {
+      const returned = handler({ ...batch, logs: batch.logs.map(revive), signal });
+      return outputOf(returned, workerData.hasOutput, { signal });
+    });
+    state.hasEnded = true;
+    await answer({ bodies });
+  } catch (error) {
+    state.hasEnded = true;
+    // Send `retryDelay` separately, because `postMessage` drops an error's custom properties.
+    await answerError(error, { retryDelay: givenDelay(error) });
+  }
+}
+
+/**
+ * @param {unknown} error
+ * @param {object} details
+ */
+function answerError(error, details) {
+  // `postMessage` drops the content of these errors.
+  if (error instanceof DOMException || error instanceof AggregateError)
+    error = Object.assign(new Error(textOf(error)), { stack: error.stack });
+  return answer({ error, ...details }).catch(() =>
+    answer({ error: new Error(inspect(error)), isLate: 'isLate' in details }),
+  );
+}
+
+/**
+ * An error from an earlier run must not fail the current one. Any other error ends the thread,
+ * unless the handler's module has a listener of its own.
+ * @param {unknown} error
+ */
+function onUncaught(error) {
+  if (process.listenerCount('uncaughtException') > 1) return;
+  if (!runs.getStore()?.hasEnded) throw error;
+  answerError(error, { isLate: true });
+}
+
 async function main() {
   const { default: exported } = await import(workerData.url);
   const handler = exported?.default ?? exported;
   if (typeof handler !== 'function')
     throw new TypeError(`${workerData.url}: the default export is not a function`);
-  port.on('message', async (batch) => {
-    try {
-      // This signal is never aborted: if the handler times out, the whole thread is terminated.
-      const { signal } = new AbortController();
-      const returned = handler({ ...batch, logs: batch.logs.map(revive), signal });
-      await answer({ bodies: await outputOf(returned, workerData.hasOutput, { signal }) });
-    } catch (error) {
-      // Send `retryDelay` separately, because `postMessage` drops an error's custom properties.
-      const retryDelay = /** @type {any} */ (error)?.retryDelay;
-      await answer({ error, retryDelay }).catch(() => answer({ error: new Error(inspect(error)) }));
-    }
-  });
+  process.on('uncaughtException', onUncaught);
+  port.on('message', (batch) => run(handler, batch));
   await answer({ task: ownTask() });
 }
 

@@ -42,6 +42,20 @@ static napi_value make_limits(napi_env env) {
   return table;
 }
 
+/* Returns an array with a row [name, link] at the code of each operation. */
+static napi_value make_operations(napi_env env) {
+  napi_value table, row;
+  ring_op_info_t info;
+  napi_create_array(env, &table);
+  for (uint32_t op = 1; ring_op_info(op, &info) == RING_OK; op++) {
+    napi_create_array(env, &row);
+    napi_set_element(env, row, 0, make_text(env, (const char *)info.name.ptr, info.name.len));
+    napi_set_element(env, row, 1, make_text(env, (const char *)info.link.ptr, info.link.len));
+    napi_set_element(env, table, op, row);
+  }
+  return table;
+}
+
 /* A Worker unloads its addons when it ends, but a node that is still opening has a thread that runs
  * this addon's code. A reference that is never closed keeps the addon loaded. */
 static bool stay_loaded(void) {
@@ -87,6 +101,7 @@ NAPI_MODULE_INIT() {
     napi_set_named_property(env, numbers, constants[i].name, make_number(env, constants[i].value));
   napi_set_named_property(env, exports, "constants", numbers);
   napi_set_named_property(env, exports, "limits", make_limits(env));
+  napi_set_named_property(env, exports, "operations", make_operations(env));
   napi_set_named_property(env, exports, "abi", make_number(env, ring_abi()));
   napi_set_named_property(env, exports, "version", make_text(env, ring_version(), NAPI_AUTO_LENGTH));
   return exports;

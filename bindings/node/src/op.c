@@ -6,7 +6,7 @@
 /* Argument positions of `submit`. Trailing arguments may be omitted. */
 enum {
   QUEUE, PARTITION, KEY, VALUE, COMPARE, ROUTE, CHANGES, HEADERS, STREAMS, STEPS, LOGS, PROCS,
-  WRITES, KEYS, DEDUPE, ARGS
+  WRITES, KEYS, DEDUPE, TAGGED, ARGS
 };
 
 /* Reads a batch. For each change, `list` has the key and the new value (undefined to delete). */
@@ -148,6 +148,27 @@ static bool read_writes(napi_env env, arena_t *arena, napi_value list, ring_op_t
   return true;
 }
 
+/*
+ * Reads the tagged arguments. `list` starts with one buffer that holds the numeric fields of all
+ * arguments. The bytes of each argument follow.
+ */
+static bool read_tagged(napi_env env, arena_t *arena, napi_value list, ring_op_t *op) {
+  struct { int64_t name, index, number; } numbers;
+  ring_bytes_t *views;
+  size_t count;
+  if (!read_list(env, arena, list, &views, &count)) return false;
+  if (count <= 1) return true;
+  ring_arg_t *args = arena_take(arena, (count - 1) * sizeof *args);
+  if (!args || views[0].len != (count - 1) * sizeof numbers) return false;
+  for (size_t i = 0; i < count - 1; i++) {
+    memcpy(&numbers, views[0].ptr + i * sizeof numbers, sizeof numbers);
+    args[i] = (ring_arg_t){(uint32_t)numbers.name, (uint32_t)numbers.index, numbers.number, views[i + 1]};
+  }
+  op->args = args;
+  op->n_args = count - 1;
+  return true;
+}
+
 static bool read_op(napi_env env, host_t *host, size_t argc, const napi_value *args, ring_op_t *op) {
   const slate_t *slate = host->slate;
   arena_t *arena = &host->scratch;
@@ -179,7 +200,7 @@ static bool read_op(napi_env env, host_t *host, size_t argc, const napi_value *a
   op->keys = keys;
   return read_streams(env, arena, args[STREAMS], op) && read_steps(env, arena, args[STEPS], op) &&
          read_logs(env, arena, args[LOGS], op) && read_procs(env, arena, args[PROCS], op) &&
-         read_writes(env, arena, args[WRITES], op) &&
+         read_writes(env, arena, args[WRITES], op) && read_tagged(env, arena, args[TAGGED], op) &&
          read_bytes(env, arena, args[DEDUPE], &op->dedupe);
 }
 

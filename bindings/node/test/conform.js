@@ -566,6 +566,23 @@ const CALLS = {
     'transaction.releaseAs',
     ({ t }, args) => t.releaseAs(args.text('name'), args.text('holder'), Number(args.id('token'))),
   ],
+  txn_increment: [
+    'transaction.increment',
+    ({ t }, args) => {
+      const texts = ['by', 'min', 'max'].map((name) => args.text(name));
+      const [by, min, max] = texts.map((text) => (text ? BigInt(text) : undefined));
+      t.increment(args.text('in'), args.bytes('key'), by, { min, max });
+    },
+  ],
+  txn_expect_held: [
+    'transaction.expectHeld',
+    ({ t, leases }, args) => t.expectHeld(leases[args.text('as')]),
+  ],
+  txn_expect_held_as: [
+    'transaction.expectHeldAs',
+    ({ t }, args) =>
+      t.expectHeldAs(args.text('name'), args.text('holder'), Number(args.id('token'))),
+  ],
   txn_append: [
     'transaction.append',
     ({ t }, args) => t.append(args.text('topic'), args.bytes('body'), recordOf(args)),

@@ -75,9 +75,9 @@ test('the program of the semaphore guide prints the documented output', async (t
 });
 
 test('the transfer of the transaction guide prints the documented output', async (t) => {
-  const [program, ...others] = programsOf('docs/guide/transactions.md');
-  assert.equal(others.length, 0);
-  assert.equal(await run(t, program), '70 left\n');
+  const programs = programsOf('docs/guide/transactions.md');
+  assert.equal(programs.length, 2);
+  for (const program of programs) assert.equal(await run(t, program), '70 left\n');
 });
 
 test('the pipeline of the topic guide prints the documented output', async (t) => {

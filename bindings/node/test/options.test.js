@@ -5,6 +5,7 @@
 const assert = require('node:assert/strict');
 const { hostname } = require('node:os');
 const { test } = require('node:test');
+const { setImmediate: nextTurn } = require('node:timers/promises');
 const { open } = require('../index.js');
 const { neighbours, openOne, warnings } = require('./nodes.js');
 
@@ -149,8 +150,10 @@ test('an offset or a concurrency without effect warns', async (t) => {
   await topic.proc('p', { offset: ':1' }).claim();
   await topic.proc('p', { offset: ':2' }).create();
   await node.processor('p', { from: 't', offset: ':3', concurrency: 10 }, () => {});
-  const expected = /^.*":1" is ignored.*\n.*":2" is.*\n.*concurrency is 10.*\n.*":3" is.*$/;
-  assert.match(seen().join('\n'), expected);
+  const texts = seen();
+  while (texts.push(...seen()) < 4) await nextTurn(); // the library's log lines may be late
+  const expected = /^.*":1" is ignored.*\n.*":2" is.*\n.*:3 is ignored.*\n.*concurrency of 10.*$/;
+  assert.match(texts.join('\n'), expected);
   await assert.rejects(node.processor('p', { from: 't', offset: '?' }, () => {}), /offset/);
 });
 

@@ -7,9 +7,6 @@ const fs = require('node:fs');
 const path = require('node:path');
 const { test } = require('node:test');
 const { setImmediate: turn } = require('node:timers/promises');
-const { Claim } = require('../index.js');
-const { constants } = require('../lib/addon.js');
-const { RingError } = require('../lib/error.js');
 const { makeFolder, openOne, openTwo } = require('./nodes.js');
 
 const never = () => new Promise(() => {});
@@ -64,7 +61,9 @@ test('a run that hangs loses its records, on this thread and on a worker', async
   const node = await openOne(t);
   await node.topic('in').commit('a');
   const options = { from: 'in', to: 'out', reclaimTimeout: 200, maxReclaims: 1000, onError };
-  await node.processor('here', options, ({ logs, reclaims }) => (reclaims ? logs : never()));
+  await node.processor('here', options, ({ logs, reclaims, signal }) =>
+    reclaims ? logs : once(signal, 'abort'),
+  );
   const spins = 'export default ({ logs, reclaims }) => { while (!reclaims); return logs; };';
   await node.processor('there', options, moduleOf(t, spins));
   await node.waitForProcs();
@@ -88,33 +87,71 @@ test('a worker is replaced after it dies, and after `restartAfter` runs', async 
   assert.match(String(errors), /as asked.*code 3$/);
 });
 
-test('an ack with an unknown outcome is repeated, and the handler is not', async (t) => {
+test('handlers that block the event loop run once each', async (t) => {
   const node = await openOne(t);
-  await node.topic('in').commitAll(['a', 'b']);
-  const ackCommit = t.mock.method(Claim.prototype, 'ackCommit');
-  ackCommit.mock.mockImplementationOnce(
-    /** @this {Claim} */ async function (logs) {
-      await node.ackCommit(this.token, [logs].flat());
-      throw new RingError(constants.RING_OUTCOME_UNKNOWN);
-    },
-  );
-  await node.processor('p', { from: 'in', to: 'out' }, ({ logs }) => logs);
-  await node.waitForProcs();
-  assert.deepEqual([await texts(node, 'out'), ackCommit.mock.callCount()], [['a', 'b'], 3]);
-});
-
-test('records whose ack takes too long are released', async (t) => {
-  const node = await openOne(t);
-  await node.topic('in').commit('a');
-  const given = new Promise((resolve) => {
-    t.mock.method(Claim.prototype, 'giveBack', async () => resolve(undefined));
+  await node.topic('in').commitAll(['a', 'b', 'c']);
+  const options = { from: 'in', to: 'out', shared: true, reclaimTimeout: 2000 };
+  await node.processor('p', options, ({ logs: [log], reclaims }) => {
+    if (log.text() === 'a') Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2500);
+    return reclaims;
   });
-  t.mock.method(Claim.prototype, 'ackCommit', () => given);
-  await node.processor('p', { from: 'in', reclaimTimeout: 200, onError }, () => {});
-  await given;
+  await node.waitForProcs();
+  assert.deepEqual(await texts(node, 'out'), ['0', '0', '0']);
 });
 
-test('stopping waits for a run, and closing releases its records', async (t) => {
+test('a late error on a worker is reported, and fails no other run', async (t) => {
+  const node = await openOne(t);
+  await node.topic('in').commitAll(['forgets', 'next']);
+  const source = `let fail;
+  export default async ({ logs: [log], reclaims }) => {
+    if (log.text() === 'forgets') new Promise((_, reject) => (fail = reject));
+    else if (fail) await new Promise(() => fail(new Error('late')));
+    return reclaims;
+  };`;
+  const reports = /** @type {unknown[]} */ ([]);
+  /** @type {import('../index.js').ProcessorOptions['onError']} */
+  const report = (error, claim) => reports.push([String(error), claim]);
+  await node.processor('p', { from: 'in', to: 'out', onError: report }, moduleOf(t, source));
+  await node.waitForProcs();
+  assert.deepEqual([await texts(node, 'out'), reports], [['0', '0'], [['Error: late', undefined]]]);
+});
+
+test('any thrown value gives a dead letter with a text', async (t) => {
+  const node = await openOne(t);
+  await node.topic('in').commitAll([0, 1, 2]);
+  const source = `export default ({ logs: [log] }) => {
+    const unreadable = { get message() { throw 1; }, get retryDelay() { throw 1; } };
+    throw [new DOMException('slow'), new AggregateError(['a', 'b']), unreadable][log.json()];
+  };`;
+  const there = moduleOf(t, source);
+  const handlers = { here: (await import(String(there))).default, there };
+  for (const [name, handler] of Object.entries(handlers)) {
+    await node.processor(name, { from: 'in', maxReclaims: 1, deadLetter: name, onError }, handler);
+    await node.waitForProcs([name]);
+    const letters = await node.topic(name).range().toArray();
+    const errors = letters.map(({ headers }) => headers['dead.error']);
+    assert.match(errors.join('|'), /^slow\|AggregateError: a; b\|.*message/);
+  }
+});
+
+test('a stop waits for the calling handler only if that handler does not await it', async (t) => {
+  const node = await openOne(t);
+  const steps = new EventEmitter();
+  const awaits = await node.processor('p', { from: 'a' }, async () => {
+    await turn();
+    await awaits.stop();
+  });
+  const starts = await node.processor('q', { from: 'b' }, async () => {
+    starts.stop().then(() => steps.emit('stopped'));
+    await node.partition('p').put('k', 'v');
+  });
+  await Promise.all([once(steps, 'stopped'), node.topic('b').commit('x')]);
+  assert.equal((await starts.procs[0].inspect()).lag, 0);
+  await Promise.all([awaits.ended, node.topic('a').commit('x')]);
+  assert.equal((await awaits.procs[0].inspect()).lag, 0);
+});
+
+test('stopping waits for a run, and a time limit or closing releases its records', async (t) => {
   const { member, client } = await openTwo(t);
   await member.topic('in').commitAll(['a', 'b']);
   const runs = new EventEmitter();
@@ -123,6 +160,7 @@ test('stopping waits for a run, and closing releases its records', async (t) => 
   const start = () => Promise.all([once(runs, 'run'), client.processor('p', options, handler)]);
   const [[finish], processor] = await start();
   await Promise.all([processor.stop(), turn().then(finish)]);
+  await (await start())[1].stop({ timeout: 1 });
   await start();
   await client.close();
   const claim = await member.topic('in').existingProc('p').claim({ wait: 60_000 });

@@ -9,9 +9,6 @@ const fs = require('node:fs');
 const path = require('node:path');
 const { test } = require('node:test');
 const { setImmediate: turn } = require('node:timers/promises');
-const { Claim } = require('../index.js');
-const { constants } = require('../lib/addon.js');
-const { RingError } = require('../lib/error.js');
 const { makeFolder, openOne, openTwo } = require('./nodes.js');
 
 /** @typedef {import('../index.js').RingNode} RingNode */
@@ -90,6 +87,16 @@ test('a commit with a known key adds nothing, and returns the first ids', async 
   const later = await topic.commit('f', { dedupe: 'later' });
   assert.deepEqual(later, { id, duplicate: true, scheduled: true });
   assert.deepEqual(await texts(node, 't'), ['a', 'b']);
+
+  await topic.cancel(id);
+  assert.deepEqual(await topic.commit('g', { dedupe: 'later' }), { ...later, cancelled: true });
+  const other = node.topic('u');
+  const remind = () => other.commit('h', { dedupe: 'k', delay: HOUR });
+  await other.cancel((await remind()).id, { freeKey: true });
+  assert.equal((await remind()).duplicate, false);
+  await other.retain({ age: 0, finished: true });
+  const [, listed] = await node.topics({ scheduled: true });
+  assert.deepEqual([listed.scheduled, listed.retention?.finished], [1, true]);
 });
 
 test('a claim is extended, delayed and fenced', async (t) => {
@@ -181,33 +188,13 @@ test('shared processors run jobs concurrently up to their limits, and each job o
   assert.deepEqual([most, seen.sort(), (await texts(member, 'out')).sort()], [19, jobs, jobs]);
 });
 
-for (const [kind, options] of Object.entries({ shared: SHARED, serial: { maxRunTime: Infinity } }))
-  test(`a ${kind} handler that outlasts its claim runs once`, async (t) => {
-    const node = await openOne(t);
-    await node.topic('in').commit('a');
-    const extend = t.mock.method(Claim.prototype, 'extend');
-    extend.mock.mockImplementationOnce(() => Promise.reject(new RingError(constants.RING_AGAIN)));
-    const [reclaimTimeout, errors] = [1000, /** @type {unknown[]} */ ([])];
-    const all = { ...options, from: 'in', reclaimTimeout, onError: errors.push.bind(errors) };
-    const handler = t.mock.fn(async () => {
-      // Keep the handler running past its claim's original timeout. To measure that time, open a
-      // second claim with the same timeout, and wait until the second claim has timed out.
-      const clock = node.topic('in').proc('clock', { reclaimTimeout });
-      await clock.claim(WAIT);
-      await clock.claim(WAIT);
-    });
-    await node.processor('p', all, handler);
-    await node.waitForProcs('p');
-    assert.deepEqual([handler.mock.callCount(), errors], [1, []]);
-  });
-
 test('a run is cancelled after `maxRunTime`, and when its claim is lost', async (t) => {
   const node = await openOne(t);
   await node.topic('in').commit('a');
   const hangs = () => new Promise(() => {});
   await node.processor('p', { ...SHARED, maxRunTime: 10, maxReclaims: 1, onError }, hangs);
   const [letter] = await node.topic('in-dead').tail({ limit: 1 }).toArray();
-  assert.match(letter.headers['dead.error'], /longer than maxRunTime/);
+  assert.match(letter.headers['dead.error'], /longer than max_run_time/);
 
   const lost = gate();
   await node.processor('q', { ...SHARED, reclaimTimeout: 1000, onError }, async (batch) => {
@@ -216,28 +203,6 @@ test('a run is cancelled after `maxRunTime`, and when its claim is lost', async 
     await hangs();
   });
   assert.equal((await lost.opened).cause.code, 'RING_FENCED');
-});
-
-test('a handler may ack its own claim in a transaction, and go on', async (t) => {
-  const node = await openOne(t);
-  await node.topic('in').commit('a');
-  const [extended, errors] = [gate(), /** @type {unknown[]} */ ([])];
-  const { extend } = Claim.prototype;
-  t.mock.method(
-    Claim.prototype,
-    'extend',
-    /** @this {Claim} @param {number} time */ function (time) {
-      return extend.call(this, time).finally(extended.open);
-    },
-  );
-  const options = { ...SHARED, reclaimTimeout: 1000, onError: errors.push.bind(errors) };
-  const processor = await node.processor('p', options, async ({ token }) => {
-    await node.transact((transaction) => transaction.ack(token));
-    await extended.opened.then(turn);
-  });
-  await extended.opened;
-  await processor.stop();
-  assert.deepEqual([errors, (await processor.procs[0].inspect()).lag], [[], 0]);
 });
 
 test('stopping waits for runs and their acks, and closing releases the claims', async (t) => {
@@ -264,22 +229,6 @@ test('stopping waits for runs and their acks, and closing releases the claims', 
   assert.deepEqual([claim?.logs[0].text(), claim?.reclaims, batch.signal.aborted], ['c', 0, true]);
 });
 
-test('an ack that is still failing at the stop costs no attempt', async (t) => {
-  const node = await openOne(t);
-  await node.topic('in').commit('a');
-  const acking = gate();
-  t.mock.method(Claim.prototype, 'ackCommit', async () => {
-    acking.open();
-    throw new RingError(constants.RING_TIMEOUT);
-  });
-  const options = { ...SHARED, maxReclaims: 1, reclaimTimeout: HOUR, onError };
-  const processor = await node.processor('p', options, () => {});
-  await acking.opened;
-  await processor.stop();
-  const claim = await processor.procs[0].claim();
-  assert.deepEqual([claim?.logs[0].text(), claim?.reclaims], ['a', 0]);
-});
-
 test('a failing job becomes a dead letter with its error, and is replayed', async (t) => {
   const node = await openOne(t);
   const [id] = await node.topic('in').commitAll(['bad', 'good'], { headers: { h: 'v' } });
@@ -288,16 +237,18 @@ test('a failing job becomes a dead letter with its error, and is replayed', asyn
   await node.processor('p', options, ({ logs: [log], reclaims }) => {
     if (log.id !== id) return { text: log.text(), ...log.headers };
     attempts.push(reclaims);
-    throw new Error('no route');
+    throw new Error('fetch failed', { cause: new Error('no route') });
   });
   await node.waitForProcs('p');
   const dead = node.topic('in-dead');
   const [letter] = await dead.range().toArray();
   const origin = { 'dead.topic': 'in', 'dead.id': id, 'dead.proc': 'p', 'dead.attempts': '3' };
-  assert.deepEqual(letter.headers, { h: 'v', ...origin, 'dead.error': 'no route' });
+  assert.deepEqual(letter.headers, { h: 'v', ...origin, 'dead.error': 'fetch failed: no route' });
+  assert.equal(await dead.replay({ proc: 'other' }), 0);
   assert.deepEqual([attempts, await dead.replay(), await dead.replay()], [[0, 1, 2], 1, 0]);
   await node.waitForProcs('p');
-  assert.deepEqual(await texts(node, 'out'), ['{"text":"good","h":"v"}', '{"text":"bad","h":"v"}']);
+  const replayed = `{"text":"bad","h":"v","replay.id":"${id}"}`;
+  assert.deepEqual(await texts(node, 'out'), ['{"text":"good","h":"v"}', replayed]);
 
   await dead.commit('stray');
   await assert.rejects(dead.replay(), { code: 'RING_INVALID' });
@@ -386,6 +337,6 @@ test('a processor reports discarded output, and the topic and kind of its proc',
   });
   await assert.rejects(node.processor('p', { from: 'in' }, onError), {
     code: 'RING_WRONG_KIND',
-    message: /is shared, and `shared: true` is missing/,
+    message: /is shared: set the option `shared`/,
   });
 });

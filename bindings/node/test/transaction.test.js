@@ -189,3 +189,12 @@ test('errors name a wrong argument or an exceeded limit', async () => {
   t.put('a', Buffer.alloc(1 << 17), '');
   await assert.rejects(t.commit(), { code: 'RING_INVALID', message: /key/ });
 });
+
+test('an increment that fails names its key', async () => {
+  const sale = node.transact((it) => {
+    it.increment('shop', 'sold');
+    it.increment('stock', 'pens', -1, { min: 0 });
+  });
+  const key = Buffer.from('pens');
+  await assert.rejects(sale, { code: 'RING_OUT_OF_BOUNDS', partition: 'stock', key });
+});
