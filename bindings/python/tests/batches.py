@@ -50,3 +50,7 @@ def busy_at_first(batch: Batch) -> object:
     if batch.reclaims == 0:
         raise Retry(0.001, "busy")
     return batch.reclaims
+
+
+def exits(_: Batch) -> None:
+    raise SystemExit(3)

@@ -566,6 +566,19 @@ async def txn_release_as(host: Host, args: Args) -> None:
     host.transaction.release_as(args.text("name"), args.data("holder"), args.id("token"))
 
 
+async def txn_increment(host: Host, args: Args) -> None:
+    low, high = args.number("min"), args.number("max")
+    host.transaction.increment(args.text("in"), args.data("key"), args.id("by"), min=low, max=high)
+
+
+async def txn_expect_held(host: Host, args: Args) -> None:
+    host.transaction.expect_held(host.leases[args.text("as")])
+
+
+async def txn_expect_held_as(host: Host, args: Args) -> None:
+    host.transaction.expect_held_as(args.text("name"), args.data("holder"), args.id("token"))
+
+
 async def txn_append(host: Host, args: Args) -> None:
     host.transaction.append(args.text("topic"), args.data("body"), **args.record())
 
@@ -656,6 +669,9 @@ CALLS: Final[dict[str, tuple[str, Run]]] = {
     "txn_expect": ("transaction.expect", txn_expect),
     "txn_release": ("transaction.release", txn_release),
     "txn_release_as": ("transaction.release_as", txn_release_as),
+    "txn_increment": ("transaction.increment", txn_increment),
+    "txn_expect_held": ("transaction.expect_held", txn_expect_held),
+    "txn_expect_held_as": ("transaction.expect_held_as", txn_expect_held_as),
     "txn_append": ("transaction.append", txn_append),
     "txn_ack": ("transaction.ack", txn_ack),
     "txn_commit": ("transaction.commit", txn_commit),

@@ -15,7 +15,7 @@ from batches import busy_at_first, outlasts, troubled
 from helpers import member_and_client, one
 
 import libring
-from libring import Batch, Claim, ProcInfo, sync
+from libring import Batch, ProcInfo, sync
 
 
 async def test_runs_overlap_up_to_the_concurrency_without_a_descriptor_each() -> None:
@@ -75,68 +75,8 @@ async def test_a_run_is_cancelled_at_max_run_time_and_when_its_claim_is_fenced()
             assert await cancelled.get() == b"fenced"
         await node.processor("b", hang, source="b", shared=True, max_run_time=0.05, max_reclaims=1)
         letter = await anext(node.topic("b-dead").tail())
-        assert b"longer than max_run_time (0.05 s)" in letter.headers["dead.error"]
+        assert b"longer than max_run_time (50ms)" in letter.headers["dead.error"]
         assert await cancelled.get() == b"slow"
-
-
-async def test_a_failed_extension_is_repeated_and_a_handler_may_ack_its_own_claim(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    extend, outcomes = Claim.extend, asyncio.Queue[str]()
-    failures = [libring.RingTimeout()]
-
-    async def observed(claim: Claim, time: float, timeout: float) -> None:
-        try:
-            if failures:
-                raise failures.pop()
-            await extend(claim, time, timeout=timeout)
-            outcomes.put_nowait("extended")
-        except libring.RingError as error:
-            outcomes.put_nowait(type(error).__name__)
-            raise
-
-    async def handler(batch: Batch) -> None:
-        assert [await outcomes.get(), await outcomes.get()] == ["RingTimeout", "extended"]
-        await node.ack(batch.token)
-        assert await outcomes.get() == "Acked"
-        await node.topic("out").commit(batch.reclaims)
-
-    monkeypatch.setattr(Claim, "extend", observed)
-    async with one() as node:
-        await node.topic("in").commit("a")
-        async with node.processor("p", handler, source="in", shared=True, reclaim_timeout=1):
-            assert (await anext(node.topic("out").tail())).json() == 0
-    assert "failed at" not in caplog.text
-
-
-async def test_a_run_that_waits_for_a_stuck_ack_costs_no_attempt(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    recovered, ack_commit = asyncio.Event(), Claim.ack_commit
-
-    async def stuck(claim: Claim, logs: Any) -> object:
-        await recovered.wait()
-        return await ack_commit(claim, logs)
-
-    async def handler(_: Batch) -> None:
-        runs.release()
-
-    runs = asyncio.Semaphore(0)
-    monkeypatch.setattr(Claim, "ack_commit", stuck)
-    options: dict[str, Any] = dict(shared=True, concurrency=1, reclaim_timeout=2, backoff=None)
-    async with one() as node:
-        await node.topic("in").commit_all(["a", "b"])
-        async with node.processor("p", handler, source="in", **options) as worker:
-            await runs.acquire()
-            await runs.acquire()
-            claims = [await worker.procs[0].claim(wait=30) for _ in range(2)]
-            recovered.set()
-        assert [claim and claim.reclaims for claim in claims] == [0, 0]
-
-
-async def test_a_concurrency_without_effect_warns(caplog: pytest.LogCaptureFixture) -> None:
-    async with one() as node, node.processor("p", print, source="in", concurrency=8):
-        assert "shared=True" in caplog.text
 
 
 async def test_stopping_waits_for_runs_and_acks_and_claims_nothing_more() -> None:
@@ -201,9 +141,12 @@ async def test_a_dead_letter_has_its_origin_and_can_be_replayed(processes: bool)
             "dead.attempts": "1",
             "dead.error": "ValueError: as asked",
         }
-        assert [await dead.replay(), await dead.replay()] == [1, 0]
+        assert [await dead.replay(proc=name) for name in "qpp"] == [0, 1, 0]
         back = await anext(jobs.revrange())
-        assert (back.body, back.headers) == (b"raise", {"trace": b"t"})
+        assert (back.body, back.headers) == (
+            b"raise",
+            {"trace": b"t", "replay.id": str(id).encode()},
+        )
         await dead.commit("no origin")
         with pytest.raises(libring.InvalidArgument):
             await dead.replay()
@@ -217,7 +160,7 @@ async def test_an_output_that_cannot_be_committed_fails_its_record() -> None:
             "p", lambda _: bytes(5000), source="in", to="out", shared=True, max_reclaims=1
         )
         letter = await anext(node.topic("in-dead").tail())
-        assert b"InvalidArgument" in letter.headers["dead.error"]
+        assert b"4096" in letter.headers["dead.error"]
 
 
 async def test_claims_of_a_shared_proc_are_extended_delayed_and_fenced_one_by_one() -> None:
@@ -301,6 +244,18 @@ async def test_invalid_options_create_no_proc() -> None:
         assert await node.procs() == []
 
 
+async def test_a_cancelled_record_keeps_its_key_unless_the_key_is_freed() -> None:
+    async with one() as node:
+        topic = node.topic("t")
+        for key, free_key in [("kept", False), ("freed", True)]:
+            await topic.cancel(await topic.commit("a", delay=3600, dedupe=key), free_key=free_key)
+            again = await topic.commit("a", delay=3600, dedupe=key)
+            assert again.duplicate == again.cancelled != free_key
+        await topic.retain(age=0, finished=True)
+        [info] = await node.topics(scheduled=True)
+        assert info.scheduled == 1 and info.retention and info.retention.finished
+
+
 async def test_a_proc_info_of_0_2_0_loads() -> None:
     async with one() as node:
         await node.topic("t").proc("p", shared=True).create()
@@ -355,5 +310,5 @@ async def test_discarded_output_and_a_mistyped_topic_are_reported(
             await node.topic("a").commit("x")
             await node.wait_for_procs()
         assert "discards its output" in caplog.text
-        with pytest.raises(libring.NameTaken, match="belongs to the topic 'a', not to 'typo'"):
+        with pytest.raises(libring.NameTaken, match='belongs to the topic "a", not to "typo"'):
             await node.processor("p", acks, source="typo")

@@ -147,9 +147,24 @@ class WrongKind(RingError):
 class NotInteger(RingError, ValueError):
     """The value to increment is not a decimal 64-bit integer. Nothing changed."""
 
+    # Set by a transaction.
+    partition: str | None = None
+    key: bytes | None = None
+
 
 class Overflow(RingError, OverflowError):
     """The sum does not fit in a signed 64-bit integer. Nothing changed."""
+
+    # Set by a transaction.
+    partition: str | None = None
+    key: bytes | None = None
+
+
+class OutOfBounds(RingError):
+    """The sum of a transaction's increment is below `min` or above `max`. Nothing changed."""
+
+    partition: str | None = None
+    key: bytes | None = None
 
 
 class TooLarge(RingError):
@@ -239,6 +254,7 @@ class HandlerError(RingError):
         return type(self), (self.code, self.text)
 
 
+# `make header` writes this table.
 CLASSES: Final[dict[int, type[RingError]]] = {
     lib.RING_AGAIN: RingBusy,
     lib.RING_CLOSED: RingClosed,
@@ -252,14 +268,15 @@ CLASSES: Final[dict[int, type[RingError]]] = {
     lib.RING_IO: SystemRefused,
     lib.RING_FORKED: RingForked,
     lib.RING_PANICKED: RingPanicked,
+    lib.RING_NOT_FOUND: NotFound,
     lib.RING_HALTED: RingHalted,
+    lib.RING_INTERRUPTED: Interrupted,
     lib.RING_NO_HANDLER: NoHandler,
     lib.RING_RESET: StreamBroken,
     lib.RING_UNSUPPORTED: Unsupported,
-    lib.RING_NOT_FOUND: NotFound,
     lib.RING_TAKEN: Taken,
-    lib.RING_NOT_HELD: NotHeld,
     lib.RING_FENCED: Fenced,
+    lib.RING_NOT_HELD: NotHeld,
     lib.RING_OLD_CLUSTER: OldCluster,
     lib.RING_LOCKED: Locked,
     lib.RING_NO_TOPIC: NoTopic,
@@ -272,13 +289,13 @@ CLASSES: Final[dict[int, type[RingError]]] = {
     lib.RING_DENIED: Denied,
     lib.RING_BAD_BACKUP: BadBackup,
     lib.RING_EXISTS: Exists,
-    lib.RING_INTERRUPTED: Interrupted,
     lib.RING_DELETED: Deleted,
     lib.RING_IN_USE: InUse,
     lib.RING_WRONG_KIND: WrongKind,
     lib.RING_NOT_INTEGER: NotInteger,
     lib.RING_OVERFLOW: Overflow,
     lib.RING_TOO_LARGE: TooLarge,
+    lib.RING_OUT_OF_BOUNDS: OutOfBounds,
 }
 
 

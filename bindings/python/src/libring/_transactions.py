@@ -5,14 +5,15 @@ from __future__ import annotations
 import inspect
 import random
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
-from libring._errors import Conflict, RingError, error_of
+from libring._errors import Conflict, NotInteger, OutOfBounds, Overflow, RingError, error_of
 from libring._native.core import Calls
 from libring._native.values import (
     NO_OPTIONS,
+    Arg,
     Data,
     Duration,
     Moment,
@@ -60,7 +61,10 @@ class Transaction:
         self._nanos = to_nanos(timeout)
         self._reads: dict[Place, Value | None] = {}  # the first value read for each key
         self._scans: list[Step] = []
-        self._stated: list[Step] = []  # expectations, releases, appends and acks
+        self._stated: list[
+            Step
+        ] = []  # conditions, appends, acks, increments and changes before them
+        self._incremented: set[Place] = set()
         self._ids: list[LogId] = []
         self._changes: dict[Place, bytes | None] = {}
         self._expiries: dict[Place, WriteOptions] = {}  # for each key in `_changes`
@@ -83,6 +87,7 @@ class Transaction:
         place = self._place(partition, key)
         if place in self._changes:
             return self._changes[place]
+        self._must_be_known([place])
         if place not in self._reads:
             with self._read(partition) as stored:
                 self._reads.setdefault(place, await stored.get(place[1], timeout=self._timeout))
@@ -106,11 +111,12 @@ class Transaction:
         """
         first, stop = to_range(prefix, start, end)
         name, _ = self._place(partition, first)
-        own = {
-            key: value
-            for (of, key), value in self._changes.items()
-            if of == name and first <= key and (not stop or key < stop)
-        }
+
+        def is_in_range(place: Place) -> bool:
+            return place[0] == name and first <= place[1] and (not stop or place[1] < stop)
+
+        self._must_be_known(filter(is_in_range, self._incremented))
+        own = {place[1]: value for place, value in self._changes.items() if is_in_range(place)}
         wanted = RANGE_KEYS_MAX + 1
         if limit is not None:
             removed = sum(value is None for value in own.values())
@@ -155,6 +161,31 @@ class Transaction:
         place = self._place(partition, key)
         self._changes[place], self._expiries[place] = None, NO_OPTIONS
 
+    def increment(
+        self,
+        partition: str,
+        key: Data,
+        by: int = 1,
+        *,
+        min: int | None = None,
+        max: int | None = None,
+    ) -> None:
+        """Adds to a counter. The shard computes the sum, so concurrent increments do not conflict.
+
+        The commit raises `OutOfBounds` if the sum is below `min` or above `max`.
+        """
+        place, limits = self._place(partition, key), (-(2**63), 2**63 - 1)
+        args = (
+            Arg(lib.RING_ARG_AMOUNT, to_count(by, "by", *limits)),
+            Arg(lib.RING_ARG_MIN, None if min is None else to_count(min, "min", *limits)),
+            Arg(lib.RING_ARG_MAX, None if max is None else to_count(max, "max", *limits)),
+        )
+        if place in self._changes:
+            self._stated.append(self._change(place))
+            del self._changes[place], self._expiries[place]
+        self._stated.append(Step(lib.RING_STEP_INCREMENT, *place, args=args))
+        self._incremented.add(place)
+
     def expect(
         self, partition: str, key: Data, *, revision: int | None = None, value: Data | None = None
     ) -> None:
@@ -180,9 +211,18 @@ class Transaction:
 
     def release_as(self, name: str, holder: Data, token: int) -> None:
         """As `release`, for a lease that was acquired with `Semaphore.acquire_as`."""
-        self._must_be_open()
-        step = Step(lib.RING_STEP_RELEASE, to_text(name, "name"), to_bytes(holder, "holder"))
-        self._stated.append(step._replace(expect=to_count(token, "token", least=1)))
+        self._add_lease(lib.RING_STEP_RELEASE, name, holder, token)
+
+    def expect_held(self, lease: Lease) -> None:
+        """Requires that a lease is still held at the commit. The holder keeps the lease."""
+        if not isinstance(lease, Lease):
+            raise TypeError(f"lease: expected a libring.Lease, not {type(lease).__name__}")
+        self.expect_held_as(lease.name, lease.holder, lease.token)
+        self._leases.append(lease)
+
+    def expect_held_as(self, name: str, holder: Data, token: int) -> None:
+        """As `expect_held`, for a lease that was acquired with `Semaphore.acquire_as`."""
+        self._add_lease(lib.RING_STEP_EXPECT_HELD, name, holder, token)
 
     def append(
         self,
@@ -219,6 +259,23 @@ class Transaction:
         self._must_be_open()
         return to_text(partition, "partition"), to_bytes(key, "key")
 
+    def _add_lease(self, kind: int, name: str, holder: Data, token: int) -> None:
+        self._must_be_open()
+        step = Step(kind, to_text(name, "name"), to_bytes(holder, "holder"))
+        self._stated.append(step._replace(expect=to_count(token, "token", least=1)))
+
+    def _change(self, place: Place) -> Step:
+        if (value := self._changes[place]) is None:
+            return Step(lib.RING_STEP_DELETE, *place)
+        return Step(lib.RING_STEP_PUT, *place, value, options=self._expiries[place])
+
+    def _must_be_known(self, places: Iterable[Place]) -> None:
+        if any(place in self._incremented and place not in self._changes for place in places):
+            text = (
+                "a key cannot be read after its increment: the sum is not known before the commit"
+            )
+            raise error_of(lib.RING_INVALID, text)
+
     def _must_be_open(self) -> None:
         if self._is_over:
             raise error_of(lib.RING_MISUSE, "the transaction has ended: begin another")
@@ -237,13 +294,7 @@ class Transaction:
         if self._reading:  # writes that depend on the pending read would be lost
             text = "a read was not awaited before the commit; nothing changed"
             raise error_of(lib.RING_MISUSE, text)
-        changes = [
-            Step(lib.RING_STEP_DELETE, *place)
-            if value is None
-            else Step(lib.RING_STEP_PUT, *place, value, options=self._expiries[place])
-            for place, value in self._changes.items()
-        ]
-        return await self._send(self._stated + changes)
+        return await self._send(self._stated + [self._change(place) for place in self._changes])
 
     async def _check_reads(self) -> Conflict | None:
         """Aborts the transaction and validates its reads. A single read is always consistent."""
@@ -265,7 +316,10 @@ class Transaction:
         try:
             status, at, _, text, _ = await self._calls.perform(op)
             if status not in (0, lib.RING_CONFLICT):
-                raise error_of(status, text)
+                failure = error_of(status, text)
+                if isinstance(failure, (OutOfBounds, NotInteger, Overflow)):
+                    failure.partition, failure.key = steps[at].partition.decode(), steps[at].key
+                raise failure
         except BaseException as error:
             # A commit that was cancelled or interrupted may have happened, too.
             if not isinstance(error, RingError) or error.outcome_unknown:
@@ -279,7 +333,7 @@ class Transaction:
                 lease.forget()
             return None
         name = steps[at].partition.decode()
-        if steps[at].kind == lib.RING_STEP_RELEASE:
+        if steps[at].kind in (lib.RING_STEP_RELEASE, lib.RING_STEP_EXPECT_HELD):
             cause = f'transaction: the lease of "{name}" had ended; nothing changed'
             raise error_of(lib.RING_NOT_HELD, cause)
         conflict = Conflict(text.decode(), code=status)

@@ -71,7 +71,7 @@ class Calls(Protocol):
 
 
 class Consumer(Protocol):
-    """A processor or a subscription. It ends when its node closes."""
+    """A subscription. It ends when its node closes."""
 
     def abandon(self) -> None: ...
 
@@ -271,12 +271,14 @@ class Core:
                         continue
                 try:
                     self._tell(tag, Told(kind, id, status, a, b, data, head))
-                except Exception as error:
+                except BaseException as error:
+                    if stops_program(error):
+                        raise
                     self._report(error)
         finally:
             lib.ring_events_release(events.array, count)
 
-    def _report(self, error: Exception) -> None:
+    def _report(self, error: BaseException) -> None:
         """Reports a failure to dispatch one event. Later events are still dispatched."""
         if self.loop is not None:
             text = "libring: an event could not be dispatched"
@@ -355,6 +357,15 @@ class Core:
             loop.call_soon_threadsafe(self.release)
         else:
             self.release()
+
+
+def stops_program(error: BaseException) -> bool:
+    """Whether an exception from the application's code must leave the event loop.
+
+    Any other exception, also one that is not an `Exception`, fails only the call of that code.
+    """
+    is_main = threading.current_thread() is threading.main_thread()
+    return is_main and isinstance(error, (KeyboardInterrupt, SystemExit))
 
 
 def runs_here(loop: AbstractEventLoop) -> bool:

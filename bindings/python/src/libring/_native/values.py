@@ -185,6 +185,14 @@ def to_ms(at: Moment, name: str, relative: str) -> int:
     return max(1, math.ceil(round(at * 1000, 3)))
 
 
+class Arg(NamedTuple):
+    """A tagged argument, with the fields of `ring_arg_t`. A value of None omits the argument."""
+
+    name: int
+    value: int | bytes | None
+    step: int = 0
+
+
 class Step(NamedTuple):
     """A condition or a change of a transaction, with the fields of `ring_step_t`."""
 
@@ -196,6 +204,7 @@ class Step(NamedTuple):
     keys: int = 0
     flags: int = 0
     options: WriteOptions = NO_OPTIONS
+    args: tuple[Arg, ...] = ()
 
 
 class ProcFields(NamedTuple):
@@ -232,6 +241,18 @@ class Op:
         self._kept.append(view)
         field.ptr = view
         field.len = len(view)
+
+    def args(self, *args: Arg) -> None:
+        given = [arg for arg in args if arg.value is not None]
+        array = ffi.new("ring_arg_t[]", len(given))
+        for to, (name, value, step) in zip(array, given, strict=True):
+            to.name, to.index = name, step
+            if isinstance(value, bytes):
+                self.view(to.bytes, value)
+            else:
+                to.number = value
+        self._kept.append(array)
+        self.c.args, self.c.n_args = array, len(given)
 
     def headers(self, headers: Mapping[str, Data] | None) -> None:
         if not headers:
@@ -290,6 +311,8 @@ class Op:
         self._kept.append(array)
         self.c.steps, self.c.n_steps = array, len(steps)
         self.write_options([step.options for step in steps])
+        if args := [arg._replace(step=at) for at, step in enumerate(steps) for arg in step.args]:
+            self.args(*args)
 
     def logs(self, logs: list[tuple[bytes, bytes, WriteOptions]]) -> None:
         """The records of a commit: topics, bodies and options."""

@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Any, Final, TypeAlias
 
 from libring._errors import Conflict, HandlerError, RingError
-from libring._native.core import Core, Told
+from libring._native.core import Core, Told, stops_program
 from libring._native.values import Body, Op, to_text
 from libring._request.messages import Request, Response
 from libring._ring import lib
@@ -112,7 +112,7 @@ class Handlers:
             if not isinstance(answer, (Awaitable, AsyncIterable, Response)):
                 request.answer(answer)
                 return
-        except Exception as error:
+        except BaseException as error:
             fail(request, error)
             return
         request.task = self._core.spawn(finish(request, answer))
@@ -133,18 +133,22 @@ async def finish(request: Request, answer: Awaitable[Response | Body] | Response
         if not request.is_answered and not request.is_cancelled:
             request.fail(HandlerError(0, "the handler was cancelled"))
         raise
-    except Exception as error:
+    except BaseException as error:
         fail(request, error)
 
 
-def fail(request: Request, error: Exception) -> None:
+def fail(request: Request, error: BaseException) -> None:
     """Sends an error response, and logs the error unless it is a `HandlerError`."""
-    if not isinstance(error, HandlerError):
+    if isinstance(error, HandlerError):
+        response = error
+    else:
         logger.error("the handler of route %r failed", request.route, exc_info=error)
-        error = HandlerError(0, f"{type(error).__name__}: {error}")
+        response = HandlerError(0, f"{type(error).__name__}: {error}")
     with suppress(RingError):  # the caller may be gone
         if not request.is_answered:
-            request.fail(error)
+            request.fail(response)
+    if stops_program(error):
+        raise error
 
 
 def refuse(request: Request) -> Body:

@@ -1,11 +1,10 @@
-"""Converts the options of a proc (durable consumer), and merges them with its stored options."""
+"""Converts the options of a proc (durable consumer)."""
 
 from __future__ import annotations
 
 import warnings
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypedDict
 
-from libring._errors import error_of
 from libring._native.values import Duration, ProcFields, to_count, to_flag, to_nanos, to_text
 from libring._ring import lib
 from libring._topic.records import Position, to_position
@@ -83,44 +82,6 @@ def to_backoff(backoff: tuple[Duration, Duration] | None) -> tuple[int, int]:
     if first > longest:
         raise ValueError(f"backoff: min {backoff[0]} is above max {backoff[1]}")
     return first, longest
-
-
-def merge(info: ProcInfo, given: ProcOptions) -> ProcOptions:
-    """Returns the options of an existing proc, overridden by the given ones.
-
-    `max_pending` and `backoff` are omitted unless they are given, because `create` keeps their
-    stored values.
-    """
-    merged = ProcOptions(
-        offset=info.offset,
-        max_reclaims=info.max_reclaims,
-        reclaim_timeout=info.reclaim_timeout,
-        dead_letter=info.dead_letter,
-    )
-    if info.shared:
-        merged["shared"] = True
-    merged.update(given)
-    # `on_max_reclaims` and `dead_letter` are one setting of the proc.
-    if given.get("on_max_reclaims"):
-        merged["dead_letter"] = None
-    elif info.on_max_reclaims != "dead_letter" and merged["dead_letter"] is None:
-        merged["on_max_reclaims"] = info.on_max_reclaims
-    return merged
-
-
-def is_same(one: ProcFields, other: ProcFields) -> bool:
-    """Compares options. Timeouts may differ by 1 ms, since a proc reports whole milliseconds."""
-    is_near = abs(one.reclaim_timeout_ns - other.reclaim_timeout_ns) <= 1_000_000
-    return is_near and one._replace(reclaim_timeout_ns=other.reclaim_timeout_ns) == other
-
-
-def check_kind(info: ProcInfo, is_shared: bool) -> None:
-    if info.shared != is_shared:
-        text = (
-            f'proc "{info.name}" of "{info.topic}" is {"shared" if info.shared else "serial"},'
-            f" which is fixed at creation: pass shared={info.shared}, or destroy the proc first"
-        )
-        raise error_of(lib.RING_WRONG_KIND, text)
 
 
 def warn_of_offset(info: ProcInfo, given: ProcOptions) -> None:

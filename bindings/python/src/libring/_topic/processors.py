@@ -1,48 +1,39 @@
 """Processors: handlers that claim (reserve) records automatically.
 
-A handler's output is committed atomically with the ack of its input. A processor reads each source
-topic through a *proc* (durable consumer). A *run* is one call of the handler. A *shared* processor
-handles many records of a topic at once, in any order.
+The library's worker loop claims, extends and ends the claims on its own threads (RING_OP_WORK).
+This module only calls the handler. A *run* is one such call.
 """
 
 from __future__ import annotations
 
 import asyncio
+import json
 import re
-import time
-from collections.abc import Awaitable, Callable, Generator, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Generator, Iterable
+from contextvars import ContextVar
+from functools import partial
 from typing import Any, Final, NamedTuple
 
-from libring._errors import Cancelled, Fenced, NoProc, RingClosed, RingError
-from libring._native.values import to_text
+from libring._errors import RingError, error_of
+from libring._native.core import REFUSED, SPLIT, Answer, Told, runs_here, stops_program
+from libring._native.values import Arg, Duration, Op, to_nanos_or_zero, to_text
 from libring._request.handlers import logger
-from libring._ring import lib
-from libring._topic.claim_queue import ClaimQueue
-from libring._topic.procs import (
-    GIVE_BACK_TIME,
-    LONG_WAIT,
-    PASSING,
-    Claim,
-    Link,
-    Proc,
-    ProcInfo,
-    claim_op,
-    on_claim,
-)
-from libring._topic.runners import FailedInProcess, Runner, delay_of
-from libring._topic.runs import run
+from libring._ring import ffi, lib
+from libring._topic.proc_options import ProcOptions, warn_of_offset
+from libring._topic.procs import Claim, Link, Proc, to_error_text
+from libring._topic.records import RunningBatch
+from libring._topic.runners import FailedInProcess, Pool, ProcessRunner, Runner, delay_of
 
 
-class Plan(NamedTuple):
-    """The validated options of a processor."""
+class Run(NamedTuple):
+    """A run whose handler has begun."""
 
-    to: list[str]
-    records: int
-    """The maximum number of records in a claim."""
-    is_shared: bool
-    max_run_time: float | None
-    """The longest time in seconds that a run's claim is kept open. None disables extensions."""
+    claim: Claim
+    batch: RunningBatch
+    runner: Runner | ProcessRunner
+    task: asyncio.Task[Any]
+    # Why the run was cancelled.
+    cause: bytes = b""
 
 
 class Processor:
@@ -52,25 +43,25 @@ class Processor:
     """
 
     def __init__(
-        self,
-        link: Link,
-        make_procs: Callable[[], Awaitable[list[ProcInfo]]],
-        plan: Plan,
-        runners: list[Runner],
+        self, link: Link, work: Op, sources: list[str], options: ProcOptions, pool: Pool
     ) -> None:
         self._link = link
-        self._make_procs = make_procs
-        self._plan = plan
-        self._runners = runners
-        # Each claim loop, with the claim that it is processing.
-        self._loops: dict[asyncio.Task[Any], Claim | None] = {}
-        # The acks that a shared processor is sending in the background, at most one per claim loop.
-        self._acks: dict[asyncio.Task[None], Claim] = {}
-        self._queue: ClaimQueue | None = None
-        self._timeouts: dict[str, float] = {}  # the `reclaim_timeout` of each proc; 0: none
-        self._ahead = 0  # the number of claims that the node may prefetch
+        self._core = link.node.core
+        self._work = work
+        self._sources = sources
+        self._options = options
+        self._pool = pool
+        self._id = 0
+        self._begin = Op(lib.RING_OP_RUN_BEGIN)
+        self._event = ffi.new("ring_event_t *")
         self._is_started = False
-        self._stop = asyncio.Event()
+        self._is_stopping = False
+        # Holds runs back until the caller has the processor, which its handler may refer to.
+        self._is_ready = asyncio.Event()
+        # Waits for the end of the library's loop.
+        self._supervisor: asyncio.Task[None] | None = None
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._runs: dict[int, Run] = {}
         self._error: RingError | None = None
         self.procs: list[Proc] = []
 
@@ -82,22 +73,18 @@ class Processor:
             return self
         self._is_started = True
         try:
-            # Start one runner now, to check that the handler can be loaded. The claim loops start
-            # the other runners in parallel.
-            await self._runners[0].start()
-            infos = await self._make_procs()
-            self._queue = queue = ClaimQueue(self._link, self._give_back)
+            await self._pool.start()
+            await self._start()
+            for proc in self.procs if self._options.get("offset") else ():
+                warn_of_offset(await proc.inspect(), self._options)
         except BaseException:
-            self._is_started = False
-            for runner in self._runners:
-                runner.close()
+            self._is_started, self._error = False, None
+            lib.py_cancel(self._core.node, self._id)
+            self._pool.close()
             raise
-        self.procs = [Proc(self._link, info.topic, info.name, None) for info in infos]
-        self._timeouts = {info.name: info.reclaim_timeout or 0 for info in infos}
-        self._link.node.core.consumers[id(self)] = self
-        has_own = not self._plan.is_shared and len(self._runners) == len(self.procs)
-        for at, runner in enumerate(self._runners):
-            self._spawn(queue, [self.procs[at]] if has_own else self.procs, runner)
+        self._is_ready.set()
+        if self._is_stopping:
+            self._stop_claiming(None)
         return self
 
     async def __aexit__(self, error: object, *_: object) -> None:
@@ -105,195 +92,181 @@ class Processor:
             self.abandon()
         await self.stop()
 
-    async def stop(self) -> None:
-        """Stops claiming records and waits for all runs and their acks. The procs remain."""
-        self._must_be_here()
-        self._stop_claiming()
+    async def stop(self, *, timeout: Duration | None = None) -> None:
+        """Stops claiming records and waits for all runs and their acks. The procs remain.
+
+        After `timeout` seconds, it cancels the handlers and releases their claims without counting
+        an attempt. If one of the processor's own handlers awaits the call, it does not wait.
+        """
+        self._stop_claiming(timeout)
+        if asyncio.current_task() in self._tasks:
+            return
+        if (run := current_run.get(None)) and run.task in self._tasks:
+            await asyncio.wait([run.task], timeout=DEADLOCK_TIME)
+            if not run.task.done():
+                logger.warning(
+                    "stop() in a task that a handler of %s has started waits for that handler: "
+                    "await it directly, without wait_for() or gather()",
+                    run.claim.proc,
+                )
         await self.ended()
 
     async def ended(self) -> RingError | None:
         """Waits until the processor has stopped. Returns the error if one caused the stop."""
         self._must_be_here()
-        if self._loops:
-            await asyncio.wait(list(self._loops))
-        if self._acks:
-            await asyncio.wait(list(self._acks))
+        if self._supervisor is not None:
+            await asyncio.wait([self._supervisor])
         return self._error
 
     def abandon(self) -> None:
         """Stops immediately: cancels running handlers and releases their claims."""
         self._must_be_here()
-        self._stop_claiming()
-        for task, claim in [*self._loops.items(), *self._acks.items()]:
-            if claim is not None:
-                task.cancel()
-                self._give_back(claim)
+        self._is_stopping = True
+        lib.py_cancel(self._core.node, self._id)
 
     def _must_be_here(self) -> None:
         """Raises in a child of fork(), where the processor's tasks never run."""
-        if (core := self._link.node.core).loop is None:
-            raise core.misplaced()
+        if self._core.loop is None:
+            raise self._core.misplaced()
 
-    def _give_back(self, claim: Claim) -> None:
-        self._link.tell(on_claim(lib.RING_OP_GIVE_BACK, claim.token, GIVE_BACK_TIME))
+    def _stop_claiming(self, timeout: Duration | None) -> None:
+        self._must_be_here()
+        op = Op(lib.RING_OP_WORK_STOP)
+        if timeout is not None:
+            op.args(Arg(lib.RING_ARG_STOP_WITHIN, to_nanos_or_zero(timeout, "timeout")))
+        self._is_stopping, op.c.target = True, self._id
+        if self.procs:
+            self._link.tell(op)
 
-    def _stop_claiming(self) -> None:
-        self._stop.set()
-        queue, self._queue = self._queue, None
-        if queue is not None:
-            for loop, claim in self._loops.items():
-                if claim is None:
-                    loop.cancel()
-            queue.close()
+    async def _start(self) -> None:
+        """Starts the library's loop, and waits until its procs exist."""
+        core = self._core
+        tag, queue, done = core.begin(SPLIT)
+        self._work.c.tag = tag
+        if (id := lib.py_submit(core.node, queue, self._work.c)) >= REFUSED:
+            raise core.refused(tag, id, self._work)
+        self._id, working = id, core.new_future()
+        core.listeners[tag] = partial(self._on_event, working)
+        self._supervisor = core.spawn(self._supervise(tag, done))
+        await asyncio.wait([working, self._supervisor], return_when=asyncio.FIRST_COMPLETED)
+        if not working.done():
+            raise self._error or error_of(lib.RING_CANCELLED, "processor: the node is closing")
 
-    def _spawn(self, queue: ClaimQueue, procs: list[Proc], runner: Runner) -> None:
-        def end(_: object) -> None:
-            self._stop_claiming()  # for a task that was cancelled from outside
-            runner.close()
-
-        loop = self._link.node.core.spawn(self._serve(queue, procs, runner))
-        loop.add_done_callback(end)
-        self._loops[loop] = None
-
-    async def _serve(self, queue: ClaimQueue, procs: list[Proc], runner: Runner) -> None:
-        loop, ack = asyncio.current_task(), None
-        assert loop is not None
-        op = claim_op(procs, lib.RING_SKIP_DISABLED, self._plan.records, LONG_WAIT, None)
-        while not self._stop.is_set():
-            try:
-                await runner.start()  # before claiming, so that startup costs no claim time
-                op.c.ahead = self._ahead
-                if claim := await queue.claim(op):
-                    self._loops[loop] = claim
-                    if (bodies := await self._run(claim, runner)) is not None:
-                        ack = await self._finish(claim, bodies, ack)
-            except PASSING:
-                await self._pause(PAUSE_FIRST)
-            except RingError as error:
-                logger.warning("the processor of %s stops: %s", procs[0].name, error)
-                self._error = self._error or error
-                self._stop_claiming()
-            except (RuntimeError, OSError):
-                logger.exception("the processor of %s cannot start a process", procs[0].name)
-                await self._pause(PAUSE_MAX)
-            finally:
-                self._loops[loop] = None
-
-    async def _run(self, claim: Claim, runner: Runner) -> list[bytes] | None:
-        """Returns the handler's output. On failure, ends the claim and returns None."""
-        if claim.left == 0:
-            await self._end(claim.give_back)
-            return None
-        begun = time.monotonic()
+    async def _supervise(self, tag: int, done: asyncio.Future[Answer]) -> None:
         try:
-            try:
-                return await run(claim, runner, self._plan.max_run_time, self._timeouts[claim.proc])
-            finally:
-                is_quick = self._plan.is_shared and time.monotonic() - begun < AHEAD_RUN_TIME
-                self._ahead = len(self._runners) if is_quick else 0
-        except Exception as error:
-            await self._fail(claim, error)
-            return None
-
-    async def _finish(
-        self, claim: Claim, bodies: list[bytes], previous: asyncio.Task[None] | None
-    ) -> asyncio.Task[None] | None:
-        """Acks a claim.
-
-        A shared processor first waits for the loop's `previous` ack, and then sends this ack in the
-        background.
-        """
-        if not self._plan.is_shared:
-            await self._ack(claim, bodies)
-            return None
-        if previous is not None and not previous.done():
-            with self._released_in_time(claim):
-                await asyncio.wait([previous])
-        ack = asyncio.create_task(self._ack(claim, bodies))
-        self._acks[ack] = claim
-        ack.add_done_callback(self._acks.pop)
-        return ack
-
-    async def _fail(self, claim: Claim, error: Exception) -> None:
-        text = "the processor of %s failed at %s"
-        logger.error(text, claim.proc, claim.logs[0].id, exc_info=error)
-        delay = delay_of(error)
-        if delay is None and not claim._has_backoff:
-            # Keep the claim during the backoff, so that other nodes do not exhaust `max_reclaims`.
-            pause, left = min(PAUSE_FIRST * 2 ** min(claim.reclaims, 32), PAUSE_MAX), claim.left
-            await self._pause(pause if left is None else min(pause, left))
-        cause = error.summary if isinstance(error, FailedInProcess) else error
-        await self._end(lambda: claim.reclaim(delay=delay, error=cause))
-
-    async def _end(self, call: Callable[[], Awaitable[object]]) -> None:
-        with suppress(RingError):  # any error here means that the claim or the node has ended
-            await self._insist(call)
-
-    async def _ack(self, claim: Claim, bodies: list[bytes]) -> None:
-        try:
-            await self._commit(claim, bodies)
-        except Exception as error:  # for example, the output is too large
-            await self._fail(claim, error)
-
-    async def _commit(self, claim: Claim, bodies: list[bytes]) -> None:
-        logs = [(topic, body) for topic in self._plan.to for body in bodies]
-        attempts = 0
-
-        async def attempt() -> None:
-            nonlocal attempts
-            attempts += 1
-            ids = await claim.ack_commit(logs)
-            if logs and not ids and attempts == 1:  # a retry may return no ids after a success
-                text = "the processor of %s discards its output for %s, which was already acked"
-                hint = ": append the output in the transaction that acks"
-                logger.warning(text + hint, claim.proc, claim.logs[0].id)
-
-        try:
-            with self._released_in_time(claim):
-                await self._insist(attempt)
-        except (Fenced, NoProc, RingClosed, Cancelled, *PASSING) as error:
-            # The handler has succeeded, so a failed ack is not reported or counted as a handler
-            # failure.
-            text = "the processor of %s could not ack %s, which may be handled again: %s"
-            logger.warning(text, claim.proc, claim.logs[0].id, error)
-            if isinstance(error, PASSING):
-                self._give_back(claim)
-
-    @contextmanager
-    def _released_in_time(self, claim: Claim) -> Iterator[None]:
-        """Releases the claim before it times out, unless the `with` block has ended by then.
-
-        An outage of the output topic's shard then does not count as a failure of the records. If
-        the ack and the release race, whichever is applied first wins.
-        """
-        timer = None
-        if (left := claim.left) is not None:
-            timer = asyncio.get_running_loop().call_later(left * 0.75, self._give_back, claim)
-        try:
-            yield
+            status, _, _, text, _ = await done
+            if status not in (0, lib.RING_CANCELLED):
+                self._error = error_of(status, text)
+                if self.procs:
+                    logger.warning("the processor of %s stops: %s", self.procs[0].name, self._error)
+            for task in self._tasks:
+                if not task.cancelling():
+                    task.cancel()
+            if self._tasks:
+                await asyncio.wait(self._tasks, timeout=CLEANUP_TIME)
+        except asyncio.CancelledError:
+            lib.py_cancel(self._core.node, self._id)  # the event loop is ending
+            raise
         finally:
-            if timer is not None:
-                timer.cancel()
+            self._core.listeners.pop(tag, None)
+            self._pool.close()
 
-    async def _insist(self, call: Callable[[], Awaitable[object]]) -> None:
-        """Repeats a call on a claim until it has a clear outcome, or the processor stops."""
-        while True:
-            try:
-                await call()
-                return
-            except PASSING:
-                if self._stop.is_set():
-                    raise
-            await self._pause(PAUSE_FIRST)
+    def _on_event(self, working: asyncio.Future[None], told: Told) -> None:
+        data = told.head + told.data
+        if told.kind == lib.RING_EV_RUN:
+            task = self._core.spawn(self._serve(told.id, Claim(self._link, told.a, told.b, data)))
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+        elif told.kind == lib.RING_EV_WORKING:
+            names = zip(self._sources, json.loads(data), strict=True)
+            self.procs = [Proc(self._link, topic, name, None) for topic, name in names]
+            self._pool.grow(told.a)
+            working.set_result(None)
+        elif told.kind == lib.RING_EV_RUN_CANCELLED and (run := self._runs.get(told.id)):
+            run.batch._is_cancelled, self._runs[told.id] = True, run._replace(cause=data)
+            if told.status == lib.RING_TIMEOUT:
+                log_failure(run.claim, TimeoutError(data.decode()))
+            elif told.status != lib.RING_CANCELLED:
+                log_failure(run.claim, error_of(told.status, data))
+            if not run.runner.is_on_thread:
+                run.task.cancel()
 
-    async def _pause(self, seconds: float) -> None:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await self._stop.wait()
+    async def _serve(self, id: int, claim: Claim) -> None:
+        await self._is_ready.wait()
+        runner, task = await self._pool.take(), asyncio.current_task()
+        assert task is not None
+        try:
+            self._begin.c.target = id
+            is_withdrawn = lib.py_call(self._core.node, self._begin.c, self._event, ffi.NULL)
+            lib.ring_events_release(self._event, 1)
+            if not is_withdrawn:
+                batch = RunningBatch(list(claim.logs), claim.topic, claim.token, claim.reclaims)
+                await self._run(id, Run(claim, batch, runner, task))
+        finally:
+            if runs_here(task.get_loop()):
+                self._pool.put_back(runner)
+
+    async def _run(self, id: int, run: Run) -> None:
+        self._runs[id] = run
+        current_run.set(run)
+        outcome = [Arg(lib.RING_ARG_RELEASE, 1)]
+        try:
+            outcome = [Arg(lib.RING_ARG_OUTPUT, body) for body in await run.runner.run(run.batch)]
+        except BaseException as error:
+            assert self._supervisor is not None
+            is_ending = self._supervisor.cancelling() or not runs_here(run.task.get_loop())
+            if is_ending or stops_program(error):
+                raise
+            cause = self._runs[id].cause
+            outcome = [Arg(lib.RING_ARG_ERROR, cause)] if cause else to_failure(run.claim, error)
+        finally:
+            del self._runs[id]
+            self._finish(id, run.claim, outcome)
+
+    def _finish(self, id: int, claim: Claim, outcome: list[Arg]) -> None:
+        core, op = self._core, Op(lib.RING_OP_RUN_FINISH)
+        op.c.target, op.c.tag = id, (tag := next(core.tags))
+        if outcome:
+            op.args(*outcome)
+        # This fails only if the node is closing, and the node then releases the claim.
+        if lib.py_submit(core.node, core.queue, op.c) < REFUSED:
+            core.listeners[tag] = partial(on_finished, claim)
+
+
+def to_failure(claim: Claim, error: BaseException) -> list[Arg]:
+    """Logs the exception of a handler, and returns the outcome of its run."""
+    if isinstance(error, asyncio.CancelledError):
+        error = RuntimeError("the handler was cancelled")
+    log_failure(claim, error)
+    text = to_error_text(error.summary if isinstance(error, FailedInProcess) else error)
+    delay = delay_of(error)
+    return [
+        Arg(lib.RING_ARG_ERROR, text.encode(errors="backslashreplace")),
+        Arg(lib.RING_ARG_DELAY, None if delay is None else to_nanos_or_zero(delay, "delay")),
+    ]
+
+
+def on_finished(claim: Claim, end: Told) -> None:
+    if end.status in (0, lib.RING_CANCELLED):
+        return
+    error = error_of(end.status, end.data)
+    if end.a:
+        log_failure(claim, error)
+    elif end.status == lib.RING_ACKED:
+        text = "the processor of %s discards its output for %s, which was already acked"
+        hint = ": append the output in the transaction that acks"
+        logger.warning(text + hint, claim.proc, claim.logs[0].id)
+    else:
+        text = "the processor of %s could not ack %s, which may be handled again: %s"
+        logger.warning(text, claim.proc, claim.logs[0].id, error)
+
+
+def log_failure(claim: Claim, error: BaseException) -> None:
+    logger.error("the processor of %s failed at %s", claim.proc, claim.logs[0].id, exc_info=error)
 
 
 def to_topics(topics: str | Iterable[str], name: str) -> list[str]:
-    """Validates topic names. An invalid output name would otherwise fail every record."""
+    """Validates topic names, so that an error can name its argument."""
     listed = [topics] if isinstance(topics, str) else list(topics)
     for topic in listed:
         if not TOPIC.fullmatch(to_text(topic, name)):
@@ -303,9 +276,10 @@ def to_topics(topics: str | Iterable[str], name: str) -> list[str]:
     return listed
 
 
+# Set in the task of a handler, and inherited by the tasks that it starts.
+current_run: Final[ContextVar[Run]] = ContextVar("current_run")
+# Seconds after which `stop` warns that it may wait for its own caller.
+DEADLOCK_TIME: Final = 2.0
 TOPIC: Final = re.compile(rb"(\{[^}]+\})?[\w.:-]+")
-# The first and the maximum exponential backoff after a failure, in seconds.
-PAUSE_FIRST: Final = 0.02
-PAUSE_MAX: Final = 2.56
-# The node prefetches claims only while handler runs take less than this number of seconds.
-AHEAD_RUN_TIME: Final = 0.05
+# Seconds that the cancelled handlers of an aborted processor get for their cleanup.
+CLEANUP_TIME: Final = 0.02

@@ -6,9 +6,10 @@ import json
 import struct
 import time
 import traceback
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import repeat
+from itertools import islice, repeat
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeAlias, Unpack
 
 from libring._errors import Locked, NotFound, OutcomeUnknown, RingBusy, RingTimeout, error_of
@@ -17,7 +18,6 @@ from libring._native.fields import Fields
 from libring._native.values import (
     Duration,
     Op,
-    ProcFields,
     WriteOptions,
     to_count,
     to_nanos,
@@ -25,15 +25,7 @@ from libring._native.values import (
     to_text,
 )
 from libring._ring import lib
-from libring._topic.proc_options import (
-    Backoff,
-    ProcOptions,
-    check_kind,
-    is_same,
-    merge,
-    to_fields,
-    warn_of_offset,
-)
+from libring._topic.proc_options import Backoff, ProcOptions, to_fields, warn_of_offset
 from libring._topic.records import (
     Log,
     LogId,
@@ -89,6 +81,8 @@ class ProcInfo:
     """The number of records that wait to be delivered again."""
     oldest_age: float | None = field(default=None, compare=False)
     """The age of the oldest unfinished record in seconds; None if there is none."""
+    last_error: str | None = field(default=None, compare=False)
+    """Why the last claim of a serial proc failed. Only `Proc.inspect` returns it."""
 
     def __setstate__(self, state: list[Any]) -> None:
         """Uses defaults for the fields that a pickle from an earlier release does not contain."""
@@ -140,10 +134,7 @@ class Link(NamedTuple):
         for proc in procs:
             if proc._unapplied:
                 await proc._apply(timeout)
-        answer = await self.obtain(op)
-        if len(procs) == 1:  # if the proc was missing, the claim created it with these options
-            procs[0]._unapplied = False
-        return self.to_claim(answer)
+        return self.to_claim(await self.obtain(op))
 
     def to_claim(self, answer: Answer) -> Claim | None:
         status, details, left, data, _ = answer
@@ -195,7 +186,9 @@ class Proc:
     async def create(self, *, timeout: Duration | None = None) -> None:
         """Creates the proc now. An existing proc keeps its position but takes the new options."""
         info = await self._find(timeout) if self._given.get("offset") else None
-        await self._create(self._fields, timeout)
+        op = new_op(lib.RING_OP_PROC_CREATE, timeout)
+        op.procs([self._fields])
+        await self._link.perform(op)
         if info is not None:
             warn_of_offset(info, self._given)
 
@@ -260,24 +253,14 @@ class Proc:
             return await self.inspect(timeout=timeout)
         return None
 
-    async def _apply(self, timeout: Duration | None) -> bool:
-        """Applies the given options to an existing proc. Returns False if it does not exist."""
-        info = await self._find(timeout)
-        if info is None:
-            return False
-        check_kind(info, self._given.get("shared", info.shared))
-        topic, name = self._fields.topic, self._fields.name
-        wanted = to_fields(topic, name, merge(info, self._given))
-        if not is_same(wanted, to_fields(topic, name, merge(info, {}))):
-            await self._create(wanted, timeout)
+    async def _apply(self, timeout: Duration | None) -> None:
+        """Creates the proc, or applies the given options and keeps its other options."""
+        op = new_op(lib.RING_OP_PROC_APPLY, timeout)
+        op.procs([self._fields])
+        found = (await self._link.perform(op))[3]
         self._unapplied = False
-        warn_of_offset(info, self._given)
-        return True
-
-    async def _create(self, fields: ProcFields, timeout: Duration | None) -> None:
-        op = new_op(lib.RING_OP_PROC_CREATE, timeout)
-        op.procs([fields])
-        await self._link.perform(op)
+        if found:
+            warn_of_offset(to_proc_info(json.loads(found)), self._given)
 
     def _new(self, code: int, timeout: Duration | None) -> Op:
         return new_op(code, timeout, self._fields.topic, self._fields.name)
@@ -294,7 +277,6 @@ class Claim:
     def __init__(self, link: Link, details: int, left: int, data: bytes) -> None:
         self._link = link
         self._until = None if left == 2**64 - 1 else time.monotonic() + left / 1e9
-        self._has_backoff = bool(details & lib.RING_CLAIM_BACKOFF)
         self.reclaims = details & 0xFFFF_FFFF
         at = LENGTH.size + LENGTH.unpack_from(data)[0]
         self.token = data[LENGTH.size : at].decode()
@@ -379,18 +361,25 @@ def to_obtained(end: Told) -> Answer:
 
 def ids_of(op: Op, answer: Answer, options: list[WriteOptions]) -> list[LogId]:
     """Parses the ids that a commit returned, given the write options of its records."""
-    _, is_duplicate, is_scheduled, data, _ = answer
+    _, duplicate, is_scheduled, data, _ = answer
     if op.c.dedupe.len:  # the original commit may differ in its options and record count
-        return to_ids(data, repeat(bool(is_scheduled)), bool(is_duplicate))
+        return to_ids(data, repeat(bool(is_scheduled)), duplicate)
     return to_ids(data, [one.is_scheduled for one in options])
 
 
 def to_error_text(error: Failure) -> str:
     if isinstance(error, BaseException):
-        error = "".join(traceback.format_exception_only(error)).strip()
+        error = ": ".join(islice(summaries(error), CAUSES_MAX))
     if not isinstance(error, str):
         raise TypeError(f"error: expected str or an exception, not {type(error).__name__}")
     return error[:ERROR_LENGTH_MAX]
+
+
+def summaries(error: BaseException | None) -> Iterator[str]:
+    """Yields the type and message of an exception, and of each explicit cause."""
+    while error is not None:
+        yield "".join(traceback.format_exception_only(error)).strip()
+        error = error.__cause__
 
 
 def to_proc_info(found: dict[str, Any]) -> ProcInfo:
@@ -399,6 +388,7 @@ def to_proc_info(found: dict[str, Any]) -> ProcInfo:
         found["backoff"] = Backoff(backoff["min_ms"] / 1000, backoff["max_ms"] / 1000)
     oldest = to_seconds(found["oldest_ms"])
     found["oldest_age"] = None if oldest is None else max(0.0, time.time() - oldest)
+    found.setdefault("last_error", None)
     return ProcInfo(*(found[name] for name in ProcInfo.__slots__))
 
 
@@ -411,6 +401,7 @@ LENGTH: Final = struct.Struct("=Q")
 LOG_HEAD: Final = struct.Struct("=QQQQ")
 # A dead letter keeps the first 1 KiB of an error, so a longer text need not be sent.
 ERROR_LENGTH_MAX: Final = 1024
+CAUSES_MAX: Final = 8
 # Transient errors, caused by an outage or by load.
 PASSING: Final = (RingBusy, RingTimeout, OutcomeUnknown, Locked)
 # Seconds that one long poll for records waits.

@@ -39,6 +39,11 @@ class LogId(NamedTuple):
         """True if the commit that returned this id was a duplicate, and so added nothing."""
         return isinstance(self, (Duplicate, ScheduledDuplicate))
 
+    @property
+    def cancelled(self) -> bool:
+        """True if the commit was a duplicate, and a record of the original commit was cancelled."""
+        return isinstance(self, CancelledDuplicate)
+
 
 class ScheduleId(LogId):
     """The id of a scheduled record, for `Topic.cancel`, written "{due_ms}-{number}".
@@ -70,6 +75,12 @@ class Duplicate(LogId):
 
 class ScheduledDuplicate(ScheduleId):
     """The schedule id of a record of the original commit, as returned by a duplicate commit."""
+
+    __slots__ = ()
+
+
+class CancelledDuplicate(ScheduledDuplicate):
+    """Like `ScheduledDuplicate`, if a record of the original commit was cancelled."""
 
     __slots__ = ()
 
@@ -113,6 +124,24 @@ class Batch(NamedTuple):
     topic: str
     token: str
     reclaims: int
+
+    @property
+    def cancelled(self) -> bool:
+        """Whether the handler should return, because its result will be ignored.
+
+        It becomes True when the claim is lost, `max_run_time` has passed, or the processor is
+        aborted. An `async` handler is also cancelled then, and a process is killed.
+        """
+        return getattr(self, "_is_cancelled", False)
+
+
+class RunningBatch(Batch):
+    """A batch whose run can be cancelled."""
+
+    _is_cancelled = False
+
+    def __repr__(self) -> str:
+        return repr(Batch(*self))
 
 
 LogBody: TypeAlias = Data | Json | Log
@@ -207,13 +236,21 @@ def to_token(token: str) -> bytes:
     return to_text(token, "token", most=1024)
 
 
-def to_ids(data: bytes, scheduled: Iterable[bool], is_duplicate: bool = False) -> list[LogId]:
-    """Parses the ids in a commit's completion event. `scheduled` has one flag per id."""
-    kinds = (Duplicate, ScheduledDuplicate) if is_duplicate else (LogId, ScheduleId)
+def to_ids(data: bytes, scheduled: Iterable[bool], duplicate: int = 0) -> list[LogId]:
+    """Parses the ids in a commit's completion event. `scheduled` has one flag per id.
+
+    `duplicate` is the field `a` of that event, for a commit with a deduplication key.
+    """
+    kinds = ID_KINDS[duplicate]
     ids = zip(ID.iter_unpack(data), scheduled, strict=False)  # a repeated ack returns no ids
     return [kinds[is_scheduled](*id) for id, is_scheduled in ids]
 
 
+ID_KINDS: Final = (
+    (LogId, ScheduleId),
+    (Duplicate, ScheduledDuplicate),
+    (Duplicate, CancelledDuplicate),
+)
 ID: Final = struct.Struct("=QQ")
 HEADERS_BYTES_MAX: Final = 8 << 10
 # NaN is refused, because it is not valid JSON and other languages could not read it.

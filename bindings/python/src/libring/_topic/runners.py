@@ -25,6 +25,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from libring._native.core import in_thread
 from libring._native.values import Duration, to_nanos_or_zero
+from libring._request.handlers import logger
 from libring._results import collect, complete
 from libring._topic.procs import to_error_text
 from libring._topic.records import Batch, to_bodies
@@ -47,50 +48,146 @@ class Retry(Exception):
 class Runner:
     """Runs a handler in this process. A plain function gets a thread, since it may block."""
 
-    def __init__(self, handler: BatchHandler, has_output: bool) -> None:
+    def __init__(self, handler: BatchHandler, has_output: bool, pool: Pool) -> None:
         self._handler = handler
         self._has_output = has_output
-
-    async def start(self) -> None:
-        """Prepares for a run."""
+        self._pool = pool
+        self.is_on_thread = False
+        """Whether the handler cannot be interrupted."""
 
     async def run(self, batch: Batch) -> list[bytes]:
         try:
             if inspect.iscoroutinefunction(self._handler):
                 output: object = self._handler(batch)
             else:
-                output = await on_thread(self._handler, batch)
+                output = await self._on_thread(batch)
             output = await complete(output)
         except SystemExit as error:  # SystemExit itself would stop the event loop
             raise RuntimeError("the handler has called exit()") from error
         return to_bodies(output) if self._has_output else []
 
+    async def _on_thread(self, batch: Batch) -> object:
+        """Runs the handler on a new thread. A pool would be exhausted by handlers that hang."""
+
+        def work() -> tuple[object, BaseException | None]:
+            current.pool = self._pool
+            try:
+                return collect(self._handler(batch)), None
+            except (KeyboardInterrupt, GeneratorExit) as error:  # not meant for the loop's thread
+                return None, RuntimeError(f"the handler has raised {error!r}")
+            except BaseException as error:
+                return None, error
+
+        self.is_on_thread = True
+        output, error = await in_thread(asyncio.get_running_loop(), work, lambda _: None)
+        self.is_on_thread = False
+        if error is not None:
+            raise error
+        if batch.cancelled and inspect.iscoroutine(output):
+            output.close()
+        return None if batch.cancelled else output
+
+
+class Pool:
+    """Supplies a runner for each run of a processor."""
+
+    def __init__(self, handler: BatchHandler, has_output: bool) -> None:
+        self._new = partial(Runner, handler, has_output, self)
+
+    async def start(self) -> None:
+        """Checks that the handler can be loaded."""
+
+    def grow(self, size: int) -> None:
+        """Prepares for this number of concurrent runs."""
+
+    async def take(self) -> Runner | ProcessRunner:
+        """Waits for a runner that is ready, so that its startup costs no attempt."""
+        return self._new()
+
+    def put_back(self, runner: Runner | ProcessRunner) -> None:
+        """Takes a runner back after its run."""
+
     def close(self) -> None:
-        """Frees the resources that `start` acquired."""
+        """Frees all runners."""
+
+    def owns_this_thread(self) -> bool:
+        return getattr(current, "pool", None) is self
 
 
-class ProcessRunner(Runner):
+class ProcessPool(Pool):
+    """A pool of `ProcessRunner`s, which it restarts in the background."""
+
+    def __init__(self, handler: BatchHandler, has_output: bool, runs_max: int | None) -> None:
+        try:
+            self._new_process = partial(ProcessRunner, frame((handler, has_output)), runs_max)
+        except (pickle.PicklingError, AttributeError, TypeError) as error:
+            text = "handler: with `processes` it must be a module-level function"
+            raise TypeError(text) from error
+        self._all: list[ProcessRunner] = []
+        self._ready: asyncio.Queue[ProcessRunner] = asyncio.Queue()
+        self._starts: set[asyncio.Task[None]] = set()
+
+    async def start(self) -> None:
+        self._all, self._ready = [first := self._new_process()], asyncio.Queue()
+        await first.start()
+        self._ready.put_nowait(first)
+
+    def grow(self, size: int) -> None:
+        while len(self._all) < size:
+            self._all.append(runner := self._new_process())
+            self.put_back(runner)
+
+    async def take(self) -> ProcessRunner:
+        while not (runner := await self._ready.get()).is_ready:  # it has died while it was idle
+            self.put_back(runner)
+        return runner
+
+    def put_back(self, runner: Runner | ProcessRunner) -> None:
+        assert isinstance(runner, ProcessRunner)
+        if runner.is_ready:
+            self._ready.put_nowait(runner)
+        elif self._all:
+            self._starts.add(task := asyncio.create_task(self._restart(runner)))
+            task.add_done_callback(self._starts.discard)
+
+    def close(self) -> None:
+        for task in self._starts:
+            task.cancel()
+        while self._all:
+            self._all.pop().close()
+
+    async def _restart(self, runner: ProcessRunner) -> None:
+        while True:
+            try:
+                await runner.start()
+                return self._ready.put_nowait(runner)
+            except (RuntimeError, OSError):
+                logger.exception("a processor cannot start a process")
+            await asyncio.sleep(START_PAUSE)
+
+
+class ProcessRunner:
     """Runs a handler in a process, which is replaced when it dies, hangs or reaches `runs_max`.
 
     The process leads a process group. Aborting a run kills the whole group. Otherwise, programs
     that the handler started could work on the same records as the next run.
     """
 
-    def __init__(self, handler: BatchHandler, has_output: bool, runs_max: int | None) -> None:
-        try:
-            self._setup = frame((handler, has_output))
-        except (pickle.PicklingError, AttributeError, TypeError) as error:
-            text = "handler: with `processes` it must be a module-level function"
-            raise TypeError(text) from error
+    is_on_thread = False
+
+    def __init__(self, setup: bytes, runs_max: int | None) -> None:
+        self._setup = setup
         self._runs_max = runs_max
         self._runs = 0
         self._child: tuple[BaseProcess, socket.socket] | None = None
         self._is_running = False
         self._at_exit: Callable[[], object] | None = None
 
+    @property
+    def is_ready(self) -> bool:
+        return bool(self._child and self._child[0].is_alive() and self._runs != self._runs_max)
+
     async def start(self) -> None:
-        if self._child and self._child[0].is_alive() and self._runs != self._runs_max:
-            return
         self.close()
         ours, theirs = socket.socketpair()
         # Use spawn: a forked child would inherit locks held by threads that do not exist in it.
@@ -108,11 +205,12 @@ class ProcessRunner(Runner):
             raise RuntimeError(f"the handler cannot be loaded in its process:\n{problem.trace}")
 
     async def run(self, batch: Batch) -> list[bytes]:
-        await self.start()  # the worker process may have died while it was idle
         self._runs += 1
         self._is_running = True
         try:
-            answer: list[bytes] | Raised = await self._ask(frame(batch))
+            answer: list[bytes] | Raised = await self._ask(frame(Batch(*batch)))
+            if isinstance(answer, Raised) and answer.ends_process:
+                self.close()
         finally:
             self._is_running = False
         if isinstance(answer, Raised):
@@ -155,6 +253,7 @@ class Raised(NamedTuple):
     summary: str
     trace: str
     delay: float | None
+    ends_process: bool
 
 
 class FailedInProcess(RuntimeError):
@@ -166,24 +265,9 @@ class FailedInProcess(RuntimeError):
         self.delay = raised.delay
 
 
-def delay_of(error: Exception) -> float | None:
+def delay_of(error: BaseException) -> float | None:
     """The seconds until the retry, if the handler has raised `Retry`."""
     return error.delay if isinstance(error, (Retry, FailedInProcess)) else None
-
-
-async def on_thread(handler: BatchHandler, batch: Batch) -> object:
-    """Runs a handler on a new thread. A pool would be exhausted by handlers that hang."""
-
-    def work() -> tuple[object, BaseException | None]:
-        try:
-            return collect(handler(batch)), None
-        except BaseException as error:
-            return None, error
-
-    output, error = await in_thread(asyncio.get_running_loop(), work, lambda _: None)
-    if error is not None:
-        raise error
-    return output
 
 
 async def receive(channel: socket.socket, size: int) -> bytearray:
@@ -221,8 +305,9 @@ def serve(channel: socket.socket) -> None:
                     running.set()
                     output = loop.run(complete(collect(handler(message))))
                     answer = to_bodies(output) if has_output else []
-            except Exception as error:
-                answer = Raised(to_error_text(error), traceback.format_exc(), delay_of(error))
+            except BaseException as error:
+                text, trace = to_error_text(error), traceback.format_exc()
+                answer = Raised(text, trace, delay_of(error), not isinstance(error, Exception))
             running.clear()
             print(end="", flush=True)  # the process may be killed after its answer
             print(end="", flush=True, file=sys.stderr)
@@ -248,6 +333,10 @@ def end_with_parent(running: threading.Event) -> None:
         os._exit(1)
 
 
+# On the thread of a handler, `pool` is its `Pool`.
+current: Final = threading.local()
+# Seconds between the attempts to start a process.
+START_PAUSE: Final = 2.56
 STOP_SIGNALS: Final[dict[int, Any]] = {
     signal.SIGINT: signal.default_int_handler,
     signal.SIGTERM: signal.SIG_DFL,

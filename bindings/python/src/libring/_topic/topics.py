@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Awaitable, Callable, Iterable, Mapping
-from contextlib import suppress
-from dataclasses import dataclass
-from functools import partial
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
 from time import monotonic
 from typing import Any, Final, Literal, Self, TypeAlias, Unpack
 
-from libring._errors import NameTaken, RingError, error_of
+from libring._errors import error_of
 from libring._native.core import Told
 from libring._native.values import (
+    Arg,
     Data,
     Duration,
     Moment,
@@ -27,10 +26,9 @@ from libring._native.values import (
     to_text,
 )
 from libring._partition import Pages
-from libring._request.handlers import logger
 from libring._ring import lib
-from libring._topic.proc_options import ProcOptions, check_kind
-from libring._topic.processors import Plan, Processor, to_topics
+from libring._topic.proc_options import ProcOptions, to_fields
+from libring._topic.processors import Processor, to_topics
 from libring._topic.procs import (
     LENGTH,
     Claim,
@@ -55,7 +53,7 @@ from libring._topic.records import (
     to_position,
     to_record_options,
 )
-from libring._topic.runners import BatchHandler, ProcessRunner, Runner
+from libring._topic.runners import BatchHandler, Pool, ProcessPool
 from libring._topic.subscriptions import Subscription
 
 Exclusive: TypeAlias = bool | Literal["start", "end"]
@@ -70,6 +68,12 @@ class Retention:
     bytes: int | None
     count: int | None
     interval: float
+    finished: bool = field(default=False, repr=False)
+    """Whether the rule removes only finished records."""
+
+    def __setstate__(self, state: list[Any]) -> None:
+        """Uses defaults for the fields that a pickle from an earlier release does not contain."""
+        Retention.__init__(self, *state)
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,6 +86,12 @@ class TopicInfo:
     last: LogId
     """The id of the last committed record, even if it has been removed."""
     retention: Retention | None
+    scheduled: int | None = field(default=None, compare=False, repr=False)
+    """The number of scheduled records, from `Node.topics(scheduled=True)`."""
+
+    def __setstate__(self, state: list[Any]) -> None:
+        """Uses defaults for the fields that a pickle from an earlier release does not contain."""
+        TopicInfo.__init__(self, *state)
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,14 +189,18 @@ class Topic(Scope):
         options = to_record_options(headers, delay, at)
         return await self._to.append(op, [(self._topic, to_log_body(it), options) for it in bodies])
 
-    async def cancel(self, id: LogId | str, *, timeout: Duration | None = None) -> bool:
+    async def cancel(
+        self, id: LogId | str, *, free_key: bool = False, timeout: Duration | None = None
+    ) -> bool:
         """Removes a scheduled record, given its `ScheduleId` or the text of that id.
 
         Returns True if the record will never be appended, and False if it is not scheduled.
+        `free_key` also frees the `dedupe` key with which the record was committed.
         """
         if not isinstance(id, (ScheduleId, str)):
             raise TypeError(f"id: expected a ScheduleId or str, not {type(id).__name__}")
         op = new_op(lib.RING_OP_UNSCHEDULE, timeout, self._topic, to_text(str(id), "id"))
+        op.args(Arg(lib.RING_ARG_FREE_KEY, to_flag(free_key, "free_key")))
         return (await self._to.perform(op))[1] == 1
 
     async def scheduled(self, *, timeout: Duration | None = None) -> Schedule:
@@ -195,15 +209,19 @@ class Topic(Scope):
         _, records, due, _, _ = await self._to.perform(op)
         return Schedule(records, due if records else None)
 
-    async def replay(self, *, to: str | None = None, timeout: Duration | None = None) -> int:
+    async def replay(
+        self, *, to: str | None = None, proc: str | None = None, timeout: Duration | None = None
+    ) -> int:
         """Moves the dead letters in this topic back to their topics, or to `to`, exactly once.
 
         Returns the number of records moved. Every proc of the destination topic receives them.
         `timeout` applies to each batch. After an error or a cancellation some records may have
-        moved: repeat the call.
+        moved: repeat the call. `proc` selects the letters of one proc.
         """
         target = b"" if to is None else to_text(to, "to")
-        return (await self._to.perform(new_op(lib.RING_OP_REPLAY, timeout, self._topic, target)))[1]
+        op = new_op(lib.RING_OP_REPLAY, timeout, self._topic, target)
+        op.args(Arg(lib.RING_ARG_PROC, None if proc is None else to_text(proc, "proc")))
+        return (await self._to.perform(op))[1]
 
     async def delete(self, *, force: bool = False, timeout: Duration | None = None) -> None:
         """Removes the topic with its records, schedule, deduplication keys and retention rule.
@@ -270,11 +288,16 @@ class Topic(Scope):
         bytes: int | None = None,
         count: int | None = None,
         interval: Duration = 30,
+        finished: bool = False,
         timeout: Duration | None = None,
     ) -> None:
-        """Makes the cluster run `gc` periodically. A call without limits clears the rule."""
+        """Makes the cluster run `gc` periodically. A call without limits clears the rule.
+
+        With `finished`, the rule removes nothing while the topic has no proc.
+        """
         op = limited(new_op(lib.RING_OP_RETAIN, timeout, self._topic), age, bytes, count)
         op.c.wait_ns = to_nanos(interval, "interval")
+        op.args(Arg(lib.RING_ARG_FINISHED, to_flag(finished, "finished")))
         await self._to.perform(op)
 
     def proc(self, name: str, **options: Unpack[ProcOptions]) -> Proc:
@@ -349,9 +372,13 @@ class Topics(Scope):
         """Appends records to any topics atomically. Each is `(topic, body)` or a `NewRecord`."""
         return await self._link().commit(new_op(lib.RING_OP_COMMIT, timeout), logs)
 
-    async def topics(self, *, timeout: Duration | None = None) -> list[TopicInfo]:
-        """All topics, by name."""
-        return [to_topic_info(one) for one in await self._find(lib.RING_OP_TOPICS, timeout)]
+    async def topics(
+        self, *, scheduled: bool = False, timeout: Duration | None = None
+    ) -> list[TopicInfo]:
+        """All topics, by name. `scheduled` adds those that have only scheduled records."""
+        op = new_op(lib.RING_OP_TOPICS, timeout)
+        op.args(Arg(lib.RING_ARG_SCHEDULED, to_flag(scheduled, "scheduled")))
+        return [to_topic_info(one) for one in json.loads((await self._link().perform(op))[3])]
 
     async def find_proc(self, name: str, *, timeout: Duration | None = None) -> Proc:
         """Finds the proc with this name, in any topic."""
@@ -456,66 +483,33 @@ class Topics(Scope):
         is_shared = to_flag(options.get("shared", False), "shared")
         if concurrency is not None:
             to_count(concurrency, "concurrency", 1, CONCURRENCY_MAX if is_shared else 2**64 - 1)
-            if not is_shared and concurrency > len(sources):
-                text = "the processor %s runs each of its %d procs serially despite concurrency=%d"
-                hint = "; pass shared=True if order does not matter"
-                logger.warning(text + hint, name, len(sources), concurrency)
-        if not is_shared:
-            options.pop("shared", None)  # the default; sending it needs cluster format 6
-        runs = (concurrency or CONCURRENCY) if is_shared else len(sources[:concurrency])
-        limit = to_run_time(max_run_time, is_shared)
-        plan = Plan(outputs, to_count(count, "count", least=1), is_shared, limit)
-        topics = [Topic(link, topic) for topic in sources]
-        make = partial(make_procs, name, topics, options, self.find_proc)
-        runners = [
-            ProcessRunner(handler, bool(outputs), restart_after)
+        first, *others = (topic.encode() for topic in sources)
+        op = new_op(lib.RING_OP_WORK, None)
+        op.procs([to_fields(first, name.encode(), options)])
+        op.c.limit = to_count(count, "count", least=1)
+        op.args(
+            Arg(lib.RING_ARG_CONCURRENCY, concurrency and min(concurrency, 2**63 - 1)),
+            Arg(lib.RING_ARG_MAX_RUN_TIME, to_run_time(max_run_time)),
+            Arg(lib.RING_ARG_WAIT_FOR_CANCELLED, int(bool(processes))),
+            *(Arg(lib.RING_ARG_FROM, topic) for topic in others),
+            *(Arg(lib.RING_ARG_TO, topic.encode()) for topic in outputs),
+        )
+        has_output = bool(outputs)
+        pool = (
+            ProcessPool(handler, has_output, restart_after)
             if processes
-            else Runner(handler, bool(outputs))
-            for _ in range(runs)
-        ]
-        return Processor(link, make, plan, runners)
+            else Pool(handler, has_output)
+        )
+        return Processor(link, op, sources, options, pool)
 
 
-async def make_procs(
-    name: str, sources: list[Topic], options: ProcOptions, find: Callable[[str], Awaitable[Proc]]
-) -> list[ProcInfo]:
-    """Creates or updates the procs.
-
-    A topic keeps its existing proc even if other topics have been added to or removed from
-    `sources`.
-    """
-    procs = []
-    for topic in sources:
-        long, known = f"{name}__{topic.name}", {info.name: info for info in await topic.procs()}
-        usual, other = (long, name) if len(sources) > 1 else (name, long)
-        own = other if other in known and usual not in known else usual
-        if own in known:
-            check_kind(known[own], options.get("shared", False))
-        proc = topic.proc(own, **options)
-        try:
-            if not await proc._apply(None):
-                await proc._create(proc._fields, None)
-        except NameTaken as error:
-            owner = topic.name
-            with suppress(RingError):
-                owner = (await find(own)).topic
-            if owner == topic.name:
-                raise
-            text = f"the proc {own!r} belongs to the topic {owner!r}, not to {topic.name!r}"
-            raise NameTaken(text, code=error.code) from None
-        procs.append(await proc.inspect())
-    return procs
-
-
-def to_run_time(given: Duration | str | None, is_shared: bool) -> float | None:
-    """Converts `max_run_time` to seconds. None means that claims are not extended."""
-    if given is None:
-        return SHARED_RUN_TIME if is_shared else None
+def to_run_time(given: Duration | str | None) -> int | None:
+    """Converts `max_run_time` to nanoseconds; -1 means no limit."""
     if isinstance(given, str):
         if given != "never":
             raise ValueError(f'max_run_time: expected seconds or "never", not {given!r}')
-        return math.inf
-    return math.inf if given == math.inf else to_nanos(given, "max_run_time") / 1e9
+        return -1
+    return -1 if given == math.inf else to_nanos(given, "max_run_time") or None
 
 
 def commit_op(
@@ -528,6 +522,7 @@ def commit_op(
             raise ValueError(f"dedupe: {len(key)} bytes; 1 to 255 are allowed")
         op.view(op.c.dedupe, key)
         op.c.dedupe_window_ns = to_nanos(window, "dedupe_window")
+        op.args(Arg(lib.RING_ARG_CANCELLED, 1))
     elif window is not None:
         raise TypeError("dedupe_window: only with `dedupe`")
     return op
@@ -551,14 +546,12 @@ def to_topic_info(found: dict[str, Any]) -> TopicInfo:
     retention = None
     if rule := found["retention"]:
         age, interval = to_seconds(rule["age_ms"]), rule["interval_ms"] / 1000
-        retention = Retention(age, rule["bytes"], rule["count"], interval)
+        retention = Retention(age, rule["bytes"], rule["count"], interval, "finished" in rule)
     last = LogId(*map(int, found["last"].split("-")))
-    return TopicInfo(found["topic"], found["length"], found["bytes"], last, retention)
+    sizes = found["length"], found["bytes"]
+    return TopicInfo(found["topic"], *sizes, last, retention, found.get("scheduled"))
 
 
-# The defaults of a shared processor: `concurrency`, and `max_run_time` in seconds.
-CONCURRENCY: Final = 16
-SHARED_RUN_TIME: Final = 3600
 # The maximum `concurrency` of a shared processor.
 CONCURRENCY_MAX: Final = 4096
 SKIPS: Final = {

@@ -125,9 +125,12 @@ class Processor:
     def __exit__(self, error: object, *_: object) -> None:
         background.finish(self._inner.__aexit__(error))
 
-    def stop(self) -> None:
-        """Stops claiming records and waits for running handlers. The procs are not destroyed."""
-        background.finish(self._inner.stop())
+    def stop(self, *, timeout: Duration | None = None) -> None:
+        """Stops claiming records and waits for running handlers. See `libring.Processor.stop`."""
+        if self._inner._pool.owns_this_thread():
+            self._inner._stop_claiming(timeout)
+        else:
+            background.finish(self._inner.stop(timeout=timeout))
 
     def ended(self) -> libring.RingError | None:
         """Waits until the processor has stopped. Returns the error if one caused the stop."""

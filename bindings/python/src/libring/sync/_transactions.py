@@ -51,6 +51,8 @@ class Transaction:
         return now(scan)
 
     put = wrapping(libring.Transaction.put, lambda _: None)
+    increment = wrapping(libring.Transaction.increment, lambda _: None)
+    expect_held_as = wrapping(libring.Transaction.expect_held_as, lambda _: None)
     append = wrapping(libring.Transaction.append, lambda _: None)
 
     def delete(self, partition: str, key: Data) -> None:
@@ -72,6 +74,12 @@ class Transaction:
     def release_as(self, name: str, holder: Data, token: int) -> None:
         """As `release`, for a lease that was acquired with `Semaphore.acquire_as`."""
         self._inner.release_as(name, holder, token)
+
+    def expect_held(self, lease: Lease) -> None:
+        """Requires that a lease is still held at the commit. The holder keeps the lease."""
+        if not isinstance(lease, Lease):
+            raise TypeError(f"lease: expected a libring.sync.Lease, not {type(lease).__name__}")
+        self._inner.expect_held(lease._lease)
 
     def ack(self, token: str) -> None:
         """Acks a claim on topic records at commit time. The commit fails if the claim has ended."""
