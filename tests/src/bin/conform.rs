@@ -162,6 +162,7 @@ impl From<Error> for Failed {
             Error::Key(KeyError::NotAnInteger) => "not_integer",
             Error::Key(KeyError::Overflow) => "overflow",
             Error::Key(KeyError::TooLarge) => "too_large",
+            Error::Key(KeyError::OutOfBounds) => "out_of_bounds",
             Error::Refused(Refused::Halted) => "halted",
             Error::Denied(_) => "denied",
             Error::Track(TrackError::NotMine(_) | TrackError::Mine) => "conflict",
@@ -175,6 +176,9 @@ impl From<Error> for Failed {
             Error::Semaphore(error) => semaphore::code_of(*error),
             Error::Topic(error) => topic::code_of(*error),
             Error::Conflict(conflict) => {
+                if let Some(error) = conflict.increment {
+                    return Error::Key(error).into();
+                }
                 let answer = Answer::default().bytes("in", &[conflict.partition.as_bytes()]);
                 return Self("conflict", answer.bytes("key", &[&conflict.key]));
             }

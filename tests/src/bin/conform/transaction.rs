@@ -15,6 +15,9 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("txn_expect", "Transaction::expect"),
     ("txn_release", "Transaction::release"),
     ("txn_release_as", "Transaction::release_as"),
+    ("txn_increment", "Transaction::increment"),
+    ("txn_expect_held", "Transaction::expect_held"),
+    ("txn_expect_held_as", "Transaction::expect_held_as"),
     ("txn_append", "Transaction::append"),
     ("txn_ack", "Transaction::ack"),
     ("txn_commit", "Transaction::commit"),
@@ -52,6 +55,16 @@ impl Open {
             "txn_release_as" => {
                 let token = Token(call.number("token").expect("a token"));
                 begun().release_as(&call.text("name"), call.bytes("holder"), token);
+            }
+            "txn_increment" => {
+                let number = |name, default| call.text(name).parse().unwrap_or(default);
+                let bounds = number("min", i64::MIN)..=number("max", i64::MAX);
+                begun().increment(&partition, key, number("by", 1), bounds);
+            }
+            "txn_expect_held" => begun().expect_held(&self.held.leases[&call.text("as")]),
+            "txn_expect_held_as" => {
+                let token = Token(call.number("token").expect("a token"));
+                begun().expect_held_as(&call.text("name"), call.bytes("holder"), token);
             }
             "txn_append" => {
                 begun().append_with(
