@@ -200,7 +200,7 @@ struct TurnsArguments {
 
 #[derive(clap::Args)]
 struct QueuesArguments {
-    #[arg(default_values = ["workers", "waiting", "increment"])]
+    #[arg(default_values = ["workers", "waiting", "increment", "payments"])]
     parts: Vec<queues::Part>,
     /// Jobs in one run.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]

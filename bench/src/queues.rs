@@ -14,6 +14,7 @@
 //! Not measured: a network, failing jobs, commits during a run.
 
 mod jetstream;
+mod payments;
 mod waiting;
 
 use std::path::{Path, PathBuf};
@@ -62,6 +63,8 @@ pub(crate) enum Part {
     Waiting,
     /// Increments of one key, compared with puts.
     Increment,
+    /// Transactions that pay into one account, by increment and by read and write.
+    Payments,
 }
 
 /// How workers get their jobs.
@@ -111,6 +114,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
             match part {
                 Part::Workers => workers(plan, &ring, &mut section).await,
                 Part::Waiting => waiting::run(plan, &ring, &mut section).await,
+                Part::Payments => payments::run(plan, &ring, &mut section).await,
                 Part::Increment => increment(plan, &ring, &mut section).await,
             }
         })?;
