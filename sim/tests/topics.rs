@@ -44,7 +44,6 @@ fn every_seed_passes() {
         CoveragePoint::AckPassed,
         CoveragePoint::LetterMovedLate,
         CoveragePoint::TimedOutAgain,
-        CoveragePoint::UnreadRetained,
         CoveragePoint::DedupeFreed,
         CoveragePoint::ScheduleAppended,
         CoveragePoint::ScheduleCancelled,

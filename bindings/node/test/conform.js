@@ -669,7 +669,8 @@ function failureOf(error) {
   const parts = [`failed ${error.code.slice('RING_'.length).toLowerCase()}`];
   if (error.handlerCode !== undefined)
     parts.push(`code=${error.handlerCode}`, `text=${encode(error.message)}`);
-  if (error.key) parts.push(`in=${encode(error.partition)}`, `key=${encode(error.key)}`);
+  if (error.code === 'RING_CONFLICT' && error.key)
+    parts.push(`in=${encode(error.partition)}`, `key=${encode(error.key)}`);
   return parts.join(' ');
 }
 

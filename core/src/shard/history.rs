@@ -5,7 +5,8 @@
 //! when it starts at a past revision, and when it moves to another replica. Once started, a watch
 //! reads from a *backlog*, a separate list of the changes in its key range (`watches.rs`).
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -113,6 +114,27 @@ impl History {
     pub(super) fn new(revision: Revision, forgotten: LastChanges) -> Self {
         let (changes, chunk) = Default::default();
         Self { changes, bytes: 0, first: revision.next(), forgotten, chunk }
+    }
+
+    /// Keeps only the last change of each key at `revision`, which must be the newest revision.
+    pub(super) fn drop_superseded(&mut self, revision: Revision) {
+        let count = self.changes.iter().rev().take_while(|past| past.revision == revision).count();
+        let start = self.changes.len() - count;
+        let mut seen = BTreeSet::new();
+        let newest_first = self.changes.range(start..).rev();
+        let is_last: Vec<bool> =
+            newest_first.map(|past| seen.insert((past.partition(), past.key()))).collect();
+        if seen.len() == count {
+            return;
+        }
+        for (past, &is_last) in self.changes.split_off(start).into_iter().zip(is_last.iter().rev())
+        {
+            if is_last {
+                self.changes.push_back(past);
+            } else {
+                self.bytes -= past.bytes();
+            }
+        }
     }
 
     /// Appends a change.

@@ -151,7 +151,7 @@ impl Node {
     }
 
     async fn wait_for_procs_until(&self, names: &[&str], end: Instant) -> Result<(), Error> {
-        let mut procs = self.procs_named(names, end).await?;
+        let mut procs = self.procs_named(names).await?;
         let mut before = None;
         // If two consecutive rounds find all procs done at the same positions, then all procs were
         // done at the same moment between the rounds.
@@ -196,7 +196,7 @@ impl Node {
         }
     }
 
-    async fn procs_named(&self, names: &[&str], end: Instant) -> Result<Vec<Proc>, Error> {
+    async fn procs_named(&self, names: &[&str]) -> Result<Vec<Proc>, Error> {
         let mut procs = Vec::new();
         if names.is_empty() {
             for ProcInfo { topic, name, .. } in self.procs().await? {
@@ -215,10 +215,8 @@ impl Node {
                 None => missing.push(name),
             }
         }
-        // A name that is no proc may be a processor. An outage of an unrelated shard must not fail
-        // the wait.
-        let within = (self.time_until(end) / 2).min(self.inner.shared.options.deadline);
-        let all = if missing.is_empty() { Vec::new() } else { self.procs_within(within).await?.0 };
+        // A name that is no proc may be a processor, whose procs can be in any shard.
+        let all = if missing.is_empty() { Vec::new() } else { self.procs().await? };
         for ProcInfo { topic, name, .. } in all {
             let (topic, name) = (show_name(&topic), show_name(&name));
             if missing.iter().any(|processor| is_proc_of(processor, &topic, &name)) {

@@ -398,6 +398,10 @@ impl<V: View> Applier<'_, V> {
             let revision = *revision.get_or_insert_with(|| self.next_revision());
             self.write_expiring(partition, key, value, expiry, revision);
         }
+        // Watches must not see intermediate values, such as the first of two sums.
+        if let Some(revision) = revision {
+            self.state.history.drop_superseded(revision);
+        }
         Ok(())
     }
 }
