@@ -300,7 +300,9 @@ impl TopicUser {
         let interval = 100_000_000 + self.rng.below(2_000_000_000);
         let command = match self.rng.below(6) {
             0 => TopicCommand::Retain(None),
-            2 if self.is_new => TopicCommand::RetainFinished(Retention { excess, interval }),
+            2 if self.is_new && excess != Excess::default() => {
+                TopicCommand::RetainFinished(Retention { excess, interval })
+            }
             1 | 2 => TopicCommand::Retain(Some(Retention { excess, interval })),
             _ => TopicCommand::Collect(excess),
         };
