@@ -119,6 +119,9 @@ impl History {
     /// Keeps only the last change of each key at `revision`, which must be the newest revision.
     pub(super) fn drop_superseded(&mut self, revision: Revision) {
         let count = self.changes.iter().rev().take_while(|past| past.revision == revision).count();
+        if count < 2 {
+            return;
+        }
         let start = self.changes.len() - count;
         let mut seen = BTreeSet::new();
         let newest_first = self.changes.range(start..).rev();

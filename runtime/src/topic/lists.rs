@@ -182,7 +182,7 @@ impl Node {
         let mut missing: BTreeSet<&str> = names.iter().copied().collect();
         for ProcInfo { topic, name, lag, .. } in found {
             let (topic, name) = (show_name(topic), show_name(name));
-            missing.retain(|given| *given != name && !is_proc_of(given, &topic, &name));
+            missing.retain(|given| *given != name && source_proc_name(given, &topic) != name);
             if *lag > 0 {
                 let why = explain_disabled(&topic, &name);
                 self.warn_of_proc(&format!("the wait for procs ends with a lag of {lag}: {why}"));
@@ -219,7 +219,7 @@ impl Node {
         let all = if missing.is_empty() { Vec::new() } else { self.procs().await? };
         for ProcInfo { topic, name, .. } in all {
             let (topic, name) = (show_name(&topic), show_name(&name));
-            if missing.iter().any(|processor| is_proc_of(processor, &topic, &name)) {
+            if missing.iter().any(|processor| source_proc_name(processor, &topic) == name) {
                 procs.push(self.topic(&topic).existing_proc(&name));
             }
         }
@@ -305,9 +305,9 @@ async fn take_answered(
     .await
 }
 
-/// Whether a proc is that of a processor with several sources.
-fn is_proc_of(processor: &str, topic: &str, proc: &str) -> bool {
-    proc.strip_prefix(processor).and_then(|rest| rest.strip_prefix("__")) == Some(topic)
+/// The name of the proc through which a processor with several sources reads `topic`.
+pub(super) fn source_proc_name(processor: &str, topic: &str) -> String {
+    format!("{processor}__{topic}")
 }
 
 fn statuses_in(answer: TopicAnswer) -> Result<Vec<ProcStatus>, Error> {

@@ -134,7 +134,7 @@ impl Node {
             if is_plain { TopicError::NameTaken.into() } else { error }
         })?;
         let executor = self.inner.executor().ok_or(Failure::Closed { maybe: false })?;
-        let (procs, handler) = (prepared.procs().to_vec(), Arc::new(handler));
+        let (procs, handler) = (prepared.procs(), Arc::new(handler));
         let (ended, end) = watch::channel(None);
         let (node, current) = (self.clone(), end.clone());
         let on_run = move |run| {

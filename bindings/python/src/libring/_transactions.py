@@ -61,9 +61,8 @@ class Transaction:
         self._nanos = to_nanos(timeout)
         self._reads: dict[Place, Value | None] = {}  # the first value read for each key
         self._scans: list[Step] = []
-        self._stated: list[
-            Step
-        ] = []  # conditions, appends, acks, increments and changes before them
+        # Conditions, appends, acks, increments, and the changes that precede an increment.
+        self._stated: list[Step] = []
         self._incremented: set[Place] = set()
         self._ids: list[LogId] = []
         self._changes: dict[Place, bytes | None] = {}

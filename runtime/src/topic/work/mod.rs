@@ -194,12 +194,6 @@ impl Run {
         has_begun
     }
 
-    /// Whether [`Run::begin`] would succeed now.
-    #[must_use]
-    pub fn is_offered(&self) -> bool {
-        self.driver.as_ref().is_some_and(|driver| driver.inner.lock().state.is_offered(self.id))
-    }
-
     /// Reports that the handler has ended. `report` is called once the claim has ended, on any
     /// thread, and must not block.
     pub fn finish(mut self, mut outcome: Outcome, report: impl FnOnce(Report) + Send + 'static) {

@@ -10,6 +10,7 @@ use super::state::Plan;
 use crate::error::Error;
 use crate::error::proc_warnings::explain_ignored_offset;
 use crate::node::Node;
+use crate::topic::lists::source_proc_name;
 use crate::topic::{Proc, ProcessorSettings};
 
 /// A worker loop whose procs exist, and that has not claimed anything yet.
@@ -22,7 +23,6 @@ pub struct Prepared {
     pub(super) count: u32,
     pub(super) outputs: Vec<Bytes>,
     pub(super) plan: Plan,
-    procs: Vec<Proc>,
 }
 
 /// Why a worker loop cannot start.
@@ -71,8 +71,8 @@ impl Node {
         }
         // Serial procs get a lane each, unless they must share fewer slots.
         let (lanes, slots) = match is_shared || slots < procs.len() {
-            true => (vec![procs.clone()], slots),
-            false => (procs.iter().map(|proc| vec![proc.clone()]).collect(), 1),
+            true => (vec![procs], slots),
+            false => (procs.into_iter().map(|proc| vec![proc]).collect(), 1),
         };
         let plan = Plan {
             slots,
@@ -83,12 +83,12 @@ impl Node {
         };
         let outputs = settings.to.into_iter().map(Bytes::from).collect();
         let (node, name, count) = (self.clone(), name.to_owned(), settings.count);
-        Ok(Prepared { node, name, lanes, count, outputs, plan, procs })
+        Ok(Prepared { node, name, lanes, count, outputs, plan })
     }
 
     /// A topic keeps its proc when other sources are added to the processor or removed from it.
     async fn proc_name(&self, name: &str, topic: &str, has_others: bool) -> Result<String, Error> {
-        let long = format!("{name}__{topic}");
+        let long = source_proc_name(name, topic);
         let (usual, other) = if has_others { (&*long, name) } else { (name, &*long) };
         let known = self.topic(topic).procs().await?;
         let exists = |name: &str| known.iter().any(|proc| proc.name == name);
@@ -120,8 +120,8 @@ impl Node {
 impl Prepared {
     /// The procs, in the order of the input topics.
     #[must_use]
-    pub fn procs(&self) -> &[Proc] {
-        &self.procs
+    pub fn procs(&self) -> Vec<Proc> {
+        self.lanes.concat()
     }
 
     /// The maximum number of concurrent runs.

@@ -206,10 +206,6 @@ impl<C> State<C> {
         self.proceed(now);
     }
 
-    pub(super) fn is_offered(&self, id: RunId) -> bool {
-        self.runs.get(&id).is_some_and(|run| run.is_offered())
-    }
-
     /// Has no effects, so that a host may call it while it holds a lock.
     pub(super) fn begin(&mut self, now: Instant, id: RunId, on_cancel: OnCancel) -> bool {
         let Some(run) = self.runs.get_mut(&id).filter(|run| run.is_offered()) else { return false };
