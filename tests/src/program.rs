@@ -37,6 +37,19 @@ pub fn run_ring(words: &[&str]) -> Exit {
     Program::spawn(command).wait_exit()
 }
 
+/// Copies a file, and makes the copy executable.
+///
+/// Another process writes the copy. If this one did, a child that another test forks meanwhile
+/// would inherit the open file, and running the copy would fail with "Text file busy".
+///
+/// # Panics
+/// When the copy fails.
+pub fn install(from: impl AsRef<Path>, to: &Path) {
+    let mut install = Command::new("install");
+    install.args(["-m", "755"]).arg(from.as_ref()).arg(to);
+    Program::spawn(install).wait_exit().ok();
+}
+
 /// A running process. Killed when it is dropped.
 #[derive(Debug)]
 pub struct Program {

@@ -12,7 +12,7 @@ use libring::{Node, inspect_directory};
 use serde_json::Value;
 use tempfile::TempDir;
 use tests::ports::Ports;
-use tests::program::{Exit, Program, ring};
+use tests::program::{Exit, Program, install, ring};
 use tests::skip::skip;
 use tests::{native, one};
 use tokio::runtime::Runtime;
@@ -226,7 +226,7 @@ fn a_backup_into_a_directory_that_cannot_be_read_changes_nothing() {
     let (file, binary) = (drop_box.join("file"), one.dir.path().join("ring"));
     // Root can read any directory, so as root the test runs the command as another user. That user
     // needs an accessible copy of the binary.
-    fs::copy(ring().get_program(), &binary).expect("the copy succeeds");
+    install(ring().get_program(), &binary);
     let is_root = chown(one.dir.path(), Some(65534), None).is_ok();
     let backup = |mode| {
         fs::set_permissions(&drop_box, fs::Permissions::from_mode(mode))
@@ -318,7 +318,7 @@ fn files_of_another_user_are_not_called_damaged() {
     }
     // The other user must be able to reach the binary.
     let binary = one.dir.path().join("ring");
-    fs::copy(ring().get_program(), &binary).expect("the copy succeeds");
+    install(ring().get_program(), &binary);
     let give = |path: &Path, user| {
         let given =
             Command::new("chown").arg("-R").arg(format!("{user}:{user}")).arg(path).status();

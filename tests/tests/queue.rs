@@ -3,7 +3,6 @@
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -206,9 +205,9 @@ fn a_command_that_cannot_start_costs_no_attempt() {
     cluster.run(missing).refused(127, &["cannot run"]);
     cluster.run("topic work t p -- /").refused(126, &["cannot run"]);
     for (script, problem) in [("#!/bin/sh\r\n", "CRLF"), ("#!/no/sh -e\n", "\"/no/sh\" does not")] {
-        let path = cluster.0.dir().join("job.sh");
-        fs::write(&path, script).expect("the temporary directory can be written");
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o700)).expect("the file is ours");
+        let [text, path] = ["job.txt", "job.sh"].map(|name| cluster.0.dir().join(name));
+        fs::write(&text, script).expect("the temporary directory can be written");
+        tests::program::install(&text, &path);
         let work = format!("topic work t p -- {}", path.display());
         cluster.run(&work).refused(127, &["its interpreter", problem]);
     }
