@@ -37,12 +37,19 @@ function platform([prefix, folder, name]) {
 }
 
 /**
- * The main package has no scripts, so that installing it runs nothing.
+ * The main package has no scripts, so that installing it runs nothing. The platform packages are
+ * optional peers, because no registry has them: `npm ci` and Yarn reject an optional dependency
+ * that does not resolve, and npm would install a stranger's package of that name.
  * @param {string[]} args
  */
 function main([folder, ...names]) {
-  const packages = names.map((name) => [`libring-${name}`, manifest.version]);
-  writeManifest(folder, { ...manifest, optionalDependencies: Object.fromEntries(packages) });
+  const each = (/** @type {unknown} */ value) =>
+    Object.fromEntries(names.map((name) => [`libring-${name}`, value]));
+  writeManifest(folder, {
+    ...manifest,
+    peerDependencies: { ...manifest.peerDependencies, ...each(manifest.version) },
+    peerDependenciesMeta: { ...manifest.peerDependenciesMeta, ...each({ optional: true }) },
+  });
 }
 
 const [kind, ...args] = process.argv.slice(2);

@@ -85,8 +85,8 @@ function findLibrary() {
     };
   }
   throw new Error(
-    `libring: there is no compiled library for ${PLATFORM}. If libring has a package for this ` +
-      `platform, run \`npm install libring-${PLATFORM}\`. Otherwise run \`make install\` in a ` +
+    `libring: there is no compiled library for ${PLATFORM}. If the release has a file for this ` +
+      `platform, install libring-${PLATFORM}-VERSION.tgz. Otherwise run \`make install\` in a ` +
       'checkout of libring, or set RING_LIB_DIR and RING_INCLUDE_DIR',
   );
 }

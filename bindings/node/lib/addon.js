@@ -56,7 +56,7 @@ const { PLATFORM } = require('./platform.js');
 const BUNDLED =
   `libring: the native addon is not at ${ADDON}. A bundler has probably moved the package's ` +
   'code: mark libring as external (esbuild: --external:libring; webpack: externals), and install ' +
-  'it beside the bundle';
+  'it beside the bundle. With Next.js, also list its files in outputFileTracingIncludes';
 
 /** @returns {string | undefined} the path of the prebuilt addon, if its package is installed */
 function findCompiled() {
@@ -64,7 +64,7 @@ function findCompiled() {
   const read = (/** @type {string} */ file) => JSON.parse(fs.readFileSync(file, 'utf8'));
   // Only a released package lists the prebuilt packages as dependencies, so a checkout never loads
   // a prebuilt addon.
-  const wanted = read(`${__dirname}/../package.json`).optionalDependencies?.[name];
+  const wanted = read(`${__dirname}/../package.json`).peerDependencies?.[name];
   if (!wanted) return undefined;
   let file;
   try {
@@ -76,7 +76,7 @@ function findCompiled() {
   if (version === wanted) return file.replace(/package\.json$/, 'libring.node');
   throw new Error(
     `libring: ${name} has version ${version}, but ${wanted} is needed: ` +
-      `run \`npm install ${name}@${wanted}\``,
+      `install ${name}-${wanted}.tgz`,
   );
 }
 

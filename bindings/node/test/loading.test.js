@@ -56,15 +56,15 @@ test('a release loads the package of its platform, in the same version only', (t
   const modules = path.join(makeFolder(t), 'node_modules');
   for (const file of ['index.js', 'build.js', 'lib', 'src'])
     fs.cpSync(path.join(INDEX, '..', file), `${modules}/libring/${file}`, { recursive: true });
-  const manifest = { optionalDependencies: { [name]: '1.0.0' } };
+  const manifest = { peerDependencies: { [name]: '1.0.0' } };
   fs.writeFileSync(`${modules}/libring/package.json`, JSON.stringify(manifest));
   const load = () =>
     spawnSync(process.execPath, [`${modules}/libring`], { encoding: 'utf8', env: {} }).stderr;
-  assert.match(load(), new RegExp(`no compiled library .* \`npm install ${name}\``));
+  assert.match(load(), new RegExp(`no compiled library .* install ${name}-VERSION.tgz`));
 
   fs.cpSync(path.dirname(ADDON), `${modules}/${name}`, { recursive: true });
   fs.writeFileSync(`${modules}/${name}/package.json`, '{"version": "1.0.1"}');
-  assert.match(load(), new RegExp(`version 1.0.1, .* \`npm install ${name}@1.0.0\``));
+  assert.match(load(), new RegExp(`version 1.0.1, .* install ${name}-1.0.0.tgz`));
 
   fs.writeFileSync(`${modules}/${name}/package.json`, '{"version": "1.0.0"}');
   assert.equal(load(), '');
