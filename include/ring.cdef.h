@@ -344,6 +344,7 @@ typedef struct {
   ring_bytes_t secret;
   ring_transport_t *transport;
   int64_t election_timeout_ns;
+  ring_bytes_t zone;
 } ring_options_t;
 typedef struct {
   uint32_t op;
@@ -533,6 +534,7 @@ typedef struct {
 #define RING_OVERFLOW -41
 #define RING_TOO_LARGE -42
 #define RING_OUT_OF_BOUNDS -43
+#define RING_DISK_FULL -44
 uint32_t ring_abi(void);
 const char *ring_version(void);
 const char *ring_status_name(ring_status_t s);

@@ -45,7 +45,8 @@ export type ErrorCode =
   | 'RING_NOT_INTEGER'
   | 'RING_OVERFLOW'
   | 'RING_TOO_LARGE'
-  | 'RING_OUT_OF_BOUNDS';
+  | 'RING_OUT_OF_BOUNDS'
+  | 'RING_DISK_FULL';
 
 /** The error of a failed call. */
 export class RingError extends Error {

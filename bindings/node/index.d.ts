@@ -49,6 +49,8 @@ export interface Options {
   advertise?: string | undefined;
   /** This member's relative share of keys and shards, 0 to 65,535. Default: 1. */
   weight?: number | undefined;
+  /** A name for the members that may fail together. Replicas are spread over the zones. */
+  zone?: string | undefined;
   /** Application metadata about this member. */
   tags?: { [name: string]: string } | undefined;
   /** Enables failure detection by gossip (SWIM). Default: true. */
@@ -396,6 +398,7 @@ export interface Member {
   name: string;
   address: string;
   weight: number;
+  zone: string | null;
   standing: 'Active' | 'Leaving' | 'Lost';
   state: 'alive' | 'suspect' | 'failed' | 'left' | null;
   tags: { [name: string]: string };

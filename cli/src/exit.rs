@@ -99,7 +99,7 @@ impl Stop {
             | Error::Leave(_)
             | Error::Track(_)
             | Error::Key(_)
-            | Error::Failed(Failure::Malformed) => Code::Refused,
+            | Error::Failed(Failure::Malformed | Failure::DiskFull(_)) => Code::Refused,
             Error::Failed(Failure::OutcomeUnknown | Failure::Closed { maybe: true })
             | Error::Incomplete(_) => Code::Unknown,
             Error::Failed(

@@ -7,7 +7,7 @@
 //! | 2 | invalid usage or configuration |
 //! | 3 | no cluster found, or timed out; the call had no effect |
 //! | 4 | the outcome of a write is not known |
-//! | 5 | the cluster refused the call: a limit, or an invalid argument |
+//! | 5 | the cluster refused the call: a limit, a full disk, or an invalid argument |
 //! | 6 | a member cannot start or has halted: its port, its directory, its disk |
 //! | 7 | reading or writing a file or stream of the command itself failed |
 //! | 8 | the client's certificate does not grant the permission for the call |
@@ -107,6 +107,7 @@ fn on_tokio(command: impl Future<Output = Result<(), Stop>>) -> Result<(), Stop>
         .enable_all()
         .build()
         .map_err(|e| Stop::new(Code::Io, format!("cannot start worker threads: {e}")))?;
+    runtime.spawn(process::exit_on_sigterm_as_init());
     let result = runtime.block_on(command);
     runtime.shutdown_background();
     result

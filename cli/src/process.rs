@@ -1,6 +1,7 @@
 //! Setup of the process for a long-running command: stop signals, the descriptor limit, and keys.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use libring::Keys;
@@ -20,6 +21,7 @@ pub(crate) struct Signals {
 impl Signals {
     /// Catches both signals, so that they no longer end the process.
     pub(crate) fn new() -> Result<Self, Stop> {
+        HANDLES_SIGTERM.store(true, Ordering::Relaxed);
         Ok(Self {
             interrupt: listen(SignalKind::interrupt())?,
             terminate: listen(SignalKind::terminate())?,
@@ -64,6 +66,21 @@ impl Signals {
         }
     }
 }
+
+/// Gives SIGTERM its default effect in the first process of a container, to which the kernel
+/// delivers only the signals that it handles.
+pub(crate) async fn exit_on_sigterm_as_init() {
+    if std::process::id() == 1
+        && let Ok(mut terminate) = listen(SignalKind::terminate())
+        && terminate.recv().await.is_some()
+        && !HANDLES_SIGTERM.load(Ordering::Relaxed)
+    {
+        std::process::exit(128 + SignalKind::terminate().as_raw_value());
+    }
+}
+
+/// Whether the command has its own handling of SIGTERM.
+pub(crate) static HANDLES_SIGTERM: AtomicBool = AtomicBool::new(false);
 
 fn listen(kind: SignalKind) -> Result<Signal, Stop> {
     signal(kind).map_err(|e| Stop::io("cannot listen for signals", &e))

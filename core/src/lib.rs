@@ -9,6 +9,7 @@
 //! | `caps` | 0 | constants that the simulator can lower |
 //! | `outstanding` | 0 | counts of unfinished work, for the simulator |
 //! | [`membership`] | 1 | **failure detection**: SWIM with Lifeguard |
+//! | [`disk`] | 0 | the free space of a disk, and its thresholds |
 //! | [`ring`] | 1 | **the hash ring**: maps keys to slots, and slots and shards to members |
 //! | [`store`] | 1 | the interface of the ordered key-value store that the world provides |
 //! | [`registry`] | 1 | the registered members, and the placement of replicas on them |
@@ -50,6 +51,7 @@ pub mod call;
 #[doc(hidden)]
 pub mod caps;
 pub mod config;
+pub mod disk;
 pub mod error;
 pub mod event;
 pub mod ids;

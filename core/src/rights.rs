@@ -187,6 +187,7 @@ impl Right {
             Message::Request { part, .. } => Self::of_part(part),
             Message::AskStatus { leave: Leave::Drained | Leave::Forced, .. }
             | Message::SetReplication(_)
+            | Message::Remove { .. }
             | Message::Open { group: GroupId::DIRECTORY, .. }
             | Message::Propose { group: GroupId::DIRECTORY, .. } => Self::Admin,
             Message::Open { .. } => Self::Write,
@@ -217,6 +218,11 @@ impl Right {
             | Message::ChangeRefused(_)
             | Message::Sync(_)
             | Message::Replication(_)
+            | Message::RegisterInZone { .. }
+            | Message::Zones(_)
+            | Message::RemovalRefused { .. }
+            | Message::Disk { .. }
+            | Message::DiskFull { .. }
             | Message::Offer { .. }
             | Message::OfferResponse { .. }
             | Message::Version(_) => Self::Admin,

@@ -137,6 +137,7 @@ pub(crate) fn code_of_failure(failure: &Failure) -> ring_status_t {
         Failure::Interrupted => status::RING_INTERRUPTED,
         Failure::Older => status::RING_OLD_CLUSTER,
         Failure::Locked => status::RING_LOCKED,
+        Failure::DiskFull(_) => status::RING_DISK_FULL,
         Failure::Malformed => status::RING_INVALID,
         Failure::Closed { maybe: false } => status::RING_CLOSED,
     }

@@ -60,6 +60,7 @@ impl LogThread {
                 match item {
                     Item::Stored { upto } => stored = Some(upto),
                     Item::Input(Input::LogFailed { problem }) => return Err(problem),
+                    Item::Disk(_) => {}
                     // A standalone WAL thread never sends these items.
                     Item::Connected { .. }
                     | Item::Drain(_)

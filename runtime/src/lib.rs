@@ -130,6 +130,8 @@ pub use node::diagnostics::Diagnostics;
 pub use node::metrics::Metrics;
 pub use node::view::{Member, View};
 pub use options::address::{AddressError, parse_address};
+#[doc(hidden)]
+pub use options::preflight::{SHARDS_ADVISED, explain_many_shards};
 pub use options::transport::{Acceptor, Connection, Pending, Transport};
 pub use options::{Data, Options};
 pub use partition::scan::{Item, Range, Scan};
@@ -146,6 +148,7 @@ pub use ring_core::call::{
     TransactionAction,
 };
 pub use ring_core::config::{ConfigError, Detector, Limits, Timers};
+pub use ring_core::disk::{DiskFull, DiskLevel, DiskSpace};
 pub use ring_core::error::Refused;
 pub use ring_core::event::{Event, Halt, MemberChange, Peer};
 pub use ring_core::ids::{
@@ -158,7 +161,7 @@ pub use ring_core::raft::Loss;
 pub use ring_core::raft::message::Replica;
 pub use ring_core::raft::message::Role;
 pub use ring_core::registry::genesis::Founder;
-pub use ring_core::registry::{Assignment, ChangeRefused, Registered, Standing, Table};
+pub use ring_core::registry::{Assignment, ChangeRefused, Registered, Standing, Table, Zones};
 pub use ring_core::request::{
     Broken, Failure as RequestFailure, Large, RequestName, STREAM_WINDOW, Waited, Way,
 };
@@ -194,7 +197,7 @@ pub use sys::fd_limit::raise_descriptor_limit;
 pub use topic::{
     Appends, Claim, CommitOptions, Committed, Logs, Proc, ProcOptions, ProcSettings, Processor,
     ProcessorOptions, ProcessorSettings, Prune, Record, RecordId, Records, Subscription, Topic,
-    Written, work,
+    WorstProcs, Written, work,
 };
 pub use tracing::Dispatch;
 pub use transaction::Transaction;

@@ -109,6 +109,23 @@ async function aFailoverIsShown(page) {
   await page.getByText(`${name} is back`).waitFor();
 }
 
+/** A member with a zone joins and is killed. @param {Page} page */
+async function aMemberThatIsDownIsRemoved(page) {
+  const [{ address }] = JSON.parse(await ring('--json', 'members')).members;
+  const words = ['serve', '--name', 'extra', '--zone', 'east', '--data', 'extra'];
+  words.push('--listen', '127.0.0.1:0', '--join', address);
+  const extra = spawn(RING, words, { ...options, stdio: ['ignore', 'ignore', 'inherit'] });
+  try {
+    await page.getByText('4 zones; the cluster survives the loss of any one').waitFor();
+    await page.getByRole('cell', { name: 'east', exact: true }).waitFor();
+  } finally {
+    extra.kill('SIGKILL');
+  }
+  await press(page, 'button', 'Remove extra');
+  await press(page, 'button', 'Remove');
+  await page.getByText('healthy: 3 members').waitFor();
+}
+
 /** A cross-origin page changes nothing, even with the token. @param {Page} page */
 async function anotherOriginIsRefused(page, url = '') {
   const server = createServer((_, response) => response.setHeader('site', 'other').end('hello'));
@@ -162,6 +179,7 @@ test('the console of `ring dev`', { timeout: 180_000 }, async (t) => {
   await aProcResumesAndDeadLettersAreReplayed(page);
   await anotherOriginIsRefused(await browser.newPage(), url);
   await aFailoverIsShown(page);
+  await aMemberThatIsDownIsRemoved(page);
   // The browser reports violations of the content security policy here too.
   assert.deepEqual(errors, [
     'Failed to load resource: the server responded with a status of 409 (Conflict)',

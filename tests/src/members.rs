@@ -37,6 +37,8 @@ pub struct Members {
     network: Option<Network>,
     /// The program that runs a member instead of `ring`.
     program: Option<PathBuf>,
+    /// The number of zones, to which the members belong in turn.
+    zones: Option<usize>,
     /// Extra arguments for each member.
     words: Vec<String>,
     env: Vec<(String, OsString)>,
@@ -61,6 +63,7 @@ impl Members {
             keys: None,
             network: None,
             program: None,
+            zones: None,
             words: Vec::new(),
             env: Vec::new(),
             running: (0..count).map(|_| None).collect(),
@@ -116,6 +119,13 @@ impl Members {
         }
         run_ring(&words).ok();
         self.keys = Some(keys);
+        self
+    }
+
+    /// Puts member `k` into the zone `zone-{k % zones}`.
+    #[must_use]
+    pub fn in_zones(mut self, zones: usize) -> Self {
+        self.zones = Some(zones);
         self
     }
 
@@ -247,6 +257,7 @@ impl Members {
         command.arg("--data").arg(self.data(k));
         command.envs(self.env.iter().map(|(name, value)| (name, value)));
         command.args(&self.words);
+        command.args(self.zones.map(|zones| format!("--zone=zone-{}", k % zones)));
         match &self.keys {
             Some(keys) => command.arg("--keys").arg(keys.join("members").join(self.name(k))),
             None if self.network.is_some() => command.arg("--insecure"),

@@ -2,7 +2,6 @@
 //! data.
 
 use std::fs;
-use std::io::Write;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -12,8 +11,6 @@ use tempfile::TempDir;
 use tests::members::Members;
 use tests::ports::Ports;
 use tests::program::{Exit, Program, ring, run_ring};
-use tests::skip::skip;
-use tokio::runtime::Runtime;
 
 /// A cluster of one with a directory, and clients of it.
 struct One {
@@ -382,8 +379,6 @@ fn a_leave_that_would_lose_the_majority_is_refused_and_can_be_forced() {
     members.kill(2);
     let refused = members.run(&["leave", "member-2"]);
     refused.refused(5, &["\"member-2\" cannot leave", "start member-3", "--force, which removes"]);
-    let away = members.run(&["leave", "member-3", "--timeout", "1s"]);
-    away.refused(3, &["member-3", "does not answer", "--replace-after"]);
     members.run(&["kv", "put", "k", "w"]).ok();
 
     let forced = members.run(&["leave", "member-2", "--force"]);
@@ -484,63 +479,6 @@ fn mentions_place(line: &str, damaged: usize) -> bool {
     let (_, tail) = line.split_once("at byte ").unwrap_or_default();
     let digits: String = tail.chars().take_while(char::is_ascii_digit).collect();
     digits.parse().is_ok_and(|offset: usize| offset <= damaged)
-}
-
-#[test]
-fn a_member_with_a_full_disk_halts_and_the_others_go_on() {
-    let mut members = Members::new(3, 4);
-    let disk = members.disk(2);
-    fs::create_dir(&disk).expect("the directory is writable");
-    let Some(_mounted) = Mounted::tmpfs(&disk, "48m") else {
-        return skip(
-            "a_member_with_a_full_disk_halts_and_the_others_go_on",
-            "cannot mount a tmpfs",
-        );
-    };
-    members.start_all();
-    let full = members.take(2);
-    let runtime = Runtime::new().expect("worker threads can be started");
-    runtime.block_on(async {
-        let client = members.client().await;
-        let value = vec![b'x'; 256 << 10];
-        let mut written = 0;
-        while !full.has_ended() {
-            let partition = client.partition(&format!("p{}", written % 4));
-            let put = partition.put(format!("k{written}"), value.clone()).await;
-            put.unwrap_or_else(|e| panic!("two of three can write: {e}"));
-            written += 1;
-            assert!(written < 4_000, "the disk of 48 MB never filled up");
-        }
-        for k in 0..written {
-            let partition = client.partition(&format!("p{}", k % 4));
-            let found = partition.get(format!("k{k}")).await;
-            let found = found.unwrap_or_else(|e| panic!("two of three can read: {e}"));
-            assert!(found.is_some(), "k{k} was acknowledged");
-        }
-    });
-    full.wait_exit().refused(6, &["No space left on device", "start this member again"]);
-}
-
-/// A mounted file system, which is unmounted on drop.
-struct Mounted(PathBuf);
-
-impl Mounted {
-    fn tmpfs(dir: &Path, size: &str) -> Option<Self> {
-        let mut mount = Command::new("mount");
-        mount.args(["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"]).arg(dir);
-        let mounted = mount.stderr(Stdio::null()).status().is_ok_and(|status| status.success());
-        mounted.then(|| Self(dir.to_path_buf()))
-    }
-}
-
-impl Drop for Mounted {
-    fn drop(&mut self) {
-        // Unmount lazily: a member left by a failed test may still run for a moment.
-        let unmounted = Command::new("umount").arg("--lazy").arg(&self.0).status();
-        if !unmounted.is_ok_and(|status| status.success()) {
-            drop(writeln!(std::io::stderr(), "{} stays mounted", self.0.display()));
-        }
-    }
 }
 
 fn copy(from: &Path, to: &Path) {

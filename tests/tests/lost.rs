@@ -59,6 +59,24 @@ fn a_leave_without_a_majority_is_refused_in_time() {
     members.run(&["kv", "put", "k", "v"]).ok();
 }
 
+/// A cluster shrinks from five members to three by stopping each member before its removal.
+#[test]
+fn a_stopped_member_leaves() {
+    let mut members = Members::new(5, 8);
+    members.start_all();
+    members.wait_led();
+    members.run(&["kv", "put", "k", "v"]).ok();
+    for k in [4, 3] {
+        members.stop(k);
+        let left = members.run(&["leave", &members.name(k)]);
+        assert!(left.ok().ends_with(" has left\n"), "{left:?}");
+        fs::remove_dir_all(members.data(k)).expect("the directory is writable");
+    }
+    assert!(listed(&members).iter().all(|member| member["shards"] == 8));
+    members.kill(0);
+    assert_eq!(members.run(&["kv", "get", "k"]).ok().trim_end(), "v");
+}
+
 /// One of two members is lost. The shards that were on both members now lack a majority, so neither
 /// member can leave.
 #[test]
@@ -144,11 +162,11 @@ fn a_replaced_member_can_be_named() {
     let lost = four.iter().find(|member| member["standing"] == "lost").expect("one member is lost");
     assert_eq!(lost["name"], "member-2 (lost)");
     let id = format!("m{}", lost["id"]);
-    for name in ["member-2 (lost)", &id] {
-        let silent = members.run(&["--timeout", "2s", "leave", name]);
-        silent.refused(3, &["\"member-2 (lost)\" does not answer"]);
-    }
     members.run(&["leave", "nobody"]).refused(1, &["members are", "member-2 (lost)"]);
+    let silent = members.run(&["--timeout", "2s", "compact", "member-2 (lost)"]);
+    assert!(matches!(silent.code, Some(3 | 4)), "{silent:?}");
+    let left = members.run(&["leave", &id]);
+    assert!(left.ok().ends_with("member-2 (lost) has left\n"), "{left:?}");
     let said = members.program(0).output();
     assert!(!said.contains('\0') && !said.contains("(lost) (lost)"), "{said}");
 }

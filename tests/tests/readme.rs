@@ -108,10 +108,11 @@ fn the_readme_installs_the_packages_of_the_checkout() {
 #[tokio::test]
 async fn every_metric_is_in_the_table() {
     let listen = Some(String::from("127.0.0.1:0"));
-    let options = Options { data: Data::Memory, listen, ..Options::default() };
+    let dir = tempfile::tempdir().expect("the temporary directory can be written");
+    let options = Options { data: Data::Dir(dir.path().into()), listen, ..Options::default() };
     let node = Node::open(options).await.expect("a cluster of one");
     let text = node.metrics_text().await.expect("the node is open");
-    node.close().await.expect("an in-memory node closes");
+    node.close().await.expect("the node closes");
     let told = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
     let told = told.chain(["ring_certificate_expiry_timestamp_seconds"]);
 

@@ -81,6 +81,7 @@ const TEXTS = {
   keys: check.filled,
   advertise: check.filled,
   metrics: check.filled,
+  zone: check.name,
   secret,
 };
 

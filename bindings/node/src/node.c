@@ -56,7 +56,7 @@ enum {
   LOG_LEVEL, NUMBERS
 };
 /* Positions in the argument `texts` of `openNode`. */
-enum { NAME, CLUSTER, LISTEN, DATA, KEYS, ADVERTISE, METRICS, SECRET, TEXTS };
+enum { NAME, CLUSTER, LISTEN, DATA, KEYS, ADVERTISE, METRICS, ZONE, SECRET, TEXTS };
 
 /* `list` has a value for each limit, in the order of ring_limit_info(). 0 means not set. */
 static bool read_limits(napi_env env, node_t *node, napi_value list) {
@@ -119,6 +119,7 @@ static bool read_options(napi_env env, node_t *node, napi_value *args) {
   o->keys_dir = texts[KEYS];
   o->advertise = texts[ADVERTISE];
   o->metrics = texts[METRICS];
+  o->zone = texts[ZONE];
   if (texts[SECRET].len > 0) {
     void *copy = arena_take(&node->texts, texts[SECRET].len);
     if (!copy) return false;

@@ -187,3 +187,9 @@ test('a weight may be 0, and an unnamed client is named after its process', asyn
   const lease = await client.lock('l').acquire();
   assert.ok(lease.holder.startsWith(`${hostname()}:${process.pid}/`));
 });
+
+test('a member has the zone that it was opened with', async (t) => {
+  const node = await openOne(t, { ...neighbours(t)('a'), zone: 'east' });
+  while (node.members()[0].zone === null) await node.partition('p').put('k', 'v');
+  assert.equal(node.members()[0].zone, 'east');
+});

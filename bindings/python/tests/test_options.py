@@ -77,6 +77,7 @@ async def test_a_member_has_its_name_and_tags(tmp_path: Path) -> None:
         "members": {"a": "127.0.0.1:0"},
         "tags": {"zone": "north"},
         "weight": 3,
+        "zone": "east",
         "data": tmp_path / "data",
         "shards": 4,
         "timeout": 5,
@@ -85,6 +86,7 @@ async def test_a_member_has_its_name_and_tags(tmp_path: Path) -> None:
     }
     async with libring.open(**options) as node:
         await until(lambda: node.members()[0].weight == 3)  # it registers like any other member
+        await until(lambda: node.members()[0].zone == "east")
         [member] = node.members()
         assert (member.name, member.tags) == ("a", {"zone": "north"})
         assert (member.id, member.state) == (node.whoami(), "alive")

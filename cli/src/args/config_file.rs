@@ -403,7 +403,7 @@ const NO_WORDS: [&str; 6] =
     ["config", "help", "version", "connect", "single_connection", "timeout"];
 
 /// An example of each key.
-const EXAMPLES: [(&str, &str); 28] = [
+const EXAMPLES: [(&str, &str); 29] = [
     ("advertise", "advertise = \"10.0.0.1:4701\""),
     ("cluster", "cluster = \"shop\""),
     ("data", "data = \"data/a\""),
@@ -432,6 +432,7 @@ const EXAMPLES: [(&str, &str); 28] = [
     ("sync_interval", "sync-interval = \"30s\""),
     (TAGS, "tags = { rack = \"r1\" }"),
     ("weight", "weight = 1"),
+    ("zone", "zone = \"eu-west-1a\""),
 ];
 
 #[cfg(test)]

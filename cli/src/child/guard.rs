@@ -242,6 +242,7 @@ pub(crate) struct Signals(Vec<(Signal, unix::Signal)>);
 impl Signals {
     /// Catches the terminating signals, so that they no longer end this process.
     pub(crate) fn catch() -> Result<Self, Stop> {
+        crate::process::HANDLES_SIGTERM.store(true, std::sync::atomic::Ordering::Relaxed);
         let mut signals = Self(Vec::new());
         let ignored = platform::ignored(&ENDING);
         for signal in ENDING {

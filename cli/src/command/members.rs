@@ -33,7 +33,7 @@ pub(crate) struct Leave {
 /// Prints the members from the registry, the Raft group that records members and shard placement.
 pub(crate) async fn run(common: &Common) -> Result<(), Stop> {
     let node = connect_and_learn(common).await?;
-    let members = node.members();
+    let (members, zones) = (node.members(), node.zones());
     let (states, tags) = states(&node, &members).await;
     let state = |member: &Member| states.get(&member.id).map_or("unknown", |s| state(*s));
     let no_tags = Vec::new();
@@ -52,6 +52,7 @@ pub(crate) async fn run(common: &Common) -> Result<(), Stop> {
                 "id": member.id.0,
                 "address": member.address,
                 "weight": member.weight,
+                "zone": zones.of(member.id),
                 "standing": standing(member.standing),
                 "state": state(member),
                 "shards": held(member),
@@ -71,8 +72,12 @@ pub(crate) async fn run(common: &Common) -> Result<(), Stop> {
             held(member).to_string(),
             show_tags(tags(member)),
         ]
+        .into_iter()
+        .chain(zones.of(member.id).map(String::from))
+        .collect()
     });
-    let head = ["MEMBER", "ID", "ADDRESS", "WEIGHT", "STANDING", "STATE", "SHARDS", "TAGS"];
+    let mut head = vec!["MEMBER", "ID", "ADDRESS", "WEIGHT", "STANDING", "STATE", "SHARDS", "TAGS"];
+    head.extend((!zones.is_empty()).then_some("ZONE"));
     output::write(output::table(&head, rows.collect()).as_bytes())
 }
 
@@ -93,23 +98,35 @@ pub(crate) async fn leave(common: &Common, args: &Leave) -> Result<(), Stop> {
         false => Stop::call(&what, &error),
     };
     if args.force {
-        node.status(member.id).await.map_err(failed)?;
         await_majority(&node).await.map_err(|problem| {
+            if !node.members().iter().any(|it| it.id == member.id && it.connected) {
+                return silent(&node, &member);
+            }
             let line = format!("\"{}\" stays, since --force does not help: {problem}", member.name);
             Stop::new(Code::Refused, line)
         })?;
     }
     let status = node.tell_to_leave(member.id, args.force).await.map_err(failed)?;
-    let gives_up =
-        if args.force && !common.json { away(&node, &here(&node, &status)) } else { Vec::new() };
-    let mut leave = Leaving { node: &node, member, gives_up };
+    let reachable = here(&node, &status);
+    if let Some(reason) = status.stays {
+        return Err(refused(&node, &member, reason, &reachable));
+    }
+    let mut gives_up =
+        if args.force && !common.json { away(&node, &reachable) } else { Vec::new() };
+    gives_up.retain(|other| other.id != member.id);
+    let mut leave = Leaving { node: &node, member, force: args.force, gives_up };
     let time_limit = common.timeout_or(Duration::from_secs(10));
     let mut stuck_since = Instant::now();
     let mut look = tokio::time::interval(LOOK);
+    // When to explain that the table has not changed.
+    let mut warn_at = Some(Instant::now() + WARN_AFTER);
     while is_listed(&node, &leave.member) {
         let event = tokio::select! {
             event = events.next() => event,
             _ = look.tick() => {
+                if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
+                    leave.warn_of_absent_targets();
+                }
                 if leave.goes_on().await? {
                     stuck_since = Instant::now();
                 } else if stuck_since.elapsed() >= time_limit {
@@ -118,6 +135,9 @@ pub(crate) async fn leave(common: &Common, args: &Leave) -> Result<(), Stop> {
                 continue;
             }
         };
+        if matches!(event, Some(Event::DirectoryChanged { .. })) {
+            warn_at = Some(Instant::now() + WARN_AFTER);
+        }
         match event {
             Some(Event::DirectoryChanged { table }) if !common.json => {
                 leave.report_declared_dead()?;
@@ -138,6 +158,22 @@ pub(crate) async fn leave(common: &Common, args: &Leave) -> Result<(), Stop> {
     }
     leave.report_declared_dead()?;
     report_left(common, &node, &leave.member.name, args.force).await
+}
+
+/// Starts the removal of a member that is down, without waiting for its replicas to move.
+pub(crate) async fn remove(node: &Node, name: &str) -> Result<(), Stop> {
+    let member = find(&node.members(), name)?;
+    if member.connected {
+        return Err(Stop::new(Code::No, format!("\"{name}\" is up: use `ring leave`")));
+    }
+    match node.tell_to_leave(member.id, false).await {
+        Ok(status @ MemberStatus { stays: Some(reason), .. }) => {
+            Err(refused(node, &member, reason, &here(node, &status)))
+        }
+        Ok(_) => Ok(()),
+        Err(Error::Failed(Failure::Deadline)) => Err(silent(node, &member)),
+        Err(error) => Err(Stop::call(&format!("removal of \"{name}\""), &error)),
+    }
 }
 
 /// Reports that a member has left. A forced leave succeeds only if all shards have a majority.
@@ -171,6 +207,7 @@ pub(crate) fn find(members: &[Member], name: &str) -> Result<Member, Stop> {
 struct Leaving<'a> {
     node: &'a Node,
     member: Member,
+    force: bool,
     /// The members that were down at the start, which `--force` removes. They are printed once the
     /// registry has removed them.
     gives_up: Vec<Member>,
@@ -182,7 +219,16 @@ impl Leaving<'_> {
     /// # Errors
     /// The member cannot leave. The error gives the reason.
     async fn goes_on(&self) -> Result<bool, Stop> {
-        let status = self.node.status(self.member.id).await.unwrap_or_default();
+        let id = self.member.id;
+        let is_up = self.node.members().iter().any(|member| member.id == id && member.connected);
+        let mut status = MemberStatus::default();
+        if is_up {
+            status = self.node.status(id).await.unwrap_or_default();
+        }
+        // A member that was down, or has restarted, does not know of the request.
+        if status.stays.is_none() && !self.is_taken_up() {
+            status = self.node.tell_to_leave(id, self.force).await.unwrap_or_default();
+        }
         let here = here(self.node, &status);
         if let Some(reason) = status.stays {
             return Err(refused(self.node, &self.member, reason, &here));
@@ -190,6 +236,21 @@ impl Leaving<'_> {
         let is_free =
             |table: Arc<Table>| health::holding_up(&table, &here, self.member.id).is_empty();
         Ok(self.is_taken_up() && self.node.directory().is_some_and(is_free))
+    }
+
+    /// Names the members that are down, and are to hold a replica of a shard that is moving.
+    fn warn_of_absent_targets(&self) {
+        let Some(table) = self.node.directory() else { return };
+        let moving = || table.groups.iter().filter(|group| !group.settled);
+        let mut absent = away(self.node, &here(self.node, &MemberStatus::default()));
+        absent.retain(|it| moving().flat_map(|group| &group.voters).any(|to| to.member == it.id));
+        if !absent.is_empty() {
+            say(&format!(
+                "replicas may be waiting for {}: start each member that is down, or remove it with \
+                 `ring leave`",
+                names(&absent)
+            ));
+        }
     }
 
     /// Whether the registry has accepted or completed the leave.
@@ -247,7 +308,9 @@ fn standing_of(node: &Node, id: MemberId) -> Option<Standing> {
 /// `status`, and the peers connected to that member.
 pub(crate) fn here(node: &Node, status: &MemberStatus) -> BTreeSet<MemberId> {
     let connected = node.members().into_iter().filter(|member| member.connected);
-    let said = status.connected.iter().copied().chain([status.member]);
+    // The status of a member that is down comes from the registry, and has no uptime.
+    let sender = (status.uptime > 0).then_some(status.member);
+    let said = status.connected.iter().copied().chain(sender);
     connected.map(|member| member.id).chain(said).collect()
 }
 
@@ -287,7 +350,9 @@ fn refused(node: &Node, member: &Member, reason: ChangeRefused, here: &BTreeSet<
     let why = match (reason, majority_lost(node, member, here)) {
         (ChangeRefused::NoMajority | ChangeRefused::LastMember, Some(lost)) => lost,
         (ChangeRefused::NoMajority, None) => {
-            let away = names(&away(node, here));
+            let mut away = away(node, here);
+            away.retain(|other| other.id != member.id);
+            let away = names(&away);
             format!(
                 "with {away} down, there would be no majority without \"{name}\": start {away} \
                  first, or use --force, which removes {away} too and may leave the data on a \
@@ -305,28 +370,16 @@ fn refused(node: &Node, member: &Member, reason: ChangeRefused, here: &BTreeSet<
     Stop::new(Code::Refused, format!("\"{name}\" cannot leave: {why}"))
 }
 
-/// The error for a member that is unreachable, and so cannot be asked to leave. The remedy depends
-/// on how many other members are available to take its replicas.
+/// The error for a member that is down, if the registry or a shard has no majority without it.
 fn silent(node: &Node, member: &Member) -> Stop {
     let here = here(node, &MemberStatus::default());
-    let replicas = usize::try_from(node.replication()).unwrap_or(usize::MAX);
-    let others = node.members().into_iter();
-    let others = others.filter(|m| m.standing == Standing::Active && m.id != member.id);
-    let way_out = if let Some(lost) = majority_lost(node, member, &here) {
-        lost
-    } else if others.count() >= replicas {
+    let way_out = majority_lost(node, member, &here).unwrap_or_else(|| {
         String::from(
-            "start it, or wait: its replicas move to other members automatically once its \
-             --replace-after has passed",
+            "start it, or check `ring status`; a registry of release 0.3.0 removes a member only \
+             once its --replace-after has passed",
         )
-    } else {
-        String::from(
-            "start it, or start a new member, which takes over the replicas once the old member's \
-             --replace-after has passed",
-        )
-    };
-    let line =
-        format!("\"{}\" does not answer, so it cannot be asked to leave: {way_out}", member.name);
+    });
+    let line = format!("\"{}\" does not answer, and cannot be removed: {way_out}", member.name);
     Stop::new(Code::Unreachable, line)
 }
 
@@ -409,3 +462,4 @@ fn standing(standing: Standing) -> &'static str {
 /// While a command waits for replicas to move, it checks at this interval whether the moves are
 /// blocked.
 pub(crate) const LOOK: Duration = Duration::from_millis(200);
+const WARN_AFTER: Duration = Duration::from_secs(3);

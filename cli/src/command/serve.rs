@@ -45,6 +45,10 @@ pub(crate) struct Serve {
     /// This member's share of the shards, relative to the other members' weights [default: 1]
     #[arg(long, value_name = "W")]
     pub(crate) weight: Option<u16>,
+    /// A name for the members that may fail together; each shard's replicas are spread over the
+    /// zones [default: a zone of its own]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) zone: Option<String>,
     /// Move a member's replicas to other members after it has been down for this long [default: 5m]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) replace_after: Option<Duration>,
@@ -302,6 +306,7 @@ fn options(common: &Common, args: &Serve) -> Result<Options, Stop> {
         gossip: !args.no_gossip,
         advertise: args.advertise.clone(),
         weight: args.weight.unwrap_or(default.weight),
+        zone: args.zone.clone(),
         listen: args.listen.clone(),
         data,
         keys: keys.map_err(|stop| args.origins.place("keys", stop))?,

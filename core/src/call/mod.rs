@@ -20,6 +20,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
+use crate::disk::DiskFull;
 use crate::ids::{CursorId, GroupId, MemberId, RequestId, Revision, Token};
 use crate::shard::backup::command::BackupStep;
 use crate::shard::command::{Change, Changed, Expect, Page, PartitionInfo};
@@ -157,7 +158,8 @@ pub enum Action {
     },
     /// Requests that a member leave the cluster. Its replicas move to other members, and then the
     /// leaving member emits `Event::Left`. Returns `Reply::Status` as soon as the member has
-    /// received the request. The call's partition is ignored.
+    /// received the request. If the member is down, the registry decides instead, and the status
+    /// has only `member`, `name` and `stays`. The call's partition is ignored.
     Leave {
         /// The member; it may be this one.
         member: MemberId,
@@ -516,6 +518,8 @@ pub enum Failure {
         /// True if the call was a write that had been sent.
         maybe: bool,
     },
+    /// The write would add data to a shard whose members lack disk space. It did not take effect.
+    DiskFull(Box<DiskFull>),
 }
 
 impl fmt::Display for Failure {
@@ -536,6 +540,7 @@ impl fmt::Display for Failure {
                 "a transaction keeps a key locked; the call had no effect: try again, and see \
                  in `ring status` which shard the transaction waits for"
             }
+            Self::DiskFull(full) => return full.fmt(f),
             Self::Malformed => "the shard refused the command as malformed",
             Self::Closed { maybe: true } => "the node closed: the call may have taken effect",
             Self::Closed { maybe: false } => "the node closed; the call had no effect",

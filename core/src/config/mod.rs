@@ -50,6 +50,9 @@ pub struct Config {
     /// This member's share of the shards, relative to the other members. A member with weight 0
     /// holds no replicas.
     pub weight: u16,
+    /// This member's zone: a name for the members that may fail together. Replicas are spread over
+    /// the zones. A member without a zone is a zone of its own.
+    pub zone: Option<String>,
     /// Whether the application receives an event as soon as this member gains or loses ownership of
     /// keys.
     pub watch_ring: bool,
@@ -424,6 +427,7 @@ impl Default for Config {
             expect: None,
             address: String::new(),
             weight: 1,
+            zone: None,
             watch_ring: true,
             gossip: None,
             tags: Vec::new(),

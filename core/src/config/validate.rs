@@ -26,6 +26,16 @@ pub(crate) fn validate(config: &Config) -> Result<(), ConfigError> {
         }
     }
     check_text("address", &config.address)?;
+    if let Some(zone) = &config.zone {
+        check_text("zone", zone)?;
+        if zone.is_empty() {
+            return wrong("zone", String::from("empty; 1 to 255 bytes are allowed"));
+        }
+        // It would look like another zone, and count as a separate one.
+        if zone.trim() != zone {
+            return wrong("zone", format!("{zone:?} begins or ends with white space: remove it"));
+        }
+    }
     validate_limits(&config.limits)?;
     validate_timers(&config.timers)?;
     if config.client {

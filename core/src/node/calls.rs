@@ -140,8 +140,7 @@ impl Node {
                 self.router.status(now, request, deadline, member, Leave::No);
             }
             Action::Leave { member, force } => {
-                let leave = if force { Leave::Forced } else { Leave::Drained };
-                self.router.status(now, request, deadline, member, leave);
+                self.route_leave(now, (request, deadline), member, force);
             }
         }
     }

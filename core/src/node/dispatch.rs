@@ -77,6 +77,8 @@ impl Node {
                 | Message::Offer { .. }
                 | Message::OfferResponse { .. }
                 | Message::Gather(_)
+                | Message::RegisterInZone { .. }
+                | Message::Disk { .. }
         );
         if of_member && (from.is_client() || self.config.client) {
             return Some("a members-only message was sent by or to a client");
@@ -90,6 +92,8 @@ impl Node {
                 | Message::ChangeRefused(_)
                 | Message::Version(_)
                 | Message::Replication(_)
+                | Message::Zones(_)
+                | Message::RemovalRefused { .. }
         ) {
             return Some("a client sent a registry update");
         }
@@ -103,6 +107,9 @@ impl Node {
     }
 
     fn on_raft_message(&mut self, now: Instant, from: MemberId, message: RaftMessage) {
+        if !self.admit_message(&message.body) {
+            return;
+        }
         let (id, term) = (message.group, message.term);
         let is_transfer = matches!(message.body, Body::TimeoutNow);
         self.with_group(now, id, |group, fx| group.raft.on_message(now, from, message, fx));
@@ -111,6 +118,7 @@ impl Node {
         }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each message")]
     pub(super) fn on_peer_message(&mut self, now: Instant, from: MemberId, message: Message) {
         if let Some(what) = self.breach(from, &message) {
             self.peer_fault(Some(from), what);
@@ -188,8 +196,18 @@ impl Node {
             Message::Version(version) => self.learn_version(now, version),
             Message::SetReplication(requested) => self.on_set_replication(from, requested),
             Message::Replication(setting) => self.on_replication(now, from, setting),
+            Message::Zones(zones) => self.on_zones(from, zones),
+            Message::Remove { member, force } => self.on_remove(from, member, force),
+            Message::RemovalRefused { member, force, reason } => {
+                self.on_removal_refused((member, force), reason);
+            }
+            Message::Disk { disk, level } => self.on_disk(now, from, disk, level),
+            Message::DiskFull { group, session, seqs, full } => {
+                self.router.on_disk_full(group, session, &seqs, &full);
+            }
             Message::Table(_)
             | Message::TableVersion(_)
+            | Message::RegisterInZone { .. }
             | Message::Register { .. }
             | Message::Leave { .. }
             | Message::Settled { .. }

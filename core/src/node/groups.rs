@@ -423,8 +423,7 @@ impl Node {
         if self.persist.under_way || !(grown || held) {
             return;
         }
-        self.persist.under_way = true;
-        self.outputs.0.push(Output::Store(StoreTask::Persist));
+        self.sync_store();
     }
 
     /// The total size of the in-memory Raft logs, in bytes, above which they are compacted.
@@ -435,6 +434,8 @@ impl Node {
     /// Compacts the Raft logs after the store has become durable up to these indexes.
     pub(super) fn on_persisted(&mut self, now: Instant, states: &[StoreState]) {
         self.persist.under_way = false;
+        self.disks.on_synced();
+        let retained_max = self.retained_bytes_max() / self.groups.len().max(1);
         let tail_bytes = self.config.limits.log_tail_bytes;
         let memory_max = self.log_memory_max();
         let is_early = self.persist.compaction.is_syncing();
@@ -450,11 +451,12 @@ impl Node {
             self.with_group(now, id, |group, fx| {
                 group.persisted = group.persisted.max(state.index);
                 let mut target = group.compaction_target(if pins { 0 } else { tail_bytes });
-                // Keep the entries that a replica needs to catch up, as long as they fit in memory.
+                // Keep the entries that a replica needs to catch up, as long as they fit in memory
+                // and on the disk.
                 if let Some(floor) = group.raft.needed_index(now, is_early)
                     && group.raft.log().bytes() < memory_max
                 {
-                    target = target.min(floor.max(group.raft.log().cut_index()));
+                    target = target.min(floor.max(group.compaction_target(retained_max)));
                 }
                 let compacts = target > group.raft.log().cut_index();
                 if pins {

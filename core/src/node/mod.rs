@@ -27,11 +27,14 @@
 //! | `ring.rs` | finds the owner of a key |
 //! | `registry.rs` | runs the registry controller, and applies the registry's table |
 //! | `replication.rs` | calls that read and set the number of replicas |
+//! | `zones.rs` | propagates the members' zones |
+//! | `removal.rs` | removes a member that is down |
 //! | `version.rs` | the newest entry version that all members support |
 //! | `groups.rs` | drives the replicas: effects, snapshots, Raft log compaction |
 //! | `data_loss.rs` | reports duplicate members and lost acknowledged writes |
 //! | `transfer.rs` | throttles outgoing snapshots |
 //! | `wal.rs` | compacts the WAL on request |
+//! | `disk.rs` | keeps a member running on a disk that fills up |
 //! | `writes.rs` | the leader's side of writes |
 //! | `rounds.rs` | batches the proposals of all leaders on this member |
 //! | `reads.rs` | queries that this member has received and not yet answered |
@@ -52,6 +55,7 @@
 mod bootstrap;
 mod calls;
 mod data_loss;
+mod disk;
 mod dispatch;
 mod group_set;
 mod groups;
@@ -65,6 +69,7 @@ mod rate_limit;
 mod readiness;
 mod reads;
 mod registry;
+mod removal;
 pub(crate) mod replica;
 mod replication;
 mod requests;
@@ -87,6 +92,7 @@ mod version;
 mod view;
 mod wal;
 mod writes;
+mod zones;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -102,7 +108,7 @@ use crate::ids::{Boot, CursorId, GroupId, LogSeq, MemberId, ReadId, RequestId};
 use crate::io::{Input, Output, Wakeup};
 use crate::raft::message::{Beat, BeatAnswer};
 use crate::registry::genesis::Genesis;
-use crate::registry::{ChangeRefused, Director, Table};
+use crate::registry::{ChangeRefused, Director, Table, Zones};
 use crate::request::Requests;
 use crate::ring::RingView;
 use crate::rng::Rng;
@@ -120,11 +126,13 @@ use crate::wal::record::{Checkpoint, GroupCheckpoint, Record};
 use crate::wire::message::{BeatOf, Message};
 use bootstrap::DiscoveryState;
 use data_loss::Losses;
+use disk::Disks;
 use group_set::GroupSet;
 use link::Links;
 use membership::Alive;
 use offers::Offers;
 use reads::{OpenScan, Reads};
+use removal::Removals;
 use replica::Group;
 use replication::Replicating;
 use responses::Responses;
@@ -218,6 +226,7 @@ pub struct Node {
     unstored_batches: VecDeque<(LogSeq, u64)>,
     unstored_bytes: u64,
     persist: Persist,
+    disks: Disks,
     /// Bytes of pending proposals over all groups, as counted in each group's last turn.
     proposals_bytes: usize,
     peer_faults: u64,
@@ -226,6 +235,9 @@ pub struct Node {
     table: Option<Table>,
     controller: Director,
     replicating: Replicating,
+    /// The newest zones that this node has received.
+    zones: Zones,
+    removals: Removals,
     /// The registry controller has work to do.
     registry_due: bool,
     own: OwnCalls,
@@ -405,6 +417,7 @@ impl Node {
             self.router.deadline(),
             self.rounds.deadline(),
             self.replicating.deadline(),
+            self.removals.deadline(),
             self.early_deadline(),
             self.coordinator.deadline(),
             self.consumer.deadline(),

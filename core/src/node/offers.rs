@@ -26,6 +26,7 @@ use core::mem;
 
 use super::Node;
 use crate::caps::Cap;
+use crate::disk::DiskLevel;
 use crate::ids::{GroupId, LogIndex, MemberId, ReplicaId, Term};
 use crate::registry::genesis::Genesis;
 use crate::time::{Instant, Now};
@@ -101,7 +102,8 @@ impl Node {
         if has_backlog && now < self.offers.until {
             return;
         }
-        let is_behind = self.is_being_filled(now) || has_backlog;
+        let is_behind =
+            self.is_being_filled(now) || has_backlog || self.disks.level() != DiskLevel::Normal;
         for (id, (leader, term)) in mem::take(&mut self.offers.received) {
             let fitness = match self.obstacle(now, id, (leader, term)) {
                 Some(obstacle) => obstacle,
@@ -189,7 +191,8 @@ impl Node {
     }
 
     fn transfer_to_preferred(&mut self, now: Instant, id: GroupId, to: ReplicaId) {
-        if !self.caps.is_reached(Cap::LeaderTransfers, self.offers.transfers, TRANSFERS_MAX) {
+        let most = TRANSFERS_MAX.max(self.groups.len() / TRANSFERRED_SHARE);
+        if !self.caps.is_reached(Cap::LeaderTransfers, self.offers.transfers, most) {
             self.offers.transfers += 1;
             self.transfer_leadership(now, id, to);
         }
@@ -211,5 +214,7 @@ impl Node {
 
 /// The protocol version that introduced offers.
 const OFFERS_SINCE: u16 = 7;
-/// The maximum number of transfers to preferred leaders that follow one [`Node::hand_over`].
+/// The maximum number of transfers to preferred leaders that follow one [`Node::hand_over`]. A
+/// member with many groups may transfer one in `TRANSFERRED_SHARE` of them instead.
 const TRANSFERS_MAX: usize = 4;
+const TRANSFERRED_SHARE: usize = 16;

@@ -309,6 +309,7 @@ impl Node {
                 self.send(member, Message::TableVersion(self.table_version()));
             }
             self.send_version(member);
+            self.introduce_disk(member);
             self.fail_calls_newer_than(member);
             self.on_discovery_link(member);
             if member.is_founder() && self.me.is_founder() {

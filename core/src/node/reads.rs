@@ -29,10 +29,13 @@ impl Node {
             return;
         }
         let is_watch = query.may_wait() || matches!(query, Query::Watch(_));
+        let continues = matches!(query, Query::ScanNext { .. } | Query::ScanClose { .. });
         // A quarantined replica must not serve entries that its group has lost. See data-loss rule
         // 5 in the `raft` module.
         let refuse = if self.groups.get(&id).is_none_or(|group| group.raft.is_cast_off()) {
             Some(AskError::NotReplica)
+        } else if linearizable && !continues && self.may_be_suspended(id) {
+            Some(AskError::NoLeader)
         } else if !self.reads.has_room(is_watch, self.config.limits.reads) {
             Some(AskError::Busy)
         } else if linearizable && self.is_cut_off_from_leader(id) {
@@ -46,7 +49,6 @@ impl Node {
         }
         let read = self.next_read;
         self.next_read = read.next();
-        let continues = matches!(query, Query::ScanNext { .. } | Query::ScanClose { .. });
         let cursor = match &query {
             Query::Scan(scan) => Some(scan.cursor),
             Query::ScanNext { cursor, .. } | Query::ScanClose { cursor } => Some(*cursor),

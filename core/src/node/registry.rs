@@ -19,8 +19,8 @@ use crate::ids::{GroupId, LogSeq, MemberId, RequestId, Revision, Term};
 use crate::io::Output;
 use crate::registry::genesis::Genesis;
 use crate::registry::{
-    Ask, Assignment, Change, ChangeRefused, Duty, Limited, Placement, Registration, Replication,
-    Standing, Step, Table,
+    Ask, Assignment, Change, ChangeRefused, Duty, Limited, Placement, Registration, Standing, Step,
+    Stored, Table, Zones, is_zone,
 };
 use crate::ring::ShardPlacement;
 use crate::shard::command::{Command, Expect, Query};
@@ -112,9 +112,13 @@ impl Node {
         }
         let Some(genesis) = &self.genesis else { return };
         let replicas = self.replicas_under(self.controller.replication());
-        self.controller.drive(now, |table| placed(table, genesis, replicas));
+        self.controller.drive_in_zones(now, |table, zones| placed(table, zones, genesis, replicas));
         for (member, reason) in self.controller.take_refused() {
             self.send(member, Message::ChangeRefused(reason));
+        }
+        for (removal, reason) in self.controller.take_refused_removals() {
+            let (member, force) = (removal.member, removal.force);
+            self.send(removal.requester, Message::RemovalRefused { member, force, reason });
         }
         let Some(ask) = self.controller.take_ask() else { return };
         let deadline = now + self.config.timers.retry * 10;
@@ -179,20 +183,22 @@ impl Node {
         &mut self,
         now: Instant,
         result: Result<Reply, Failure>,
-    ) -> Result<(Table, Option<Replication>, Revision), Failure> {
+    ) -> Result<(Stored, Revision), Failure> {
         let (Reply::Value(found), Some(genesis)) = (result?, &self.genesis) else {
             return Err(Failure::Malformed);
         };
         let Some((bytes, revision)) = found else {
-            return Ok((Table::of_genesis(genesis), None, Revision(0)));
+            let (table, zones) = (Table::of_genesis(genesis), Zones::default());
+            return Ok((Stored { table, replication: None, zones }, Revision(0)));
         };
-        let (table, replication) = Table::decode_with(&bytes).map_err(|what| {
+        let stored = Stored::decode(&bytes).map_err(|what| {
             self.peer_fault(None, what);
             Failure::Malformed
         })?;
-        self.take_replication(now, replication);
-        self.take_table(now, table.clone());
-        Ok((table, replication, revision))
+        self.take_replication(now, stored.replication);
+        self.take_zones(stored.zones.clone());
+        self.take_table(now, stored.table.clone());
+        Ok((stored, revision))
     }
 
     fn on_table_read(&mut self, now: Instant, result: Result<Reply, Failure>) {
@@ -209,6 +215,7 @@ impl Node {
         };
         if let Some(table) = self.controller.on_written(revision) {
             self.take_replication(now, self.controller.replication());
+            self.take_zones(self.controller.zones().clone());
             self.take_table(now, table);
         }
         self.registry_due = true;
@@ -221,11 +228,9 @@ impl Node {
         } else if let Message::TableVersion(version) = message {
             self.on_table_version(from, version);
         } else if let Message::Register { address, weight } = message {
-            if !self.is_too_old_to_register(from)
-                && let Some(registration) = self.registration(from, address, weight)
-            {
-                self.on_change(from, Change::Register(registration));
-            }
+            self.on_register(from, address, weight, None);
+        } else if let Message::RegisterInZone { address, weight, zone } = message {
+            self.on_register(from, address, weight, Some(zone));
         } else if let Message::Leave { force } = message {
             self.on_change(from, Change::Leave { member: from, force });
         } else if let Message::Settled { group, order } = message {
@@ -249,6 +254,20 @@ impl Node {
             if self.departure != Departure::Left {
                 self.event(Event::ChangeRefused { reason });
             }
+        }
+    }
+
+    fn on_register(&mut self, from: MemberId, address: String, weight: u16, zone: Option<String>) {
+        if zone.as_deref().is_some_and(|zone| !is_zone(zone)) {
+            return self.peer_fault(Some(from), "an invalid zone");
+        }
+        if !self.is_too_old_to_register(from)
+            && let Some(registration) = self.registration(from, address, weight)
+        {
+            // A restarted member registers until it has learned the stored zones again.
+            self.send_zones(from);
+            self.request_zone(from, zone);
+            self.on_change(from, Change::Register(registration));
         }
     }
 
@@ -303,9 +322,9 @@ impl Node {
     /// Handles a peer's table version. Clients and unregistered members request tables but never
     /// send them.
     pub(super) fn on_table_version(&mut self, from: MemberId, version: u64) {
-        // Send the replication factor first, so that the peer evaluates the table with the matching
-        // factor.
+        // Send the settings first, so that the peer evaluates the table with the matching ones.
         self.send_replication(from);
+        self.send_zones(from);
         match &self.table {
             Some(table) if table.version > version && self.may_send_table() => {
                 let table = table.clone();
@@ -648,10 +667,14 @@ impl Node {
         let is_as_configured = |listed: &crate::registry::Registered| {
             listed.standing == Standing::Active
                 && listed.weight == weight
+                && self.zones.of(self.me) == self.own_zone().map(String::as_str)
                 && (address.is_empty() || listed.address == address)
         };
         if !listed.is_some_and(is_as_configured) {
-            self.send_to_registry(Message::Register { address, weight });
+            self.send_to_registry(match self.own_zone().cloned() {
+                Some(zone) => Message::RegisterInZone { address, weight, zone },
+                None => Message::Register { address, weight },
+            });
         }
     }
 
@@ -744,7 +767,17 @@ pub(super) fn former(recovered: &Recovered) -> BTreeSet<MemberId> {
 const FORMER_MAX: usize = 1024;
 
 /// The target placement of the shards on the active members.
-fn placed(table: &Table, genesis: &Genesis, replicas: u32) -> impl Placement + use<> {
-    let placement = ShardPlacement::new(table.active(), genesis.shards, replicas);
-    Limited { placement: move |group| placement.replicas(group).to_vec(), replicas }
+fn placed(
+    table: &Table,
+    zones: &Zones,
+    genesis: &Genesis,
+    replicas: u32,
+) -> impl Placement + use<> {
+    let placement =
+        ShardPlacement::in_zones(table.active(), |id| zones.of(id), genesis.shards, replicas);
+    Limited {
+        placement: move |group| placement.replicas(group).to_vec(),
+        replicas,
+        zones: zones.clone(),
+    }
 }

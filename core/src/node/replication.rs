@@ -90,8 +90,8 @@ impl Node {
         };
         match (self.take_stored(now, result), set) {
             (Err(failure), _) => self.end_replication(request, Err(failure)),
-            (Ok((_, stored, _)), None) => {
-                self.end_replication(request, Ok(self.replicas_under(stored)));
+            (Ok((stored, _)), None) => {
+                self.end_replication(request, Ok(self.replicas_under(stored.replication)));
             }
             (Ok(_), Some(replicas)) => {
                 let requested = Replication::after(self.replicating.known, replicas);

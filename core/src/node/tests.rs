@@ -12,6 +12,7 @@ mod backups;
 mod basics;
 mod bootstrap;
 mod copies;
+mod disk;
 mod election_timeout;
 mod expiry;
 mod failover;

@@ -69,7 +69,9 @@ impl Node {
             self.drive_rounds(now);
             self.drive_offers(now);
             self.drive_resignation(now);
+            self.drive_removals(now);
             self.settle(now);
+            self.drive_disk(now);
             self.load_next_chunk(now);
             self.drive_alive(now);
             self.drive_requests(now);
@@ -145,6 +147,7 @@ impl Node {
             self.send_bootstrap_report();
         }
         self.registry_tick(now);
+        self.disk_tick(now);
         self.drive_local_reads(now);
         self.time_out_old_reads(now);
         self.time_out_locked_reads(now);
@@ -215,6 +218,7 @@ impl Node {
             if let Some(batch) = self.log.seal() {
                 self.unstored_batches.push_back((batch.seq, batch.len));
                 self.unstored_bytes += batch.len;
+                self.disks.spend(batch.len);
                 batches.push(Output::Append(batch));
             }
             if !self.log.wants_segment() {

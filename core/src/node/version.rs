@@ -108,6 +108,12 @@ impl Node {
         u8::try_from(speaks).unwrap_or(u8::MAX).min(PAYLOAD_VERSION)
     }
 
+    /// Whether a peer can decode the messages of a version, and so can any gateway on the way.
+    pub(super) fn decodes(&self, peer: MemberId, version: u8) -> bool {
+        let is_direct = self.links.conn_of(peer).is_none_or(|conn| !conn.is_tunnel());
+        self.version_of(peer) >= version && (is_direct || self.versions.cluster >= version)
+    }
+
     /// Sends the cluster version to a node. An older client receives the newest version that it
     /// supports.
     pub(super) fn send_version(&mut self, to: MemberId) {

@@ -5,13 +5,14 @@ use alloc::vec::Vec;
 
 use super::Node;
 use super::replica::Group;
+use crate::disk::{DiskLevel, DiskSpace};
 use crate::event::Peer;
 use crate::ids::{Boot, ConnId, GroupId, LogIndex, LogSeq, MemberId, len_usize};
 use crate::membership::Membership;
 use crate::outstanding::Outstanding;
 use crate::raft::Raft;
 use crate::registry::genesis::Genesis;
-use crate::registry::{Registered, Table};
+use crate::registry::{Registered, Table, Zones};
 use crate::ring::RingView;
 use crate::shard::topic::ProcCounts;
 use crate::shard::transaction::TransactionCounts;
@@ -164,6 +165,25 @@ impl<'a> View<'a> {
         self.0.persist.compaction.is_running()
     }
 
+    /// This member's disk and its level, once [`Node::set_disk_space`] has reported it.
+    #[must_use]
+    pub fn disk(&self) -> Option<(DiskSpace, DiskLevel)> {
+        self.0.disks.own()
+    }
+
+    /// The bytes that the store may have to write before the WAL can shrink. Merges must leave this
+    /// much of the disk free.
+    #[must_use]
+    pub fn owed_bytes(&self) -> u64 {
+        self.0.owed_bytes()
+    }
+
+    /// The members' zones, as far as this node knows them.
+    #[must_use]
+    pub fn zones(&self) -> &'a Zones {
+        &self.0.zones
+    }
+
     /// Counters of the transactions in this member's replicas.
     #[must_use]
     pub fn transactions(&self) -> TransactionCounts {
@@ -181,6 +201,13 @@ impl<'a> View<'a> {
     pub fn procs(&self) -> ProcCounts {
         let led = self.0.groups.values().filter(|group| group.raft.is_leader());
         led.map(|group| group.news.procs).fold(ProcCounts::default(), ProcCounts::plus)
+    }
+
+    /// The largest number of topics, and of procs, in any shard that this member leads.
+    #[must_use]
+    pub fn fullest_shards(&self) -> (u32, u32) {
+        let led = self.0.groups.values().filter(|group| group.raft.is_leader());
+        led.fold((0, 0), |most, it| (most.0.max(it.news.topics), most.1.max(it.news.procs.procs)))
     }
 
     /// The number of pending application calls.
@@ -240,6 +267,7 @@ impl<'a> View<'a> {
         all.add("unstored bytes", len_usize(node.unstored_bytes));
         all.add("bytes of proposals", node.proposals_bytes);
         all.add("replicas to drop", node.dropping.len() + node.drops.len());
+        all.add("removals", node.removals.len());
         all.add("store syncs", node.persist.under_way.into());
         node.groups.values().for_each(|group| group.count_outstanding(all));
         node.router.count_outstanding(all);

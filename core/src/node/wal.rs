@@ -50,10 +50,16 @@ impl Node {
         let wal = &mut self.persist.compaction;
         wal.left_bytes = wal.left_bytes.min(self.log.bytes());
         if wal.is_wanted && !self.persist.under_way {
-            (wal.is_wanted, wal.is_syncing, self.persist.under_way) = (false, true, true);
+            (wal.is_wanted, wal.is_syncing) = (false, true);
             self.log.end_segment();
-            self.outputs.0.push(Output::Store(StoreTask::Persist));
+            self.sync_store();
         }
+    }
+
+    pub(super) fn sync_store(&mut self) {
+        self.persist.under_way = true;
+        self.disks.on_sync_begun();
+        self.outputs.0.push(Output::Store(StoreTask::Persist));
     }
 
     /// Notes which WAL batch completes the compaction, after the Raft logs have been compacted

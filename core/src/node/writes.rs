@@ -1,13 +1,17 @@
 //! The leader's side of writes: opens sessions and stages commands for the next entry.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
 use super::Node;
+use super::disk::Admission;
+use crate::disk::DiskFull;
 use crate::ids::{GroupId, MemberId, Seq, SessionId};
+use crate::router::encode;
 use crate::shard::PAYLOAD_VERSION;
-use crate::shard::command::version_of;
+use crate::shard::command::{Command, version_of};
 use crate::time::Instant;
 use crate::wire::message::Message;
 
@@ -38,12 +42,12 @@ impl Node {
         commands: Vec<(Seq, Bytes)>,
     ) {
         let bytes_max = self.room_for(id);
-        let Some(group) = self.groups.get_mut(&id).filter(|group| group.raft.is_leader()) else {
-            self.answer_not_leader(from, id);
-            return;
-        };
+        if !self.groups.get(&id).is_some_and(|group| group.raft.is_leader()) {
+            return self.answer_not_leader(from, id);
+        }
         let version = self.versions.cluster;
-        for command in commands {
+        let mut refused: Option<(Vec<Seq>, Box<DiskFull>)> = None;
+        for mut command in commands {
             // The command needs a newer cluster version than this member knows. The sender retries
             // later, and by then this member should have learned of the upgrade.
             if version < PAYLOAD_VERSION && version_of(&command.1) > version {
@@ -54,6 +58,18 @@ impl Node {
                 self.peer_fault(Some(from), "a command too large for a Raft append");
                 break;
             }
+            match self.admit_to_disk(id, &command.1) {
+                Admission::Accept => {}
+                Admission::Delay => {
+                    self.send(from, Message::Busy { group: id });
+                    break;
+                }
+                Admission::Refuse(full) => {
+                    refused.get_or_insert((Vec::new(), full)).0.push(command.0);
+                    command.1 = Bytes::from(encode(&Command::Skip));
+                }
+            }
+            let group = self.groups.get_mut(&id).expect("this member leads the group");
             // Large commands leave room for small ones, such as lease renewals.
             let reserve = if command.1.len() >= SMALL_RESERVE / 4 { SMALL_RESERVE } else { 0 };
             if !group.stage_command(
@@ -68,6 +84,9 @@ impl Node {
                 self.send(from, Message::Busy { group: id });
                 break;
             }
+        }
+        if let Some((seqs, full)) = refused.filter(|_| self.decodes_disk_full(from)) {
+            self.send(from, Message::DiskFull { group: id, session, seqs, full });
         }
         self.dirty.insert(id);
     }
@@ -90,7 +109,7 @@ impl Node {
         // commit without this disk, so nothing else would apply backpressure.
         let unstored = usize::try_from(self.unstored_bytes).unwrap_or(usize::MAX);
         let held = (self.proposals_bytes - own).saturating_add(unstored.saturating_sub(own));
-        self.config.limits.proposal_bytes.saturating_sub(held)
+        self.config.limits.proposal_bytes.min(self.disks.proposal_bytes_max()).saturating_sub(held)
     }
 
     fn answer_not_leader(&mut self, to: MemberId, group: GroupId) {

@@ -16,6 +16,7 @@
 //! | `election.rs` | pre-vote, vote, leadership transfer |
 //! | `failover.rs` | fast failover: an early election when the connection to the leader closes |
 //! | `replication.rs` | appends, commit, heartbeats, check-quorum, membership changes |
+//! | `flow.rs` | suspends replication to a follower without disk space |
 //! | `read_index.rs` | ReadIndex |
 //! | `snapshot.rs` | sending and receiving a snapshot |
 //! | `data_loss.rs` | the rules for members that have lost acknowledged writes |
@@ -31,6 +32,7 @@ mod data_loss;
 mod effects;
 mod election;
 mod failover;
+mod flow;
 pub mod log;
 pub mod message;
 pub mod quorum;
@@ -55,6 +57,7 @@ use data_loss::DataLossState;
 pub use data_loss::Loss;
 pub use effects::{Effects, Install};
 use failover::Failover;
+pub(crate) use flow::Flow;
 use log::Log;
 use message::{Body, Entry, EntryBody, Membership, Message, Replica};
 use snapshot::{Installing, Receiving, Sending};
@@ -189,6 +192,7 @@ struct Progress {
     /// The next index to send.
     next: LogIndex,
     mode: Mode,
+    flow: Flow,
     /// Time of the last message from the replica in this term.
     heard: Instant,
     /// The last heartbeat round that the replica responded to.

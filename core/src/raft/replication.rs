@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::message::{Beat, BeatAnswer, Body, Entry, EntryBody, Membership, Replica};
 use super::snapshot::Sending;
-use super::{Effects, Loss, Mode, Progress, ProposeRefused, Raft, State};
+use super::{Effects, Flow, Loss, Mode, Progress, ProposeRefused, Raft, State};
 use crate::ids::{LogIndex, ReplicaId, Term};
 use crate::time::Instant;
 
@@ -243,7 +243,7 @@ impl Raft {
         // response was lost. Probe once per tick.
         let overdue =
             progress.tick_round > progress.sent_round && answer.round >= progress.tick_round;
-        if overdue {
+        if overdue && (progress.flow == Flow::Open || matches!(progress.mode, Mode::Snapshot(_))) {
             match &mut progress.mode {
                 // Heartbeats overtake entries, so unacknowledged entries may just be late. Resend
                 // them only after the follower has reported them missing.
@@ -259,6 +259,12 @@ impl Raft {
                     self.send_probe(sender, prev_index, fx);
                 }
                 Mode::Replicate { .. } => {}
+                Mode::Snapshot(sending)
+                    if progress.flow == Flow::SmallSnapshots
+                        && sending.chunk_message().is_some() =>
+                {
+                    progress.end_snapshot(fx);
+                }
                 Mode::Snapshot(sending) => {
                     progress.sent_round = round;
                     if let Some(body) = sending.chunk_message() {
@@ -391,7 +397,7 @@ impl Raft {
                     }
                     Mode::Snapshot(_) => true,
                 };
-                if full {
+                if full || progress.flow != Flow::Open {
                     break;
                 }
                 let prev_index = progress.next.prev();
@@ -429,7 +435,7 @@ impl Raft {
         }
     }
 
-    fn begin_snapshot(&mut self, replica: ReplicaId, fx: &mut Effects) {
+    pub(super) fn begin_snapshot(&mut self, replica: ReplicaId, fx: &mut Effects) {
         let id = crate::ids::SnapshotId(self.rng.next());
         let State::Leader(leader) = &mut self.state else {
             return;
@@ -537,6 +543,7 @@ impl Raft {
                 confirmed: LogIndex(0),
                 next,
                 mode: Mode::Probe { sent: false },
+                flow: Flow::Open,
                 heard: now,
                 round: 0,
                 sent_round: 0,

@@ -9,7 +9,7 @@
 use bytes::Bytes;
 
 use super::message::{Body, Replica};
-use super::{Effects, Install, Mode, Raft, State};
+use super::{Effects, Flow, Install, Mode, Raft, State};
 use crate::ids::{LogIndex, SnapshotId, Term};
 use crate::outstanding::Outstanding;
 use crate::store::StoreState;
@@ -138,6 +138,7 @@ impl Raft {
                 let held = progress.matched.max(progress.confirmed);
                 let is_brought_up = (of_voters || learners.contains(&progress.replica))
                     && held > LogIndex(0)
+                    && progress.flow == Flow::Open
                     && now.since(progress.heard) < self.settings.election_max;
                 is_brought_up.then_some(held)
             }

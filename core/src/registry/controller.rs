@@ -2,13 +2,15 @@
 //! *table*, which lists the members and the replicas assigned to them.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::plan::{Change, ChangeRefused, Placement, Registration};
 use super::replication::{Cautious, Replication};
-use super::table::{Registered, Standing, Table};
-use crate::ids::{GroupId, MemberId, Revision, Term};
+use super::table::{Registered, Standing, Stored, Table};
+use super::zones::Zones;
+use crate::ids::{GroupId, MemberId, Revision, Term, len_u64};
 use crate::time::Instant;
 
 /// The registry controller. It issues *orders* (target memberships of Raft groups) while its node
@@ -30,6 +32,15 @@ pub struct Director {
     replication: Option<Replication>,
     /// The requested replication factor to evaluate next.
     requested: Option<Replication>,
+    /// The zones stored with the table in `stage`.
+    zones: Zones,
+    /// The zones of the registrations in `changes`.
+    requested_zones: BTreeMap<MemberId, Option<String>>,
+    /// Requested removals of members that are down.
+    removals: BTreeSet<Removal>,
+    refused_removals: Vec<(Removal, ChangeRefused)>,
+    /// Until this time, settled orders alone cause no new table.
+    quiet_until: Instant,
     /// Requested changes that are not in the table yet, without duplicates.
     changes: VecDeque<Change>,
     /// Rejections to send to the requesters.
@@ -47,6 +58,14 @@ pub struct Director {
     stalled: BTreeSet<GroupId>,
 }
 
+/// A request to remove a member that is down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Removal {
+    pub(crate) requester: MemberId,
+    pub(crate) member: MemberId,
+    pub(crate) force: bool,
+}
+
 /// The registry controller's timeouts and limits.
 #[doc(alias = "ControllerSettings")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -57,7 +76,7 @@ pub struct Settings {
     /// Time after which a new member may take the name of an unreachable member. This time is
     /// longer than the time needed to reconnect after a broken link.
     pub name_after: Duration,
-    /// Maximum number of orders in progress at once.
+    /// Maximum number of orders in progress at once, for every 128 shards.
     pub moving_max: u64,
     /// Maximum number of registered members.
     pub members_max: usize,
@@ -97,6 +116,10 @@ pub enum Ask {
 
 /// Maximum number of queued changes.
 const CHANGES_MAX: usize = 4096;
+/// A table grows with the shards, and each version goes to every node. For each further multiple of
+/// this number of shards, a version therefore moves more shards, and follows [`PAUSE`] later.
+const SHARDS_PER_STEP: u64 = 128;
+const PAUSE: Duration = Duration::from_millis(50);
 
 impl Director {
     /// Creates an idle controller.
@@ -108,6 +131,11 @@ impl Director {
             stage: Stage::Idle,
             replication: None,
             requested: None,
+            zones: Zones::default(),
+            requested_zones: BTreeMap::new(),
+            removals: BTreeSet::new(),
+            refused_removals: Vec::new(),
+            quiet_until: Instant(0),
             changes: VecDeque::new(),
             refused: Vec::new(),
             presence: BTreeMap::new(),
@@ -130,6 +158,9 @@ impl Director {
         // The requesters retry with the next leader.
         self.changes.clear();
         self.requested = None;
+        self.requested_zones.clear();
+        self.removals.clear();
+        self.refused_removals.clear();
         self.refused.clear();
         self.presence.clear();
         self.under_way.clear();
@@ -150,7 +181,7 @@ impl Director {
     pub fn settled_table(&self) -> Option<&Table> {
         let Stage::Ready { table, .. } = &self.stage else { return None };
         let is_settled = table.groups.iter().all(|assignment| assignment.settled);
-        (is_settled && self.changes.is_empty()).then_some(table)
+        (is_settled && self.changes.is_empty() && self.removals.is_empty()).then_some(table)
     }
 
     /// Queues a change. It is dropped if the leader changes or the queue is full.
@@ -165,6 +196,25 @@ impl Director {
         if self.leads() && self.requested.is_none_or(|kept| kept.serial < requested.serial) {
             self.requested = Some(requested);
         }
+    }
+
+    /// Sets the zone of a member whose registration is queued.
+    pub(crate) fn request_zone(&mut self, member: MemberId, zone: Option<String>) {
+        if self.leads() && self.requested_zones.len() < CHANGES_MAX {
+            self.requested_zones.insert(member, zone);
+        }
+    }
+
+    /// Queues the removal of a member. It is dropped unless the member is then unreachable.
+    pub(crate) fn request_removal(&mut self, requester: MemberId, member: MemberId, force: bool) {
+        if self.leads() && self.removals.len() < CHANGES_MAX {
+            self.removals.insert(Removal { requester, member, force });
+        }
+    }
+
+    /// The zones stored with the table that was read last or is being written.
+    pub(crate) fn zones(&self) -> &Zones {
+        &self.zones
     }
 
     /// The replication factor stored with the table that was read last or is being written.
@@ -203,15 +253,16 @@ impl Director {
 
     /// Handles the result of [`Ask::Read`]; `None` if the read failed.
     pub fn on_read(&mut self, answer: Option<(Table, Revision)>) {
-        self.on_read_with(answer.map(|(table, revision)| (table, None, revision)));
+        let stored = |table| Stored { table, replication: None, zones: Zones::default() };
+        self.on_read_with(answer.map(|(table, revision)| (stored(table), revision)));
     }
 
-    /// Like `on_read`, with the replication factor that is stored beside the table.
-    pub(crate) fn on_read_with(&mut self, answer: Option<(Table, Option<Replication>, Revision)>) {
+    /// Like `on_read`, with the settings that are stored beside the table.
+    pub(crate) fn on_read_with(&mut self, answer: Option<(Stored, Revision)>) {
         if let Stage::Reading { asked } = &mut self.stage {
             match answer {
-                Some((table, replication, revision)) => {
-                    self.replication = replication;
+                Some((Stored { table, replication, zones }, revision)) => {
+                    (self.replication, self.zones) = (replication, zones);
                     self.stage = Stage::Ready { table, revision, is_idle: false };
                 }
                 None => *asked = false,
@@ -240,69 +291,125 @@ impl Director {
     /// placement. It may be called at any time. Each call produces at most one request, which
     /// [`Director::take_ask`] returns.
     pub fn drive<P: Placement>(&mut self, now: Instant, placement: impl Fn(&Table) -> P) {
+        self.drive_in_zones(now, |table, _| placement(table));
+    }
+
+    /// Like `drive`, with a placement that depends on the members' zones.
+    pub(crate) fn drive_in_zones<P: Placement>(
+        &mut self,
+        now: Instant,
+        placement: impl Fn(&Table, &Zones) -> P,
+    ) {
         self.apply_requested_replication();
         self.note_absent_members(now);
         self.note_stalled_members(now);
-        let Stage::Ready { table, revision, is_idle } = &mut self.stage else { return };
-        // The next table depends only on the current table and the changes.
-        if *is_idle && self.changes.is_empty() {
+        let Stage::Ready { table, revision, is_idle } = &self.stage else { return };
+        let is_settlement = |change: &Change| matches!(change, Change::Settle { .. });
+        // The next table depends only on the current table and the requests.
+        let can_wait = (*is_idle && self.changes.is_empty())
+            || (now < self.quiet_until && self.changes.iter().all(is_settlement));
+        if can_wait && self.removals.is_empty() {
             return;
         }
-        let mut next = table.clone();
-        let (presence, name_after) = (&self.presence, self.settings.name_after);
+        let (table, revision) = (table.clone(), *revision);
+        let mut zones = self.zones.clone();
+        let mut next = self.apply_requests(now, table.clone(), &mut zones, &placement);
+
+        let steps = (len_u64(next.groups.len()) / SHARDS_PER_STEP).max(1);
+        let moving_max = self.settings.moving_max.saturating_mul(steps);
+        let is_here = |member: &MemberId| self.presence.get(member) == Some(&None);
+        let placed = Cautious { placement: placement(&next, &zones), table: &next, is_here };
+        if let Some(advanced) = next.advanced(&placed, moving_max, &self.stalled) {
+            next = advanced;
+        }
+        let version = next.version.max(table.version + 1);
+        if self.zones.update(zones, &next, version) {
+            next.version = version;
+        }
+        // Revision 0 means that the cluster's first table has not been written yet.
+        if next != table || revision == Revision(0) {
+            self.stage = Stage::Writing { next, on: revision, asked: false };
+            self.quiet_until = now + PAUSE * u32::try_from(steps - 1).unwrap_or(u32::MAX);
+        } else {
+            self.stage = Stage::Ready { table, revision, is_idle: true };
+        }
+    }
+
+    /// Applies the queued changes and removals, and notes those that are refused.
+    fn apply_requests<P: Placement>(
+        &mut self,
+        now: Instant,
+        mut table: Table,
+        zones: &mut Zones,
+        placement: &impl Fn(&Table, &Zones) -> P,
+    ) -> Table {
+        let mut requested_zones = core::mem::take(&mut self.requested_zones);
+        while let Some(change) = self.changes.pop_front() {
+            match self.apply(now, &table, &change, &|table| placement(table, zones)) {
+                Ok(changed) => table = changed.unwrap_or(table),
+                Err(reason) => {
+                    self.refused.extend(change.asker().map(|asker| (asker, reason)));
+                    continue;
+                }
+            }
+            if let Change::Register(Registration { id, .. }) = change
+                && let Some(zone) = requested_zones.remove(&id)
+            {
+                zones.set(id, zone);
+            }
+        }
+        while let Some(removal) = self.removals.pop_first() {
+            let Removal { member, force, .. } = removal;
+            if !matches!(self.presence.get(&member), Some(Some(_))) {
+                continue;
+            }
+            let change = Change::Leave { member, force };
+            match self.apply(now, &table, &change, &|table| placement(table, zones)) {
+                Ok(changed) => table = changed.unwrap_or(table),
+                Err(reason) => self.refused_removals.push((removal, reason)),
+            }
+        }
+        table
+    }
+
+    /// Returns the table with the change applied, or `None` if it already reflects the change.
+    fn apply<P: Placement>(
+        &self,
+        now: Instant,
+        table: &Table,
+        change: &Change,
+        placement: &impl Fn(&Table) -> P,
+    ) -> Result<Option<Table>, ChangeRefused> {
+        let (presence, Settings { name_after, members_max, .. }) = (&self.presence, &self.settings);
         // A new member may ask for the name of an unreachable member, which may still be healthy.
         // The old member is certainly gone only if the new member listens on the same address.
         // Otherwise the old member has `name_after` to reconnect.
         let is_gone = |known: &Registered, registration: &Registration| {
             let Some(Some(since)) = presence.get(&known.id) else { return false };
             let is_lost = known.standing == Standing::Lost;
-            is_lost || known.address == registration.address || now.since(*since) >= name_after
+            is_lost || known.address == registration.address || now.since(*since) >= *name_after
         };
-        let members_max = self.settings.members_max;
-        while let Some(change) = self.changes.pop_front() {
-            let changed = match &change {
-                Change::Leave { member, force: false } => {
-                    let is_here = |member| presence.get(&member) == Some(&None);
-                    let leaves = next.with(&change, members_max, is_gone);
-                    leaves.and_then(|leaves| refuse_loss(leaves, *member, &placement, is_here))
-                }
-                Change::Leave { member, force: true } => {
-                    let is_away = |member| matches!(presence.get(&member), Some(Some(_)));
-                    let away = presence.keys().copied().filter(|&member| is_away(member));
-                    let leaves = next.without(away).with(&change, members_max, is_gone);
-                    // Even a forced leave is rejected if one of the member's groups has no
-                    // reachable majority, because the member's replica cannot be moved.
-                    let is_bound = next.is_bound(*member, |member| !is_away(member));
-                    match leaves {
-                        Ok(Some(_)) if is_bound => Err(ChangeRefused::LastMember),
-                        leaves => leaves,
-                    }
-                }
-                Change::Register(_)
-                | Change::Lose(_)
-                | Change::Return(_)
-                | Change::Settle { .. } => next.with(&change, members_max, is_gone),
-            };
-            match changed {
-                Ok(Some(changed)) => next = changed,
-                Ok(None) => {}
-                Err(reason) => {
-                    if let Some(asker) = change.asker() {
-                        self.refused.push((asker, reason));
-                    }
+        match change {
+            Change::Leave { member, force: false } => {
+                let is_here = |member| presence.get(&member) == Some(&None);
+                let leaves = table.with(change, *members_max, is_gone);
+                leaves.and_then(|leaves| refuse_loss(leaves, *member, placement, is_here))
+            }
+            Change::Leave { member, force: true } => {
+                let is_away = |member| matches!(presence.get(&member), Some(Some(_)));
+                let away = presence.keys().copied().filter(|&member| is_away(member));
+                let leaves = table.without(away).with(change, *members_max, is_gone);
+                // Even a forced leave is rejected if one of the member's groups has no reachable
+                // majority, because the member's replica cannot be moved.
+                let is_bound = table.is_bound(*member, |member| !is_away(member));
+                match leaves {
+                    Ok(Some(_)) if is_bound => Err(ChangeRefused::LastMember),
+                    leaves => leaves,
                 }
             }
-        }
-        let is_here = |member: &MemberId| presence.get(member) == Some(&None);
-        let placed = Cautious { placement: placement(&next), table: &next, is_here };
-        if let Some(advanced) = next.advanced(&placed, self.settings.moving_max, &self.stalled) {
-            next = advanced;
-        }
-        // Revision 0 means that the cluster's first table has not been written yet.
-        if next != *table || *revision == Revision(0) {
-            self.stage = Stage::Writing { next, on: *revision, asked: false };
-        } else {
-            *is_idle = true;
+            Change::Register(_) | Change::Lose(_) | Change::Return(_) | Change::Settle { .. } => {
+                table.with(change, *members_max, is_gone)
+            }
         }
     }
 
@@ -371,7 +478,7 @@ impl Director {
             }
             Stage::Writing { next, on, asked } if !*asked => {
                 *asked = true;
-                Some(Ask::Write { value: next.encode_with(self.replication), on: *on })
+                Some(Ask::Write { value: next.encode_all(self.replication, &self.zones), on: *on })
             }
             Stage::Idle | Stage::Reading { .. } | Stage::Ready { .. } | Stage::Writing { .. } => {
                 None
@@ -382,6 +489,10 @@ impl Director {
     /// Takes the rejected changes, as requester and reason.
     pub fn take_refused(&mut self) -> Vec<(MemberId, ChangeRefused)> {
         core::mem::take(&mut self.refused)
+    }
+
+    pub(crate) fn take_refused_removals(&mut self) -> Vec<(Removal, ChangeRefused)> {
+        core::mem::take(&mut self.refused_removals)
     }
 }
 

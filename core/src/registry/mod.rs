@@ -41,6 +41,7 @@
 //! | `genesis.rs` | the immutable record of a cluster's initial members and settings |
 //! | `table.rs` | the registry's table and its stored form |
 //! | `replication.rs` | the number of replicas, which is stored with the table |
+//! | `zones.rs` | the zones of the members, which are stored with the table |
 //! | `plan.rs` | computes the next table |
 //! | `follow.rs` | the steps that a table requires of group leaders and members |
 //! | `controller.rs` | the registry controller, which runs on the registry's leader |
@@ -53,6 +54,7 @@ mod replication;
 mod table;
 #[cfg(test)]
 mod tests;
+mod zones;
 
 pub use controller::{Ask, Director, Settings as DirectorSettings};
 pub use follow::{Duty, Step};
@@ -60,5 +62,7 @@ pub(crate) use plan::registry_voters;
 pub use plan::{Change, ChangeRefused, Placement, Registration};
 pub(crate) use replication::Limited;
 pub use replication::Replication;
-pub(crate) use table::is_called;
 pub use table::{Assignment, Registered, Standing, Table};
+pub(crate) use table::{Stored, is_called};
+pub use zones::Zones;
+pub(crate) use zones::is_zone;

@@ -2,7 +2,7 @@
 //! of the previous table. The table assigns target replicas to each group. Such an assignment is an
 //! *order*, and it is *settled* once the group has committed that membership.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
@@ -129,6 +129,11 @@ pub trait Placement {
     /// Maximum number of voters of a shard, including *lost* (long unreachable) members.
     fn replicas_max(&self) -> usize {
         usize::MAX
+    }
+
+    /// A member's zone. The registry's voters are spread over the zones.
+    fn zone_of(&self, _member: MemberId) -> Option<&str> {
+        None
     }
 }
 
@@ -369,7 +374,7 @@ impl Table {
     fn wanted(&self, place: usize, placement: &impl Placement) -> Wanted {
         let assignment = &self.groups[place];
         if assignment.group == GroupId::DIRECTORY {
-            return self.wanted_for_registry(assignment);
+            return self.wanted_for_registry(assignment, placement);
         }
         let mut voters = placement.members_of(assignment.group);
         voters.retain(|&member| self.is_active(member));
@@ -410,12 +415,18 @@ impl Table {
 
     /// The registry group's target: an odd number of voters, active members first. In a cluster of
     /// two, the second member is a learner.
-    fn wanted_for_registry(&self, assignment: &Assignment) -> Wanted {
+    fn wanted_for_registry(&self, assignment: &Assignment, placement: &impl Placement) -> Wanted {
         let place = |member: &MemberId| assignment.voters.iter().position(|v| v.member == *member);
         let mut there: Vec<MemberId> = self.active().map(|(member, _)| member).collect();
         // Current voters come first and keep their positions. The sort is stable, so the other
         // members remain sorted by id.
         there.sort_by_key(|member| place(member).unwrap_or(usize::MAX));
+        // The second member of any zone comes after the first member of every zone, and so on.
+        let mut seen: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut rank = |zone| *seen.entry(zone).and_modify(|earlier| *earlier += 1).or_default();
+        let ranks: BTreeMap<MemberId, usize> =
+            there.iter().map(|&id| (id, placement.zone_of(id).map_or(0, &mut rank))).collect();
+        there.sort_by_key(|member| ranks[member]);
         let lost = assignment.voters.iter().map(|r| r.member);
         let lost = lost.filter(|&member| assignment.settled && self.is_lost(member));
         // Limit the number of lost voters, so that the active members have a majority on their own.

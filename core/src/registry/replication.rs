@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::plan::Placement;
 use super::table::{Assignment, Table};
+use super::zones::Zones;
 use crate::config::REPLICAS;
 use crate::ids::{GroupId, MemberId, len_usize};
 
@@ -37,10 +38,11 @@ impl Replication {
     }
 }
 
-/// A placement with the replication factor that it was computed for.
+/// A placement with the replication factor and the zones that it was computed for.
 pub(crate) struct Limited<P> {
     pub(crate) placement: P,
     pub(crate) replicas: u32,
+    pub(crate) zones: Zones,
 }
 
 impl<P: Placement> Placement for Limited<P> {
@@ -50,6 +52,10 @@ impl<P: Placement> Placement for Limited<P> {
 
     fn replicas_max(&self) -> usize {
         len_usize(self.replicas.into())
+    }
+
+    fn zone_of(&self, member: MemberId) -> Option<&str> {
+        self.zones.of(member)
     }
 }
 
@@ -79,5 +85,9 @@ impl<P: Placement, H: Fn(&MemberId) -> bool> Placement for Cautious<'_, P, H> {
 
     fn replicas_max(&self) -> usize {
         self.placement.replicas_max()
+    }
+
+    fn zone_of(&self, member: MemberId) -> Option<&str> {
+        self.placement.zone_of(member)
     }
 }

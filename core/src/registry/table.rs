@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::replication::Replication;
+use super::zones::Zones;
 use crate::bounded::{self, GROUPS_MAX, MEMBERS_MAX};
 use crate::ids::{GroupId, MemberId, ReplicaId, len_u64};
 use crate::raft::message::{Membership, Replica};
@@ -18,6 +19,17 @@ const FORMAT: u8 = 1;
 /// Version of the stored form once the replication factor has been set: a [`Replication`] follows
 /// the table.
 const FORMAT_SET: u8 = 2;
+/// Version of the stored form once a member has had a zone: an optional [`Replication`] and the
+/// [`Zones`] follow the table.
+const FORMAT_ZONES: u8 = 3;
+
+/// The registry's value.
+pub(crate) struct Stored {
+    pub(crate) table: Table,
+    /// The replication factor, if it was ever set.
+    pub(crate) replication: Option<Replication>,
+    pub(crate) zones: Zones,
+}
 
 /// The registered members and the assignment of each group's replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -164,6 +176,29 @@ impl Registered {
     }
 }
 
+impl Stored {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, &'static str> {
+        let read = match bytes {
+            [FORMAT, body @ ..] => postcard::take_from_bytes::<Table>(body)
+                .map(|(table, rest)| ((table, None, Zones::default()), rest)),
+            [FORMAT_SET, body @ ..] => postcard::take_from_bytes(body)
+                .map(|((table, set), rest)| ((table, Some(set), Zones::default()), rest)),
+            [FORMAT_ZONES, body @ ..] => postcard::take_from_bytes(body),
+            _ => return Err("the registry has a version that this library does not know"),
+        };
+        match read {
+            Ok(((table, replication, zones), []))
+                if table.is_sound()
+                    && replication.is_none_or(Replication::is_sound)
+                    && zones.is_sound() =>
+            {
+                Ok(Self { table, replication, zones })
+            }
+            Ok(_) | Err(_) => Err("the registry is damaged"),
+        }
+    }
+}
+
 impl Table {
     /// The first table of a cluster, as agreed by its initial members.
     #[must_use]
@@ -217,7 +252,14 @@ impl Table {
     /// Encodes the table for storage, with the replication factor if it was ever set.
     #[must_use]
     pub fn encode_with(&self, replication: Option<Replication>) -> Vec<u8> {
+        self.encode_all(replication, &Zones::default())
+    }
+
+    pub(super) fn encode_all(&self, replication: Option<Replication>, zones: &Zones) -> Vec<u8> {
         let bytes = match replication {
+            _ if zones.version() > 0 => {
+                postcard::to_allocvec(&(FORMAT_ZONES, self, replication, zones))
+            }
             None => postcard::to_allocvec(&(FORMAT, self)),
             Some(replication) => postcard::to_allocvec(&(FORMAT_SET, self, replication)),
         };
@@ -237,21 +279,7 @@ impl Table {
     /// # Errors
     /// A description of why the bytes are not a valid table.
     pub fn decode_with(bytes: &[u8]) -> Result<(Self, Option<Replication>), &'static str> {
-        let read = match bytes {
-            [FORMAT, body @ ..] => {
-                postcard::take_from_bytes::<Self>(body).map(|(table, rest)| (table, None, rest))
-            }
-            [FORMAT_SET, body @ ..] => {
-                postcard::take_from_bytes(body).map(|((table, set), rest)| (table, Some(set), rest))
-            }
-            _ => return Err("the registry has a version that this library does not know"),
-        };
-        match read {
-            Ok((table, set, [])) if table.is_sound() && set.is_none_or(Replication::is_sound) => {
-                Ok((table, set))
-            }
-            Ok(_) | Err(_) => Err("the registry is damaged"),
-        }
+        Stored::decode(bytes).map(|stored| (stored.table, stored.replication))
     }
 
     /// Whether all lists are sorted and free of duplicates, every group has a voter, and every

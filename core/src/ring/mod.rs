@@ -58,6 +58,7 @@ mod shards;
 #[cfg(test)]
 mod tests;
 mod view;
+mod zones;
 
 pub use placement::{MEMBERS_PLACED_MAX, Placement};
 pub use shards::ShardPlacement;

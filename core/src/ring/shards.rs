@@ -8,6 +8,7 @@ use core::mem;
 use super::SLOTS;
 use super::placement::{Member, members};
 use super::ranking::Distance;
+use super::zones::{by_zone, hold_in_zones};
 use crate::ids::{GroupId, MemberId, len_u64};
 
 /// The members that hold each shard's replicas. The first of them is the shard's preferred leader.
@@ -35,13 +36,30 @@ impl ShardPlacement {
     /// members of weight 0 hold nothing.
     #[must_use]
     pub fn new(set: impl IntoIterator<Item = (MemberId, u16)>, shards: u32, replicas: u32) -> Self {
+        Self::in_zones(set, |_| None, shards, replicas)
+    }
+
+    /// Like [`ShardPlacement::new`], but spreads each shard's replicas over the zones as evenly as
+    /// the members allow. Rule 2 then holds within each zone. A member without a zone is a zone of
+    /// its own, so the placement differs only if two members share a zone.
+    #[must_use]
+    pub fn in_zones<'a>(
+        set: impl IntoIterator<Item = (MemberId, u16)>,
+        zone_of: impl Fn(MemberId) -> Option<&'a str>,
+        shards: u32,
+        replicas: u32,
+    ) -> Self {
         let members = members(set, SLOTS);
         let replicas = usize::try_from(replicas).unwrap_or(usize::MAX).min(members.len());
         let order = Order::new(&members, shards);
         if replicas == 0 {
             return Self { replicas: vec![Vec::new(); order.slots.len()] };
         }
-        let held = hold(&order, replicas);
+        let zones = by_zone(&members, zone_of);
+        let held = match zones.len() == members.len() {
+            true => hold(&order, vec![replicas; order.shards()]),
+            false => hold_in_zones(&members, &zones, shards, replicas),
+        };
         let leaders = lead(&order, &held);
         Self { replicas: line_up(&order, held, &leaders) }
     }
@@ -71,19 +89,23 @@ impl ShardPlacement {
 }
 
 /// The distances between shards and members.
-struct Order<'a> {
+pub(super) struct Order<'a> {
     members: &'a [Member],
     /// The first slot of each shard.
     slots: Vec<u16>,
 }
 
 impl<'a> Order<'a> {
-    fn new(members: &'a [Member], shards: u32) -> Self {
+    pub(super) fn new(members: &'a [Member], shards: u32) -> Self {
         let first = |shard: u32| {
             let slot = (u64::from(shard) * u64::from(SLOTS)).div_ceil(u64::from(shards));
             u16::try_from(slot).unwrap_or(u16::MAX)
         };
         Self { members, slots: (0..shards).map(first).collect() }
+    }
+
+    pub(super) fn shards(&self) -> usize {
+        self.slots.len()
     }
 
     fn distance(&self, shard: usize, place: u16) -> Distance {
@@ -122,19 +144,20 @@ impl<'a> Order<'a> {
     }
 }
 
-/// Assigns each shard's replicas. Pairs of shard and member are matched nearest first, as long as
-/// the shard needs a replica and the member has room. The first pass fills members to their
-/// minimum, and the second pass fills them to their maximum.
-fn hold(order: &Order<'_>, replicas: usize) -> Vec<Vec<u16>> {
-    let shards = order.slots.len();
+/// Gives each shard as many replicas as `needs` lists; those above 0 may differ by one. Pairs of
+/// shard and member are matched nearest first, as long as the shard needs a replica and the member
+/// has room. The first pass fills members to their minimum, and the second pass fills them to their
+/// maximum.
+pub(super) fn hold(order: &Order<'_>, needs: Vec<usize>) -> Vec<Vec<u16>> {
+    let shards = order.shards();
     let candidates: Vec<_> = (0..shards).map(|shard| order.nearest(shard, CANDIDATES)).collect();
     let pairs = order.pairs(&candidates);
-    let mut seats = Seats::new(bounds(order.members, shards, replicas), shards, replicas);
+    let mut seats = Seats::new(bounds(order.members, &needs), needs);
     let all = |shard: usize| order.sorted(shard, order.all());
     seats.fill(&pairs, all);
     seats.widen();
     seats.fill(&pairs, all);
-    let full = seats.taken.iter().all(|taken| taken.len() == replicas);
+    let full = seats.taken.iter().map(Vec::len).eq(seats.wanted.iter().copied());
     assert!(full, "the bounds have room for every replica of every shard");
     seats.taken
 }
@@ -144,7 +167,7 @@ fn hold(order: &Order<'_>, replicas: usize) -> Vec<Vec<u16>> {
 fn lead(order: &Order<'_>, held: &[Vec<u16>]) -> Vec<u16> {
     let pairs = order.pairs(held);
     let holders = |shard: usize| order.sorted(shard, held[shard].iter().copied());
-    let mut seats = Seats::new(shares(order.members, held.len()), held.len(), 1);
+    let mut seats = Seats::new(shares(order.members, held.len()), vec![1; held.len()]);
     seats.fill(&pairs, holders);
     seats.widen();
     seats.fill(&pairs, holders);
@@ -184,7 +207,7 @@ fn line_up(order: &Order<'_>, held: Vec<Vec<u16>>, leaders: &[u16]) -> Vec<Vec<M
 /// An assignment of members to shards, subject to each member's capacity.
 struct Seats {
     /// The number of members that each shard needs.
-    wanted: usize,
+    wanted: Vec<usize>,
     taken: Vec<Vec<u16>>,
     room: Vec<Room>,
 }
@@ -197,21 +220,21 @@ struct Room {
 }
 
 impl Seats {
-    fn new(room: Vec<Room>, shards: usize, wanted: usize) -> Self {
-        Self { wanted, taken: vec![Vec::new(); shards], room }
+    fn new(room: Vec<Room>, wanted: Vec<usize>) -> Self {
+        Self { taken: vec![Vec::new(); wanted.len()], wanted, room }
     }
 
     /// Assigns the pairs in order, then calls `make_room` until no shard can get another member.
     fn fill(&mut self, pairs: &[(usize, u16)], allowed: impl Fn(usize) -> Vec<u16>) {
         for &(shard, place) in pairs {
             let taken = &self.taken[shard];
-            let free = self.room[usize::from(place)].now > 0 && taken.len() < self.wanted;
+            let free = self.room[usize::from(place)].now > 0 && taken.len() < self.wanted[shard];
             if free && !taken.contains(&place) {
                 self.take(shard, place);
             }
         }
         for shard in 0..self.taken.len() {
-            while self.taken[shard].len() < self.wanted
+            while self.taken[shard].len() < self.wanted[shard]
                 && self.room.iter().any(|room| room.now > 0)
                 && self.make_room(shard, &allowed)
             {}
@@ -272,13 +295,13 @@ impl Seats {
 }
 
 /// The minimum number of replicas for each member, and how many more it may hold.
-fn bounds(members: &[Member], shards: usize, replicas: usize) -> Vec<Room> {
-    let (shards, replicas) = (len_u64(shards), len_u64(replicas));
+fn bounds(members: &[Member], needs: &[usize]) -> Vec<Room> {
+    let shards = len_u64(needs.iter().filter(|&&need| need > 0).count());
     let mut by_weight: Vec<_> = members.iter().map(|member| u64::from(member.weight)).collect();
     by_weight.sort_unstable_by(|a, b| b.cmp(a));
     // The number of replicas left to assign, and the total weight of the members that can take
     // them. Members that already hold a replica of every shard are excluded.
-    let (mut left, mut weight) = (shards * replicas, by_weight.iter().sum::<u64>());
+    let (mut left, mut weight) = (len_u64(needs.iter().sum()), by_weight.iter().sum::<u64>());
     for heavy in by_weight {
         if left * heavy < shards * weight {
             break;

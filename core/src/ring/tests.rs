@@ -15,6 +15,7 @@ mod golden;
 mod shards;
 mod slots;
 mod view;
+mod zones;
 
 type Set = Vec<(MemberId, u16)>;
 

@@ -26,6 +26,7 @@ mod ask;
 mod burst;
 mod route;
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -41,10 +42,11 @@ use crate::outstanding::Outstanding;
 use crate::rng::Rng;
 use crate::shard::command::Command;
 use crate::time::Instant;
-use crate::wire::message::Message;
+use crate::wire::message::{MemberStatus, Message};
 pub(crate) use ask::KnownGroup;
 use ask::{Ask, Cursor};
-use route::{Lane, Route, Session, encode};
+pub(crate) use route::encode;
+use route::{Lane, Route, Session};
 
 /// The router's view of the reachable members and replicas.
 pub(crate) trait Reach {
@@ -326,6 +328,22 @@ impl Router {
         self.active.clear();
         self.asks.clear();
         self.ask_due.clear();
+    }
+
+    pub(crate) fn is_pending(&self, request: RequestId) -> bool {
+        self.calls.contains_key(&request)
+    }
+
+    /// Completes a query for a member's status without a response from that member.
+    pub(crate) fn end_status(
+        &mut self,
+        request: RequestId,
+        status: Box<MemberStatus>,
+        out: &mut Vec<Output>,
+    ) {
+        if let Some(&Call { at: At::Ask(id), .. }) = self.calls.get(&request) {
+            self.on_status(id, status, out);
+        }
     }
 
     /// The number of pending calls.

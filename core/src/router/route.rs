@@ -1,5 +1,6 @@
 //! Routing of writes to one group's leader: a session and its numbered commands.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
@@ -12,6 +13,7 @@ use super::{AT_ONCE, At, PAUSE, Reach, Router, choose_replica};
 use crate::call::{Failure, Reply};
 use crate::caps::{Cap, Caps};
 use crate::config::Timers;
+use crate::disk::DiskFull;
 use crate::ids::{GroupId, MemberId, RequestId, Seq, SessionId};
 use crate::io::Output;
 use crate::rng::Rng;
@@ -89,6 +91,8 @@ pub(super) struct Write {
     pub(super) ever_sent: bool,
     /// Whether the command has been sent to the current target.
     pub(super) sent: bool,
+    /// Set if a leader has replaced the command with a `Skip`, for lack of disk space.
+    refusal: Option<Box<DiskFull>>,
 }
 
 /// Approximate bytes of commands per message. A longer command gets its own message.
@@ -136,8 +140,13 @@ impl Router {
                     room = room.saturating_sub(command.len());
                     let seq = route.next_seq;
                     route.next_seq = seq.next();
-                    let write =
-                        Write { request: Some(request), command, ever_sent: false, sent: false };
+                    let write = Write {
+                        request: Some(request),
+                        command,
+                        ever_sent: false,
+                        sent: false,
+                        refusal: None,
+                    };
                     route.window.insert(seq, write);
                     let call = self.calls.get_mut(&request).expect("a queued call is pending");
                     call.at = At::Window(lane, seq);
@@ -201,6 +210,26 @@ impl Router {
         }
     }
 
+    /// Notes why a leader skips these commands. Their outcomes follow, and may be those of earlier
+    /// copies.
+    pub(crate) fn on_disk_full(
+        &mut self,
+        group: GroupId,
+        session: SessionId,
+        seqs: &[Seq],
+        full: &DiskFull,
+    ) {
+        let mut routes = self.routes.range_mut(Lane::both(group)).map(|(_, route)| route);
+        let Some(route) = routes.find(|route| route.session == Session::Open(session)) else {
+            return;
+        };
+        for seq in seqs {
+            if let Some(write) = route.window.get_mut(seq) {
+                write.refusal = Some(Box::new(full.clone()));
+            }
+        }
+    }
+
     /// Handles the outcomes of commands.
     pub(crate) fn on_proposed(
         &mut self,
@@ -227,7 +256,9 @@ impl Router {
                     if let Some(write) = route.window.remove(&seq)
                         && let Some(request) = write.request
                     {
-                        done.push((request, reply_of(outcome)));
+                        let refusal = write.refusal.filter(|_| outcome == Outcome::Skipped);
+                        let refusal = refusal.map(|full| Err(Failure::DiskFull(full)));
+                        done.push((request, refusal.unwrap_or_else(|| reply_of(outcome))));
                     }
                 }
                 ItemOutcome::Forgotten => {
@@ -436,7 +467,7 @@ impl Route {
     }
 }
 
-pub(super) fn encode(command: &Command<Bytes>) -> Vec<u8> {
+pub(crate) fn encode(command: &Command<Bytes>) -> Vec<u8> {
     // Computing the size first is cheaper than growing the vector.
     let size = postcard::serialize_with_flavor(command, Size::default());
     let encoded = size.and_then(|size| postcard::to_extend(command, Vec::with_capacity(size)));

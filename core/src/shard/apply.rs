@@ -149,8 +149,10 @@ impl<'a, V: View> Applier<'a, V> {
         self.state.topics.wake_retries(meta.stamp, payload.stamp);
         meta.stamp = meta.stamp.max(payload.stamp);
         meta.version = meta.version.max(payload.version);
-        if meta.version >= 7 {
-            self.state.last_changes.get_or_insert_with(|| LastChanges::new(meta.revision));
+        self.state.topics.evicts_dormant = meta.version >= 7;
+        if meta.version >= 7 && self.state.last_changes.is_none() {
+            self.state.last_changes = Some(LastChanges::new(meta.revision));
+            self.state.topics.evict_dormant_heads();
         }
         self.trail.extend_from_slice(&meta.stamp.to_be_bytes());
         self.state.sessions.expire(meta.stamp, &meta.rules, &mut self.gone);
@@ -175,6 +177,7 @@ impl<'a, V: View> Applier<'a, V> {
         self.expire_keys();
         self.expire_due_keys();
         self.state.transactions.on_sessions_gone(&self.gone);
+        self.store_dormant_heads();
         Ok(())
     }
 

@@ -22,6 +22,7 @@
 //! | `02 group:4 epoch:4 0c len:1 topic:len generation:8 01 end:8 key` | empty: that key's expiry |
 //! | `02 group:4 epoch:4 0d ms:8 len:1 name:len key` | empty: the key expires at this wall time |
 //! | `02 group:4 epoch:4 0e` | the group's [`LastChanges`](super::last_changes::LastChanges) |
+//! | `02 group:4 epoch:4 0f topic` | the head of a dormant topic |
 //!
 //! An *epoch* numbers one copy of a group's state; each installed snapshot gets a new epoch. The
 //! keys of an epoch form one contiguous range, and so do the keys of each partition in that epoch.
@@ -41,7 +42,7 @@ pub(super) const REVISION: usize = 8;
 /// The maximum length of a partition name in bytes. The length is stored in one byte.
 pub(super) const NAME_MAX: usize = 255;
 
-/// The constants from here to `LAST_CHANGES` are the possible first bytes of a suffix.
+/// The constants from here to `DORMANT` are the possible first bytes of a suffix.
 pub(super) const META: u8 = 0;
 pub(super) const SESSION: u8 = 1;
 pub(super) const DATA: u8 = 2;
@@ -57,6 +58,7 @@ pub(super) const SCHEDULE: u8 = 11;
 pub(super) const DEDUPE: u8 = 12;
 pub(super) const WALL_END: u8 = 13;
 pub(super) const LAST_CHANGES: u8 = 14;
+pub(super) const DORMANT: u8 = 15;
 
 /// The kinds of expiry rows.
 pub(super) const EXPIRIES: [u8; 3] = [END, BOUND, WALL_END];

@@ -40,6 +40,7 @@
 //! | `admission`, `size` | response budgets, and the reads that wait for them |
 //! | `waits` | queries that wait for a change |
 //! | `history`, `watches` | recent changes; the watched ranges and their backlogs |
+//! | `growth` | which commands add data, for a shard that is short of disk space |
 //! | `last_changes` | a durable bound on each partition's last change |
 //! | `transfer` | sends a group's state to another replica, and installs it |
 //! | `worker` | runs tasks in order, and collects their writes into one batch |
@@ -84,6 +85,7 @@ pub mod ttl;
 
 mod admission;
 mod apply;
+mod growth;
 mod history;
 mod key;
 mod last_changes;
@@ -104,6 +106,7 @@ mod tests;
 
 pub(crate) use admission::is_large;
 pub use apply::PAYLOAD_VERSION;
+pub(crate) use growth::Growth;
 pub use partition::{KEY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};
 pub use worker::Worker;
 

@@ -89,7 +89,9 @@ fn topic(answer: &TopicAnswer) -> usize {
         }
         TopicAnswer::Topics(all) => all.iter().map(|t| size_of_val(t) + t.topic.len()).sum(),
         TopicAnswer::Procs(all) => all.iter().map(|p| size_of_val(p) + names(p)).sum(),
-        TopicAnswer::Statuses(all) => all.iter().map(|p| size_of_val(p) + names(&p.info)).sum(),
+        TopicAnswer::Statuses(all) | TopicAnswer::Worst { procs: all, .. } => {
+            all.iter().map(|p| size_of_val(p) + names(&p.info)).sum()
+        }
         TopicAnswer::Topic(_)
         | TopicAnswer::Idle(_)
         | TopicAnswer::Proc(_)

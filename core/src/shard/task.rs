@@ -135,6 +135,11 @@ pub enum StoreTask {
         /// Whether this is the last chunk.
         last: bool,
     },
+    /// Deletes the chunks of an unfinished installation, if any. There is no response.
+    DiscardSnapshot {
+        /// The group.
+        group: GroupId,
+    },
 }
 
 /// A result from the store thread.
@@ -266,4 +271,6 @@ pub struct News {
     pub topic_ahead: Option<Box<(Bytes, u64)>>,
     /// Statistics of the group's procs (durable consumers), for metrics.
     pub procs: ProcCounts,
+    /// The number of topics that count towards the limit of the shard.
+    pub topics: u32,
 }

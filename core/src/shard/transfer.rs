@@ -430,11 +430,14 @@ impl Checker {
                 Row::decode(value).ok_or("a damaged holder")?;
                 if token <= self.last_token { Ok(()) } else { Err("an unissued token") }
             }
-            Some(&(key::WALL_END | key::LAST_CHANGES)) if self.meta.version < 7 => {
+            Some(&(key::WALL_END | key::LAST_CHANGES | key::DORMANT)) if self.meta.version < 7 => {
                 Err("an unknown kind")
             }
             Some(&(key::END | key::BOUND | key::WALL_END)) => {
                 key::split_end(suffix).map(|_| ()).ok_or("a damaged expiry row")
+            }
+            Some(&key::DORMANT) => {
+                topic::is_dormant_head(suffix, value).then_some(()).ok_or("a damaged topic")
             }
             Some(&key::LAST_CHANGES) if suffix.len() == 1 => {
                 let found = LastChanges::decode(value, self.meta.revision);

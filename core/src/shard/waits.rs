@@ -13,19 +13,22 @@ use bytes::Bytes;
 
 use super::admission::Read;
 use super::command::{Answer, Query};
+use super::pending::Pending;
 use super::semaphore::command::{SemaphoreAnswer, SemaphoreQuery};
 use super::state::State;
 use super::task::StoreDone;
 use super::topic::query::TopicAnswer;
 use crate::ids::{ReadId, Token};
 use crate::outstanding::Outstanding;
+use crate::store::{StoreError, View};
 
 /// The long polls of one group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Waits {
     turns: BTreeMap<(Token, ReadId), ()>,
     elections: BTreeMap<(Bytes, ReadId), Option<Token>>,
-    topics: BTreeMap<(Bytes, ReadId), Read>,
+    /// By topic and proc. The name is empty for a query that names no proc.
+    topics: BTreeMap<((Bytes, Bytes), ReadId), Read>,
     /// The subject of each long poll.
     asked: BTreeMap<ReadId, WaitKind>,
 }
@@ -34,7 +37,7 @@ pub(super) struct Waits {
 enum WaitKind {
     Turn(Token),
     Election(Bytes),
-    Topic(Bytes),
+    Topic((Bytes, Bytes)),
 }
 
 impl Waits {
@@ -60,32 +63,39 @@ impl Waits {
     }
 
     /// Parks a topic query that has nothing to report yet.
-    pub(super) fn keep_topic(&mut self, topic: Bytes, read: Read) {
-        self.asked.insert(read.id, WaitKind::Topic(topic.clone()));
-        self.topics.insert((topic, read.id), read);
+    pub(super) fn keep_topic(&mut self, names: (Bytes, Bytes), read: Read) {
+        self.asked.insert(read.id, WaitKind::Topic(names.clone()));
+        self.topics.insert((names, read.id), read);
     }
 
-    /// Takes the topic queries that can be answered now. Checks the `changed` topics, or all if it
-    /// is `None`.
+    /// Takes the topic queries that can be answered now. Checks those that `changed` names, as in
+    /// `Topics::woken`, or all if it is `None`.
     pub(super) fn take_woken(
         &mut self,
-        state: &State,
-        changed: Option<BTreeSet<Bytes>>,
-    ) -> Vec<Read> {
-        let all = || self.topics.keys().map(|(topic, _)| topic.clone()).collect();
+        (state, view, pending): (&State, &impl View, &mut Pending),
+        changed: Option<BTreeSet<(Bytes, Bytes)>>,
+    ) -> Result<Vec<Read>, StoreError> {
+        let all = || self.topics.keys().map(|(names, _)| names.clone()).collect();
         let mut woken = Vec::new();
-        for topic in changed.unwrap_or_else(all) {
-            let its = (topic.clone(), ReadId(0))..=(topic.clone(), ReadId(u64::MAX));
-            let is_free = |_: &(Bytes, ReadId), read: &mut Read| {
+        for (topic, name) in changed.unwrap_or_else(all) {
+            let its = self.topics.range(((topic.clone(), name.clone()), ReadId(0))..);
+            let its =
+                its.take_while(|((it, _), _)| it.0 == topic && (name.is_empty() || it.1 == name));
+            let mut its = its.peekable();
+            if its.peek().is_none() {
+                continue;
+            }
+            let head = state.find_head(view, pending, &topic)?;
+            let free = its.filter(|(_, read)| {
                 let Query::Topic { query, .. } = &read.query else { return true };
-                !state.topics.must_wait(&topic, query, state.meta.stamp)
-            };
-            for (_, read) in self.topics.extract_if(its, is_free) {
-                self.asked.remove(&read.id);
-                woken.push(read);
+                !state.topics.must_wait((&topic, &head), query, state.meta.stamp)
+            });
+            for key in free.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+                self.asked.remove(&key.1);
+                woken.extend(self.topics.remove(&key));
             }
         }
-        woken
+        Ok(woken)
     }
 
     /// Answers the semaphore queries that the group's latest changes satisfy.
@@ -150,8 +160,8 @@ impl Waits {
                 self.turns.remove(&(token, read));
                 semaphore(SemaphoreAnswer::Waiting)
             }
-            WaitKind::Topic(topic) => {
-                self.topics.remove(&(topic, read));
+            WaitKind::Topic(names) => {
+                self.topics.remove(&(names, read));
                 Answer::Topic(Box::new(TopicAnswer::Again))
             }
             WaitKind::Election(name) => {

@@ -48,7 +48,7 @@ use super::waits::Waits;
 use super::watches::Watches;
 use crate::caps::{Cap, Caps};
 use crate::config::Limits;
-use crate::ids::{Epoch, GroupId, SnapshotId};
+use crate::ids::{Epoch, GroupId, LogIndex, SnapshotId};
 use crate::outstanding::Outstanding;
 use crate::raft::message::{Entry, Membership};
 use crate::store::{Store, StoreError, StoreState, SyncNumber, WriteBatch};
@@ -81,6 +81,8 @@ pub struct Worker<S: Store> {
     sender: Sender<S>,
     /// Obsolete key ranges that wait for deletion.
     garbage: VecDeque<(Vec<u8>, Vec<u8>)>,
+    /// Key ranges of groups that may contain obsolete keys of topics.
+    searches: VecDeque<(GroupId, Vec<u8>, Vec<u8>)>,
     /// The expiry indexes of obsolete states, which are freed in steps.
     discarded: Vec<Endings>,
     /// The number of keys and bytes written since the last garbage collection step. The next step
@@ -163,6 +165,7 @@ impl<S: Store> Worker<S> {
             awaits_step: false,
             sender: Sender::new(limits.chunk_bytes),
             garbage,
+            searches: VecDeque::new(),
             discarded: Vec::new(),
             written: (0, 0),
             failed: false,
@@ -170,7 +173,7 @@ impl<S: Store> Worker<S> {
         };
         let states = worker.states();
         for state in &states {
-            worker.take_removed_logs(state.group);
+            worker.begin_search(state.group);
         }
         Ok((worker, states))
     }
@@ -252,7 +255,7 @@ impl<S: Store> Worker<S> {
     /// True while obsolete keys wait for deletion. Every run deletes some, even without tasks.
     #[must_use]
     pub fn has_garbage(&self) -> bool {
-        !self.garbage.is_empty() || !self.discarded.is_empty()
+        !self.garbage.is_empty() || !self.searches.is_empty() || !self.discarded.is_empty()
     }
 
     /// Adds the store thread's unfinished work to `all`.
@@ -341,25 +344,37 @@ impl<S: Store> Worker<S> {
                 self.sender.close(id);
                 return Ok(());
             }
+            StoreTask::DiscardSnapshot { group } => {
+                self.discard_snapshot_if(group, |_, _| true);
+                return Ok(());
+            }
             StoreTask::Drop { group } => {
                 self.flush_whole(done)?;
                 self.drop_group(group)?
             }
             StoreTask::Install { group, id, chunk, data, last } => {
-                // If the group has a complete snapshot that waits for its sync, finish that
-                // installation first. The new chunk must be checked against the installed state.
-                while self.closing.iter().any(|closing| closing.group == group) {
-                    self.flush_whole(done)?;
-                    self.store.sync()?;
-                    self.settle(done)?;
-                }
+                self.finish_installation(group, done)?;
                 self.flush(done)?;
-                let answer = self.install(group, id, chunk, &data, last)?;
-                done.extend(answer);
+                done.extend(self.install(group, id, chunk, &data, last)?);
                 return Ok(());
             }
         };
         done.push(answer);
+        Ok(())
+    }
+
+    /// Finishes the installation of a complete snapshot that waits for its sync. A new chunk must
+    /// be checked against the installed state.
+    fn finish_installation(
+        &mut self,
+        group: GroupId,
+        done: &mut Vec<StoreDone>,
+    ) -> Result<(), Stop> {
+        while self.closing.iter().any(|closing| closing.group == group) {
+            self.flush_whole(done)?;
+            self.store.sync()?;
+            self.settle(done)?;
+        }
         Ok(())
     }
 
@@ -373,11 +388,14 @@ impl<S: Store> Worker<S> {
         let closes = self.closing.iter().any(|closing| closing.group == group);
         assert!(!closes, "nothing is applied to a state that is being replaced");
         let outcomes = self.apply_and_pin(group, entries, answers, done)?;
-        self.discard_overtaken_snapshot(group);
+        // The sender of an overtaken snapshot may be gone, so no later chunk would free it.
+        self.discard_snapshot_if(group, Receiving::is_overtaken);
         let state = state_of(&mut self.groups, group);
         let transactions = state.transactions.take_news(state.meta.stamp);
         let topic_ahead = state.topics.ahead.take().map(Box::new);
-        let procs = state.topics.count_procs(&state.prefix, &self.store, &mut self.pending)?;
+        let at = (&state.prefix, state.meta.stamp);
+        let procs = state.topics.count_procs(at, &self.store, &mut self.pending)?;
+        let topics = u32::try_from(state.topics.len()).unwrap_or(u32::MAX);
         let (version, due, schedule_due) = (state.meta.version, state.due(), state.wall_due());
         let is_expiring = state.is_expiring() || state.topics.is_behind(state.meta.stamp);
         let answer = StoreDone::Applied {
@@ -394,6 +412,7 @@ impl<S: Store> Worker<S> {
                 transactions,
                 topic_ahead,
                 procs,
+                topics,
             },
         };
         self.answers.push(answer);
@@ -423,12 +442,15 @@ impl<S: Store> Worker<S> {
         slot.state = Some(state);
     }
 
-    /// Frees a partly received snapshot that is no newer than the applied entries. Its sender may
-    /// be gone, so no later chunk would free it.
-    fn discard_overtaken_snapshot(&mut self, group: GroupId) {
+    /// Frees a partly received snapshot if `is_obsolete` holds for it and the applied index.
+    fn discard_snapshot_if(
+        &mut self,
+        group: GroupId,
+        is_obsolete: fn(&Receiving, LogIndex) -> bool,
+    ) {
         let Some(slot) = self.groups.get_mut(&group) else { return };
         let Some(state) = &slot.state else { return };
-        if let Some(receiving) = slot.receiving.take_if(|it| it.is_overtaken(state.meta.index)) {
+        if let Some(receiving) = slot.receiving.take_if(|it| is_obsolete(it, state.meta.index)) {
             self.garbage.push_back(epoch_range(group, receiving.epoch));
             self.discarded.push(receiving.endings);
         }
@@ -632,7 +654,12 @@ impl<S: Store> Worker<S> {
         let keys_max = self.caps.get(Cap::GarbageKeys, TIDY_KEYS) + written.0;
         let bytes_max = self.caps.get(Cap::GarbageBytes, TIDY_BYTES) + written.1;
         let mut bytes = 0;
-        while let Some((from, to)) = self.garbage.front_mut() {
+        if self.garbage.len() < SEARCHES_MAX {
+            self.search_garbage()?;
+        }
+        // A range costs a search even if it is empty. Each deletion of a topic adds three.
+        for _ in 0..SEARCHES_MAX + 3 * written.0 {
+            let Some((from, to)) = self.garbage.front_mut() else { break };
             let paused = self.store.scan_lengths(from, to, keys_max, &mut |key, len| {
                 batch.writes.push((Bytes::copy_from_slice(key), None));
                 bytes += len;
@@ -687,5 +714,7 @@ const BATCH_KEYS: usize = 16_384;
 /// The maximum number of keys that one garbage collection step deletes if nothing was written since
 /// the previous step.
 const TIDY_KEYS: usize = 256;
+/// The corresponding limit on searches in the store.
+const SEARCHES_MAX: usize = 64;
 /// The corresponding limit on the bytes of deleted values, which the store may have to read.
 const TIDY_BYTES: usize = 256 << 10;

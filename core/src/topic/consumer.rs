@@ -54,8 +54,9 @@ pub(crate) type ProcKey = (Bytes, Bytes);
 pub(crate) struct Consumer {
     all: BTreeMap<RequestId, Claiming>,
     due: BTreeSet<(Instant, RequestId)>,
-    /// The procs that have a waiting query, each with the calls that need that query's response.
-    watches: BTreeMap<ProcKey, BTreeSet<Place>>,
+    /// The procs that have a waiting query, each with the reason why it was idle and the calls that
+    /// need that query's response.
+    watches: BTreeMap<ProcKey, (Idle, BTreeSet<Place>)>,
     /// The number of polls and claim releases in flight for each proc.
     looks: BTreeMap<ProcKey, usize>,
     /// The `Close` calls that wait until all claims are released, with their deadlines.
@@ -151,6 +152,10 @@ struct Claiming {
     busy: BTreeSet<usize>,
     /// The procs that this call has not yet found to be empty.
     unseen: BTreeSet<usize>,
+    /// The unseen procs whose waiting queries the call has joined without a poll, and the time at
+    /// which it polls them after all (invariant 3).
+    covered: BTreeSet<usize>,
+    uncover_at: Instant,
     /// The offers that were no longer available when the call tried to claim them.
     missed: BTreeMap<usize, ClaimId>,
     /// The reply to the caller if the claim in flight succeeds.
@@ -210,10 +215,20 @@ impl Consumer {
             )
         });
         let places = 0..wish.procs.len();
+        let wait = wish.wait.min(deadline.since(now));
+        let may_cover = wish.procs.len() > 1 && !wait.is_zero();
+        let (covered, queue): (Vec<usize>, _) = places.clone().partition(|&at| {
+            let proc = key(&wish.procs[at]);
+            may_cover
+                && given.get(&proc).is_none_or(|given| given.is_applied)
+                && self.cover((request, at), (proc, wish.count), ahead.unwrap_or(0))
+        });
         let call = Claiming {
-            wait_until: now + wish.wait.min(deadline.since(now)),
+            wait_until: now + wait,
             deadline,
-            queue: places.clone().collect(),
+            queue: queue.into(),
+            covered: covered.into_iter().collect(),
+            uncover_at: now + wait / 2,
             look_at: now,
             busy: BTreeSet::new(),
             unseen: places.collect(),
@@ -227,6 +242,16 @@ impl Consumer {
         };
         self.all.insert(request, call);
         self.advance(now, request);
+    }
+
+    /// Adds a call to the waiting query of an idle proc, if there is one. Otherwise each job would
+    /// cost a poll of every proc of its worker.
+    fn cover(&mut self, place: Place, key: DemandKey, ahead: u32) -> bool {
+        if let Some(demand) = self.demands.get_mut(&key).filter(|demand| demand.is_shared()) {
+            return demand.cover(place, ahead);
+        }
+        let watch = self.watches.get_mut(&key.0).filter(|(idle, _)| *idle != Idle::Disabled);
+        watch.is_some_and(|(_, calls)| calls.insert(place))
     }
 
     /// Cancels a call.
@@ -279,7 +304,7 @@ impl Consumer {
             }
             CallPurpose::Watch(proc) => {
                 let offer = result.ok().and_then(offer_in);
-                for place in self.watches.remove(&proc).unwrap_or_default() {
+                for place in self.watches.remove(&proc).into_iter().flat_map(|(_, calls)| calls) {
                     match offer.clone() {
                         Some(offer) => self.on_offer(now, place, offer, false),
                         // The response may predate the call, so it does not prove that the proc is
@@ -295,7 +320,9 @@ impl Consumer {
                     Some(TopicError::NameTaken | TopicError::Full | TopicError::WrongKind) => {
                         self.end(place.0, result)
                     }
-                    None if result == Err(Failure::Malformed) => self.end(place.0, result),
+                    None if matches!(result, Err(Failure::Malformed | Failure::DiskFull(_))) => {
+                        self.end(place.0, result);
+                    }
                     Some(_) | None => self.look_again(now, place),
                 }
             }
@@ -395,6 +422,10 @@ impl Consumer {
         if now >= deadline {
             return self.end(request, Err(Failure::Deadline));
         }
+        if now >= call.uncover_at {
+            let covered = mem::take(&mut call.covered);
+            call.queue.extend(covered.into_iter().filter(|at| call.unseen.contains(at)));
+        }
         let (mut joins, ahead) = (None, call.ahead.unwrap_or(0));
         if is_free
             && (call.busy.is_empty() || now >= call.look_at)
@@ -420,7 +451,8 @@ impl Consumer {
         }
         let look = Some(call.look_at).filter(|_| is_free && !call.queue.is_empty());
         let over = Some(call.wait_until).filter(|&until| until > now);
-        let due = look.into_iter().chain(over).fold(deadline, Instant::min);
+        let uncover = Some(call.uncover_at).filter(|_| !call.covered.is_empty());
+        let due = look.into_iter().chain(over).chain(uncover).fold(deadline, Instant::min);
         if let Some(before) = call.due.replace(due) {
             self.due.remove(&(before, request));
         }
@@ -432,6 +464,7 @@ impl Consumer {
 
     fn look_again(&mut self, now: Instant, (request, at): Place) {
         let Some(call) = self.all.get_mut(&request) else { return };
+        call.covered.remove(&at);
         call.queue.push_back(at);
         self.advance(now, request);
     }
@@ -491,7 +524,7 @@ impl Consumer {
                 let (deadline, what) = (now + STEP_TIME, CallPurpose::Watch(proc.clone()));
                 self.steps.push(Step::Ask { topic, query, deadline, what });
             }
-            self.watches.entry(proc).or_default().insert(place);
+            self.watches.entry(proc).or_insert((idle, BTreeSet::new())).1.insert(place);
         }
         self.advance(now, place.0);
     }
@@ -625,7 +658,7 @@ impl Consumer {
             self.due.remove(&(due, request));
         }
         for (at, source) in call.wish.procs.iter().enumerate() {
-            if let Some(calls) = self.watches.get_mut(&key(source)) {
+            if let Some((_, calls)) = self.watches.get_mut(&key(source)) {
                 calls.remove(&(request, at));
             }
             if let Some(demand) = self.demands.get_mut(&(key(source), call.wish.count)) {

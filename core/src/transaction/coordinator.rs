@@ -354,7 +354,9 @@ impl Coordinator {
                 part.progress = Progress::Nothing;
                 self.on_refused(now, request, place, outcome);
             }
-            Err(Failure::Malformed) => self.abandon(now, request, Err(Failure::Malformed)),
+            Err(ref failure @ (Failure::Malformed | Failure::DiskFull(_))) => {
+                self.abandon(now, request, Err(failure.clone()));
+            }
             Err(_) => self.on_slow(now, request),
         }
     }
@@ -389,7 +391,7 @@ impl Coordinator {
         match result {
             Ok(TransactionOutcome::Committed) => self.end(request, Ok(running.committed())),
             Ok(outcome) => self.on_refused(now, request, running.parts.len() - 1, outcome),
-            Err(failure @ (Failure::Deadline | Failure::Malformed)) => {
+            Err(failure @ (Failure::Deadline | Failure::Malformed | Failure::DiskFull(_))) => {
                 self.abandon(now, request, Err(failure));
             }
             // The transaction may have committed, so only the deciding shard can resolve the

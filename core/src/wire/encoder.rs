@@ -257,6 +257,8 @@ impl Message {
             | Self::Offer { .. }
             | Self::OfferResponse { .. }
             | Self::Receiving { .. }
+            | Self::Disk { .. }
+            | Self::DiskFull { .. }
             | Self::Ping
             | Self::Pong => true,
             Self::Tunnel { item, .. } => match item {
@@ -294,6 +296,10 @@ impl Message {
             | Self::SetReplication(_)
             | Self::Replication(_)
             | Self::Register { .. }
+            | Self::RegisterInZone { .. }
+            | Self::Zones(_)
+            | Self::Remove { .. }
+            | Self::RemovalRefused { .. }
             | Self::Leave { .. }
             | Self::Settled { .. }
             | Self::ChangeRefused(_)

@@ -9,11 +9,12 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::bounded::{self, COMMANDS_MAX, GROUPS_MAX, MEMBERS_MAX};
+use crate::disk::{DiskFull, DiskLevel, DiskSpace};
 use crate::ids::{Boot, ClusterId, GroupId, LogIndex, MemberId, ReplicaId, Seq, SessionId, Term};
 use crate::membership::{State, SyncMessage, TAGS_MAX};
 use crate::raft;
 use crate::registry::genesis::Genesis;
-use crate::registry::{ChangeRefused, Replication, Table};
+use crate::registry::{ChangeRefused, Replication, Table, Zones};
 use crate::shard::command::{Answer, ItemOutcome, Query};
 use crate::wire::request::{Part, StreamOf};
 use crate::wire::tunnel::Tunneled;
@@ -243,6 +244,54 @@ pub enum Message {
         /// way.
         is_midway: bool,
     },
+    /// As `Register`, for a member that has a zone. Since version 7.
+    RegisterInZone {
+        /// The member's address.
+        address: String,
+        /// The member's weight.
+        weight: u16,
+        /// The member's zone.
+        zone: String,
+    },
+    /// The zones in the sender's copy of the registry. Since version 7.
+    Zones(Zones),
+    /// A member or client asks the registry's leader to remove a member that is down. Since
+    /// version 7.
+    Remove {
+        /// The member to remove.
+        member: MemberId,
+        /// As in `Leave`.
+        force: bool,
+    },
+    /// The registry's leader refuses a `Remove`. Since version 7.
+    RemovalRefused {
+        /// As in `Remove`.
+        member: MemberId,
+        /// As in `Remove`.
+        force: bool,
+        /// The reason.
+        reason: ChangeRefused,
+    },
+    /// The state of the sender's disk. Since version 7.
+    Disk {
+        /// Its size.
+        disk: DiskSpace,
+        /// Its level.
+        level: DiskLevel,
+    },
+    /// The leader skips these commands for lack of disk space. Their outcomes follow in `Proposed`.
+    /// Since version 7.
+    DiskFull {
+        /// The group.
+        group: GroupId,
+        /// The session.
+        session: SessionId,
+        /// The sequence numbers of the commands.
+        #[serde(deserialize_with = "bounded::list::<COMMANDS_MAX, _, _>")]
+        seqs: Vec<Seq>,
+        /// The disk.
+        full: Box<DiskFull>,
+    },
 }
 
 /// Whether a member could take over the leadership of a group. Add variants only at the end.
@@ -251,7 +300,7 @@ pub enum Message {
 pub enum Fitness {
     /// It would win the election, and serve calls at once.
     Ready,
-    /// It would win the election, but its store has a backlog.
+    /// It would win the election, but its store has a backlog or its disk is full.
     Behind,
     /// It would not campaign, or does not reach a majority of the voters.
     Unable,

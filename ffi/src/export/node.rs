@@ -529,6 +529,7 @@ unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), 
         listen: given(text(o.listen, "listen")?),
         advertise: given(text(o.advertise, "advertise")?),
         weight,
+        zone: given(text(o.zone, "zone")?),
         // A library thread loads the keys.
         keys: None,
         // SAFETY: as above.

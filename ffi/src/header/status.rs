@@ -125,6 +125,9 @@ pub const RING_OVERFLOW: ring_status_t = -41;
 pub const RING_TOO_LARGE: ring_status_t = -42;
 /// The sum of an increment is outside its bounds. Nothing happened.
 pub const RING_OUT_OF_BOUNDS: ring_status_t = -43;
+/// The write would add data, and the disk of the member that the message names is full. Nothing
+/// happened.
+pub const RING_DISK_FULL: ring_status_t = -44;
 
 /// The cluster has not formed yet, or has not admitted the node yet.
 pub const RING_UNREADY_STARTING: u64 = 1;

@@ -68,4 +68,5 @@ pub(crate) const STATUSES: &[Status] = statuses![
     RING_OVERFLOW Overflow,
     RING_TOO_LARGE TooLarge,
     RING_OUT_OF_BOUNDS OutOfBounds,
+    RING_DISK_FULL DiskFull,
 ];

@@ -362,6 +362,9 @@ pub struct ring_options_t {
     /// A follower starts an election after one to two times this long without a message from its
     /// leader, 100 ms to 5 s; 0: 500 ms. Members may differ by a factor of at most 2.
     pub election_timeout_ns: i64,
+    /// This member's zone: a name for the members that may fail together. Each shard's replicas are
+    /// spread over the zones. Empty: the member is a zone of its own.
+    pub zone: ring_bytes_t,
 }
 
 /// The node cannot continue, or has lost data.
@@ -601,7 +604,8 @@ pub const RING_OP_STATUS: u16 = 7;
 /// no id.
 pub const RING_OP_OWNERS: u16 = 8;
 /// Lists the registered members and their states. DONE: `data` is a JSON array of objects (id,
-/// name, address, weight, standing, state, tags, connected), `b` their number, `a` this node's id.
+/// name, address, weight, zone, standing, state, tags, connected), `b` their number, `a` this
+/// node's id.
 /// RING_WITH_CLIENTS adds the clients connected to this node, as objects with an id and `client`
 /// set to true. Completes immediately, like RING_OP_OWNERS.
 pub const RING_OP_MEMBERS: u16 = 9;
@@ -611,7 +615,8 @@ pub const RING_OP_MEMBERS: u16 = 9;
 /// RING_EV_STAYS. It stays if no other member could hold the data, or if no majority would remain
 /// because other members are down. In the second case RING_FORCE makes the member leave anyway. The
 /// members that are down are then removed too, which leaves their shards with too few replicas, at
-/// worst a single replica.
+/// worst a single replica. For a member that is down, the registry decides: DONE comes with its
+/// decision, and `stays` in `data` gives the reason for a refusal.
 pub const RING_OP_LEAVE: u16 = 10;
 /// Sends a request to the owner of `key`. With RING_TO_MEMBER it goes to member `target` instead,
 /// and with RING_TO_LEADER to the leader of the shard that holds `partition`. DONE has one of these

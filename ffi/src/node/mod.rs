@@ -383,9 +383,11 @@ impl Handle {
                 Action::Leave { member: member.unwrap_or(self.node.whoami()), force }
             }
             What::Ask(query) => {
+                let zones = self.node.zones();
                 let listed = |m: Member| {
                     let Member { id, name, address, weight, standing, state, tags, connected } = m;
-                    Listed { id, name, address, weight, standing, state, tags, connected }
+                    let zone = zones.of(id).map(String::from);
+                    Listed { id, name, address, weight, zone, standing, state, tags, connected }
                 };
                 let there = || {
                     let view = self.node.view();

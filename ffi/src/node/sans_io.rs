@@ -278,7 +278,8 @@ impl Machine {
             let state = own.or(peer.map(|peer| peer.state));
             let tags = peer.map_or_else(Vec::new, |peer| peer.tags.clone());
             let connected = own.is_some() || connected.contains(&id);
-            Listed { id, name, address, weight, standing, state, tags, connected }
+            let zone = view.zones().of(id).map(String::from);
+            Listed { id, name, address, weight, zone, standing, state, tags, connected }
         };
         let there = || {
             let members = view.registered().into_iter().map(listed).collect();

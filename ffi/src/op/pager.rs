@@ -75,11 +75,15 @@ impl Pager {
         let Some((action, timeout)) = next else {
             return Ok(()); // It was cancelled.
         };
-        let this = Arc::clone(self);
-        let callback = move |_, answer| {
-            if let Some(handle) = this.handle.upgrade() {
-                this.on_answer(&handle, answer);
+        // A long poll outlives a cancellation by seconds, and must not keep the queue's descriptor.
+        let (this, node) = (Arc::downgrade(self), Weak::clone(&self.handle));
+        let callback = move |_, answer| match (this.upgrade(), node.upgrade(), answer) {
+            (Some(this), Some(handle), answer) => this.on_answer(&handle, answer),
+            (None, Some(handle), Ok(Reply::Page { cursor: Some(cursor), .. })) => {
+                let close = Action::ScanClose { cursor };
+                let _: Result<RequestId, Error> = handle.node.submit("", close, None, |_, _| {});
             }
+            _ => {}
         };
         handle.node.submit(&self.partition, action, Some(timeout), callback).map(drop)
     }

@@ -167,6 +167,7 @@ impl Error {
                 | Failure::Older
                 | Failure::Locked
                 | Failure::Malformed
+                | Failure::DiskFull(_)
                 | Failure::Closed { maybe: false } => false,
             },
         }
@@ -191,6 +192,7 @@ impl Error {
                         | Failure::Older
                         | Failure::Locked
                         | Failure::Malformed
+                        | Failure::DiskFull(_)
                 )
                 | Self::Request(
                     request::Failure::Deadline { .. }

@@ -155,6 +155,7 @@ impl Operation {
                 | TopicQuery::Diagnose { name } => Self::on("inspect of proc", name),
                 TopicQuery::Find => Self::on("lookup of proc", topic),
                 TopicQuery::Topics | TopicQuery::DescribeAll => Self::new("list of topics"),
+                TopicQuery::WorstProcs { .. } => Self::new("list of procs"),
                 TopicQuery::Procs { .. } | TopicQuery::InspectAll { .. } if shard.is_some() => {
                     Self::new("list of procs")
                 }

@@ -74,6 +74,12 @@ pub(super) fn size(message: &Message) -> usize {
             | Message::Offer { .. }
             | Message::OfferResponse { .. }
             | Message::Receiving { .. }
+            | Message::RegisterInZone { .. }
+            | Message::Zones(_)
+            | Message::Remove { .. }
+            | Message::RemovalRefused { .. }
+            | Message::Disk { .. }
+            | Message::DiskFull { .. }
             | Message::Ping
             | Message::Pong => 0,
         }

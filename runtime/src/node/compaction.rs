@@ -8,6 +8,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use ring_core::call::Failure;
+use ring_core::disk::{DiskLevel, DiskSpace};
 use ring_core::ids::MemberId;
 
 use super::Node;
@@ -27,14 +28,21 @@ pub struct DiskUsage {
     pub store_bytes: u64,
     /// Bytes of the WAL.
     pub wal_bytes: u64,
+    /// The size of the disk and how full it is. `None` if the member runs release 0.3.0, or its
+    /// system reports no size.
+    pub space: Option<(DiskSpace, DiskLevel)>,
 }
 
 impl DiskUsage {
     /// Returns this node's disk usage. It is zero for a node without a data directory, although
     /// `ring_core` counts WAL bytes for such a node too.
-    pub(crate) fn of(shared: &Shared, wal_bytes: u64) -> Self {
+    pub(crate) fn of(
+        shared: &Shared,
+        wal_bytes: u64,
+        space: Option<(DiskSpace, DiskLevel)>,
+    ) -> Self {
         let store = shared.store.get();
-        store.map(|store| Self { store_bytes: store.bytes(), wal_bytes }).unwrap_or_default()
+        store.map(|store| Self { store_bytes: store.bytes(), wal_bytes, space }).unwrap_or_default()
     }
 
     /// The total size of the store and the WAL, in bytes.
@@ -127,9 +135,11 @@ impl DiskState {
         let store = shared.store.get();
         let progress = store.map(|store| store.progress().ok_or_else(closed)).transpose()?;
         let (is_running, progress) = progress.unwrap_or_default();
-        let (wal_bytes, compacts_wal) =
-            look(shared, |view, now| (view.status(now).log_bytes, view.compacts_wal())).await?;
-        let usage = DiskUsage::of(shared, wal_bytes);
+        let (wal_bytes, compacts_wal, space) = look(shared, |view, now| {
+            (view.status(now).log_bytes, view.compacts_wal(), view.disk())
+        })
+        .await?;
+        let usage = DiskUsage::of(shared, wal_bytes, space);
         Ok(Self { start: shared.start, usage, is_compacting: is_running || compacts_wal, progress })
     }
 
@@ -147,21 +157,32 @@ impl DiskState {
 
     /// Formats the state as the fields of a JSON object, without the braces.
     pub(crate) fn json(&self) -> String {
-        let Self { start, usage: DiskUsage { store_bytes, wal_bytes }, is_compacting, .. } = self;
+        let Self {
+            start, usage: DiskUsage { store_bytes, wal_bytes, space }, is_compacting, ..
+        } = self;
         let Progress { done_bytes, total_bytes, lacks_space } = self.progress;
+        let space = space.map_or_else(String::new, |(DiskSpace { free_bytes, total_bytes, .. }, level)| {
+            let level = LEVELS.iter().position(|known| *known == level).unwrap_or(0);
+            format!("\"free_bytes\":{free_bytes},\"total_bytes\":{total_bytes},\"disk_level\":{level},")
+        });
         format!(
-            "\"start\":{start},\"store_bytes\":{store_bytes},\"wal_bytes\":{wal_bytes},\
+            "{space}\"start\":{start},\"store_bytes\":{store_bytes},\"wal_bytes\":{wal_bytes},\
              \"compacting\":{is_compacting},\"compaction_done_bytes\":{done_bytes},\
              \"compaction_total_bytes\":{total_bytes},\"compaction_lacks_space\":{lacks_space}"
         )
     }
 
     fn parse(json: &str) -> Option<Self> {
+        let space = || {
+            let disk = DiskSpace::new(field(json, "free_bytes")?, field(json, "total_bytes")?);
+            Some((disk, *LEVELS.get(field::<usize>(json, "disk_level")?)?))
+        };
         Some(Self {
             start: field(json, "start")?,
             usage: DiskUsage {
                 store_bytes: field(json, "store_bytes")?,
                 wal_bytes: field(json, "wal_bytes")?,
+                space: space(),
             },
             is_compacting: field(json, "compacting")?,
             progress: Progress {
@@ -180,6 +201,9 @@ pub(super) fn field<T: FromStr>(json: &str, name: &str) -> Option<T> {
     rest.split([',', '}']).next()?.parse().ok()
 }
 
+/// A level is reported as its index in this list.
+const LEVELS: [DiskLevel; 4] =
+    [DiskLevel::Normal, DiskLevel::Full, DiskLevel::Critical, DiskLevel::Exhausted];
 const FOLLOW: &str = "follow";
 const PROGRESS_PAUSE: Duration = Duration::from_millis(100);
 
@@ -191,7 +215,11 @@ mod tests {
     fn a_state_is_parsed_from_its_json_and_not_from_that_of_an_older_member() {
         let state = DiskState {
             start: 1,
-            usage: DiskUsage { store_bytes: 2, wal_bytes: 3 },
+            usage: DiskUsage {
+                store_bytes: 2,
+                wal_bytes: 3,
+                space: Some((DiskSpace::new(6, 7), DiskLevel::Normal)),
+            },
             is_compacting: true,
             progress: Progress { done_bytes: 4, total_bytes: 5, lacks_space: true },
         };

@@ -193,7 +193,12 @@ impl Shared {
         let may_pass = matches!(
             error,
             Error::Refused(Refused::Full { .. })
-                | Error::Failed(Failure::Deadline | Failure::OutcomeUnknown | Failure::Locked)
+                | Error::Failed(
+                    Failure::Deadline
+                        | Failure::OutcomeUnknown
+                        | Failure::Locked
+                        | Failure::DiskFull(_)
+                )
         );
         may_pass && !self.is_replaced()
     }

@@ -13,6 +13,7 @@ use std::sync::{Arc, mpsc};
 
 use ring_core::Node;
 use ring_core::call::{Failure, Reply};
+use ring_core::disk::DiskLevel;
 use ring_core::event::{Event, Halt};
 use ring_core::ids::{ConnId, RequestId, SegmentId, len_u64};
 use ring_core::io::{Dial, Input, Outbox, World, carry_out};
@@ -61,6 +62,9 @@ pub(crate) struct Engine {
     resigning: Option<(mpsc::Sender<()>, usize)>,
     /// When the readiness is next checked.
     next_check: Instant,
+    /// The disk level that was last logged, and the version of the zones that was last published.
+    disk_level: DiskLevel,
+    zones_version: u64,
 }
 
 /// The destination of WAL batches.
@@ -132,6 +136,8 @@ impl Engine {
             commit_timer: CommitTimer::default(),
             resigning: None,
             next_check: Instant(0),
+            disk_level: DiskLevel::Normal,
+            zones_version: 0,
         }
     }
 
@@ -192,6 +198,7 @@ impl Engine {
                         self.node.handle(now, Input::Store(done));
                     }
                 }
+                Item::Disk(disk) => report_disk(&mut self.node, &self.world.shared, disk),
                 Item::CompactWal { bytes_min } => self.node.compact_wal(bytes_min),
                 Item::Input(input) => self.node.handle(now, input),
                 Item::Track(tracking) => self.world.tracks.begin(&mut self.node, tracking),
@@ -240,6 +247,8 @@ impl Engine {
         self.commit_timer
             .on_turn(self.node.view(), now.instant, |time| commits.lock().record(time));
         self.introduce_peers();
+        self.publish_zones();
+        self.log_disk_level();
         carry_out(&mut self.outbox, &mut self.world);
         self.world.end_turn();
         self.draining.take_if(|_| !self.node.is_draining());
@@ -265,6 +274,31 @@ impl Engine {
         // A client ticks less often, so it checks in every turn until it is ready.
         if result.is_ok() || !shared.options.client {
             self.next_check = now.instant + shared.options.timers.heartbeat / 2;
+        }
+    }
+
+    /// Runs before the turn's events are emitted, so that the zones are never older than the table.
+    fn publish_zones(&mut self) {
+        let zones = self.node.view().zones();
+        if std::mem::replace(&mut self.zones_version, zones.version()) != zones.version() {
+            *self.world.shared.zones.lock() = Arc::new(zones.clone());
+        }
+    }
+
+    fn log_disk_level(&mut self) {
+        let Some((disk, level)) = self.node.view().disk() else { return };
+        let before = std::mem::replace(&mut self.disk_level, level);
+        let (free_bytes, reserve_bytes) = (disk.free_bytes, disk.reserve_bytes());
+        if level > before {
+            self.world.log(move || {
+                tracing::warn!(
+                    free_bytes,
+                    reserve_bytes,
+                    "the disk is full: delete data, or enlarge it"
+                );
+            });
+        } else if level < before && level == DiskLevel::Normal {
+            self.world.log(move || tracing::info!(free_bytes, "the disk has room again"));
         }
     }
 
@@ -561,6 +595,14 @@ impl Host {
         let halt = self.halt.take().or_else(defect);
         self.shared.ended(halt);
         self.request_host.drop_handlers();
+    }
+}
+
+/// Passes a measurement to core, and makes the store's merges leave room for the WAL.
+fn report_disk(node: &mut ring_core::Node, shared: &Shared, disk: ring_core::disk::DiskSpace) {
+    node.set_disk_space(disk);
+    if let Some(store) = shared.store.get() {
+        store.keep_free(node.view().owed_bytes(), disk.reserve_bytes());
     }
 }
 

@@ -4,8 +4,10 @@
 //! gets one response. The time per connection, the size of the request head and the number of
 //! connections are bounded.
 
+use std::collections::VecDeque;
 use std::io;
 use std::os::fd::AsRawFd;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -13,14 +15,14 @@ use ring_core::ids::len_u64;
 use ring_core::node::Unready;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::metrics::scrape;
 use crate::shared::Shared;
 use crate::sys::fd_limit::{Room, Shares};
 
-/// A resource that answers `GET`.
+/// A resource that answers `GET` and `HEAD`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Route {
     Metrics,
@@ -49,7 +51,8 @@ fn probe(result: Result<(), Unready>) -> Result<String, String> {
 
 /// Serves the endpoint until the task is aborted or the node is dropped.
 pub(super) async fn serve(listener: TcpListener, shared: Weak<Shared>) {
-    let places = Arc::new(Semaphore::new(PLACES));
+    // The open connections, oldest first, each with whether its request has arrived.
+    let mut open: VecDeque<(JoinHandle<()>, Arc<AtomicBool>)> = VecDeque::new();
     loop {
         let socket = match listener.accept().await {
             Ok((socket, _)) => socket,
@@ -66,19 +69,33 @@ pub(super) async fn serve(listener: TcpListener, shared: Weak<Shared>) {
         if Shares::now().room(descriptor) == Room::Files {
             continue;
         }
-        // At the connection limit, drop the socket to close it.
-        let Ok(place) = Arc::clone(&places).try_acquire_owned() else { continue };
-        let shared = Weak::clone(&shared);
-        tokio::spawn(async move {
+        open.retain(|(task, _)| !task.is_finished());
+        // At the limit, a connection without a request gives way, so that idle ones cannot fail a
+        // health check. If there is none, dropping the socket closes it.
+        if open.len() >= PLACES {
+            let idle =
+                open.iter().position(|(_, has_request)| !has_request.load(Ordering::Relaxed));
+            let Some((task, _)) = idle.and_then(|place| open.remove(place)) else { continue };
+            task.abort();
+        }
+        let (shared, has_request) = (Weak::clone(&shared), Arc::new(AtomicBool::new(false)));
+        let flag = Arc::clone(&has_request);
+        let task = tokio::spawn(async move {
             // A scraper that times out or disconnects gets no response.
-            drop(timeout(RESPONSE_TIMEOUT, answer(socket, &shared)).await);
-            drop(place);
+            drop(timeout(RESPONSE_TIMEOUT, answer(socket, &flag, &shared)).await);
         });
+        open.push_back((task, has_request));
     }
 }
 
-async fn answer(mut socket: TcpStream, shared: &Weak<Shared>) -> io::Result<()> {
-    let (status, body) = match (read_route(&mut socket).await?, shared.upgrade()) {
+async fn answer(
+    mut socket: TcpStream,
+    has_request: &AtomicBool,
+    shared: &Weak<Shared>,
+) -> io::Result<()> {
+    let (route, is_head) = read_route(&mut socket).await?;
+    has_request.store(true, Ordering::Relaxed);
+    let (status, body) = match (route, shared.upgrade()) {
         (Ok(route), Some(shared)) => match route.get(&shared).await {
             Ok(body) => ("200 OK", body),
             Err(reason) => (UNAVAILABLE, format!("{reason}\n")),
@@ -89,8 +106,8 @@ async fn answer(mut socket: TcpStream, shared: &Weak<Shared>) -> io::Result<()> 
             (status, format!("{status}: only GET {paths} is served\n"))
         }
     };
-    let len = body.len();
-    let allow = if status == WRONG_METHOD { "Allow: GET\r\n" } else { "" };
+    let (len, body) = (body.len(), if is_head { "" } else { &body });
+    let allow = if status == WRONG_METHOD { "Allow: GET, HEAD\r\n" } else { "" };
     let response = format!(
         "HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4; charset=utf-8\r\n\
          Content-Length: {len}\r\n{allow}Connection: close\r\n\r\n{body}"
@@ -99,10 +116,11 @@ async fn answer(mut socket: TcpStream, shared: &Weak<Shared>) -> io::Result<()> 
     socket.shutdown().await
 }
 
-/// Reads the head of a request. Returns its route, or the HTTP status with which to reject it.
+/// Reads the head of a request. Returns its route, or the HTTP status with which to reject it,
+/// and whether its method is `HEAD`.
 async fn read_route(
     socket: &mut (impl AsyncRead + Unpin),
-) -> io::Result<Result<Route, &'static str>> {
+) -> io::Result<(Result<Route, &'static str>, bool)> {
     let mut bytes = Vec::with_capacity(HEAD_BYTES);
     let mut socket = socket.take(len_u64(HEAD_BYTES));
     while socket.read_buf(&mut bytes).await? > 0 {
@@ -110,18 +128,20 @@ async fn read_route(
         let mut request = httparse::Request::new(&mut headers);
         match request.parse(&bytes) {
             Ok(httparse::Status::Partial) => {}
-            Ok(httparse::Status::Complete(_)) => return Ok(route_of(&request)),
-            Err(httparse::Error::TooManyHeaders) => return Ok(Err(TOO_LARGE)),
-            Err(_) => return Ok(Err(MALFORMED)),
+            Ok(httparse::Status::Complete(_)) => {
+                return Ok((route_of(&request), request.method == Some("HEAD")));
+            }
+            Err(httparse::Error::TooManyHeaders) => return Ok((Err(TOO_LARGE), false)),
+            Err(_) => return Ok((Err(MALFORMED), false)),
         }
     }
-    Ok(Err(if bytes.len() < HEAD_BYTES { MALFORMED } else { TOO_LARGE }))
+    Ok((Err(if bytes.len() < HEAD_BYTES { MALFORMED } else { TOO_LARGE }), false))
 }
 
 fn route_of(request: &httparse::Request<'_, '_>) -> Result<Route, &'static str> {
     let path = request.path.and_then(|target| target.split('?').next());
     match ROUTES.iter().find(|(known, _)| Some(*known) == path) {
-        Some((_, route)) if request.method == Some("GET") => Ok(*route),
+        Some((_, route)) if matches!(request.method, Some("GET" | "HEAD")) => Ok(*route),
         Some(_) => Err(WRONG_METHOD),
         None => Err(NOT_FOUND),
     }
@@ -152,7 +172,7 @@ mod tests {
     async fn route(lines: &str) -> Result<Route, &'static str> {
         let head = format!("{lines}\r\nHost: a\r\n\r\n");
         let (first, rest) = head.as_bytes().split_at(5);
-        read_route(&mut first.chain(rest)).await.unwrap()
+        read_route(&mut first.chain(rest)).await.unwrap().0
     }
 
     #[tokio::test]
@@ -165,7 +185,15 @@ mod tests {
             assert_eq!(route(wrong).await, Err(MALFORMED), "{wrong}");
         }
         let cut = read_route(&mut &b"GET /metrics HTTP/1.1\r\n"[..]).await;
-        assert_eq!(cut.unwrap(), Err(MALFORMED));
+        assert_eq!(cut.unwrap().0, Err(MALFORMED));
+    }
+
+    #[tokio::test]
+    async fn a_head_request_has_the_route_of_a_get() {
+        let get = read_route(&mut &b"GET /metrics HTTP/1.1\r\n\r\n"[..]).await.unwrap();
+        let head = read_route(&mut &b"HEAD /metrics HTTP/1.1\r\n\r\n"[..]).await.unwrap();
+        assert_eq!((get.0, head.0), (Ok(Route::Metrics), Ok(Route::Metrics)));
+        assert_ne!(get.1, head.1, "only one of the responses has a body");
     }
 
     #[tokio::test]

@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use ring_core::call::Failure;
 use ring_core::config::{LIMITS, Limit, Unit};
+use ring_core::disk::{DiskLevel, DiskSpace};
 use ring_core::ids::len_u64;
 use ring_core::membership::{self, State};
 use ring_core::node::View;
@@ -79,6 +80,7 @@ struct Measured {
     batches_stored: u64,
     transactions: TransactionCounts,
     procs: ProcCounts,
+    space: Option<(DiskSpace, DiskLevel)>,
 }
 
 impl Measured {
@@ -93,6 +95,7 @@ impl Measured {
             batches_stored: view.stored().0,
             transactions: view.transactions(),
             procs: view.procs(),
+            space: view.disk(),
         }
     }
 }
@@ -111,8 +114,17 @@ pub(super) async fn look<T: Send + 'static>(
 
 /// Returns all metrics in the Prometheus text format.
 pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
-    let mut text = Text(measure(shared).await?.to_prometheus());
-    text.activity(&Activity::of(shared).await?);
+    let mut text = Text::default();
+    // Core does not exist while a member recovers its data directory.
+    if shared.me.get().is_some() {
+        text.0 = measure(shared).await?.to_prometheus();
+        text.activity(&Activity::of(shared).await?);
+        let (topics, procs) = look(shared, |view, _| view.fullest_shards()).await?;
+        let help = "Topics of the fullest shard that this member leads; 65,536 are allowed";
+        text.gauge("ring_shard_topics_max", help, topics.into());
+        let help = "Procs of the fullest shard that this member leads; 65,536 are allowed";
+        text.gauge("ring_shard_procs_max", help, procs.into());
+    }
     let is_ready = u64::from(shared.readiness().is_ok());
     text.gauge("ring_readyz", "1 while the node has a majority and has caught up", is_ready);
     let name = "ring_election_timeout_seconds";
@@ -136,9 +148,10 @@ pub(crate) async fn measure(shared: &Shared) -> Result<Metrics, Error> {
         batches_stored,
         transactions,
         procs,
+        space,
     } = measured;
     Ok(Metrics {
-        disk: DiskUsage::of(shared, status.log_bytes),
+        disk: DiskUsage::of(shared, status.log_bytes, space),
         status,
         registered,
         alive,
@@ -184,6 +197,14 @@ impl Metrics {
         text.gauge("ring_log_bytes", "Bytes of the WAL's files", status.log_bytes);
         text.gauge("ring_store_bytes", "Bytes of the store's tables", self.disk.store_bytes);
         text.gauge("ring_disk_bytes", "Bytes of store and WAL on disk", self.disk.bytes());
+        if let Some((disk, level)) = self.disk.space {
+            text.gauge("ring_disk_free_bytes", "Free bytes of the disk", disk.free_bytes);
+            text.gauge("ring_disk_total_bytes", "Capacity of the disk", disk.total_bytes);
+            let help = "Free bytes below which the disk counts as full";
+            text.gauge("ring_disk_reserve_bytes", help, disk.reserve_bytes());
+            let is_full = u64::from(level != DiskLevel::Normal);
+            text.gauge("ring_disk_full", "1 while the disk counts as full", is_full);
+        }
         if let Some(at) = self.certificate_expires {
             let help = "When the certificate of this node expires, in seconds since 1970";
             text.gauge("ring_certificate_expiry_timestamp_seconds", help, at);

@@ -213,6 +213,10 @@ impl Node {
     /// request. The member has left once [`Node::members`] no longer lists it. If the member cannot
     /// leave, its [`MemberStatus::stays`] gives the reason.
     ///
+    /// If the member is down, the registry decides in its place, and the status has only `member`,
+    /// `name` and `stays`. The registry refuses if a shard would have no majority. A member that
+    /// starts again on its data directory joins again.
+    ///
     /// With `force`, the member may leave even if too many others are unreachable
     /// ([`ChangeRefused::NoMajority`]). Those members are then declared dead, so their shards are
     /// under-replicated, at worst down to one replica, until they return or new members join.
@@ -220,8 +224,8 @@ impl Node {
     /// recovery.
     ///
     /// # Errors
-    /// Fails if the member does not respond within the default deadline, or if this node has
-    /// stopped.
+    /// Fails if neither the member nor the registry responds within the default deadline, or if
+    /// this node has stopped.
     ///
     /// [`ChangeRefused::NoMajority`]: crate::ChangeRefused::NoMajority
     #[doc(alias("remove_member", "decommission"))]

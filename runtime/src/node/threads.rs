@@ -216,6 +216,7 @@ impl Threads {
             Worker::new(store, &self.shared.options.limits).map_err(store_error(&path))?;
         fits(&log, &states).map_err(torn)?;
         let root = directory.path().to_path_buf();
+        wal::space::check_room(&root, &log, &states)?;
         wal::torn_end::warn(&root, &log.tail)?;
         let closed =
             clean_shutdown::take(&root, &log.tail).map_err(OpenError::directory(&root, "write"))?;

@@ -59,6 +59,9 @@ pub struct Options {
     /// This member's share of the shards, relative to other members. With weight 0, the member
     /// holds no shard. Default: 1.
     pub weight: u16,
+    /// This member's zone: a name for the members that may fail together, such as a data centre.
+    /// Each shard's replicas are spread over the zones. A member without one is a zone of its own.
+    pub zone: Option<String>,
     /// Application metadata about this member, gossiped to the others ([`crate::Node::members`]).
     /// Keys must be unique. A member may have at most 32 tags. The tags and the member's name
     /// together may take about 480 bytes.
@@ -144,6 +147,7 @@ impl Default for Options {
             expect: None,
             advertise: None,
             weight: 1,
+            zone: None,
             tags: Vec::new(),
             gossip: true,
             listen: None,
@@ -190,6 +194,7 @@ impl Options {
             expect: self.expect.filter(|_| !self.client),
             address,
             weight: self.weight,
+            zone: self.zone.clone(),
             watch_ring: true,
             // Set once the node listens.
             gossip: None,

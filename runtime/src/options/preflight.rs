@@ -88,6 +88,9 @@ pub(crate) fn warn_of_surroundings(options: &Options) {
     if let Some(problem) = Shares::now().too_few().filter(|_| !options.client) {
         tracing::warn!("{problem}");
     }
+    if options.shards > SHARDS_ADVISED && !options.client {
+        tracing::warn!("{}", explain_many_shards(options.shards));
+    }
     if let Some(notice) = options.keys.as_ref().and_then(Keys::notice) {
         tracing::warn!("{notice}");
     }
@@ -124,6 +127,19 @@ pub(crate) fn fits(log: &Recovered, store: &[StoreState]) -> Result<(), String> 
     Ok(())
 }
 
+/// The warning for more than [`SHARDS_ADVISED`] shards.
+#[doc(hidden)]
+#[must_use]
+pub fn explain_many_shards(shards: u32) -> String {
+    format!(
+        "{shards} shards: each one costs CPU time and traffic even while it is idle; use at most \
+         {SHARDS_ADVISED}"
+    )
+}
+
+/// With more shards, heartbeats take a large share of a member's CPU time.
+#[doc(hidden)]
+pub const SHARDS_ADVISED: u32 = 1024;
 #[cfg(test)]
 mod tests {
     use ring_core::ids::{GroupId, LogIndex};

@@ -1,6 +1,7 @@
 //! Listings of the cluster's partitions.
 
-use bytes::Bytes;
+use std::collections::VecDeque;
+
 use ring_core::call::{Action, KeyAction, Reply};
 use ring_core::error::Refused;
 use ring_core::ids::GroupId;
@@ -10,6 +11,7 @@ use ring_core::shard::kv::query::position_after;
 use crate::error::Error;
 use crate::node::Node;
 use crate::shared::calls::wrong;
+use crate::sys::coop::on_any_executor;
 
 impl Node {
     /// Lists all partitions that have keys, as [`Node::partitions_page`] does.
@@ -46,18 +48,41 @@ impl Node {
                 (shard_of(name.as_bytes(), count), Some(position))
             }
         };
-        let mut all = Vec::new();
-        for shard in shared.shards().filter(|&shard| shard >= first) {
-            position.get_or_insert_with(Bytes::new);
-            while let Some(from) = position.take().filter(|_| all.len() < limit) {
-                let limit = u32::try_from(limit - all.len()).unwrap_or(u32::MAX);
-                let action = Action::Key(KeyAction::Partitions { shard, from, limit });
-                let reply = shared.calls.ask(prefix, action, shared.options.deadline).await?;
-                let Reply::Names { names, next } = reply else { return wrong(&reply) };
-                all.extend(names.iter().map(|name| String::from_utf8_lossy(name).into_owned()));
-                position = next;
+        let ask = |shard, from, limit: usize| {
+            let limit = u32::try_from(limit).unwrap_or(u32::MAX);
+            let action = Action::Key(KeyAction::Partitions { shard, from, limit });
+            shared.calls.call(prefix, action, shared.options.deadline).map(|reply| (shard, reply))
+        };
+        let mut shards = shared.shards().filter(|&shard| shard >= first);
+        let (mut all, mut asked, mut ahead) = (Vec::new(), VecDeque::new(), 1);
+        while all.len() < limit {
+            while asked.len() < ahead
+                && let Some(shard) = shards.next()
+            {
+                asked.push_back(ask(
+                    shard,
+                    position.take().unwrap_or_default(),
+                    limit - all.len(),
+                )?);
+            }
+            let Some((shard, reply)) = asked.pop_front() else { break };
+            let reply = on_any_executor(reply).await.unwrap_or(Err(Refused::Halted.into()))?;
+            let Reply::Names { names, next } = reply else { return wrong(&reply) };
+            let names = names.iter().take(limit - all.len());
+            all.extend(names.map(|name| String::from_utf8_lossy(name).into_owned()));
+            match next.filter(|_| all.len() < limit) {
+                Some(from) => asked.push_front(ask(shard, from, limit - all.len())?),
+                // The more shards a page spans, the more are asked at once.
+                None => {
+                    ahead = (2 * ahead)
+                        .min(SHARDS_AHEAD_MAX)
+                        .min(shared.options.limits.calls.div_ceil(2))
+                }
             }
         }
         Ok(all)
     }
 }
+
+/// The maximum number of shards that one listing asks at once.
+const SHARDS_AHEAD_MAX: usize = 64;

@@ -78,6 +78,8 @@ pub(crate) enum Item {
         upto: LogSeq,
     },
     Store(Vec<StoreDone>),
+    /// See [`ring_core::node::Node::set_disk_space`].
+    Disk(ring_core::disk::DiskSpace),
     /// See [`ring_core::node::Node::compact_wal`].
     CompactWal {
         bytes_min: u64,

@@ -95,6 +95,8 @@ pub(crate) struct Shared {
     pub(crate) root: OnceLock<PathBuf>,
     /// A handle to the store in the data directory.
     pub(crate) store: OnceLock<Box<dyn StoreControl>>,
+    /// The members' zones, as of core's last turn.
+    pub(crate) zones: crate::sys::locks::Mutex<Arc<ring_core::registry::Zones>>,
     /// True if, when the node stopped, it had no reason to suspect data loss on its disk. See
     /// [`crate::data_dir::clean_shutdown`].
     pub(crate) is_sure: AtomicBool,
@@ -138,6 +140,7 @@ impl Shared {
             sealed: AtomicBool::new(false),
             root: OnceLock::new(),
             store: OnceLock::new(),
+            zones: Default::default(),
             is_sure: AtomicBool::new(false),
             defect: OnceLock::new(),
         }

@@ -6,6 +6,10 @@ pub(crate) trait StoreControl: Send + Sync {
     /// The total size of the tables in the manifest, in bytes.
     fn bytes(&self) -> u64;
 
+    /// Sets the bytes that the store may still have to flush, and the disk's reserve. Merges and
+    /// sweeps leave room for both.
+    fn keep_free(&self, owed_bytes: u64, reserve_bytes: u64);
+
     /// Starts a full compaction. If a full compaction is already running, the new one starts after
     /// it.
     fn compact(&self);

@@ -105,6 +105,11 @@ impl DiskStore {
         self.written
     }
 
+    /// The number of keys deleted since the store was opened.
+    pub(super) fn deleted(&self) -> u64 {
+        self.deleted
+    }
+
     /// Whether more than 1 % of the writes since the store was opened were deletions.
     pub(super) fn deletes(&self) -> bool {
         self.deleted > self.written.0 / 100

@@ -8,7 +8,7 @@ use lsm_tree::merge::Merger;
 use lsm_tree::{InternalValue, Table, UserKey};
 
 use super::manifest::LAST_LEVEL;
-use super::output::{Output, file_bytes};
+use super::output::{Output, file_bytes, weight};
 use super::tables::Tables;
 use super::version::{Run, Version};
 
@@ -52,6 +52,16 @@ impl Merge {
         Self::with_overlap(version, inputs, level)
     }
 
+    /// Plans the merge of the two adjacent runs of level 0 that are smallest together, if that
+    /// level has grown because larger merges lack room.
+    pub(super) fn smallest_pair(version: &Version) -> Option<Self> {
+        let runs =
+            Some(&version.runs[..version.unmerged()]).filter(|it| it.len() >= 2 * L0_RUNS)?;
+        let pair = runs.windows(2).min_by_key(|it| bytes(&it[0].tables) + bytes(&it[1].tables))?;
+        let inputs = pair.iter().map(|run| run.tables.to_vec()).collect();
+        Some(Self { inputs, level: 0, is_oldest: false })
+    }
+
     /// Plans the merge of one table into the next level. It selects the table whose overlap with
     /// that level is smallest relative to the table's size.
     fn of_one_table(version: &Version, level: u8) -> Option<Self> {
@@ -80,19 +90,38 @@ impl Merge {
         self.inputs.iter().flatten()
     }
 
+    /// The size of the inputs, which bounds that of the output.
+    pub(super) fn bytes(&self) -> u64 {
+        self.tables().map(file_bytes).sum()
+    }
+
     /// The number of input runs, which is also the number of files read at once. With one run, the
     /// tables move to the new level without a rewrite.
     pub(super) fn runs(&self) -> usize {
         self.inputs.len()
     }
 
-    /// Writes the newest entry of each key.
-    pub(super) fn write(&self, tables: &Tables, output: &mut Output<'_>) -> lsm_tree::Result<()> {
+    /// Writes the newest entry of each key. Fails with `StorageFull` if [`Tables::room`] falls
+    /// below `room_min`.
+    pub(super) fn write(
+        &self,
+        tables: &Tables,
+        room_min: u64,
+        output: &mut Output<'_>,
+    ) -> lsm_tree::Result<()> {
         let runs = self.inputs.iter().map(|run| run.iter().flat_map(read_through));
         let mut last: Option<UserKey> = None;
+        let mut unchecked_bytes = 0;
         for entry in Merger::new(runs.collect()) {
             tables.check_running()?;
             let entry = entry?;
+            unchecked_bytes += weight(&entry);
+            if unchecked_bytes >= CHECK_BYTES {
+                unchecked_bytes = 0;
+                if tables.room() < room_min {
+                    return Err(std::io::Error::from(std::io::ErrorKind::StorageFull).into());
+                }
+            }
             if last.as_ref() == Some(&entry.key.user_key) {
                 continue;
             }
@@ -125,6 +154,8 @@ fn bytes(tables: &[Table]) -> u64 {
     tables.iter().map(file_bytes).sum()
 }
 
+/// A merge checks the free space after this many bytes.
+const CHECK_BYTES: u64 = 1 << 20;
 /// Level 0 is merged when it has this many runs.
 pub(super) const L0_RUNS: usize = 8;
 /// The ratio of a level's size to the size of the level above it.

@@ -11,7 +11,7 @@ use std::iter::Peekable;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use lsm_tree::{InternalValue, SeqNo, Table, TableId, ValueType};
@@ -23,7 +23,7 @@ use super::manifest::{
     self, LAST_LEVEL, Layout, List, MARKER, MARKER_TEXT, MARKER_TEXT_VALUES, Problem, TABLES, What,
 };
 use super::merge::Merge;
-use super::output::{Files, Output, Written, file_bytes};
+use super::output::{Files, Output, Written};
 use super::sweep::Placed;
 use super::version::{self, Version};
 use crate::data_dir::{check_access, create_private, sync_directory};
@@ -49,12 +49,15 @@ pub(super) struct Tables {
     listing: Mutex<Listing>,
     separates: AtomicBool,
     stopping: AtomicBool,
+    /// See [`Tables::keep_free`].
+    owed_bytes: AtomicU64,
+    reserve_bytes: AtomicU64,
     fd_retry: Arc<FdRetry>,
     /// The open directory. Duplicating this descriptor tests how many descriptors are free.
     handle: File,
     /// A simulated disk capacity in bytes, for tests.
     #[cfg(test)]
-    pub(super) capacity: std::sync::atomic::AtomicU64,
+    pub(super) capacity: AtomicU64,
 }
 
 struct Listing {
@@ -137,6 +140,8 @@ impl Tables {
             listing: Mutex::new(Listing { is_marked, is_broken: false }),
             separates: AtomicBool::new(is_marked),
             stopping: AtomicBool::new(false),
+            owed_bytes: AtomicU64::new(0),
+            reserve_bytes: AtomicU64::new(0),
             fd_retry,
             handle: File::open(dir).map_err(OpenError::directory(dir, "open"))?,
             #[cfg(test)]
@@ -171,15 +176,29 @@ impl Tables {
         free
     }
 
-    /// The bytes that a merge or a sweep may write. The remaining free space is left to the WAL.
-    pub(super) fn room(&self) -> u64 {
-        self.free_bytes().saturating_sub(RESERVE_BYTES)
+    /// Sets the bytes that flushes may still need, and the reserve of the disk.
+    pub(super) fn keep_free(&self, owed_bytes: u64, reserve_bytes: u64) {
+        self.owed_bytes.store(owed_bytes, Ordering::Relaxed);
+        self.reserve_bytes.store(reserve_bytes, Ordering::Relaxed);
     }
 
-    /// Like `room`, but for work that does not free space soon. The result is smaller, so that
-    /// space remains for flushes and WAL segments.
+    /// The free space below which writes are refused; 0 until it is known.
+    pub(super) fn reserve_bytes(&self) -> u64 {
+        self.reserve_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The bytes that a merge or a sweep may write. The remaining free space is left to flushes and
+    /// to the WAL.
+    pub(super) fn room(&self) -> u64 {
+        let kept = self.owed_bytes.load(Ordering::Relaxed) + self.reserve_bytes() / 16;
+        self.free_bytes().saturating_sub(kept + RESERVE_BYTES)
+    }
+
+    /// Like `room`, but for work that does not free space soon. The result is smaller, so that the
+    /// work causes no refusal of writes.
     pub(super) fn spare_room(&self) -> u64 {
-        self.room().saturating_sub(SPARE_TABLES * self.files.table_bytes)
+        let spare = (SPARE_TABLES * self.files.table_bytes).max(self.reserve_bytes() * 3 / 2);
+        self.room().saturating_sub(spare)
     }
 
     /// Adds a sorted run, durably.
@@ -232,19 +251,32 @@ impl Tables {
     pub(super) fn merge(&self) -> Result<bool, StoreError> {
         let version = self.present();
         let Some(merge) = Merge::due(&version, self.files.table_bytes) else { return Ok(false) };
-        let can_wait = version.unmerged() < RUNS_MAX;
+        let fits = merge.runs() == 1 || merge.bytes() <= self.spare_room();
+        // Without room, sweeps may make some. Meanwhile small merges limit the number of runs.
+        let is_forced = version.unmerged() >= RUNS_MAX;
+        let smaller = || {
+            let pair = Merge::smallest_pair(&version)?;
+            (is_forced || pair.bytes() <= self.room() / 2).then_some(pair)
+        };
+        let Some(merge) = fits.then_some(merge).or_else(smaller) else { return Ok(false) };
         drop(version);
         let written = if merge.runs() == 1 {
             Written { keys: merge.tables().cloned().collect(), values: Vec::new() }
-        } else if can_wait && merge.tables().map(file_bytes).sum::<u64>() > self.spare_room() {
-            return Ok(false); // Sweeps may make room. Flushes continue meanwhile.
         } else {
-            let write = || self.output(u64::MAX, |output| merge.write(self, output));
-            self.attempt(merge.runs(), write).map_err(|e| self.why_not_merged(&e))?
+            // Writes go on during a merge, and may use up its room.
+            let room_min = if fits { self.reserve_bytes() } else { u64::from(!is_forced) };
+            let write = || self.output(u64::MAX, |output| merge.write(self, room_min, output));
+            match self.attempt(merge.runs(), write) {
+                Err(error) if is_full(&error) && !is_forced => return Ok(false),
+                written => written.map_err(|e| self.why_not_merged(&e))?,
+            }
         };
         let listed = self.change(|version| {
-            version.replace(&merge.tables().map(Table::id).collect(), &[]);
-            version.insert(merge.level, &written.keys);
+            version.replace_merged(
+                &merge.tables().map(Table::id).collect(),
+                merge.level,
+                &written.keys,
+            );
             version.add_values(&written.values);
         });
         listed.map(|()| true).map_err(|e| StoreError(format!("cannot merge tables: {}", text(&e))))
@@ -262,11 +294,10 @@ impl Tables {
             }
             self.output(room, |output| placed.write(self, output)).map(Some)
         };
-        let full = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded];
         let written = match self.attempt(1, write) {
             Ok(Some(written)) => written,
             Ok(None) => return Ok(Swept::Clean),
-            Err(lsm_tree::Error::Io(e)) if full.contains(&e.kind()) => return Ok(Swept::NoRoom),
+            Err(error) if is_full(&error) => return Ok(Swept::NoRoom),
             Err(e) => return Err(self.why_not_merged(&e)),
         };
         let listed = self.change(|version| {
@@ -428,6 +459,11 @@ pub(super) fn text(error: &lsm_tree::Error) -> String {
         format!("{error:?}")
     };
     format!("it is damaged ({what}): replace this member by a new one on an empty directory")
+}
+
+fn is_full(error: &lsm_tree::Error) -> bool {
+    let full = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded];
+    matches!(error, lsm_tree::Error::Io(e) if full.contains(&e.kind()))
 }
 
 /// Whether an `lsm-tree` error means damage.

@@ -44,12 +44,15 @@ pub(super) struct Upkeep {
     next: Option<Instant>,
     /// The keys and bytes written, and the memtables frozen, as of the last survey.
     seen: (u64, u64, SyncNumber),
+    /// The keys deleted before the last compaction for lack of space, and the earliest time of the
+    /// next one.
+    compacted: Option<(u64, Instant)>,
 }
 
 impl Upkeep {
     /// Schedules a first survey, which finds the dead data that earlier processes left.
     pub(super) fn new(now: Instant) -> Self {
-        Self { next: Some(now + PERIOD), seen: (0, 0, SyncNumber(0)) }
+        Self { next: Some(now + PERIOD), seen: (0, 0, SyncNumber(0)), compacted: None }
     }
 
     /// Returns the survey timer of the worker's store, or `None` for an in-memory store.
@@ -132,13 +135,14 @@ impl Upkeep {
         let (keys, bytes) = store.written();
         let is_changed = (keys, bytes, frozen) != self.seen;
         let Some(next) = self.next else {
-            self.next = is_changed.then(|| now + PERIOD);
+            self.next = is_changed.then(|| now + period(store));
             return;
         };
         if now < next {
             return;
         }
         let flusher = store.flusher();
+        let period = period(store);
         let is_quiet = keys - self.seen.0 <= QUIET_KEYS && bytes - self.seen.1 <= QUIET_BYTES;
         let skipped = &flusher.levels().skipped;
         let streaks = is_quiet || skipped.load(Ordering::Relaxed) >= SKIPPED_MAX;
@@ -148,10 +152,38 @@ impl Upkeep {
         // If a memtable was frozen since the last survey, writes already cause flushes, so no early
         // flush is needed.
         let recent = if frozen == self.seen.2 { store.sorted() } else { Recent::new() };
-        let request = Request { goal: Goal { is_quiet, streaks }, recent, after: frozen };
+        let goal = Goal { is_quiet: is_quiet || period < PERIOD, streaks };
+        let request = Request { goal, recent, after: frozen };
         drop(flusher.order(|orders| orders.survey.replace(request)));
-        (self.next, self.seen) = (is_changed.then(|| now + PERIOD), (keys, bytes, frozen));
+        let is_pending = self.compact_if_full(store, now) || is_changed;
+        (self.next, self.seen) = (is_pending.then(|| now + period), (keys, bytes, frozen));
     }
+
+    /// Starts a full compaction while writes are refused, because a survey leaves tables with
+    /// little dead data alone. Repeats it after further deletions, with a pause that grows with the
+    /// store. Returns whether a compaction is waiting for that pause to end.
+    fn compact_if_full(&mut self, store: &DiskStore, now: Instant) -> bool {
+        let (flusher, deleted) = (store.flusher(), store.deleted());
+        let (free, reserve) = (flusher.tables.free_bytes(), flusher.tables.reserve_bytes());
+        if free >= reserve + reserve / 16 || self.compacted.is_some_and(|last| last.0 == deleted) {
+            return false;
+        }
+        if self.compacted.is_some_and(|(_, next)| now < next) {
+            return true;
+        }
+        let pause =
+            Duration::from_secs(flusher.tables.present().bytes() / COMPACTED_BYTES_PER_SECOND);
+        self.compacted = Some((deleted, now + PERIOD + pause));
+        flusher.order(|orders| orders.compact = true);
+        false
+    }
+}
+
+/// The time between two surveys. A disk that is short of space is surveyed more often, and with the
+/// goal of a quiet store.
+fn period(store: &DiskStore) -> Duration {
+    let tables = &store.flusher().tables;
+    if tables.free_bytes() < 3 * tables.reserve_bytes() { PERIOD / 8 } else { PERIOD }
 }
 
 /// Enables *value tables*, which hold only large values, once a shard has applied a Raft entry in a
@@ -188,6 +220,12 @@ impl StoreControl for std::sync::Weak<Flusher> {
         self.upgrade().map_or(0, |flusher| flusher.tables.present().bytes())
     }
 
+    fn keep_free(&self, owed_bytes: u64, reserve_bytes: u64) {
+        if let Some(flusher) = self.upgrade() {
+            flusher.tables.keep_free(owed_bytes, reserve_bytes);
+        }
+    }
+
     fn compact(&self) {
         if let Some(flusher) = self.upgrade() {
             flusher.order(|orders| orders.compact = true);
@@ -213,6 +251,8 @@ const QUIET_BYTES: u64 = 1 << 20;
 /// The number of tombstones that scans may skip before tables are rewritten to remove them.
 /// Skipping that many tombstones costs about as much as the rewrites.
 pub(super) const SKIPPED_MAX: usize = 1 << 20;
+/// Limits the average rate at which automatic full compactions read the store.
+const COMPACTED_BYTES_PER_SECOND: u64 = 32 << 20;
 /// An early flush leaves this much space free.
 const FLUSH_MARGIN_BYTES: u64 = 256 << 10;
 /// A WAL up to this size is never compacted early.

@@ -147,6 +147,17 @@ impl Version {
         }
     }
 
+    /// Replaces the inputs of a merge by its sorted output. In level 0, the inputs are adjacent
+    /// runs, and the output takes their position.
+    pub(super) fn replace_merged(&mut self, old: &BTreeSet<TableId>, level: u8, new: &[Table]) {
+        let first = self.runs.iter().position(|run| old.contains(&run.tables[0].id()));
+        self.replace(old, &[]);
+        match first.filter(|_| level == 0 && !new.is_empty()) {
+            Some(place) => self.runs.insert(place, Run { level, tables: new.into() }),
+            None => self.insert(level, new),
+        }
+    }
+
     /// Replaces each of the `old` tables in a run with `new`. Value tables in `old` are removed.
     pub(super) fn replace(&mut self, old: &BTreeSet<TableId>, new: &[Table]) {
         for run in &mut self.runs {

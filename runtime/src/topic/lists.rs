@@ -24,6 +24,20 @@ use crate::node::Node;
 use crate::shared::calls::Answer;
 use crate::sys::coop::on_any_executor;
 
+/// The result of [`Node::worst_procs`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WorstProcs {
+    /// Some of the procs that are disabled or have unfinished records, sorted by topic and name.
+    pub procs: Vec<ProcStatus>,
+    /// The number of all disabled procs.
+    pub disabled: u64,
+    /// The number of all procs that have unfinished records.
+    pub behind: u64,
+    /// The shards that did not respond in time.
+    pub unanswered: Vec<GroupId>,
+}
+
 impl Node {
     /// Lists the topics to which a record was appended, sorted by name. The list is not a
     /// consistent snapshot.
@@ -95,6 +109,40 @@ impl Node {
         within: Duration,
     ) -> Result<(Vec<ProcStatus>, Vec<GroupId>), Error> {
         self.list_procs(Some(self.inner.shared.clock.instant() + within)).await
+    }
+
+    /// Lists the procs that most need attention, at a cost that does not grow with the others. It
+    /// includes the `limit` procs with the largest lags, and up to `limit` procs that are disabled
+    /// or stalled by retries. Shards that do not respond `within` the time are left out.
+    ///
+    /// # Errors
+    /// See [`Node::proc_statuses_within`].
+    pub async fn worst_procs(&self, limit: u32, within: Duration) -> Result<WorstProcs, Error> {
+        let end = Some(self.inner.shared.clock.instant() + within);
+        let mut worst = WorstProcs::default();
+        let listed = self.list(TopicQuery::WorstProcs { limit }, end, |answer| {
+            if let TopicAnswer::Worst { procs, disabled, behind } = answer {
+                worst.procs.extend(procs);
+                worst.disabled += u64::from(disabled);
+                worst.behind += u64::from(behind);
+                return Ok(None);
+            }
+            // A cluster before format 7 lists all procs.
+            let mut page = statuses_in(answer)?;
+            let last = page.get(LISTED_MAX - 1).map(|last| last.info.clone());
+            page.retain(|proc| proc.info.is_disabled || proc.info.lag > 0);
+            for ProcStatus { info, .. } in &page {
+                worst.disabled += u64::from(info.is_disabled);
+                worst.behind += u64::from(info.lag > 0);
+            }
+            worst.procs.extend(page);
+            Ok(last.map(|last| (last.topic, TopicQuery::InspectAll { after: last.name })))
+        });
+        worst.unanswered = listed.await?;
+        worst
+            .procs
+            .sort_by(|a, b| (&a.info.topic, &a.info.name).cmp(&(&b.info.topic, &b.info.name)));
+        Ok(worst)
     }
 
     async fn list_procs(

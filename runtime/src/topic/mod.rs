@@ -23,6 +23,7 @@ pub mod work;
 mod writes;
 
 pub use commit::{Appends, CommitOptions, Committed};
+pub use lists::WorstProcs;
 pub use proc::{Claim, Proc, Subscription};
 pub use processor::{Processor, ProcessorOptions, ProcessorSettings};
 pub use records::{Logs, Record, RecordId, Records};

@@ -16,6 +16,7 @@
 
 mod blocks;
 mod direct;
+pub(crate) mod space;
 pub(crate) mod torn_end;
 
 use std::fs::{self, OpenOptions};
@@ -25,6 +26,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use ring_core::disk::DiskSpace;
 use ring_core::ids::{LogSeq, SegmentId};
 use ring_core::io::Input;
 use ring_core::wal::record::Batch;
@@ -40,6 +42,7 @@ use crate::sys::panics::panic_text;
 
 use blocks::Blocks;
 use direct::DirectFile;
+use space::Gauge;
 
 /// A task for the WAL thread.
 #[derive(Debug)]
@@ -58,7 +61,15 @@ pub(crate) fn run(
     let worked = catch_unwind(AssertUnwindSafe(|| {
         let mut taken = Vec::new();
         let mut keep_until = None;
-        while tasks.take(&mut taken, keep_until) != Taken::Closed {
+        let mut gauge = Gauge::default();
+        loop {
+            if let Some(disk) = gauge.read(|| writer.disk.space()) {
+                let _: Result<(), Closed> = shared.inbox.put_here(Item::Disk(disk), 0);
+            }
+            let until = [keep_until, gauge.deadline()].into_iter().flatten().min();
+            if tasks.take(&mut taken, until) == Taken::Closed {
+                break;
+            }
             if shared.is_sealed() {
                 return Ok(false);
             }
@@ -103,6 +114,11 @@ pub(crate) trait Disk {
     fn remove(&mut self, below: SegmentId) -> io::Result<()>;
     /// Names a segment, or the WAL directory for `None`, in messages.
     fn show(&self, segment: Option<SegmentId>) -> String;
+
+    /// The size of the disk, if it is known.
+    fn space(&self) -> Option<DiskSpace> {
+        None
+    }
 }
 
 /// Writes batches at the segment and offset that core assigned.
@@ -309,6 +325,10 @@ impl Disk for Files {
             Some(segment) => self.path(segment).display().to_string(),
             None => self.dir.display().to_string(),
         }
+    }
+
+    fn space(&self) -> Option<DiskSpace> {
+        space::measure(&self.dir)
     }
 }
 

@@ -92,6 +92,10 @@ struct Args {
     #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
     #[arg(conflicts_with_all = ["topics", "replicas", "backups"])]
     mixed: bool,
+    /// Run plans with zones that fail, removals of members that are down, and disks that fill up
+    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
+    #[arg(conflicts_with_all = ["topics", "replicas", "backups", "mixed"])]
+    production: bool,
     /// Override the duration of the fault phase, in seconds
     #[arg(long)]
     chaos: Option<u64>,
@@ -117,6 +121,7 @@ fn main() -> io::Result<ExitCode> {
             _ if args.topics => Suite::Topics,
             _ if args.backups => Suite::Backups,
             _ if args.mixed => Suite::Mixed,
+            _ if args.production => Suite::Production,
             (true, ..) => Suite::Churn,
             (_, true, ..) => Suite::Steady,
             (_, _, true, _) => Suite::Torn,

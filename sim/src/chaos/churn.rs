@@ -83,6 +83,9 @@ impl Chaos {
             }
             Change::Abandon(who, long) => return self.abandon(cluster, now + long, *who),
             Change::Replicate(m, replicas) => return replicate(cluster, *m, *replicas),
+            Change::Remove(who, caller, long) => {
+                return self.remove(cluster, now + long, *who, *caller);
+            }
             Change::Copy(m) => return self.copy(cluster, *m),
             Change::Restore(m) => return self.restore(cluster, *m),
             Change::Forget(m, long) => return self.forget(cluster, now + long, *m),
@@ -105,6 +108,25 @@ impl Chaos {
         leave(cluster, m);
         let id = cluster.sim.oracle(|oracle| oracle.id_of(m));
         self.at(then, What::Force(m, id));
+        true
+    }
+
+    /// Kills a member, asks for its removal, and restarts it at `then`.
+    fn remove(&mut self, cluster: &mut Cluster, then: Nanos, who: Who, caller: usize) -> bool {
+        let may = |m: &usize| *m != caller && others(cluster, *m) > 1 && may_leave(cluster, *m);
+        let Some(m) = find(cluster, who).filter(may) else {
+            return false;
+        };
+        cluster.kill(m, false);
+        self.at(then, What::Start(m));
+        lock(&cluster.sim.machines[m].state).leaving = true;
+        let member = cluster.sim.oracle(|oracle| {
+            oracle.on_leave_asked(m);
+            oracle.id_of(m)
+        });
+        let (timeout, action) = (Duration::from_secs(5), Action::Leave { member, force: false });
+        let ask = Ask { timeout, partition: String::new(), action };
+        drop(cluster.sim.machines[caller].inbox.call(ask));
         true
     }
 
@@ -239,6 +261,7 @@ fn may_be_early(cluster: &Cluster, change: &Change) -> bool {
         | Change::Renew(..)
         | Change::Revive(_)
         | Change::Abandon(..)
+        | Change::Remove(..)
         | Change::Copy(_)
         | Change::Replicate(..)
         | Change::Restore(_)

@@ -76,6 +76,7 @@ enum What {
     /// Makes all replicas of a group voters again.
     Regrow(GroupId),
     NotFull(usize),
+    EndShortage(usize),
     Readable(usize),
     Patrol,
 }
@@ -147,6 +148,7 @@ impl Chaos {
         for m in 0..cluster.sim.machines.len() {
             cluster.sim.machines[m].inbox.resume();
             self.carry_out(cluster, What::Quick(m));
+            self.carry_out(cluster, What::EndShortage(m));
             lock(&cluster.sim.machines[m].state).uninformed = false;
             repair(cluster, m);
         }
@@ -196,6 +198,7 @@ impl Chaos {
             What::Informed(m) => lock(&cluster.sim.machines[m].state).uninformed = false,
             What::Regrow(group) => cluster.regrow(group),
             What::NotFull(m) => lock(&cluster.sim.machines[m].disk).faults().full = false,
+            What::EndShortage(m) => lock(&cluster.sim.machines[m].state).foreign_bytes = 0,
             What::Readable(m) => {
                 lock(&cluster.sim.machines[m].disk).faults().reads_fail = false;
             }
@@ -288,6 +291,7 @@ impl Chaos {
             | Fault::SyncFails(who)
             | Fault::WriteFails(who)
             | Fault::Full(who, _)
+            | Fault::Shortage(who, _, _)
             | Fault::StoreWriteFails(who)
             | Fault::StoreSyncFails(who)
             | Fault::Unreadable(who, _) => {
@@ -342,6 +346,11 @@ impl Chaos {
             Fault::Full(_, long) => {
                 lock(&machine.disk).faults().full = true;
                 self.at(now + long, What::NotFull(m));
+            }
+            Fault::Shortage(_, percent, long) => {
+                machine.leave_free(*percent);
+                cluster.sim.oracle(|oracle| oracle.on_shortage());
+                self.at(now + long, What::EndShortage(m));
             }
             Fault::StoreWriteFails(_) => machine.store.fail_next_write(),
             Fault::StoreSyncFails(_) => machine.store.fail_next_sync(),

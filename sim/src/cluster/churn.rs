@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ring_core::event::Halt;
 use ring_core::ids::{GroupId, MemberId};
 use ring_core::raft::message::Role;
-use ring_core::registry::{Standing, Table};
+use ring_core::registry::{Assignment, Standing, Table};
 use ring_core::wire::message::MemberStatus;
 
 use super::Cluster;
@@ -136,6 +136,23 @@ impl Cluster {
         behind.map(|m| format!("n{} does not have this table", m + 1))
     }
 
+    /// Whether no zone has two voters more than a zone that has a member to spare.
+    fn is_spread(&self, assignment: &Assignment, active: &BTreeSet<MemberId>) -> bool {
+        if self.sim.oracle(|oracle| oracle.cluster_format()) < 7 {
+            return true;
+        }
+        let zone_of = |member| {
+            let machine = self.sim.oracle(|oracle| oracle.machine_of(member));
+            machine.and_then(|m| self.sim.machines[m].config.zone.as_ref()).ok_or(member)
+        };
+        let voters: Vec<MemberId> = assignment.voters.iter().map(|voter| voter.member).collect();
+        let beside = |&member: &MemberId| {
+            voters.iter().filter(|&&voter| zone_of(voter) == zone_of(member)).count()
+        };
+        let most = voters.iter().map(beside).max().unwrap_or(0);
+        active.iter().filter(|member| !voters.contains(member)).all(|it| beside(it) + 1 >= most)
+    }
+
     fn unrest_of_group(
         &self,
         table: &Table,
@@ -159,6 +176,9 @@ impl Cluster {
         let is_over = group != GroupId::DIRECTORY && assignment.voters.len() > replicas;
         if (present != wanted && !odd) || is_over {
             return Some(format!("{group}: expected {wanted} voters: {assignment:?}"));
+        }
+        if present == assignment.voters.len() && !self.is_spread(assignment, &active) {
+            return Some(format!("{group} is not spread over the zones: {assignment:?}"));
         }
         let Some(shape) = self.sim.oracle(|oracle| oracle.membership(group)) else {
             return Some(format!("{group} has no committed membership"));

@@ -701,6 +701,7 @@ fn machine(plan: &Plan, m: usize) -> Machine {
         client,
         single_connection: client && plan.single_connection,
         members: founders(if client { members } else { plan.members }),
+        zone: plan.zones.get(m).copied().flatten().map(|zone| format!("z{zone}")),
         shards: plan.shards,
         replication: plan.replication,
         timers: plan.timers.clone(),
@@ -713,7 +714,8 @@ fn machine(plan: &Plan, m: usize) -> Machine {
         ..Config::default()
     };
     let config = gathering(plan, m, config);
-    let machine = Machine::new(config, clock, plan.releases.initial_format(m, client));
+    let mut machine = Machine::new(config, clock, plan.releases.initial_format(m, client));
+    machine.disk_bytes = plan.disk_bytes.filter(|_| !client);
     lock(&machine.state).idle = !client && m >= plan.begin();
     machine
 }

@@ -230,6 +230,7 @@ impl CoverageTracker {
             Message::OfferResponse { fitness, .. } => {
                 reached.add_if(CoveragePoint::OfferDeclined, *fitness != Fitness::Ready);
             }
+            Message::RemovalRefused { .. } => reached.add(CoveragePoint::RemovalRefused),
             Message::Busy { .. } => reached.add(CoveragePoint::ProposeBusy),
             Message::Answer { result: Err(AskError::Busy), .. } => {
                 reached.add(CoveragePoint::ReadBusy)
@@ -268,6 +269,11 @@ impl CoverageTracker {
             | Message::StreamCredit { .. }
             | Message::Tunnel { .. }
             | Message::Offer { .. }
+            | Message::RegisterInZone { .. }
+            | Message::Zones(_)
+            | Message::Remove { .. }
+            | Message::Disk { .. }
+            | Message::DiskFull { .. }
             | Message::Receiving { .. }
             | Message::Ping
             | Message::Pong => {}
@@ -414,6 +420,10 @@ impl CoverageTracker {
                     self.on_whole_snapshot(me, *group);
                 }
             }
+            StoreTask::DiscardSnapshot { group } => {
+                life.receiving.remove(group);
+                self.reached.add(CoveragePoint::SnapshotAbandoned);
+            }
             StoreTask::CloseSnapshot { id } => {
                 life.sending.remove(id);
             }
@@ -484,6 +494,7 @@ impl CoverageTracker {
     pub(crate) fn on_failure(&mut self, failure: &Failure) {
         match failure {
             Failure::OutcomeUnknown => self.reached.add(CoveragePoint::OutcomeUnknown),
+            Failure::DiskFull(_) => self.reached.add(CoveragePoint::WriteRefused),
             Failure::Interrupted => self.reached.add(CoveragePoint::ScanInterrupted),
             Failure::Deadline
             | Failure::Older

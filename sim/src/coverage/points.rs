@@ -247,5 +247,9 @@ coverage_points! {
     MemberLost: "churn: an unreachable member was declared lost",
     MemberReturned: "churn: a member that had been declared lost returned",
     OrderSuperseded: "churn: a reconfiguration order was superseded before it completed",
+    RemovedWhileDown: "removal: a member that was down was removed",
+    RemovalRefused: "removal: refused by the registry",
+    WriteRefused: "space: a write was refused for a full disk",
+    SnapshotAbandoned: "space: a member without room discarded a partial snapshot",
     Replaced: "churn: a replica of an unreachable member was replaced",
 }

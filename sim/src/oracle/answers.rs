@@ -304,8 +304,10 @@ impl Oracle {
             // Only the later pages of a scan can fail with `Interrupted`.
             Failure::Deadline | Failure::Interrupted | Failure::Older | Failure::Malformed => false,
             Failure::OutcomeUnknown => forgotten.is_some_and(|at| at + FORGOTTEN_FOR > question.at),
-            Failure::Locked => self.writes_failed(question.group) > question.stuck,
-            Failure::Closed { .. } => true,
+            Failure::Locked => {
+                self.writes_failed(question.group) > question.stuck || self.has_had_shortage()
+            }
+            Failure::Closed { .. } | Failure::DiskFull(_) => true,
         };
         let waited = now - question.at;
         if waited + waited / 50 < patience && !may_be_early {

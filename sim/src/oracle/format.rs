@@ -58,6 +58,10 @@ impl Oracle {
         cluster > before && before > 1
     }
 
+    pub(crate) fn cluster_format(&self) -> u8 {
+        self.formats.cluster
+    }
+
     /// Describes an upgrade that is possible but has not happened. `running` has an element for
     /// each machine.
     pub(crate) fn pending_upgrade(&self, running: &[bool]) -> Option<String> {

@@ -55,6 +55,12 @@ impl Oracle {
             | Message::Tunnel { .. }
             | Message::Offer { .. }
             | Message::OfferResponse { .. }
+            | Message::RegisterInZone { .. }
+            | Message::Zones(_)
+            | Message::Remove { .. }
+            | Message::RemovalRefused { .. }
+            | Message::Disk { .. }
+            | Message::DiskFull { .. }
             | Message::Receiving { .. }
             | Message::Ping
             | Message::Pong => false,

@@ -71,6 +71,7 @@ impl Oracle {
             | StoreTask::Step
             | StoreTask::Persist
             | StoreTask::Load { .. }
+            | StoreTask::DiscardSnapshot { .. }
             | StoreTask::CloseSnapshot { .. } => {}
             StoreTask::Install { group, last, .. } => {
                 if *last {

@@ -594,6 +594,7 @@ fn must_show((asked, query): (&Bytes, &TopicQuery), op: &Op<Bytes>, state: &Stat
         | TopicQuery::LastAttempt { .. }
         | TopicQuery::Granted { .. }
         | TopicQuery::DescribeAll
+        | TopicQuery::WorstProcs { .. }
         | TopicQuery::WasCancelled { .. } => false,
     }
 }

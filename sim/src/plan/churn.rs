@@ -47,6 +47,9 @@ pub enum Change {
     Forget(usize, Nanos),
     /// The node on a machine sets the number of replicas.
     Replicate(usize, u32),
+    /// A member is killed, and the node on a machine asks for its removal. The member restarts
+    /// after this time.
+    Remove(Who, usize, Nanos),
 }
 
 /// The name under which a machine joins.
@@ -375,6 +378,7 @@ impl Change {
             | Self::LeaveAndDie(who, _)
             | Self::Bury(who)
             | Self::Abandon(who, _)
+            | Self::Remove(who, ..)
             | Self::Renew(who, ..) => Some(who),
             Self::Join(..)
             | Self::Revive(_)
@@ -396,6 +400,7 @@ impl Change {
             | Self::Revive(_)
             | Self::Uninform(..)
             | Self::Abandon(..)
+            | Self::Remove(..)
             | Self::Copy(_)
             | Self::Replicate(..)
             | Self::Restore(_)
@@ -417,6 +422,7 @@ impl Change {
             | Self::Renew(_, long, ..)
             | Self::Uninform(_, long)
             | Self::Abandon(_, long)
+            | Self::Remove(_, _, long)
             | Self::Forget(_, long) => Some(long),
             Self::Join(..)
             | Self::Leave(..)
@@ -452,6 +458,9 @@ impl fmt::Display for Change {
                 )
             }
             Self::Replicate(machine, count) => write!(f, "n{} sets {count} replicas", machine + 1),
+            Self::Remove(who, caller, long) => {
+                write!(f, "{who} is down for {}, and n{} removes it", s(long), caller + 1)
+            }
             Self::Copy(machine) => write!(f, "data directory of n{} copied", machine + 1),
             Self::Restore(machine) => write!(f, "n{} comes back on its copy", machine + 1),
             Self::Forget(machine, long) => {

@@ -30,6 +30,7 @@ mod faults;
 mod limits;
 mod mixed;
 mod outages;
+mod production;
 mod replicas;
 mod restart;
 mod show;
@@ -78,6 +79,12 @@ pub struct Plan {
     pub releases: Releases,
     /// The number of replicas of each shard.
     pub replication: u32,
+    /// The zone of each machine. Machines beyond the end of the list have none.
+    #[serde(default)]
+    pub zones: Vec<Option<u64>>,
+    /// The capacity of each member's disk, if it is limited.
+    #[serde(default)]
+    pub disk_bytes: Option<u64>,
     /// Timers of every node.
     pub timers: Timers,
     /// Limits of every node.
@@ -243,6 +250,8 @@ pub enum Fault {
     WriteFails(Who),
     /// The disk is full.
     Full(Who, Nanos),
+    /// Another program leaves only this percentage of the disk's reserve free.
+    Shortage(Who, u64, Nanos),
     /// The store's next write fails.
     StoreWriteFails(Who),
     /// The store's next sync fails.
@@ -397,6 +406,7 @@ impl Plan {
             | Fault::SyncFails(_)
             | Fault::WriteFails(_)
             | Fault::Full(..)
+            | Fault::Shortage(..)
             | Fault::StoreWriteFails(_)
             | Fault::StoreSyncFails(_)
             | Fault::Unreadable(..)

@@ -137,6 +137,7 @@ impl Outages {
             | Fault::Drop(..)
             | Fault::Reset(..)
             | Fault::Slow(..)
+            | Fault::Shortage(..)
             | Fault::Churn(_)
             | Fault::Jump(..) => Vec::new(),
         };

@@ -88,6 +88,12 @@ impl fmt::Display for Plan {
 
 impl Plan {
     fn show_limits(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.zones.is_empty() {
+            writeln!(f, "  zones, starting with n1: {:?}", self.zones)?;
+        }
+        if let Some(bytes) = self.disk_bytes {
+            writeln!(f, "  each disk has {bytes} B")?;
+        }
         let l = &self.limits;
         writeln!(
             f,
@@ -178,6 +184,9 @@ impl fmt::Display for Fault {
             Self::SyncFails(who) => write!(f, "WAL sync fails at {who}"),
             Self::WriteFails(who) => write!(f, "WAL write fails at {who}"),
             Self::Full(who, long) => write!(f, "disk of {who} full for {}", s(long)),
+            Self::Shortage(who, percent, long) => {
+                write!(f, "disk of {who} has {percent} % of its reserve for {}", s(long))
+            }
             Self::StoreWriteFails(who) => write!(f, "store write fails at {who}"),
             Self::StoreSyncFails(who) => write!(f, "store sync fails at {who}"),
             Self::Unreadable(who, long) => write!(f, "disk of {who} unreadable for {}", s(long)),

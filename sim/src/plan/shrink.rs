@@ -313,6 +313,7 @@ impl Fault {
             | Self::BadLink(_, _, long)
             | Self::Drop(_, long)
             | Self::Slow(_, _, long)
+            | Self::Shortage(_, _, long)
             | Self::Full(_, long)
             | Self::Reshape(_, _, _, long)
             | Self::Seek(_, long)
@@ -351,6 +352,7 @@ impl Fault {
             | Self::Isolate(who, _)
             | Self::Island(who, _, _)
             | Self::Slow(who, _, _)
+            | Self::Shortage(who, _, _)
             | Self::SyncFails(who)
             | Self::WriteFails(who)
             | Self::Full(who, _)
@@ -394,7 +396,7 @@ impl Fault {
             }
             Self::BadLink(machine, _, _)
             | Self::Jump(machine, _)
-            | Self::Churn(Change::Replicate(machine, _)) => {
+            | Self::Churn(Change::Replicate(machine, _) | Change::Remove(_, machine, _)) => {
                 *machine %= machines;
                 Some(self)
             }
@@ -433,6 +435,7 @@ impl Fault {
             | Self::Seek(..)
             | Self::Storm(..)
             | Self::Slow(..)
+            | Self::Shortage(..)
             | Self::SyncFails(_)
             | Self::WriteFails(_)
             | Self::Full(..)

@@ -60,6 +60,8 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         members,
         spares: 0,
         birth: None,
+        zones: Vec::new(),
+        disk_bytes: None,
         clients,
         shards,
         restored_shards: None,

@@ -26,11 +26,13 @@ pub enum Suite {
     Backups,
     /// [`Plan::mixed`].
     Mixed,
+    /// [`Plan::production`].
+    Production,
 }
 
 impl Suite {
     /// The `swarm` flag of each suite.
-    pub(super) const FLAGS: [(Self, &str); 10] = [
+    pub(super) const FLAGS: [(Self, &str); 11] = [
         (Self::Any, ""),
         (Self::Churn, " --churn"),
         (Self::Replicas, " --replicas"),
@@ -41,6 +43,7 @@ impl Suite {
         (Self::Topics, " --topics"),
         (Self::Backups, " --backups"),
         (Self::Mixed, " --mixed"),
+        (Self::Production, " --production"),
     ];
 
     pub(super) fn plan_of(self, seed: u64, small_limits: bool) -> Plan {
@@ -55,6 +58,7 @@ impl Suite {
             Self::Topics => Plan::topics(seed),
             Self::Backups => Plan::backups(seed),
             Self::Mixed => Plan::mixed(seed),
+            Self::Production => Plan::production(seed),
         };
         plan.with_drops().with_small_limits(small_limits)
     }

@@ -494,6 +494,7 @@ fn word(ended: &Ended) -> String {
             Failure::Interrupted => String::from("interrupted"),
             Failure::Older => String::from("older"),
             Failure::Locked => String::from("locked"),
+            Failure::DiskFull(_) => String::from("disk full"),
             Failure::Malformed => String::from("malformed"),
             Failure::Closed { .. } => String::from("closed"),
         },

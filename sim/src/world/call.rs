@@ -50,6 +50,7 @@ impl Ended {
                 | Failure::Older
                 | Failure::Locked
                 | Failure::Malformed
+                | Failure::DiskFull(_)
                 | Failure::Closed { maybe: false } => true,
                 Failure::OutcomeUnknown
                 | Failure::Interrupted

@@ -132,7 +132,7 @@ impl Disk {
     #[must_use]
     pub fn len(&self, name: &str) -> Option<u64> {
         let file = self.files.get(self.names.get(name)?)?;
-        Some(len_u64(file.cached().len()))
+        Some(file.len())
     }
 
     /// Whether the directory has no files.
@@ -446,7 +446,7 @@ impl Disk {
     /// The total size in bytes of all files that have a name.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.names.values().map(|id| len_u64(self.files[id].cached().len())).sum()
+        self.names.values().map(|id| self.files[id].len()).sum()
     }
 
     fn file(&mut self, name: &str) -> Result<&mut File, DiskError> {
@@ -484,11 +484,24 @@ impl Disk {
 }
 
 impl File {
-    fn cached(&self) -> Vec<u8> {
-        let mut content = self.durable.clone();
+    fn len(&self) -> u64 {
+        self.unsynced().into_iter().fold(len_u64(self.durable.len()), |len, change| {
+            match &change.kind {
+                ChangeKind::Write { offset, data } => len.max(offset + len_u64(data.len())),
+                ChangeKind::Truncate { len } => *len,
+            }
+        })
+    }
+
+    fn unsynced(&self) -> Vec<&Change> {
         let mut changes: Vec<&Change> = self.stranded.iter().chain(&self.pending).collect();
         changes.sort_by_key(|c| c.number);
-        for change in changes {
+        changes
+    }
+
+    fn cached(&self) -> Vec<u8> {
+        let mut content = self.durable.clone();
+        for change in self.unsynced() {
             apply(&mut content, &change.kind);
         }
         content

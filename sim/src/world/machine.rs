@@ -4,6 +4,7 @@ use std::sync::{Mutex, OnceLock};
 
 use madsim::task::NodeId;
 use ring_core::config::Config;
+use ring_core::disk::DiskSpace;
 use ring_core::event::Halt;
 use ring_core::ids::GroupId;
 use ring_core::node::Unready;
@@ -29,6 +30,8 @@ pub struct Machine {
     pub inbox: Inbox,
     /// Its data directory.
     pub disk: Mutex<Disk>,
+    /// The capacity of its disk, if it is limited. The store does not count towards it.
+    pub disk_bytes: Option<u64>,
     /// Its store.
     pub store: SimStore,
     /// Its clocks.
@@ -49,6 +52,7 @@ impl Machine {
             format: Mutex::new(format),
             inbox: Inbox::default(),
             disk: Mutex::new(Disk::new()),
+            disk_bytes: None,
             store: SimStore::new(),
             clock: Mutex::new(clock),
             state: Mutex::new(MachineState { slow: 1, slow_store: 1, ..MachineState::default() }),
@@ -75,6 +79,20 @@ impl Machine {
     pub(crate) fn install(&self, format: u8) -> bool {
         let installed = &mut *lock(&self.format);
         std::mem::replace(installed, format.max(*installed)) < format
+    }
+
+    /// The size of its disk, if it is limited.
+    pub(crate) fn disk_space(&self) -> Option<DiskSpace> {
+        let total = self.disk_bytes?;
+        let used = lock(&self.disk).bytes() + lock(&self.state).foreign_bytes;
+        Some(DiskSpace::new(total.saturating_sub(used), total))
+    }
+
+    /// Makes another program take all free space beyond a percentage of the reserve.
+    pub(crate) fn leave_free(&self, percent: u64) {
+        let Some(disk) = self.disk_space() else { return };
+        let taken = disk.free_bytes.saturating_sub(disk.reserve_bytes() * percent / 100);
+        lock(&self.state).foreign_bytes += taken;
     }
 
     /// A copy of its state.
@@ -133,6 +151,8 @@ pub struct MachineState {
     pub forgotten: Vec<(GroupId, Loss)>,
     /// The machine receives no updates of the registry (the table of members and replicas).
     pub uninformed: bool,
+    /// The bytes of the disk that another program has taken.
+    pub foreign_bytes: u64,
     /// The slowdown factor of the disk and the store.
     pub slow: u64,
     /// The additional slowdown factor of the store.

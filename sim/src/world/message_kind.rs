@@ -47,7 +47,7 @@ message_kinds! {
     Ping: Message::Ping | Message::Pong | Message::Receiving { .. },
     Table: Message::Table(_),
     TableVersion: Message::TableVersion(_),
-    Register: Message::Register { .. },
+    Register: Message::Register { .. } | Message::RegisterInZone { .. },
     Leave: Message::Leave { .. },
     Settled: Message::Settled { .. },
     ChangeRefused: Message::ChangeRefused(_),
@@ -75,4 +75,8 @@ message_kinds! {
     ReadIndexResponse: Message::Raft(Raft { body: Body::ReadIndexAnswer { .. }, .. }),
     Offer: Message::Offer { .. },
     OfferResponse: Message::OfferResponse { .. },
+    Zones: Message::Zones(_),
+    Remove: Message::Remove { .. } | Message::RemovalRefused { .. },
+    Disk: Message::Disk { .. },
+    DiskFull: Message::DiskFull { .. },
 }

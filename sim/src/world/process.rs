@@ -45,6 +45,7 @@ use crate::world::wal::{WalResponse, recover_disk, settle_disk};
 use crate::world::{Sim, member_id, net};
 
 mod lifecycle;
+mod space;
 
 /// A node, together with its simulated world and its checkers.
 struct Process {
@@ -66,6 +67,7 @@ struct Process {
     viewed: Option<Viewed>,
     /// The version of the set of live members when the hash ring was last checked.
     ring_checked: Option<u64>,
+    next_measurement: Nanos,
     lifecycle: lifecycle::Lifecycle,
     scratch: Scratch,
 }
@@ -242,6 +244,7 @@ impl Process {
             leads_since: None,
             viewed: None,
             ring_checked: None,
+            next_measurement: 0,
             lifecycle: lifecycle::Lifecycle::default(),
             scratch: Scratch::default(),
         })
@@ -298,6 +301,7 @@ impl Process {
             inputs.push(Input::Wakeup);
         }
         self.trace_inputs(&inputs);
+        self.measure_disk(inputs.iter().any(|input| matches!(input, Input::Stored { .. })));
         for input in inputs.drain(..) {
             if let Input::Store(done) = &input {
                 let sim = &self.world.sim;

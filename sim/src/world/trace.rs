@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use ring_core::event::Event;
-use ring_core::ids::{ConnId, GroupId, LogIndex, Term};
+use ring_core::ids::{ConnId, GroupId, LogIndex, Term, len_u64};
 use ring_core::membership::SyncMessage;
 use ring_core::raft::message::Body;
 use ring_core::wire::Message;
@@ -34,7 +34,7 @@ impl Hash64 {
 
     /// Mixes bytes in, with their length.
     pub fn mix_bytes(&mut self, bytes: &[u8]) {
-        self.mix(ring_core::ids::len_u64(bytes.len()));
+        self.mix(len_u64(bytes.len()));
         let (words, rest) = bytes.as_chunks::<8>();
         for word in words {
             self.mix(u64::from_le_bytes(*word));
@@ -162,15 +162,12 @@ impl Brief {
             Message::Welcome(w) => plain("welcome", none, w.who.member.0, w.who.boot.0),
             Message::Refuse(_) => plain("refuse", none, 0, 0),
             Message::Founding(f) => {
-                let births = ring_core::ids::len_u64(f.births.len());
-                plain("founding", none, births, u64::from(f.founded))
+                plain("founding", none, len_u64(f.births.len()), u64::from(f.founded))
             }
             Message::Gather(said) => plain("gather", none, said.holds.map_or(0, |held| held.0), 0),
             Message::Raft(raft) => Self::of_raft(raft),
-            Message::Beats(beats) => plain("beats", none, ring_core::ids::len_u64(beats.len()), 0),
-            Message::BeatAnswers(beats) => {
-                plain("beat answers", none, ring_core::ids::len_u64(beats.len()), 0)
-            }
+            Message::Beats(beats) => plain("beats", none, len_u64(beats.len()), 0),
+            Message::BeatAnswers(beats) => plain("beat answers", none, len_u64(beats.len()), 0),
             Message::Open { group, nonce } => plain("open", *group, *nonce, 0),
             Message::Opened { group, session, .. } => plain("opened", *group, session.0, 0),
             Message::Propose { group, session, commands, .. } => {
@@ -206,6 +203,12 @@ impl Brief {
                 plain("offer response", *group, term.0, u64::from(*fitness == Fitness::Ready))
             }
             Message::Receiving { .. } => plain("receiving", none, 0, 0),
+            Message::RegisterInZone { weight, .. } => plain("register", none, (*weight).into(), 1),
+            Message::Zones(zones) => plain("zones", none, zones.version(), 0),
+            Message::Remove { member, force } => plain("remove", none, member.0, (*force).into()),
+            Message::RemovalRefused { member, .. } => plain("removal refused", none, member.0, 0),
+            Message::Disk { disk, .. } => plain("disk", none, disk.free_bytes, disk.total_bytes),
+            Message::DiskFull { group, session, .. } => plain("disk full", *group, session.0, 0),
             Message::Ping => plain("ping", none, 0, 0),
             Message::Pong => plain("pong", none, 0, 0),
             Message::Table(table) => plain("table", none, table.version, table.moving()),
@@ -221,8 +224,7 @@ impl Brief {
                 SyncMessage::Digest { hash } => plain("digest", none, *hash, 0),
                 SyncMessage::Buckets { .. } => plain("buckets", none, 0, 0),
                 SyncMessage::Records { updates, wanted } => {
-                    let len = ring_core::ids::len_u64;
-                    plain("records", none, len(updates.len()), len(wanted.len()))
+                    plain("records", none, len_u64(updates.len()), len_u64(wanted.len()))
                 }
             },
             Message::Request { at, part } => plain("request", none, *at, part.weight()),
@@ -239,7 +241,7 @@ impl Brief {
             Body::Vote { last_index, last_term, .. } => ("vote", last_index.0, last_term.0),
             Body::VoteAnswer { granted } => ("vote answer", u64::from(*granted), 0),
             Body::Append { prev_index, entries, .. } => {
-                ("append", prev_index.0, ring_core::ids::len_u64(entries.len()))
+                ("append", prev_index.0, len_u64(entries.len()))
             }
             Body::Accepted { index } => ("accepted", index.0, 0),
             Body::Rejected { prev_index, hint_index, .. } => {

@@ -24,6 +24,14 @@ fn every_seed_passes_while_the_number_of_replicas_changes() {
     common::seeds::every_seed_passes(("SIM_REPLICAS_SEEDS", 6), &options);
 }
 
+/// Replicas end spread over the zones, and no member fills its disk, while zones fail and members
+/// are removed. `SIM_PRODUCTION_SEEDS` sets the number of seeds (10).
+#[test]
+fn every_seed_passes_with_zones_removals_and_full_disks() {
+    let options = Options { suite: Suite::Production, ..Options::default() };
+    common::seeds::every_seed_passes(("SIM_PRODUCTION_SEEDS", 10), &options);
+}
+
 /// Replays saved plans (configurations and fault schedules). Each once failed, or is the only plan
 /// that detects one of the deliberate bugs in `sim/planted`. The numbered plans cover these bugs:
 ///

@@ -169,6 +169,7 @@ impl From<Error> for Failed {
             Error::Failed(Failure::Deadline) | Error::Request(RequestFailure::Deadline { .. }) => {
                 "timeout"
             }
+            Error::Failed(Failure::DiskFull(_)) => "disk_full",
             Error::Failed(Failure::Interrupted) => "interrupted",
             Error::Failed(Failure::Closed { .. })
             | Error::Request(RequestFailure::Closed { .. }) => "closed",

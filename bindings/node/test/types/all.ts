@@ -26,6 +26,7 @@ const options: Required<Omit<Options, 'signal' | 'log'>> & Pick<Options, 'signal
   expect: 3,
   advertise: '10.0.0.1:4701',
   weight: 2,
+  zone: 'east',
   tags: { role: 'web' },
   limits: { historyBytes: 16 << 20, cursorTtl: 60_000 },
   gossip: true,

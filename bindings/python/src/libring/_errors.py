@@ -167,6 +167,10 @@ class OutOfBounds(RingError):
     key: bytes | None = None
 
 
+class DiskFull(RingError):
+    """The write would add data, and a member's disk is full. Nothing changed."""
+
+
 class TooLarge(RingError):
     """The requested values are too large for one response: get fewer keys."""
 
@@ -296,6 +300,7 @@ CLASSES: Final[dict[int, type[RingError]]] = {
     lib.RING_OVERFLOW: Overflow,
     lib.RING_TOO_LARGE: TooLarge,
     lib.RING_OUT_OF_BOUNDS: OutOfBounds,
+    lib.RING_DISK_FULL: DiskFull,
 }
 
 

@@ -61,6 +61,7 @@ class Member:
     tags: dict[str, str] = field(default_factory=dict)
     connected: bool = False
     client: bool = False
+    zone: str | None = None
 
 
 class Opening:

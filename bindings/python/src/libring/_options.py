@@ -44,6 +44,8 @@ class Options(TypedDict, total=False):
     """The address at which others reach this member. Default: from `members`, or `listen`."""
     weight: int
     """This member's relative share of the keys. Default: 1."""
+    zone: str
+    """A name for the members that may fail together. Replicas are spread over the zones."""
     tags: Mapping[str, str]
     """Application metadata about this member, visible to others: at most 32 names and values."""
     gossip: bool
@@ -116,7 +118,7 @@ class NodeOptions:
             given = self._given = {**given, "name": f"{socket.gethostname()}:{os.getpid()}"}
         self.name = given.get("name", "one")
         options: Mapping[str, Any] = given
-        for name in ("name", "cluster", "listen", "advertise", "metrics"):
+        for name in ("name", "cluster", "listen", "advertise", "metrics", "zone"):
             self._text(name, getattr(self.c, name))
         self._set_flags()
         self._set_data()

@@ -81,6 +81,9 @@ pub(crate) async fn restore(common: &Common, args: &Restore) -> Result<(), Stop>
     let summary = watched(what, restore).await?;
     let cluster = member.cluster.as_ref().unwrap_or(&summary.header.cluster);
     let (old, shards) = (summary.header.shards, args.shards.unwrap_or(summary.header.shards));
+    if shards > libring::SHARDS_ADVISED {
+        crate::exit::say(&libring::explain_many_shards(shards));
+    }
     let moved = match shards == old {
         true => String::new(),
         false => format!("the number of shards has changed from {old} to {shards}\n"),

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use libring::{
-    Assignment, Error, Failure, GroupId, GroupStatus, Member, MemberId, MemberState, MemberStatus,
-    Node, OpenTransactions, Placement, Replica, Role, SemaphoreInfo, Standing, Table, Term,
+    Assignment, DiskLevel, Error, Failure, GroupId, GroupStatus, Member, MemberId, MemberState,
+    MemberStatus, Node, OpenTransactions, Placement, Replica, Role, SemaphoreInfo, Standing, Table,
+    Term, Zones,
 };
 use tokio::task::JoinSet;
 
@@ -38,6 +39,7 @@ pub(crate) struct Report {
     pub(crate) procs: Option<Procs>,
     /// The disk usage of each member that reports it.
     pub(crate) disk: BTreeMap<MemberId, libring::DiskUsage>,
+    pub(crate) zones: Arc<Zones>,
     pub(crate) names: Names,
 }
 
@@ -77,22 +79,19 @@ impl State {
 
 impl Report {
     /// Queries all members concurrently, and queries lagging members again shortly afterwards.
-    pub(crate) async fn of(node: &Node, time_limit: Duration) -> Self {
-        Self::of_those(node, time_limit, |_| true).await
-    }
-
-    /// Like [`Report::of`], but queries only the members for which `is_asked` returns true. The
-    /// other members are reported as not connected.
-    pub(crate) async fn of_those(
+    /// Members for which `is_asked` returns false are reported as not connected. Unless
+    /// `lists_all_procs` is set, the report has only the worst procs.
+    pub(crate) async fn of(
         node: &Node,
         time_limit: Duration,
+        lists_all_procs: bool,
         is_asked: impl Fn(&Member) -> bool,
     ) -> Self {
         let asked = node.clone();
         let contended = tokio::spawn(async move { asked.contended().await });
         let (asked, time) = (node.clone(), time_limit / 3);
         let transactions = tokio::spawn(async move { asked.open_transactions(time).await });
-        let procs = tokio::spawn(Procs::of(node.clone(), time));
+        let procs = tokio::spawn(Procs::of(node.clone(), time, lists_all_procs));
         let listed = node.members();
         let names = Names::of(&listed);
         let ids: Vec<MemberId> = listed.iter().filter(|it| is_asked(it)).map(|it| it.id).collect();
@@ -130,6 +129,7 @@ impl Report {
             transactions,
             procs: procs.await.ok().flatten(),
             disk: BTreeMap::new(),
+            zones: node.zones(),
             names,
             directory,
             ring,
@@ -260,7 +260,7 @@ impl Report {
         all.filter(|group| *group != GroupId::DIRECTORY).collect()
     }
 
-    fn answering(&self) -> impl Iterator<Item = MemberId> + '_ {
+    pub(super) fn answering(&self) -> impl Iterator<Item = MemberId> + '_ {
         let here = self.members.iter().filter(|(_, status)| status.is_ok());
         here.map(|(member, _)| member.id)
     }
@@ -300,6 +300,15 @@ impl Report {
                 }
             }
         }
+        problems.extend(self.disk.iter().filter_map(|(member, usage)| {
+            let (disk, _) = usage.space.filter(|&(_, level)| level != DiskLevel::Normal)?;
+            let [free, needed] = [disk.free_bytes, disk.resume_bytes()].map(output::bytes);
+            Some(format!(
+                "the disk of {} is full ({free} free, {needed} needed); a shard refuses new data \
+                 if most of its members are full or down: delete data, or enlarge the disk",
+                self.names.name(*member)
+            ))
+        }));
         problems.extend(self.suspicion_problems());
         problems.extend(self.behind.iter().map(|(member, groups)| {
             let (name, shards) = (self.names.name(*member), events::shards(groups));
@@ -646,6 +655,7 @@ pub(crate) mod tests {
             transactions: None,
             procs: None,
             disk: BTreeMap::new(),
+            zones: Arc::default(),
             names: Names::of(&members),
             members: members.iter().map(|member| (member.clone(), status(member))).collect(),
             directory: Some(Arc::new(Table {

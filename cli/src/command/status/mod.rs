@@ -3,6 +3,7 @@
 pub(super) mod health;
 pub(super) mod in_doubt;
 mod procs;
+mod zones;
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -40,7 +41,7 @@ pub(crate) async fn run(common: &Common, args: &Status) -> Result<(), Stop> {
     let mut every = tokio::time::interval(Duration::from_secs(1));
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        let mut report = Report::of(&node, time_limit).await;
+        let mut report = Report::of(&node, time_limit, args.all || common.json, |_| true).await;
         let up = report.members.iter().filter(|(_, status)| status.is_ok());
         report.disk = compact::usage(&node, up.map(|(member, _)| member.id), time_limit).await;
         if common.json {
@@ -77,6 +78,10 @@ impl Report {
         shards.filter(|group| group.on_member(member).is_some()).count()
     }
 
+    fn free_bytes(&self, member: MemberId) -> Option<u64> {
+        Some(self.disk.get(&member)?.space?.0.free_bytes)
+    }
+
     fn leads(&self, member: MemberId) -> usize {
         self.shards.iter().filter(|shard| shard.leader == Some(member)).count()
     }
@@ -89,6 +94,7 @@ impl Report {
         for problem in self.problems() {
             text.push_str(&format!("! {problem}\n"));
         }
+        text.extend(self.zone_summary().map(|summary| summary + "\n"));
         text.push_str(&self.member_table());
         text.push_str(&self.moves(all));
         let is_shown = |shard: &&Shard| all || self.is_odd(shard);
@@ -156,9 +162,15 @@ impl Report {
             row.push(format!("{:.1} %", self.share(registered.id)));
             let disk = self.disk.get(&registered.id);
             row.push(disk.map_or_else(|| String::from("-"), |disk| output::bytes(disk.bytes())));
+            row.push(
+                self.free_bytes(registered.id).map_or_else(|| String::from("-"), output::bytes),
+            );
+            if !self.zones.is_empty() {
+                row.push(String::from(self.zones.of(registered.id).unwrap_or("-")));
+            }
             row
         });
-        let head = [
+        let mut head = vec![
             "MEMBER",
             "ID",
             "ADDRESS",
@@ -172,7 +184,9 @@ impl Report {
             "HOLDS",
             "KEYS",
             "DISK",
+            "FREE",
         ];
+        head.extend((!self.zones.is_empty()).then_some("ZONE"));
         output::table(&head, members.collect())
     }
 
@@ -220,6 +234,7 @@ impl Report {
                 "name": registered.name,
                 "id": registered.id.0,
                 "address": registered.address,
+                "zone": self.zones.of(registered.id),
                 "up": true,
                 "boot": status.boot.count(),
                 "uptime_ms": status.uptime / 1_000_000,
@@ -228,6 +243,7 @@ impl Report {
                 "log_bytes": status.log_bytes,
                 "store_bytes": self.disk.get(&registered.id).map(|disk| disk.store_bytes),
                 "disk_bytes": self.disk.get(&registered.id).map(DiskUsage::bytes),
+                "free_bytes": self.free_bytes(registered.id),
                 "leads": self.leads(registered.id),
                 "holds": self.holds(registered.id),
                 "slots": self.ring.load(registered.id),
@@ -236,6 +252,7 @@ impl Report {
                 "name": registered.name,
                 "id": registered.id.0,
                 "address": registered.address,
+                "zone": self.zones.of(registered.id),
                 "up": false,
                 "why": why,
             }),
@@ -258,6 +275,7 @@ impl Report {
                 "version": table.version,
                 "moving": table.moving(),
             })),
+            "zones": self.zones_json(),
             "healthy": self.verdict().is_ok(),
             "state": self.state().word(),
             "summary": self.summary(),

@@ -15,18 +15,29 @@ pub(crate) struct Procs {
     disabled: Vec<ProcStatus>,
     /// The procs that have unfinished records, largest lag first.
     behind: Vec<ProcStatus>,
+    /// The numbers of all such procs, of which the lists may have only the worst.
+    disabled_count: usize,
+    behind_count: usize,
     pub(crate) unanswered: Vec<GroupId>,
 }
 
 impl Procs {
     /// Queries the procs. Returns `None` if the cluster refuses the query, for example because it
     /// runs a release without topics.
-    pub(crate) async fn of(node: Node, within: Duration) -> Option<Self> {
-        let (mut procs, unanswered) = node.proc_statuses_within(within).await.ok()?;
+    pub(crate) async fn of(node: Node, within: Duration, lists_all: bool) -> Option<Self> {
+        let (mut procs, unanswered, counts) = if lists_all {
+            let (procs, unanswered) = node.proc_statuses_within(within).await.ok()?;
+            (procs, unanswered, None)
+        } else {
+            let worst = node.worst_procs(WORST_MAX, within).await.ok()?;
+            (worst.procs, worst.unanswered, Some([worst.disabled, worst.behind]))
+        };
         procs.sort_by_key(|proc| std::cmp::Reverse(proc.info.lag));
-        let disabled = procs.iter().filter(|proc| proc.info.is_disabled).cloned().collect();
+        let disabled: Vec<_> = procs.iter().filter(|proc| proc.info.is_disabled).cloned().collect();
         procs.retain(|proc| proc.info.lag > 0);
-        Some(Self { disabled, behind: procs, unanswered })
+        let counts = counts.map(|all| all.map(|it| usize::try_from(it).unwrap_or(usize::MAX)));
+        let [disabled_count, behind_count] = counts.unwrap_or([disabled.len(), procs.len()]);
+        Some(Self { disabled, behind: procs, disabled_count, behind_count, unanswered })
     }
 
     /// Returns a line for each of the first `NAMED_MAX` disabled procs. If there are more, a final
@@ -38,7 +49,7 @@ impl Procs {
             format!("{} ({lag} not acked)", libring::explain_disabled(&topic, &name))
         };
         let mut lines: Vec<String> = self.disabled.iter().take(NAMED_MAX).map(line).collect();
-        if let more @ 1.. = self.disabled.len() - lines.len() {
+        if let more @ 1.. = self.disabled_count.saturating_sub(lines.len()) {
             let more = output::count(more, "more disabled proc");
             lines.push(format!("{more}: `ring topic procs` lists all"));
         }
@@ -55,14 +66,20 @@ impl Procs {
 
     /// Formats up to `most` procs that have unfinished records. Also returns the number omitted.
     pub(crate) fn text(&self, most: usize) -> (String, usize) {
-        let (shown, hidden) = self.behind.split_at(most.min(self.behind.len()));
+        let shown = &self.behind[..most.min(self.behind.len())];
         let table = (!shown.is_empty()).then(|| format!("\n{}", table_of_procs(shown)));
-        (table.unwrap_or_default(), hidden.len())
+        (table.unwrap_or_default(), self.behind_count.saturating_sub(shown.len()))
     }
 
     /// The disabled procs, then the other procs that have unfinished records.
     pub(crate) fn worst(&self) -> impl Iterator<Item = &ProcStatus> {
         self.disabled.iter().chain(self.behind.iter().filter(|proc| !proc.info.is_disabled))
+    }
+
+    /// The number of procs that are disabled or have unfinished records. A disabled proc that is
+    /// not listed is assumed to have some.
+    pub(crate) fn count(&self) -> usize {
+        self.behind_count + self.disabled.iter().filter(|proc| proc.info.lag == 0).count()
     }
 
     pub(crate) fn json(&self) -> Value {
@@ -76,3 +93,5 @@ impl Procs {
 
 /// The maximum number of procs that get their own line.
 const NAMED_MAX: usize = 8;
+/// The number of worst procs that each shard lists. It covers a page of the console.
+const WORST_MAX: u32 = 50;

@@ -39,6 +39,7 @@ enum Write {
     Resume { topic: String, proc: String },
     Replay { topic: String, proc: Option<String> },
     Member { name: String, runs: bool },
+    Remove { name: String },
 }
 
 /// A failed request.
@@ -110,6 +111,9 @@ async fn write(console: &Console, call: Write) -> Result<Value, Stop> {
         }
         Write::Resume { topic, proc } => topics::resume(node, &topic, &proc).await,
         Write::Replay { topic, proc } => topics::replay(node, &topic, proc.as_deref()).await,
+        Write::Remove { name } => {
+            crate::command::members::remove(node, &name).await.map(|()| json!({}))
+        }
         Write::Member { name, runs } => {
             let why = "only the console of `ring dev` can stop and start members";
             let members = console.members.as_ref().ok_or_else(|| Stop::new(Code::Refused, why))?;

@@ -65,9 +65,8 @@ impl Sample {
         let began = Instant::now();
         // Waiting for a member that is down would delay every sample by the deadline. At the first
         // sample, however, the client may still be connecting.
-        let mut report = Report::of_those(node, deadline, |it| is_first || it.connected).await;
-        // A sample that was slow to take is reused for longer, which limits the load on a cluster
-        // with many procs (durable consumers).
+        let mut report = Report::of(node, deadline, false, |it| is_first || it.connected).await;
+        // A sample that was slow to take is reused for longer, which limits the load.
         let valid_for = began.elapsed().clamp(VALID_MIN, VALID_MAX);
         let up = report.members.iter().filter(|(_, status)| status.is_ok());
         let up: Vec<_> = up.map(|(member, _)| member.id).collect();

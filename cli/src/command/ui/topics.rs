@@ -102,7 +102,7 @@ pub(super) async fn worst_procs(node: &Node, report: &Report) -> Result<Value, S
     let rows = procs.worst().take(PAGE_ROWS).cloned().collect();
     let all = Listing { rows, unanswered: procs.unanswered.clone() };
     let mut page = all.json(json_of_procs(node, &all.rows).await, None);
-    page["total"] = procs.worst().count().into();
+    page["total"] = procs.count().into();
     Ok(page)
 }
 

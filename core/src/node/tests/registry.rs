@@ -1,9 +1,11 @@
 //! Members that join, leave and are replaced.
 
 mod names;
+mod removal;
 mod replication;
 mod tables;
 mod upgrade;
+mod zones;
 
 use super::*;
 use crate::raft::message::Membership;

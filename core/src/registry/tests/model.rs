@@ -134,7 +134,7 @@ fn placed(table: &Table, setting: Option<Replication>) -> impl Placement + use<>
         members.truncate(usize::try_from(replicas).unwrap());
         members
     };
-    Limited { placement, replicas }
+    Limited { placement, replicas, zones: Zones::default() }
 }
 
 impl Cluster {
@@ -194,7 +194,9 @@ impl Cluster {
         match self.controllers[controller].take_ask() {
             None => {}
             Some(Ask::Read) => {
-                let answer = (self.newest().clone(), self.setting(), self.revision());
+                let (table, replication) = (self.newest().clone(), self.setting());
+                let answer =
+                    (Stored { table, replication, zones: Zones::default() }, self.revision());
                 self.controllers[controller].on_read_with(is_answered.then_some(answer));
             }
             Some(Ask::Write { value, on }) => {

@@ -164,7 +164,9 @@ impl Placer {
         match suffix {
             [key::META] => self.revision = self.revision.max(Meta::decode(value).ok()?.revision),
             [key::SEMAPHORE] => self.token = self.token.max(postcard::from_bytes(value).ok()?),
-            [key::SEMAPHORE, name @ ..] => put(home_shard(name, self.shards), suffix, value),
+            [key::SEMAPHORE | key::DORMANT, name @ ..] => {
+                put(home_shard(name, self.shards), suffix, value)
+            }
             [key::BLOCK, both @ ..] => {
                 let block = topic::moved_block(value, |time| moved_or_nearest(time, stamp))?;
                 put(home_shard(key::split_name(both)?.0, self.shards), suffix, &block);

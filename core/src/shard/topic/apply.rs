@@ -60,6 +60,7 @@ impl<V: View> Applier<'_, V> {
         topic: &[u8],
         command: &TopicCommand<&[u8]>,
     ) -> Result<TopicOutcome, Stop> {
+        self.load_head(topic)?;
         let topics = &mut self.state.topics;
         Ok(match *command {
             TopicCommand::Collect(excess) => {
@@ -245,8 +246,7 @@ impl Topics {
         head.retention.filter(|_| !head.extras.removes_only_finished || has_proc())
     }
 
-    /// Deletes a topic. Its `Head` (metadata) is kept, so that no record id, schedule id or claim
-    /// token is reused.
+    /// Deletes a topic. Its head is kept: see `dormant.rs`.
     fn delete(&mut self, topic: &[u8]) -> TopicOutcome {
         let head = self.head(topic);
         if self.procs_of(topic).next().is_some() {

@@ -2,11 +2,16 @@
 //! stored.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+use core::mem;
 
 use bytes::Bytes;
 
 use super::Topics;
 use super::blocks::Blocks;
+use super::options::UNFINISHED_MAX;
+use super::proc::Proc;
 use crate::shard::key;
 use crate::shard::pending::Pending;
 use crate::store::{StoreError, View};
@@ -35,8 +40,12 @@ pub struct ProcCounts {
 /// recounted after an apply.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tally {
-    /// The counts of each topic that has procs, and the `seq` of its oldest unfinished record.
-    topics: BTreeMap<Bytes, (ProcCounts, u64)>,
+    /// The topics that have procs.
+    topics: BTreeMap<Bytes, Counted>,
+    /// The changed topics with many procs, and the shard time at which they are recounted.
+    postponed: Option<(u64, BTreeSet<Bytes>)>,
+    /// The topics that may have a disabled or stalled proc.
+    troubled: BTreeSet<Bytes>,
     /// The same topics, ordered by `lag_max`. `by_age` orders them by `oldest_ms`.
     by_lag: BTreeSet<(u64, Bytes)>,
     by_age: BTreeSet<(u64, Bytes)>,
@@ -44,7 +53,17 @@ pub(super) struct Tally {
     retries: u64,
     procs: u32,
     disabled: u32,
+    behind: u32,
     lag: u128,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Counted {
+    counts: ProcCounts,
+    /// The number of procs that have unfinished records.
+    behind: u32,
+    /// The `seq` of the oldest unfinished record.
+    oldest: u64,
 }
 
 impl ProcCounts {
@@ -64,56 +83,122 @@ impl ProcCounts {
 }
 
 impl Topics {
-    /// Updates and returns the shard's counts after an apply. It must be called before the worker
-    /// takes `Topics::changed`, the set of changed topics.
+    /// Updates and returns the shard's counts after an apply at the shard time `now`.
     pub(in crate::shard) fn count_procs(
         &mut self,
-        prefix: &[u8; key::PREFIX],
+        (prefix, now): (&[u8; key::PREFIX], u64),
         view: &impl View,
         pending: &mut Pending,
     ) -> Result<ProcCounts, StoreError> {
-        let is_first = self.tally.is_none();
+        let mut changed = mem::take(&mut self.changed);
+        if self.tally.is_none() {
+            changed.extend(self.heads.keys().cloned());
+        }
         let mut tally = self.tally.take().unwrap_or_default();
-        for topic in is_first.then(|| self.heads.keys()).into_iter().flatten().chain(&self.changed)
-        {
-            let (head, (mut counts, oldest)) = (self.head(topic), self.counts_of(topic));
+        for topic in &tally.take_due(changed, now) {
+            let (head, (mut counts, behind, oldest)) = (self.head(topic), self.counts_of(topic));
             if head.kept().contains(&oldest) {
                 // Read the timestamp from the store only if the oldest unfinished record has
                 // changed and is not the topic's last record.
                 counts.oldest_ms = Some(match tally.topics.get(topic) {
-                    Some(&(ProcCounts { oldest_ms: Some(ms), .. }, seq)) if seq == oldest => ms,
+                    Some(Counted {
+                        counts: ProcCounts { oldest_ms: Some(ms), .. },
+                        oldest: seq,
+                        ..
+                    }) if *seq == oldest => *ms,
                     _ if oldest + 1 == head.next => head.ms,
                     _ => Blocks { prefix, topic, view, pending }.mark(oldest)?.id.ms,
                 });
             }
-            tally.set(topic, counts, oldest);
+            tally.set(topic, Counted { counts, behind, oldest });
         }
         Ok(self.tally.insert(tally).total())
     }
 
-    /// Returns the counts of a topic without `oldest_ms`, and the `seq` of its oldest unfinished
-    /// record.
-    fn counts_of(&self, topic: &[u8]) -> (ProcCounts, u64) {
+    /// Returns up to `limit` procs that are disabled or stalled, and the `limit` procs with the
+    /// largest lags. Also returns the numbers of disabled and of lagging procs.
+    pub(super) fn worst_procs(&self, limit: usize) -> (Vec<(&Bytes, &Proc)>, u32, u32) {
+        let Some(tally) = &self.tally else { return self.worst_of(self.heads.keys(), limit) };
+        let lagging = tally.by_lag.iter().rev().take_while(|(lag, _)| *lag > 0);
+        let lagging = lagging.map(|(_, topic)| topic).take(limit);
+        let topics: BTreeSet<&Bytes> = tally.troubled.iter().take(limit).chain(lagging).collect();
+        (self.worst_of(topics.into_iter(), limit).0, tally.disabled, tally.behind)
+    }
+
+    fn worst_of<'a>(
+        &self,
+        topics: impl Iterator<Item = &'a Bytes>,
+        limit: usize,
+    ) -> (Vec<(&Bytes, &Proc)>, u32, u32) {
+        let (mut all, mut disabled, mut behind) = (Vec::new(), 0, 0);
+        for topic in topics {
+            let end = self.head(topic).next;
+            for (both, proc) in self.procs_of(topic) {
+                let lag = self.lag(both, proc, end);
+                (disabled, behind) =
+                    (disabled + u32::from(proc.is_disabled), behind + u32::from(lag > 0));
+                all.push((lag, both, proc));
+            }
+        }
+        all.sort_by_key(|&(lag, ..)| Reverse(lag));
+        let is_troubled = |(_, both, proc): &&(u64, &Bytes, &Proc)| {
+            let load = self.queues.load(both);
+            proc.is_disabled || is_stalled(load.pending, load.retrying)
+        };
+        let lagging = all.iter().take_while(|(lag, ..)| *lag > 0).take(limit);
+        let worst = all.iter().filter(is_troubled).take(limit).chain(lagging);
+        let worst: BTreeMap<&Bytes, &Proc> = worst.map(|&(_, both, proc)| (both, proc)).collect();
+        (worst.into_iter().collect(), disabled, behind)
+    }
+
+    /// Returns the counts of a topic without `oldest_ms`, its number of lagging procs, and the
+    /// `seq` of its oldest unfinished record.
+    fn counts_of(&self, topic: &[u8]) -> (ProcCounts, u32, u64) {
         let end = self.head(topic).next;
-        self.procs_of(topic).fold((ProcCounts::default(), end), |(all, oldest), (both, proc)| {
-            let (lag, load) = (self.lag(both, proc, end), self.queues.load(both));
-            let counts = ProcCounts {
-                procs: 1,
-                disabled: proc.is_disabled.into(),
-                lag,
-                lag_max: lag,
-                pending: load.pending + u64::from(proc.claimed()),
-                retries: load.retrying,
-                oldest_ms: None,
-            };
-            (all.plus(counts), oldest.min(self.oldest(both, proc)))
-        })
+        self.procs_of(topic).fold(
+            (ProcCounts::default(), 0, end),
+            |(all, behind, oldest), (both, proc)| {
+                let (lag, load) = (self.lag(both, proc, end), self.queues.load(both));
+                let counts = ProcCounts {
+                    procs: 1,
+                    disabled: proc.is_disabled.into(),
+                    lag,
+                    lag_max: lag,
+                    pending: load.pending + u64::from(proc.claimed()),
+                    retries: load.retrying,
+                    oldest_ms: None,
+                };
+                (all.plus(counts), behind + u32::from(lag > 0), oldest.min(self.oldest(both, proc)))
+            },
+        )
     }
 }
 
 impl Tally {
-    fn set(&mut self, topic: &Bytes, counts: ProcCounts, oldest: u64) {
-        if let Some((before, _)) = self.topics.remove(topic) {
+    /// The shard time at which an entry is needed to bring the counts up to date.
+    pub(super) fn due(&self) -> Option<u64> {
+        self.postponed.as_ref().map(|(at, _)| *at)
+    }
+
+    /// Returns the topics to recount now. Counting visits all procs of a topic, so a topic with
+    /// many procs is counted at most once in [`RECOUNT_INTERVAL`].
+    fn take_due(&mut self, mut changed: BTreeSet<Bytes>, now: u64) -> BTreeSet<Bytes> {
+        let is_large =
+            |topic: &Bytes| self.topics.get(topic).is_some_and(|it| it.counts.procs > PROCS_MAX);
+        for topic in changed.extract_if(.., is_large) {
+            let first = || (now.saturating_add(RECOUNT_INTERVAL), BTreeSet::new());
+            self.postponed.get_or_insert_with(first).1.insert(topic);
+        }
+        if let Some((_, due)) = self.postponed.take_if(|(at, _)| *at <= now) {
+            changed.extend(due);
+        }
+        changed
+    }
+
+    fn set(&mut self, topic: &Bytes, counted: Counted) {
+        if let Some(Counted { counts: before, behind, .. }) = self.topics.remove(topic) {
+            self.troubled.remove(topic);
+            self.behind -= behind;
             self.by_lag.remove(&(before.lag_max, topic.clone()));
             if let Some(ms) = before.oldest_ms {
                 self.by_age.remove(&(ms, topic.clone()));
@@ -124,8 +209,13 @@ impl Tally {
             self.pending -= before.pending;
             self.retries -= before.retries;
         }
+        let counts = counted.counts;
         if counts.procs > 0 {
-            self.topics.insert(topic.clone(), (counts, oldest));
+            self.topics.insert(topic.clone(), counted);
+            if counts.disabled > 0 || is_stalled(counts.pending, counts.retries) {
+                self.troubled.insert(topic.clone());
+            }
+            self.behind += counted.behind;
             self.by_lag.insert((counts.lag_max, topic.clone()));
             self.by_age.extend(counts.oldest_ms.map(|ms| (ms, topic.clone())));
             self.procs += counts.procs;
@@ -148,3 +238,13 @@ impl Tally {
         }
     }
 }
+
+/// Whether retries have filled a shared proc, so that it delivers no new record.
+fn is_stalled(pending: u64, retries: u64) -> bool {
+    retries > 0 && pending + retries >= UNFINISHED_MAX.into()
+}
+
+/// A topic with more procs is not recounted after every change.
+const PROCS_MAX: u32 = 128;
+/// One second of shard time.
+const RECOUNT_INTERVAL: u64 = 1_000_000_000;

@@ -21,6 +21,7 @@
 //! | `proc` | the state of one proc (durable consumer), and its transitions |
 //! | `queue`, `shared` | the claims and retries of shared procs: their storage; their transitions |
 //! | `apply` | appends and removes records, and deletes topics |
+//! | `dormant` | the heads of deleted topics, which only the store holds |
 //! | `schedule`, `dedupe` | scheduled records; deduplication keys |
 //! | `ops` | operations in transactions, and timeouts |
 //! | `read`, `claims` | answers queries; reads the records of open claims |
@@ -39,6 +40,7 @@ mod blocks;
 mod claims;
 mod counts;
 mod dedupe;
+mod dormant;
 mod ops;
 mod proc;
 mod queue;
@@ -50,13 +52,14 @@ pub(super) use apply::is_within_limits;
 pub(super) use blocks::{is_block, moved_block};
 pub use counts::ProcCounts;
 pub(super) use dedupe::moved_dedupe;
+pub(super) use dormant::is_dormant_head;
 pub(super) use ops::{claims_lock, end_lock, fits, is_claims_lock, lock_of, proc_locks};
 pub(super) use read::{answer, locks_of};
 pub(super) use schedule::{Budget, is_scheduled};
 pub(super) use shared::is_step;
 
 use crate::caps::Caps;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::{Bound, Range};
 
@@ -76,6 +79,10 @@ use super::state::COUNTER_MAX;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Topics {
     heads: Records<TOPIC, HEAD, Bytes, Head>,
+    /// The dormant heads that the current entry has loaded, each with whether it has changed.
+    dormant: BTreeMap<Bytes, (Head, bool)>,
+    /// Whether the current entry's version moves dormant heads out of `heads`.
+    pub(super) evicts_dormant: bool,
     /// The procs. Each key is a topic name and a proc name, joined by [`key::name`]. Variables that
     /// hold such a key are named `both`.
     procs: Records<TOPIC, PROC, Bytes, Proc>,
@@ -92,9 +99,12 @@ pub(super) struct Topics {
     queues: Queues,
     /// The procs whose starting offset is a timestamp or id that their topic has not reached.
     early: BTreeSet<Bytes>,
-    /// The topics whose records or procs changed. `garbage` holds the ranges of records to delete.
-    /// The worker takes both collections after an apply.
-    pub(super) changed: BTreeSet<Bytes>,
+    /// The topics whose records or procs changed since they were last counted.
+    changed: BTreeSet<Bytes>,
+    /// The topics and procs whose long polls may end; an empty proc name stands for the whole
+    /// topic. `garbage` holds the ranges of records to delete. The worker takes both collections
+    /// after an apply.
+    pub(super) woken: BTreeSet<(Bytes, Bytes)>,
     pub(super) garbage: Vec<(Bytes, Range<u64>)>,
     /// Deleted topics, each with its current *generation* (the number of times that it was
     /// deleted). The worker deletes the schedules and deduplication keys of all earlier
@@ -171,12 +181,6 @@ impl Topics {
         match record {
             TopicRecord::Head(topic, head) => {
                 self.index_head(&topic, &Head::default(), &head);
-                if head.extras.generation > 0 {
-                    self.deleted.push((topic.clone(), head.extras.generation));
-                }
-                if head.first > 0 {
-                    self.garbage.push((topic.clone(), 0..head.first));
-                }
                 self.heads.restore(topic, head);
             }
             TopicRecord::Proc(both, proc) => {
@@ -201,14 +205,17 @@ impl Topics {
     pub(super) fn due(&self, now: u64) -> Option<u64> {
         let all = [&self.heads_due, &self.procs_due, &self.dedupes_due];
         let firsts = all.into_iter().filter_map(|due| due.first()).map(|&(at, _)| at);
-        firsts.chain(self.queues.due(now)).min()
+        let recount = self.tally.as_ref().and_then(Tally::due);
+        firsts.chain(self.queues.due(now)).chain(recount).min()
     }
 
-    /// Whether any claims or deduplication keys are overdue at `now`. One entry expires only a
-    /// bounded number of them, so another entry is then needed.
+    /// Whether any claims, retention policies or deduplication keys are overdue at `now`. One
+    /// entry handles only a bounded number of them, so another entry is then needed.
     pub(super) fn is_behind(&self, now: u64) -> bool {
+        let is_overdue = |due: &BTreeSet<(u64, Bytes)>| due.first().is_some_and(|it| it.0 <= now);
         self.queues.first_overdue(now).is_some()
-            || self.dedupes_due.first().is_some_and(|&(at, _)| at <= now)
+            || is_overdue(&self.dedupes_due)
+            || is_overdue(&self.heads_due)
     }
 
     /// Asserts that the indexes match the heads, procs, claims and retries.
@@ -234,8 +241,15 @@ impl Topics {
         self.queues.check_stored(&stored.queues);
     }
 
+    /// The number of topics that count towards [`RECORDS_MAX`].
+    pub(super) fn len(&self) -> usize {
+        self.heads.len()
+    }
+
+    /// The head of a topic. That of a dormant topic must have been loaded.
     fn head(&self, topic: &[u8]) -> Head {
-        self.heads.get(topic).copied().unwrap_or_default()
+        let dormant = || self.dormant.get(topic).map(|&(head, _)| head);
+        self.heads.get(topic).copied().or_else(dormant).unwrap_or_default()
     }
 
     fn has_room_for(&self, topic: &[u8]) -> bool {
@@ -251,9 +265,15 @@ impl Topics {
         };
         self.index_head(&topic, &before, &head);
         self.changed.insert(topic.clone());
+        if (head.next, head.extras.generation) != (before.next, before.extras.generation) {
+            self.woken.insert((topic.clone(), Bytes::new()));
+        }
         let is_unused = head.next == 0 && head.retention.is_none() && is_default(&head.extras);
-        if is_unused && self.procs_of(&topic).next().is_none() {
+        let is_evicted = self.evicts_dormant && head.is_dormant();
+        if (is_unused || is_evicted) && self.procs_of(&topic).next().is_none() {
             self.heads.remove(&topic);
+            self.dormant
+                .insert(topic, if is_unused { (Head::default(), false) } else { (head, true) });
         } else {
             self.heads.insert(topic, head);
         }

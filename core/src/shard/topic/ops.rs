@@ -189,6 +189,7 @@ impl<V: View> Applier<'_, V> {
         topic: &[u8],
         op: &TopicOp<&[u8]>,
     ) -> Result<(), Stop> {
+        self.load_head_for(topic, op)?;
         let (names, copy) = (&mut self.state.topics.names, Bytes::copy_from_slice);
         match op {
             TopicOp::Append { ms, bodies } => {
@@ -205,6 +206,16 @@ impl<V: View> Applier<'_, V> {
             TopicOp::Unregister(_) | TopicOp::ReadEnd => {}
         }
         Ok(())
+    }
+
+    /// Loads the head of a dormant topic, unless the operation belongs to the shard of a name.
+    pub(in crate::shard) fn load_head_for(
+        &mut self,
+        topic: &[u8],
+        op: &TopicOp<&[u8]>,
+    ) -> Result<(), Stop> {
+        let is_of_name = matches!(op, TopicOp::Register(_) | TopicOp::Unregister(_));
+        if is_of_name { Ok(()) } else { self.load_head(topic) }
     }
 
     /// Ends the claims and subscriptions (temporary procs) that have timed out.
@@ -317,6 +328,7 @@ impl<V: View> Applier<'_, V> {
         proc: Option<Proc>,
     ) {
         note(&mut self.trail, &proc);
+        self.state.topics.wake_proc(&both);
         if let Some(proc) = proc {
             self.state.topics.put_proc(both, proc);
         }

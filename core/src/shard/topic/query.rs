@@ -158,6 +158,11 @@ pub enum TopicQuery {
         /// The deduplication key.
         key: Bytes,
     },
+    /// The shard's procs that most need attention. Answered with `Worst`. Since version 7.
+    WorstProcs {
+        /// The maximum number of disabled or stalled procs, and also of other lagging procs.
+        limit: u32,
+    },
 }
 
 /// The response to a query about a topic or a proc.
@@ -238,6 +243,16 @@ pub enum TopicAnswer {
     Described(#[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")] Vec<TopicStatus>),
     /// Whether a record of the commit that holds the deduplication key was cancelled.
     WasCancelled(bool),
+    /// The procs that most need attention.
+    Worst {
+        /// Some procs that are disabled or stalled by retries, and those with the largest lags.
+        #[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")]
+        procs: Vec<ProcStatus>,
+        /// The number of disabled procs in the shard.
+        disabled: u32,
+        /// The number of procs in the shard that have unfinished records.
+        behind: u32,
+    },
 }
 
 /// How the earlier claims of a shared proc's records timed out.
@@ -460,6 +475,7 @@ impl TopicQuery {
             | Self::Schedule
             | Self::Describe
             | Self::DescribeAll
+            | Self::WorstProcs { .. }
             | Self::WasCancelled { .. } => &[],
         }
     }
@@ -474,6 +490,7 @@ impl TopicQuery {
             Self::Describe => Self::Info,
             Self::DescribeAll => Self::Topics,
             Self::WasCancelled { .. } => Self::Schedule,
+            Self::WorstProcs { .. } => Self::InspectAll { after: Bytes::new() },
             older => older,
         }
     }
@@ -493,6 +510,7 @@ impl TopicQuery {
             | Self::Diagnose { .. }
             | Self::Describe
             | Self::DescribeAll
+            | Self::WorstProcs { .. }
             | Self::WasCancelled { .. }) => return newer.before_7().before_6(),
             same @ (Self::Range { .. }
             | Self::Tail { .. }
@@ -536,6 +554,7 @@ impl TopicAnswer {
             | Self::Granted { .. }
             | Self::Diagnosis(..)
             | Self::Described(_)
+            | Self::Worst { .. }
             | Self::WasCancelled(_) => self,
         }
     }

@@ -18,7 +18,7 @@ use super::query::{
 use super::shared::names;
 use super::{Head, Topics};
 use crate::caps::Cap;
-use crate::ids::len_u64;
+use crate::ids::{len_u64, len_usize};
 use crate::shard::key;
 use crate::shard::pending::Pending;
 use crate::shard::state::State;
@@ -35,7 +35,7 @@ pub(in crate::shard) fn answer(
     (topic, query): (&Bytes, &TopicQuery),
     (logs_max, bytes_max): (u32, usize),
 ) -> Result<TopicAnswer, StoreError> {
-    let (topics, head) = (&state.topics, state.topics.head(topic));
+    let (topics, head) = (&state.topics, state.find_head(view, &mut Pending::default(), topic)?);
     let mut blocks =
         Blocks { prefix: &state.prefix, topic, view, pending: &mut Pending::default() };
     let most = |limit: u32| (u64::from(limit.min(logs_max).max(1)), bytes_max);
@@ -79,6 +79,12 @@ pub(in crate::shard) fn answer(
         }
         TopicQuery::WasCancelled { ref key } => {
             TopicAnswer::WasCancelled(was_cancelled(state, view, topic, key)?)
+        }
+        TopicQuery::WorstProcs { limit } => {
+            let (worst, disabled, behind) =
+                topics.worst_procs(len_usize(limit.into()).min(LISTED_MAX / 2));
+            let procs = worst.into_iter().map(|(both, proc)| status(state, view, both, proc));
+            TopicAnswer::Worst { procs: procs.collect::<Result<_, _>>()?, disabled, behind }
         }
         TopicQuery::Find => match topics.names.get(topic) {
             Some(its) => TopicAnswer::Found(its.clone()),
@@ -172,6 +178,7 @@ pub(in crate::shard) fn locks_of(state: &State, topic: &[u8], query: &TopicQuery
         | TopicQuery::LastAttempt { .. }
         | TopicQuery::Granted { .. }
         | TopicQuery::DescribeAll
+        | TopicQuery::WorstProcs { .. }
         | TopicQuery::WasCancelled { .. } => Vec::new(),
         TopicQuery::Range { to: Bound::Included(Position::Seq(last)), .. }
         | TopicQuery::Page { to: Bound::Included(Position::Seq(last)), .. }
@@ -214,8 +221,12 @@ pub(in crate::shard) fn locks_of(state: &State, topic: &[u8], query: &TopicQuery
 
 impl Topics {
     /// Whether a long poll has nothing to report at `now`, by the shard's replicated clock.
-    pub(in crate::shard) fn must_wait(&self, topic: &[u8], query: &TopicQuery, now: u64) -> bool {
-        let head = self.head(topic);
+    pub(in crate::shard) fn must_wait(
+        &self,
+        (topic, head): (&[u8], &Head),
+        query: &TopicQuery,
+        now: u64,
+    ) -> bool {
         let end = head.next;
         match (query, self.asked_proc(topic, query)) {
             (TopicQuery::Tail { from, .. }, _) => *from >= end,

@@ -77,6 +77,20 @@ impl State {
         self.unlocked_schedules().next().map(|&(due, _)| due)
     }
 
+    /// The unlocked topics with due records. Since version 7 there are at most `most`: half of
+    /// them have waited longest, and half shortest, so that backlogs do not delay other topics.
+    fn due_topics(&self, wall_ms: u64, most: usize) -> Vec<&Bytes> {
+        let due = self.topics.schedules_due.range(..(wall_ms.saturating_add(1), Bytes::new()));
+        let mut due = due.map(|(_, topic)| topic).filter(|topic| !self.is_end_locked(topic));
+        if self.meta.version < 7 {
+            return due.collect();
+        }
+        let mut topics: Vec<&Bytes> = due.by_ref().take(most.div_ceil(2)).collect();
+        topics.extend(due.by_ref().rev().take(most / 2));
+        self.caps.note(Cap::ScheduledTopics, due.next().is_some());
+        topics
+    }
+
     fn unlocked_schedules(&self) -> impl Iterator<Item = &(u64, Bytes)> {
         self.topics.schedules_due.iter().filter(|(_, topic)| !self.is_end_locked(topic))
     }
@@ -144,13 +158,12 @@ impl<V: View> Applier<'_, V> {
     /// The order of the topics rotates with each entry, because one large record may use up the
     /// whole budget.
     pub(in crate::shard) fn append_all_due(&mut self) -> Result<(), Stop> {
-        let due = self.state.unlocked_schedules().take_while(|&&(at, _)| at <= self.wall_ms);
-        let mut topics: Vec<&Bytes> = due.map(|(_, topic)| topic).collect();
+        let most = self.state.caps.get(Cap::ScheduledTopics, TOPICS_MAX);
+        let mut topics = self.state.due_topics(self.wall_ms, most);
         if topics.is_empty() {
             return Ok(());
         }
         topics.sort();
-        let most = self.state.caps.get(Cap::ScheduledTopics, TOPICS_MAX);
         let is_over = self.state.caps.note(Cap::ScheduledTopics, topics.len() > most);
         let step = if is_over { len_u64(most) } else { 1 };
         let turn = self.state.meta.index.0.wrapping_mul(step) % len_u64(topics.len());

@@ -71,13 +71,10 @@ impl Topics {
         (self.room(both, proc) == 0 || !(has_retry || has_new)).then_some(Idle::Nothing)
     }
 
-    /// Marks a topic as changed if one of its retries became due between `before` and `now`. This
-    /// wakes the topic's waiting consumers.
+    /// Wakes the consumers of each proc with a retry that became due between `before` and `now`.
     pub(in crate::shard) fn wake_retries(&mut self, before: u64, now: u64) {
-        for (_, (both, _)) in self.queues.retries_due_after(before).take_while(|(at, _)| *at <= now)
-        {
-            self.changed.insert(both.slice_ref(names(both).0));
-        }
+        let due = self.queues.retries_due_after(before).take_while(|(at, _)| *at <= now);
+        self.woken.extend(due.map(|(_, (both, _))| split(both)));
     }
 
     /// Ends the open claims of a proc without an ack, and drops its retries.
@@ -156,6 +153,10 @@ impl Topics {
         own_max.saturating_sub(own).min(in_shard).max((own == 0).into())
     }
 
+    pub(super) fn wake_proc(&mut self, both: &Bytes) {
+        self.woken.insert(split(both));
+    }
+
     fn is_full(&self) -> bool {
         self.caps.is_reached(Cap::ShardRecords, self.queues.records(), SHARD_RECORDS_MAX)
     }
@@ -165,7 +166,7 @@ impl Topics {
     fn wake_if_freed(&mut self, was_full: bool) {
         if was_full && !self.is_full() {
             let shared = self.procs.iter().filter(|(_, proc)| proc.is_shared());
-            self.changed.extend(shared.map(|(both, _)| both.slice_ref(names(both).0)));
+            self.woken.extend(shared.map(|(both, _)| split(both)));
         }
     }
 }
@@ -372,6 +373,12 @@ fn after_failure(claim: Open, proc: &Proc, delay: Option<u64>, now: u64) -> Retr
 pub(super) fn is_dead(proc: &Proc, attempts: u32) -> bool {
     matches!(proc.rules.on_max_reclaims, OnMaxReclaims::DeadLetter(_))
         && attempts >= proc.rules.max_reclaims.max(1)
+}
+
+/// Like `names`, without copying.
+fn split(both: &Bytes) -> (Bytes, Bytes) {
+    let (topic, name) = names(both);
+    (both.slice_ref(topic), both.slice_ref(name))
 }
 
 /// Splits a proc's key into the names of its topic and of the proc.

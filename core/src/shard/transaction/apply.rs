@@ -99,6 +99,11 @@ impl<V: View> Applier<'_, V> {
         | TransactionCommand::Prepare { ops, .. }
         | TransactionCommand::Decide { ops, .. } = &mut command
         {
+            for op in ops.iter() {
+                if let Op::Topic { topic, op } = op {
+                    self.load_head_for(topic, op)?;
+                }
+            }
             ids = self.state.topics.place(ops, self.wall_ms, self.state.meta.revision);
         }
         // Store the `Prepare` with the timestamps that `place` assigned, so that the commit gives

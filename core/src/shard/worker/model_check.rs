@@ -40,6 +40,7 @@ impl Clone for Worker<MemoryStore> {
             awaits_step: self.awaits_step,
             sender: Sender::new(limits.chunk_bytes),
             garbage: self.garbage.clone(),
+            searches: self.searches.clone(),
             discarded: Vec::new(),
             written: (0, 0),
             failed: self.failed,

@@ -38,9 +38,12 @@ impl<S: Store> Worker<S> {
     ) -> Result<(), Stop> {
         let state = state_of(&mut self.groups, read.group);
         if let Query::Topic { topic, query } = &read.query
-            && state.topics.must_wait(topic, query, state.meta.stamp)
+            && query.may_wait()
+            && let head = state.find_head(&self.store, &mut self.pending, topic)?
+            && state.topics.must_wait((topic, &head), query, state.meta.stamp)
         {
-            self.waits.entry(read.group).or_default().keep_topic(topic.clone(), read);
+            let names = (topic.clone(), bytes::Bytes::copy_from_slice(query.proc()));
+            self.waits.entry(read.group).or_default().keep_topic(names, read);
             return Ok(());
         }
         if self.locked.keep(&read, state) {

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::mem;
 
-use super::{Stop, Turn, Worker, key, state_of};
+use super::{SEARCHES_MAX, Stop, TIDY_KEYS, Turn, Worker, key, state_of};
 use crate::ids::GroupId;
 use crate::shard::task::StoreDone;
 use crate::store::Store;
@@ -18,13 +18,16 @@ impl<S: Store> Worker<S> {
         done: &mut Vec<StoreDone>,
     ) -> Result<(), Stop> {
         let state = state_of(&mut self.groups, group);
-        if state.topics.changed.is_empty() && !as_whole {
-            return Ok(());
-        }
-        let changed = Some(mem::take(&mut state.topics.changed)).filter(|_| !as_whole);
-        let woken = self.waits.get_mut(&group).map(|waits| waits.take_woken(state, changed));
+        let changed = Some(mem::take(&mut state.topics.woken)).filter(|_| !as_whole);
+        let woken = match self.waits.get_mut(&group) {
+            Some(waits) => waits.take_woken((state, &self.store, &mut self.pending), changed)?,
+            None => Vec::new(),
+        };
         self.take_removed_logs(group);
-        for read in woken.unwrap_or_default() {
+        if as_whole {
+            self.begin_search(group);
+        }
+        for read in woken {
             self.admit(read, Turn::New, done)?;
         }
         Ok(())
@@ -34,7 +37,7 @@ impl<S: Store> Worker<S> {
     /// written first, and the block is deleted in a later write batch. A crash rolls back to a
     /// batch that left the store consistent. A topic's metadata therefore never refers to a deleted
     /// block.
-    pub(super) fn take_removed_logs(&mut self, group: GroupId) {
+    fn take_removed_logs(&mut self, group: GroupId) {
         let state = state_of(&mut self.groups, group);
         for (topic, seqs) in state.topics.garbage.drain(..) {
             let block = |seq| key::block(&state.prefix, &topic, seq);
@@ -46,5 +49,44 @@ impl<S: Store> Worker<S> {
                 self.garbage.push_back((begin(0), begin(current)));
             }
         }
+    }
+
+    /// Begins to search a state that was loaded from the store for garbage that a crash, or the
+    /// sender of a snapshot, has left. The search visits only the topics that have keys.
+    pub(super) fn begin_search(&mut self, group: GroupId) {
+        let state = state_of(&mut self.groups, group);
+        for (first, last) in [(key::BLOCK, key::BLOCK), (key::SCHEDULE, key::DEDUPE)] {
+            let start = |kind| key::join(&state.prefix, &[kind]);
+            self.searches.push_back((group, start(first), key::after(&start(last))));
+        }
+    }
+
+    /// Continues the searches, for a bounded number of topics. There must be no pending writes.
+    pub(super) fn search_garbage(&mut self) -> Result<(), Stop> {
+        for _ in 0..SEARCHES_MAX {
+            let Some((group, from, to)) = self.searches.front_mut() else { break };
+            let state = self.groups.get(group).and_then(|slot| slot.state.as_ref());
+            let Some(state) = state.filter(|state| from.starts_with(&state.prefix)) else {
+                self.searches.pop_front();
+                continue;
+            };
+            let mut found = None;
+            let paused = self.store.scan_lengths(from, to, TIDY_KEYS, &mut |key, _| {
+                found = Some(key.to_vec());
+                false
+            })?;
+            if let Some(found) = found {
+                let first_live;
+                (first_live, *from) = state.find_leftovers(&self.store, &found)?;
+                if found < first_live {
+                    self.garbage.push_back((found, first_live));
+                }
+            } else if let Some(last) = paused {
+                *from = key::next(last);
+            } else {
+                self.searches.pop_front();
+            }
+        }
+        Ok(())
     }
 }

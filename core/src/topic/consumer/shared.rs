@@ -63,7 +63,7 @@ enum Waiter {
     New,
     /// The poll in flight began after the call arrived.
     Polled,
-    /// The call has seen the proc empty.
+    /// The call has seen the proc empty, or relies on the waiting query.
     Idle,
 }
 
@@ -110,6 +110,19 @@ impl Demand {
     /// Whether a new call would have to queue behind others for a `Take`.
     pub(super) fn is_contended(&self) -> bool {
         self.idle.is_none() && self.waiting.len() > self.stock.len()
+    }
+
+    /// Adds a call to the waiting query, if the proc is idle and enabled. Returns whether it did.
+    pub(super) fn cover(&mut self, place: Place, ahead: u32) -> bool {
+        let is_covered = self.is_idle()
+            && self.idle != Some(Idle::Disabled)
+            && self.stock.is_empty()
+            && self.reading == 0;
+        if is_covered {
+            self.waiting.insert(place, Waiter::Idle);
+            (self.ahead, self.keeps_stock) = (ahead, ahead > 0);
+        }
+        is_covered
     }
 
     pub(super) fn leave(&mut self, place: Place) {

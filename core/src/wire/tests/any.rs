@@ -14,6 +14,7 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 
+use crate::disk::{DiskFull, DiskLevel, DiskSpace};
 use crate::ids::{
     Boot, ClusterId, CursorId, GroupId, LogIndex, MemberId, ReplicaId, Revision, Seq, SessionId,
     SnapshotId, Term,
@@ -136,7 +137,7 @@ fn handshake() -> impl Strategy<Value = Message> {
             Just(Message::Pong),
             any::<bool>().prop_map(|is_midway| Message::Receiving { is_midway })
         ],
-        offer(),
+        prop_oneof![offer(), operations()],
         gather().prop_map(|said| Message::Gather(Box::new(said))),
     ]
 }
@@ -354,6 +355,22 @@ fn offer() -> impl Strategy<Value = Message> {
         None => Message::Offer { group, term },
         Some(fitness) => Message::OfferResponse { group, term, fitness },
     })
+}
+
+fn operations() -> impl Strategy<Value = Message> {
+    let disk = || (number(), number()).prop_map(|(free, total)| DiskSpace::new(free, total));
+    let full = (text(), disk()).prop_map(|(member, disk)| Box::new(DiskFull { member, disk }));
+    prop_oneof![
+        (text(), any::<u16>(), text())
+            .prop_map(|(address, weight, zone)| Message::RegisterInZone { address, weight, zone }),
+        (member(), any::<bool>()).prop_map(|(member, force)| Message::Remove { member, force }),
+        (member(), any::<bool>(), refused())
+            .prop_map(|(member, force, reason)| Message::RemovalRefused { member, force, reason }),
+        disk().prop_map(|disk| Message::Disk { disk, level: disk.level_after(DiskLevel::Normal) }),
+        (group(), session(), vec(seq(), 0..4), full).prop_map(|(group, session, seqs, full)| {
+            Message::DiskFull { group, session, seqs, full }
+        }),
+    ]
 }
 
 fn group_status() -> impl Strategy<Value = GroupStatus> {

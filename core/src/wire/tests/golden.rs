@@ -16,6 +16,7 @@ use core::fmt::Write;
 use bytes::Bytes;
 
 use super::{frames_of, trusting};
+use crate::disk::{DiskFull, DiskLevel, DiskSpace};
 use crate::ids::{
     Boot, ClusterId, CursorId, GroupId, LogIndex, MemberId, ReplicaId, Revision, Seq, SessionId,
     SnapshotId, Term,
@@ -443,6 +444,24 @@ fn answers() -> Vec<Golden> {
     ]
 }
 
+fn operations() -> Vec<Golden> {
+    let (member, disk) = (MemberId(2), DiskSpace::new(5, 300));
+    let register = Message::RegisterInZone { address: "a".into(), weight: 1, zone: "z".into() };
+    let zones = postcard::from_bytes(b"\x07\x01\x02\x01z").unwrap();
+    let refused =
+        Message::RemovalRefused { member, force: false, reason: ChangeRefused::NoMajority };
+    let full = Box::new(DiskFull { member: "m".into(), disk });
+    let (group, session, seqs) = (GroupId(3), SessionId(4), vec![Seq(9)]);
+    vec![
+        ("register in zone", register, "27016101017a"),
+        ("zones", Message::Zones(zones), "28070102017a"),
+        ("remove", Message::Remove { member, force: true }, "290201"),
+        ("removal refused", refused, "2a020004"),
+        ("disk", Message::Disk { disk, level: DiskLevel::Critical }, "2b05ac0202"),
+        ("disk full", Message::DiskFull { group, session, seqs, full }, "2c03040109016d05ac02"),
+    ]
+}
+
 fn directory() -> Vec<Golden> {
     let replica = |id, member| Replica { id: ReplicaId(id), member: MemberId(member) };
     let table = Table {
@@ -542,6 +561,7 @@ fn all() -> Vec<Golden> {
     let others = [
         answers(),
         directory(),
+        operations(),
         comparisons(),
         requests::requests(),
         gathering_and_local_reads(),
@@ -583,8 +603,8 @@ fn every_variant_has_golden_bytes() {
     }
     tags.sort_unstable();
     tags.dedup();
-    assert_eq!(tags, (0..=38).collect::<Vec<u8>>());
-    assert_eq!(postcard::from_bytes::<Message>(&[39]), unknown);
+    assert_eq!(tags, (0..=44).collect::<Vec<u8>>());
+    assert_eq!(postcard::from_bytes::<Message>(&[45]), unknown);
     assert_eq!(raft_tags, (0..=13).collect::<Vec<u8>>());
     assert_eq!(postcard::from_bytes::<Message>(&[4, 1, 1, 1, 1, 14]), unknown);
 }

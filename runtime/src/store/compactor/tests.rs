@@ -323,7 +323,9 @@ fn flushes_go_on_while_the_disk_has_no_room_for_a_merge() {
     for number in 0..30 {
         bench.flush(writes([0, number], Some(10)));
     }
-    assert_eq!(bench.tables().present().unmerged(), 30);
+    // Only pairs of small runs are merged, which keeps their number bounded.
+    assert!((16..20).contains(&bench.tables().present().unmerged()));
+    assert_eq!(bench.tables().present().pairs().unwrap().len(), 30);
 }
 
 #[test]

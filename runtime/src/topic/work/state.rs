@@ -393,12 +393,17 @@ pub(super) fn read(until: &AtomicU64) -> Instant {
     Instant(until.load(Ordering::Relaxed))
 }
 
-/// Whether an error is caused by an outage or by load.
+/// Whether an error is caused by an outage, by load or by a full disk.
 fn is_transient(error: &Error) -> bool {
     matches!(
         error,
         Error::Refused(Refused::Full { .. })
-            | Error::Failed(Failure::Deadline | Failure::OutcomeUnknown | Failure::Locked)
+            | Error::Failed(
+                Failure::Deadline
+                    | Failure::OutcomeUnknown
+                    | Failure::Locked
+                    | Failure::DiskFull(_)
+            )
     )
 }
 

@@ -210,7 +210,7 @@ fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-const SUITES: [(&str, Suite); 13] = [
+const SUITES: [(&str, Suite); 14] = [
     ("steady", Suite::Swarm("--steady")),
     ("churn", Suite::Swarm("--churn")),
     ("replicas", Suite::Swarm("--replicas")),
@@ -220,6 +220,7 @@ const SUITES: [(&str, Suite); 13] = [
     ("topics", Suite::Swarm("--topics")),
     ("backups", Suite::Swarm("--backups")),
     ("mixed", Suite::Swarm("--mixed")),
+    ("production", Suite::Swarm("--production")),
     ("limits", Suite::Swarm("--mixed --small-limits")),
     ("gossip", Suite::Gossip),
     ("failovers", Suite::Failovers),

@@ -125,8 +125,17 @@ impl Summary {
 
     fn fits_news(&self, news: &News) -> bool {
         // `topic_ahead`, `freed` and `turned_away` depend on how long the replica has been running.
-        let News { version, due, schedule_due, is_expiring, transactions, topic_ahead: _, procs } =
-            news;
+        // `topics` counts rows in memory, which the model does not have.
+        let News {
+            version,
+            due,
+            schedule_due,
+            is_expiring,
+            transactions,
+            topic_ahead: _,
+            procs,
+            topics: _,
+        } = news;
         let TransactionNews { chores, freed: _, counts } = transactions;
         let TransactionCounts { prepared, oldest, decided, turned_away: _ } = *counts;
         // All times that have passed mean the same: the next entry is due now.

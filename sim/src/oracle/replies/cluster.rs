@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use ring_core::call::Action;
 use ring_core::config::Config;
 use ring_core::event::Event;
-use ring_core::ids::{GroupId, MemberId, SegmentId, len_u64};
+use ring_core::ids::{Boot, GroupId, MemberId, SegmentId, len_u64};
 use ring_core::node::View;
-use ring_core::registry::ChangeRefused;
+use ring_core::registry::{ChangeRefused, Standing};
 use ring_core::shard::command::Query;
 use ring_core::time::Instant;
 use ring_core::wire::message::{GroupStatus, MemberStatus};
@@ -73,6 +74,11 @@ impl Oracle {
             tags,
             stays,
         } = status;
+        // The registry has answered for a member that is down.
+        if matches!(open.call.action, Action::Leave { .. }) && *boot == Boot::default() {
+            self.replies.reached.add_if(CoveragePoint::RemovedWhileDown, stays.is_none());
+            return require(stays.is_some() || open.has_seen_removal, "the member was not removed");
+        }
         let check = |field: &str, was: &dyn Fn(&MemberStatus) -> bool| {
             let (true, last) = (!open.statuses.iter().any(was), open.statuses.last()) else {
                 return Ok(());
@@ -138,6 +144,11 @@ impl Replies {
         let facts = self.processes.get_mut(&machine).expect("the process has started");
         facts.id = Some(view.me());
         for open in self.open.values_mut() {
+            if let (Expected::Status(member), Some(table)) = (&open.expected, view.directory()) {
+                let is_gone =
+                    table.member(*member).is_none_or(|it| it.standing == Standing::Leaving);
+                open.has_seen_removal |= is_gone && open.machine == machine;
+            }
             if matches!(open.expected, Expected::Status(member) if member == view.me()) {
                 let status = facts.status(view, now);
                 if open.statuses.last() != Some(&status) {

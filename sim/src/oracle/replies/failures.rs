@@ -1,6 +1,8 @@
 //! Checks that each failure has a cause, and is one that its call may return.
 
-use ring_core::call::{Action, Failure};
+use ring_core::call::{Action, Failure, SemaphoreAction, TopicAction};
+use ring_core::shard::command::Command;
+use ring_core::shard::topic::command::TopicCommand;
 use ring_core::shard::transaction::command::TransactionOutcome;
 
 use super::{Expected, Found, OpenCall, Oracle, require};
@@ -30,6 +32,16 @@ impl Oracle {
             }
             Failure::Interrupted => (is_page || open.is_cancelled, false),
             Failure::Older => (!is_in_first_format(&open.call.action), true),
+            Failure::DiskFull(full) => {
+                // A level improves only with a margin.
+                let is_below =
+                    |sixteenths| full.disk.free_bytes < full.disk.reserve_bytes() * sixteenths / 16;
+                let needs_room = (is_below(17) && may_add_data(&open.call.action))
+                    || (is_below(9) && may_move_dead_letter(open));
+                (needs_room && self.has_had_shortage(), true)
+            }
+            // The caller is too old to learn why its command was skipped, or the reason was lost.
+            Failure::Locked if self.was_skipped_for_space(open) => (true, true),
             Failure::Locked | Failure::Malformed
                 if let Expected::Write(command) = &open.expected =>
             {
@@ -49,6 +61,45 @@ impl Oracle {
         }
         Ok(())
     }
+
+    /// Records that a disk is short of space.
+    pub(crate) fn on_shortage(&mut self) {
+        self.replies.has_had_shortage = true;
+    }
+
+    pub(crate) fn has_had_shortage(&self) -> bool {
+        self.replies.has_had_shortage
+    }
+
+    fn was_skipped_for_space(&self, open: &OpenCall) -> bool {
+        self.has_had_shortage()
+            && (may_add_data(&open.call.action) || may_move_dead_letter(open))
+            && self.replies.during(open).iter().any(|it| it.command == Command::Skip)
+    }
+}
+
+fn may_move_dead_letter(open: &OpenCall) -> bool {
+    open.fails_claim() || matches!(open.expected, Expected::Claim(_))
+}
+
+fn may_add_data(action: &Action) -> bool {
+    if let Action::Semaphore(action) = action {
+        return matches!(action, SemaphoreAction::Create { .. });
+    }
+    if let Action::CompareAndSet { value, .. } = action {
+        return value.is_some();
+    }
+    matches!(
+        action,
+        Action::Put { .. }
+            | Action::PutLiving { .. }
+            | Action::Batch { .. }
+            | Action::Key(_)
+            | Action::Transaction(_)
+            | Action::Topic(TopicAction::Write(
+                TopicCommand::Commit { .. } | TopicCommand::Publish { .. }
+            ))
+    )
 }
 
 impl Expected {

@@ -66,6 +66,8 @@ pub(super) struct Replies {
     now: Nanos,
     /// The true time at which each entry was first applied.
     applied_at: BTreeMap<(GroupId, LogIndex), Nanos>,
+    /// Whether any disk has been short of space.
+    has_had_shortage: bool,
     deferred: BTreeMap<Deferred, u64>,
     reached: Reached,
 }
@@ -100,6 +102,8 @@ struct OpenCall {
     responses: Vec<Response>,
     /// The states of the queried member during the call.
     statuses: Vec<MemberStatus>,
+    /// Whether the node had a table in which the queried member is leaving or absent.
+    has_seen_removal: bool,
     /// The replicas of `group` that the node knew during the call.
     placements: Vec<Vec<MemberId>>,
     /// The voters and the leader that any replica of `group` knew during the call.
@@ -146,6 +150,7 @@ impl Oracle {
             is_released: false,
             responses: Vec::new(),
             statuses: Vec::new(),
+            has_seen_removal: false,
             placements: Vec::new(),
             memberships: BTreeSet::new(),
         };

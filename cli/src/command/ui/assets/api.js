@@ -6,6 +6,7 @@
  * @typedef {{bytes: number, is_cut: boolean, text?: string, hex?: string}} Content
  * @typedef {{name: string, id: number, address: string, up: boolean, why?: string,
  *   boot?: number, uptime_ms?: number, clients?: number, disk_bytes?: number | null,
+ *   free_bytes?: number | null, zone: string | null,
  *   leads?: number, holds?: number, slots?: number}} Member
  * @typedef {{shard: number, leader: number | null, term: number, commit: number,
  *   replicas: {member: number, lag: number}[]}} Shard
@@ -15,7 +16,7 @@
  * @typedef {{cluster: string, at_ms: number, state: 'healthy' | 'at risk' | 'not working',
  *   summary: string, problems: string[], problems_omitted: number, members: Member[],
  *   shards: Shard[], placement: Placed[], moves: string[], directory: {moving: number} | null,
- *   ring: (number | null)[], allows_writes: boolean,
+ *   ring: (number | null)[], allows_writes: boolean, zones: {summary: string} | null,
  *   probe: {median_ms: number | null, failure: string | null}, counters: Counters[],
  *   dev: {states: Record<string, string>, is_durable: boolean} | null}} Overview
  * @typedef {{key: string, label: string, value: Content, revision: number}} KeyRow

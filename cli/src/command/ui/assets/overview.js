@@ -107,10 +107,11 @@ export function overview() {
 }
 
 /** @param {Overview} overview */
-function health({ state, summary, problems, problems_omitted: omitted }) {
+function health({ state, summary, problems, problems_omitted: omitted, zones }) {
   const items = [...problems, ...(omitted ? [`and ${omitted} more: see \`ring status\``] : [])];
   return h('section.health', { class: TONES[state], 'aria-label': 'Health' },
     h('p', {}, h('strong.state', {}, state), prose(summary.slice(state.length))),
+    zones && h('p', {}, prose(zones.summary)),
     items.length > 0 && h('details', {},
       h('summary', {}, count(problems.length + omitted, 'problem')),
       h('ul', {}, items.map((text) => h('li', {}, prose(text))))));
@@ -159,7 +160,15 @@ function members({ members: all, dev }) {
     return up ? badge('up', 'good') : badge('no response', 'bad');
   };
   /** @param {Member} member */
-  const control = ({ name }) => {
+  const control = ({ name, up }) => {
+    if (!up && !(dev && Object.hasOwn(dev.states, name))) {
+      return action({
+        verb: 'Remove', label: `Remove ${name}`, call: 'remove', args: { name },
+        question: 'This moves the replicas of this member to the other members. '
+          + 'Keep its data until it is no longer listed.',
+        done: () => `${name} is being removed.`,
+      });
+    }
     if (!dev?.is_durable || !Object.hasOwn(dev.states, name)) return null;
     const runs = dev.states[name] === 'stopped';
     const verb = runs ? 'Start' : 'Stop';
@@ -177,12 +186,14 @@ function members({ members: all, dev }) {
       ['Name', '', nameOf],
       ['State', 'status', state],
       ['Address', 'mono', (member) => member.address],
+      ['Zone', '', (member) => member.zone ?? '–'],
       ['Uptime', 'number', (member) => known(member.uptime_ms, span)],
       ['Leads', 'number', (member) => known(member.leads)],
       ['Replicas', 'number', (member) => known(member.holds)],
       ['Ring share', 'number', (member) => (member.up ? `${share(member).toFixed(1)} %` : '–')],
       ['Clients', 'number', (member) => known(member.clients)],
       ['Disk', 'number', (member) => known(member.disk_bytes, size)],
+      ['Free', 'number', (member) => known(member.free_bytes, size)],
       ['', 'actions', control],
     ]))));
 }

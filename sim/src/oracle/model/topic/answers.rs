@@ -131,6 +131,7 @@ impl Topics {
                 let all = self.statuses(state, topic, after);
                 TopicAnswer::Procs(all.into_iter().map(|status| status.info).collect())
             }
+            TopicQuery::WorstProcs { limit: _ } => unreachable!("no workload makes this query"),
             TopicQuery::InspectAll { ref after } => {
                 TopicAnswer::Statuses(self.statuses(state, topic, after))
             }

@@ -17,6 +17,11 @@ impl Topics {
         let (locked, mut due): (Vec<_>, Vec<_>) = due.partition(|topic| parts.locks_end(topic));
         self.reached.add_times(CoveragePoint::ScheduleLocked, len_u64(locked.len()));
         let most = self.caps.get(Cap::ScheduledTopics, 64);
+        if self.version >= 7 && due.len() > most {
+            due.sort_by_key(|topic| self.now.schedule(topic).next().map(|id| id.due_ms));
+            due.drain(most.div_ceil(2)..due.len() - most / 2);
+            due.sort();
+        }
         let step = if due.len() > most { most } else { 1 };
         let turn = (len_usize(self.index()) * step).checked_rem(due.len());
         due.rotate_left(turn.unwrap_or(0));

@@ -1,0 +1,110 @@
+//! The free space of a member's disk, and the thresholds at which a member protects it.
+
+use alloc::string::String;
+use core::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// The size of the file system that holds a member's data directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DiskSpace {
+    /// The bytes that the member may still write.
+    pub free_bytes: u64,
+    /// The capacity in bytes.
+    pub total_bytes: u64,
+}
+
+/// How full a disk is, measured against [`DiskSpace::reserve_bytes`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum DiskLevel {
+    /// The whole reserve is free.
+    Normal,
+    /// Less than the reserve is free. The member does not count towards the majority that a write
+    /// needs to add data.
+    Full,
+    /// Less than half of the reserve is free. Shards that have a majority without the member stop
+    /// sending it entries.
+    Critical,
+    /// Less than a quarter of the reserve is free. The member accepts only snapshots of one chunk.
+    Exhausted,
+}
+
+/// The disk that caused a write to be refused.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DiskFull {
+    /// The name of the member.
+    pub member: String,
+    /// The file system of its data directory.
+    pub disk: DiskSpace,
+}
+
+impl DiskSpace {
+    /// A disk of `total_bytes`, of which `free_bytes` are free.
+    #[must_use]
+    pub fn new(free_bytes: u64, total_bytes: u64) -> Self {
+        Self { free_bytes, total_bytes }
+    }
+
+    /// The free space that is kept for deletions and compaction: a sixth of the disk, and at most
+    /// 256 MiB.
+    #[must_use]
+    pub fn reserve_bytes(self) -> u64 {
+        (self.total_bytes / 6).min(RESERVE_BYTES_MAX)
+    }
+
+    /// The free space at which a full disk is [`DiskLevel::Normal`] again.
+    #[must_use]
+    pub fn resume_bytes(self) -> u64 {
+        self.reserve_bytes() + self.reserve_bytes() / 16
+    }
+
+    /// The level of this disk, given its previous level. A level improves only with a margin of a
+    /// sixteenth of the reserve, so that it does not change with every compaction.
+    #[must_use]
+    pub fn level_after(self, previous: DiskLevel) -> DiskLevel {
+        let reserve = self.reserve_bytes();
+        let level_at = |free: u64| match free {
+            _ if free < reserve / 4 => DiskLevel::Exhausted,
+            _ if free < reserve / 2 => DiskLevel::Critical,
+            _ if free < reserve => DiskLevel::Full,
+            _ => DiskLevel::Normal,
+        };
+        let with_margin = level_at(self.free_bytes.saturating_sub(reserve / 16));
+        previous.clamp(level_at(self.free_bytes), with_margin)
+    }
+}
+
+impl fmt::Display for DiskFull {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { member, disk } = self;
+        write!(
+            f,
+            "the disk of member {member:?} is full ({} of {} MiB free, {} MiB needed): delete \
+             data, or enlarge the disk of its data directory; the call had no effect",
+            disk.free_bytes >> 20,
+            disk.total_bytes >> 20,
+            disk.resume_bytes().div_ceil(1 << 20)
+        )
+    }
+}
+
+/// The reserve of a large disk.
+pub(crate) const RESERVE_BYTES_MAX: u64 = 256 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::DiskLevel::{Critical, Exhausted, Full, Normal};
+    use super::*;
+
+    #[test]
+    fn a_level_worsens_at_its_threshold_and_improves_with_a_margin() {
+        let level = |free, previous| DiskSpace::new(free, 9600).level_after(previous);
+        let falling = [1600, 1599, 800, 799, 400, 399].map(|free| level(free, Normal));
+        assert_eq!(falling, [Normal, Full, Full, Critical, Critical, Exhausted]);
+        let rising = [499, 500, 899, 900, 1699, 1700].map(|free| level(free, Exhausted));
+        assert_eq!(rising, [Exhausted, Critical, Critical, Full, Full, Normal]);
+    }
+}

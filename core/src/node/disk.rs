@@ -1,0 +1,367 @@
+//! Keeps a member running on a disk that fills up. [`DiskLevel`] defines the thresholds.
+//!
+//! Everything in the WAL may have to be written once more, to the store. The *headroom* is the free
+//! space that remains after that.
+//!
+//! 1. A member compacts its WAL early enough that the headroom stays above the reserve, and in
+//!    small steps once that is impossible.
+//! 2. Members report their levels to each other. A leader refuses a command that adds data unless
+//!    a majority of its voters is connected and at [`DiskLevel::Normal`].
+//! 3. The leader proposes a `Skip` in place of a refused command. If an earlier copy of the command
+//!    is in the Raft log, the caller therefore gets the outcome of that copy. Otherwise no copy can
+//!    apply any more. [`Message::DiskFull`] only tells the caller the reason for the `Skip`.
+//! 4. A leader transfers its group if a majority of the voters has a better level.
+//! 5. A leader suspends replication to a follower at [`DiskLevel::Critical`], unless the majority
+//!    needs that follower. It offers a snapshot from time to time.
+//! 6. Whatever the others do, a member stores no entry or snapshot chunk without headroom.
+//!
+//! # Limits
+//!
+//! Votes and other small WAL records are written regardless, so a member still halts if another
+//! program takes the last bytes. A member before protocol version 7 reports no level, and counts
+//! as normal. A caller of that age, or in a cluster of an earlier format, gets `Locked`.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use super::Node;
+use crate::disk::{DiskFull, DiskLevel, DiskSpace, RESERVE_BYTES_MAX};
+use crate::ids::{GroupId, MemberId, ReplicaId, len_u64, len_usize};
+use crate::io::Output;
+use crate::raft::Flow;
+use crate::raft::message::{Body, Membership};
+use crate::shard::Growth;
+use crate::shard::task::StoreTask;
+use crate::time::Instant;
+use crate::wire::message::Message;
+
+/// The disks of this member and its peers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Disks {
+    /// The last measurement, less the WAL batches sealed since, and the level as of the last turn.
+    own: Option<(DiskSpace, DiskLevel)>,
+    /// The bytes of snapshot chunks that the store may not have written yet, and the part of them
+    /// that the store sync in progress covers.
+    chunk_bytes: u64,
+    syncing_chunk_bytes: u64,
+    peers: BTreeMap<MemberId, Report>,
+    next_report: Instant,
+    next_snapshot: Instant,
+}
+
+/// A peer's report. A large disk at the normal level is not reported repeatedly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Report {
+    disk: DiskSpace,
+    level: DiskLevel,
+    expires: Instant,
+}
+
+/// A leader's decision on a command.
+pub(super) enum Admission {
+    Accept,
+    /// A compaction or a leadership transfer will make room.
+    Delay,
+    Refuse(Box<DiskFull>),
+}
+
+impl Disks {
+    pub(super) fn own(&self) -> Option<(DiskSpace, DiskLevel)> {
+        self.own
+    }
+
+    pub(super) fn level(&self) -> DiskLevel {
+        self.own.map_or(DiskLevel::Normal, |(_, level)| level)
+    }
+
+    /// Accounts for bytes that were appended to the WAL.
+    pub(super) fn spend(&mut self, bytes: u64) {
+        if let Some((disk, _)) = &mut self.own {
+            disk.free_bytes = disk.free_bytes.saturating_sub(bytes);
+        }
+    }
+
+    pub(super) fn on_sync_begun(&mut self) {
+        self.syncing_chunk_bytes = self.chunk_bytes;
+    }
+
+    pub(super) fn on_synced(&mut self) {
+        self.chunk_bytes -= core::mem::take(&mut self.syncing_chunk_bytes);
+    }
+
+    /// The maximum bytes of proposals in flight. They are stored before a follower's report of a
+    /// full disk can take effect, so they must be a small part of every reserve.
+    pub(super) fn proposal_bytes_max(&self) -> usize {
+        let disks = self.own.iter().map(|own| own.0).chain(self.peers.values().map(|it| it.disk));
+        let small = disks.map(DiskSpace::reserve_bytes).filter(|&bytes| bytes < RESERVE_BYTES_MAX);
+        small.min().map_or(usize::MAX, |reserve| len_usize(reserve / 8))
+    }
+
+    fn reserve(&self) -> u64 {
+        self.own.map_or(0, |(disk, _)| disk.reserve_bytes())
+    }
+
+    fn are_normal(&self) -> bool {
+        self.level() == DiskLevel::Normal
+            && self.peers.values().all(|peer| peer.level == DiskLevel::Normal)
+    }
+}
+
+impl Node {
+    /// Reports the size of this member's disk. Measure it after the WAL batches of the last
+    /// [`Input::Stored`](crate::io::Input::Stored) were written: whenever the WAL is synced, and
+    /// about once a second otherwise. A member without a report assumes that it has room.
+    pub fn set_disk_space(&mut self, disk: DiskSpace) {
+        self.disks.own = Some((disk, self.disks.level()));
+        self.disks.spend(self.unstored_bytes);
+    }
+
+    /// The bytes that the store may have to write before the WAL can shrink.
+    pub(super) fn owed_bytes(&self) -> u64 {
+        self.log.bytes() + self.disks.chunk_bytes
+    }
+
+    fn headroom(&self) -> u64 {
+        let free = self.disks.own.map_or(u64::MAX, |(disk, _)| disk.free_bytes);
+        free.saturating_sub(self.owed_bytes())
+    }
+
+    /// Rule 6: whether entries of this size fit into the WAL and then into the store.
+    fn has_room_for_entries(&self, bytes: u64) -> bool {
+        self.headroom() >= self.disks.reserve() / 32 + 2 * bytes
+    }
+
+    /// The bytes of applied entries that a compaction may keep for replicas that are behind.
+    pub(super) fn retained_bytes_max(&self) -> usize {
+        let headroom = self.headroom();
+        let bytes = headroom.saturating_sub(self.disks.reserve()).max(headroom / 4);
+        usize::try_from(bytes).unwrap_or(usize::MAX)
+    }
+
+    /// Rule 1, and the report of a new level. Runs in each turn.
+    pub(super) fn drive_disk(&mut self, now: Instant) {
+        let (headroom, reserve) = (self.headroom(), self.disks.reserve());
+        let Some((disk, level)) = &mut self.disks.own else { return };
+        let before = core::mem::replace(level, disk.level_after(*level));
+        let level = *level;
+        let small_step = (headroom / 2).clamp(reserve / 256, reserve / 16);
+        let step = headroom.saturating_sub(reserve).max(small_step).max(1);
+        // An earlier compaction may have kept entries for which there is no room now.
+        let has_worsened = level > before && self.log.bytes() > step;
+        let has_chunks = self.disks.chunk_bytes >= step && !self.persist.compaction.is_running();
+        self.compact_wal(if has_worsened || has_chunks { 0 } else { step });
+        if level != before {
+            self.report_disk(now);
+        }
+    }
+
+    /// Rules 2, 4 and 5. Runs on each tick.
+    pub(super) fn disk_tick(&mut self, now: Instant) {
+        self.disks.peers.retain(|_, report| now < report.expires);
+        if now >= self.disks.next_report && self.is_disk_reported() {
+            self.report_disk(now);
+        }
+        let offers_snapshots = now >= self.disks.next_snapshot;
+        if offers_snapshots {
+            self.disks.next_snapshot = now + self.config.timers.election_max * SNAPSHOT_TIMEOUTS;
+        }
+        let are_normal = self.disks.are_normal();
+        let is_affected = |raft: &crate::raft::Raft| {
+            raft.is_leader() && (!are_normal || raft.withholds_entries())
+        };
+        let led = self.groups.iter().filter(|(_, group)| is_affected(&group.raft));
+        for id in led.map(|(&id, _)| id).collect::<Vec<GroupId>>() {
+            self.set_flows(now, id, offers_snapshots);
+            if let Some(successor) = self.successor_with_room(now, id) {
+                self.transfer_leadership(now, id, successor);
+            }
+        }
+        if self.disks.level() == DiskLevel::Exhausted {
+            for (&id, group) in &mut self.groups {
+                if group.raft.abandon_snapshot() {
+                    self.outputs.0.push(Output::Store(StoreTask::DiscardSnapshot { group: id }));
+                }
+            }
+        }
+    }
+
+    fn is_disk_reported(&self) -> bool {
+        self.disks.own.is_some_and(|(disk, level)| {
+            level != DiskLevel::Normal || disk.reserve_bytes() < RESERVE_BYTES_MAX
+        })
+    }
+
+    fn report_disk(&mut self, now: Instant) {
+        self.disks.next_report = now + self.config.timers.election_max;
+        self.connected_members().into_iter().for_each(|member| self.send_disk(member));
+    }
+
+    /// Reports this member's disk to a peer that has just connected.
+    pub(super) fn introduce_disk(&mut self, to: MemberId) {
+        if self.is_disk_reported() && !to.is_client() {
+            self.send_disk(to);
+        }
+    }
+
+    fn send_disk(&mut self, to: MemberId) {
+        if let Some((disk, level)) = self.disks.own.filter(|_| self.decodes(to, SINCE)) {
+            self.send(to, Message::Disk { disk, level });
+        }
+    }
+
+    pub(super) fn on_disk(
+        &mut self,
+        now: Instant,
+        from: MemberId,
+        disk: DiskSpace,
+        level: DiskLevel,
+    ) {
+        let expires = now + self.config.timers.election_max * 4;
+        self.disks.peers.insert(from, Report { disk, level, expires });
+    }
+
+    /// The disk of a member that has reported one and is connected.
+    fn disk_of(&self, member: MemberId) -> Option<(DiskSpace, DiskLevel)> {
+        if member == self.me {
+            return self.disks.own;
+        }
+        self.links.conn_of(member)?;
+        self.disks.peers.get(&member).map(|report| (report.disk, report.level))
+    }
+
+    /// The level of a member's disk, or `None` if the member is not connected.
+    fn level_of(&self, member: MemberId) -> Option<DiskLevel> {
+        let is_connected = member == self.me || self.links.conn_of(member).is_some();
+        is_connected.then(|| self.disk_of(member).map_or(DiskLevel::Normal, |(_, level)| level))
+    }
+
+    /// Whether a majority of the voters is connected, and at a better level than `level`.
+    fn has_majority_below(&self, membership: &Membership, level: DiskLevel) -> bool {
+        membership.has_quorum(|id| {
+            let voter = membership.all_voters().find(|voter| voter.id == id);
+            voter.and_then(|voter| self.level_of(voter.member)).is_some_and(|its| its < level)
+        })
+    }
+
+    /// Rule 2: the fullest disk of a group that lacks a majority with a better level than `level`.
+    fn shortage(&self, id: GroupId, level: DiskLevel) -> Option<Box<DiskFull>> {
+        let membership = self.groups[&id].raft.membership();
+        if self.has_majority_below(membership, level) {
+            return None;
+        }
+        let disks = membership.all_voters().filter_map(|voter| {
+            let (disk, its) = self.disk_of(voter.member)?;
+            (its >= level).then_some((voter.member, disk))
+        });
+        disks.min_by_key(|(_, disk)| disk.free_bytes).map(|(id, disk)| self.disk_full(id, disk))
+    }
+
+    fn disk_full(&self, member: MemberId, disk: DiskSpace) -> Box<DiskFull> {
+        let name = self.members.get(&member).map(|(name, _)| name.clone());
+        Box::new(DiskFull { member: name.unwrap_or_else(|| alloc::format!("{member}")), disk })
+    }
+
+    /// Rules 2 and 6, for a group that this member leads.
+    pub(super) fn admit_to_disk(&self, id: GroupId, command: &[u8]) -> Admission {
+        let staged = len_u64(command.len() + self.groups[&id].staged().1);
+        let is_plentiful = self.headroom() >= self.disks.reserve() + 2 * staged;
+        if id == GroupId::DIRECTORY || (is_plentiful && self.disks.are_normal()) {
+            return Admission::Accept;
+        }
+        let fits = self.has_room_for_entries(staged);
+        let level = match Growth::of(command) {
+            Growth::Bounded if fits => return Admission::Accept,
+            Growth::Bounded => return Admission::Delay,
+            Growth::DeadLetter => DiskLevel::Critical,
+            Growth::Data => DiskLevel::Full,
+        };
+        let is_compacting = self.persist.compaction.is_running();
+        if !is_plentiful && is_compacting && self.log.bytes() > self.disks.reserve() / 8 {
+            return Admission::Delay;
+        }
+        match (self.shortage(id, level), self.disks.own) {
+            (Some(full), _) => Admission::Refuse(full),
+            (None, Some((_, own))) if own >= DiskLevel::Critical => Admission::Delay,
+            (None, Some((disk, _))) if !self.has_room_for_entries(len_u64(command.len())) => {
+                Admission::Refuse(self.disk_full(self.me, disk))
+            }
+            (None, _) if fits => Admission::Accept,
+            (None, _) => Admission::Delay,
+        }
+    }
+
+    /// Whether a caller can be told why its command is refused (rule 3).
+    pub(super) fn decodes_disk_full(&self, caller: MemberId) -> bool {
+        self.decodes(caller, SINCE)
+    }
+
+    /// Rule 6: whether a Raft message may be handled. The leader repeats one that is dropped.
+    pub(super) fn admit_message(&mut self, body: &Body) -> bool {
+        if let Body::Append { entries, .. } = body {
+            let bytes = entries.iter().map(|entry| entry.body.size()).sum();
+            return entries.is_empty() || self.has_room_for_entries(len_u64(bytes));
+        }
+        let Body::Snapshot { chunk, data, last, .. } = body else { return true };
+        // The snapshot of an emptied shard is how a member without room learns of the deletions.
+        let (bytes, is_whole) = (len_u64(data.len()), *chunk == 0 && *last);
+        let has_room = self.disks.level() < DiskLevel::Exhausted
+            && self.headroom() >= self.disks.reserve() / 8 + bytes;
+        let fits = has_room || (is_whole && self.has_room_for_entries(bytes));
+        if fits && self.disks.own.is_some() {
+            self.disks.chunk_bytes += bytes;
+        }
+        fits
+    }
+
+    /// Whether this member's replica may get no entries for a long time (rule 5).
+    pub(super) fn may_be_suspended(&self, id: GroupId) -> bool {
+        self.disks.level() >= DiskLevel::Critical
+            && self.groups.get(&id).is_some_and(|group| !group.raft.is_leader())
+    }
+
+    /// Rule 5. The registry is small, and a member's part in it must not depend on its disk.
+    fn set_flows(&mut self, now: Instant, id: GroupId, offers_snapshots: bool) {
+        let membership = self.groups[&id].raft.membership();
+        let can_suspend =
+            id != GroupId::DIRECTORY && self.has_majority_below(membership, DiskLevel::Critical);
+        let flow_to = |member| match self.level_of(member).filter(|_| can_suspend) {
+            Some(DiskLevel::Critical) => Flow::Snapshots,
+            Some(DiskLevel::Exhausted) => Flow::SmallSnapshots,
+            Some(DiskLevel::Normal | DiskLevel::Full) | None => Flow::Open,
+        };
+        let flows: Vec<(ReplicaId, Flow)> =
+            membership.replicas().iter().map(|it| (it.id, flow_to(it.member))).collect();
+        self.with_group(now, id, |group, fx| {
+            for (replica, flow) in flows {
+                group.raft.set_flow(replica, flow, fx);
+                if offers_snapshots {
+                    group.raft.offer_snapshot(replica, fx);
+                }
+            }
+        });
+    }
+
+    /// Rule 4. The choice among equal voters depends on the group, to spread the load.
+    fn successor_with_room(&self, now: Instant, id: GroupId) -> Option<ReplicaId> {
+        let (group, own) = (&self.groups[&id], self.disks.level());
+        let membership = group.raft.membership();
+        if membership.is_joint() || !self.has_majority_below(membership, own) {
+            return None;
+        }
+        let able = membership.voters.iter().filter_map(|voter| {
+            let level = self.level_of(voter.member).filter(|&level| level < own)?;
+            let is_near = group.raft.hears(now, voter.id) && group.has_caught_up(voter.id);
+            is_near.then_some((level, voter.id))
+        });
+        let mut able: Vec<(DiskLevel, ReplicaId)> = able.collect();
+        let first = len_usize(id.0.into()).checked_rem(able.len())?;
+        able.rotate_left(first);
+        able.into_iter().min_by_key(|&(level, _)| level).map(|(_, replica)| replica)
+    }
+}
+
+/// The protocol version that introduced the messages about disks.
+const SINCE: u8 = 7;
+/// The interval between snapshots for a suspended follower, in maximum election timeouts.
+const SNAPSHOT_TIMEOUTS: u32 = 16;

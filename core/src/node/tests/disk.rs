@@ -1,0 +1,106 @@
+//! Members whose disks are short of space.
+
+use super::*;
+use crate::disk::{DiskLevel, DiskSpace};
+use crate::ring::shard_of;
+
+const MIB: u64 = 1 << 20;
+/// The reserve is 100 MiB.
+const TOTAL: u64 = 600 * MIB;
+
+impl Cluster {
+    /// Three members that have stored the key `k`, and then have these MiB free.
+    fn with_free(free: [u64; 3]) -> Self {
+        let mut cluster = Self::start(3);
+        cluster.call(0, put("k", "v")).unwrap();
+        cluster.set_free(free);
+        cluster
+    }
+
+    fn set_free(&mut self, free: [u64; 3]) {
+        for (member, free) in self.members.iter_mut().zip(free) {
+            member.node.set_disk_space(DiskSpace::new(free * MIB, TOTAL));
+        }
+        self.run(Duration::from_secs(5));
+    }
+
+    /// The last log index of a member's replica of the partition that the calls use.
+    fn last_index(&self, member: usize) -> u64 {
+        self.members[member].node.groups[&shard_of(b"p", 4)].raft.log().last_index().0
+    }
+}
+
+fn is_absent(cluster: &mut Cluster, key: &'static str) -> bool {
+    cluster.call(0, get(key)).unwrap() == Reply::Value(None)
+}
+
+#[test]
+fn a_full_majority_refuses_new_data_until_it_has_room() {
+    let mut cluster = Cluster::with_free([500, 80, 90]);
+    let Err(Failure::DiskFull(full)) = cluster.call(0, put("new", "v")) else { panic!() };
+    assert_eq!((full.member.as_str(), full.disk.total_bytes), ("m1", TOTAL));
+    assert!(is_absent(&mut cluster, "new"));
+
+    cluster.call(0, Action::Delete { key: Bytes::from("k") }).unwrap();
+    assert!(is_absent(&mut cluster, "k"));
+
+    cluster.set_free([500, 80, 200]);
+    cluster.call(0, put("new", "v")).unwrap();
+}
+
+#[test]
+fn one_small_disk_stops_no_shard_and_catches_up_later() {
+    let mut cluster = Cluster::with_free([500, 500, 10]);
+    assert!(!cluster.leads(2));
+    let before = cluster.last_index(2);
+    let request = cluster.submit(2, "p", put("new", "v"));
+    cluster.settle();
+    assert!(cluster.members[2].replies[&request].is_ok());
+    assert_eq!(cluster.last_index(2), before);
+    assert!(matches!(cluster.call(2, get("new")), Ok(Reply::Value(Some(_)))));
+
+    cluster.set_free([500, 500, 500]);
+    assert_eq!(cluster.last_index(2), cluster.last_index(0));
+}
+
+#[test]
+fn a_member_without_room_learns_of_deletions_from_a_small_snapshot() {
+    let mut cluster = Cluster::with_free([500, 500, 10]);
+    cluster.call(0, Action::Delete { key: Bytes::from("k") }).unwrap();
+    cluster.run(Duration::from_secs(20));
+    assert_eq!(cluster.last_index(2), cluster.last_index(0));
+}
+
+#[test]
+fn a_resent_command_that_was_applied_reports_its_outcome() {
+    let mut cluster = Cluster::with_free([500; 3]);
+    let caller = (0..3).find(|&it| cluster.leaders(shard_of(b"p", 4)) != [it]).unwrap();
+    cluster.call(caller, put("k", "opens a session")).unwrap();
+    cluster.net.loses = Some(|message| matches!(message, Message::Proposed { .. }));
+    let request = cluster.submit(caller, "p", put("new", "v"));
+    cluster.settle();
+    cluster.set_free([80; 3]);
+    cluster.net.loses = None;
+    cluster.run(Duration::from_secs(4));
+    let reply = &cluster.members[caller].replies[&request];
+    assert!(matches!(reply, Ok(Reply::Written { .. })), "{reply:?}");
+}
+
+#[test]
+fn a_client_of_an_earlier_release_gets_an_error_that_it_can_decode() {
+    let mut cluster = Cluster::with_free([80; 3]);
+    (cluster.net.old, cluster.net.old_version) = ([3].into(), Some(6));
+    let client = cluster.client("m0", Config::default());
+    cluster.run(Duration::from_secs(2));
+    assert_eq!(cluster.call(client, put("new", "v")), Err(Failure::Locked));
+    assert!(is_absent(&mut cluster, "new"));
+}
+
+#[test]
+fn a_level_improves_only_with_a_margin() {
+    let level = |free: u64, before| DiskSpace::new(free * MIB, TOTAL).level_after(before);
+    assert_eq!(level(100, DiskLevel::Normal), DiskLevel::Normal);
+    assert_eq!(level(99, DiskLevel::Normal), DiskLevel::Full);
+    assert_eq!(level(106, DiskLevel::Full), DiskLevel::Full);
+    assert_eq!(level(107, DiskLevel::Exhausted), DiskLevel::Normal);
+}

@@ -1,0 +1,55 @@
+//! Propagates the members' zones.
+//!
+//! Only the registry's group stores them. A node learns them from a peer whenever the two compare
+//! their tables, and placement never uses a value that was only received from a peer.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::Node;
+use crate::ids::MemberId;
+use crate::registry::Zones;
+use crate::wire::message::Message;
+
+impl Node {
+    /// The zone under which this member registers. Before format 7 the registry cannot store one.
+    pub(super) fn own_zone(&self) -> Option<&String> {
+        self.config.zone.as_ref().filter(|_| self.versions.cluster >= SINCE)
+    }
+
+    /// Passes the zone in a member's registration to the registry controller.
+    pub(super) fn request_zone(&mut self, member: MemberId, zone: Option<String>) {
+        if self.versions.cluster >= SINCE {
+            self.controller.request_zone(member, zone);
+        }
+    }
+
+    /// Handles a member's copy of the stored zones.
+    pub(super) fn on_zones(&mut self, from: MemberId, zones: Zones) {
+        match zones.is_sound() {
+            true => self.take_zones(zones),
+            false => self.peer_fault(Some(from), "an invalid list of zones"),
+        }
+    }
+
+    /// Adopts the stored zones if they are newer. The registry's leader also broadcasts them.
+    pub(super) fn take_zones(&mut self, zones: Zones) {
+        if zones.version() <= self.zones.version() {
+            return;
+        }
+        self.zones = zones;
+        if self.controller.leads() {
+            let peers: Vec<MemberId> = self.links.connected().collect();
+            peers.into_iter().for_each(|peer| self.send_zones(peer));
+        }
+    }
+
+    pub(super) fn send_zones(&mut self, to: MemberId) {
+        if self.zones.version() > 0 && self.may_send_table() && self.decodes(to, SINCE) {
+            self.send(to, Message::Zones(self.zones.clone()));
+        }
+    }
+}
+
+/// The version that introduced zones.
+const SINCE: u8 = 7;

@@ -1,0 +1,77 @@
+//! Spreads each shard's replicas over zones, and then over the members of each zone.
+
+use alloc::collections::BTreeMap;
+use alloc::vec;
+use alloc::vec::Vec;
+
+use super::SLOTS;
+use super::placement::{Member, members};
+use super::shards::{Order, hold};
+use crate::ids::{MemberId, len_u64};
+
+/// The members of each zone, as indexes into the list of all members. A named zone has an id that
+/// is derived from its name, and any other has the id of its only member.
+pub(super) type ByZone = BTreeMap<MemberId, Vec<u16>>;
+
+pub(super) fn by_zone<'a>(all: &[Member], zone_of: impl Fn(MemberId) -> Option<&'a str>) -> ByZone {
+    let id_of = |zone: &str| MemberId::joiner(twox_hash::XxHash64::oneshot(0, zone.as_bytes()));
+    let mut zones = ByZone::new();
+    for (place, member) in (0..).zip(all) {
+        zones.entry(zone_of(member.id).map_or(member.id, id_of)).or_default().push(place);
+    }
+    zones
+}
+
+/// Assigns each shard's replicas, as indexes into `all`.
+///
+/// Every zone gets the same *base* number of replicas of each shard, or one on each member if it is
+/// smaller. The remaining replicas of a shard go to distinct zones, by weight.
+pub(super) fn hold_in_zones(
+    all: &[Member],
+    zones: &ByZone,
+    shards: u32,
+    replicas: usize,
+) -> Vec<Vec<u16>> {
+    let seats_at = |base: usize| zones.values().map(|zone| zone.len().min(base)).sum::<usize>();
+    let base = (0..=replicas).rfind(|&base| seats_at(base) <= replicas).unwrap_or(0);
+    let remaining = replicas - seats_at(base);
+
+    let larger = members(shares_of_remainder(all, zones, base, remaining), SLOTS);
+    let order = Order::new(&larger, shards);
+    let has_one_more = hold(&order, vec![remaining; order.shards()]);
+
+    let mut held = vec![Vec::new(); order.shards()];
+    for (&id, places) in zones {
+        let is_this = |&place: &u16| larger[usize::from(place)].id == id;
+        let needs = has_one_more.iter().map(|more| usize::from(more.iter().any(is_this)));
+        let needs = needs.map(|more| more + base.min(places.len())).collect();
+        let set = places.iter().map(|&place| &all[usize::from(place)]);
+        // Both lists are sorted by id, so an index into `local` is also an index into `places`.
+        let local = members(set.map(|member| (member.id, member.weight)), SLOTS);
+        for (held, chosen) in held.iter_mut().zip(hold(&Order::new(&local, shards), needs)) {
+            held.extend(chosen.into_iter().map(|place| places[usize::from(place)]));
+        }
+    }
+    held
+}
+
+/// The zones with more than `base` members, each weighted by how far its fair share of a shard's
+/// replicas exceeds `base`.
+fn shares_of_remainder(
+    all: &[Member],
+    zones: &ByZone,
+    base: usize,
+    remaining: usize,
+) -> Vec<(MemberId, u16)> {
+    let weight_of = |&place: &u16| u64::from(all[usize::from(place)].weight);
+    let larger = zones.iter().filter(|(_, places)| places.len() > base);
+    let weights: Vec<(MemberId, u64)> =
+        larger.map(|(&id, places)| (id, places.iter().map(weight_of).sum())).collect();
+    let total: u64 = weights.iter().map(|(_, weight)| weight).sum();
+    let seats = len_u64(remaining + base * weights.len());
+    let excess = |weight: u64| (seats * weight).saturating_sub(len_u64(base) * total);
+    let most = weights.iter().map(|&(_, weight)| excess(weight)).max().unwrap_or(0).max(1);
+    let scaled =
+        |weight| u16::try_from(excess(weight) * 1000 / most).expect("at most 1,000").max(1);
+    weights.iter().map(|&(id, weight)| (id, scaled(weight))).collect()
+}

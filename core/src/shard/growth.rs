@@ -1,0 +1,80 @@
+//! Classifies commands by whether they add data, for a leader whose shard is short of disk space.
+//! Applying an entry never uses this module.
+
+use bytes::Bytes;
+
+use super::command::Command;
+use super::kv::command::{KeyCommand, Write};
+use super::semaphore::command::SemaphoreCommand;
+use super::topic::command::{TopicCommand, TopicOp};
+use super::topic::headers::Headers;
+use super::transaction::command::{Op, TransactionCommand};
+
+/// What a command may add to a shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Growth {
+    /// Nothing, or only state that a limit of the shard bounds, such as a lease or a claim.
+    Bounded,
+    /// A dead letter, which the failure of a job needs.
+    DeadLetter,
+    /// Keys, values, records or semaphores.
+    Data,
+}
+
+impl Growth {
+    /// Classifies an encoded command. A damaged command changes nothing.
+    pub(crate) fn of(command: &[u8]) -> Self {
+        let Ok(command) = postcard::from_bytes::<Command<&[u8]>>(command) else {
+            return Self::Bounded;
+        };
+        let adds = match command {
+            Command::Put { .. } | Command::PutLiving { .. } => true,
+            Command::CompareAndSet { value, .. } => value.is_some(),
+            Command::Batch { changes, .. } => changes.iter().any(|change| change.value.is_some()),
+            Command::Key { command: KeyCommand::Batch { writes }, .. } => {
+                writes.iter().any(|write| matches!(write, Write::Put { .. }))
+            }
+            Command::Key { .. } => true,
+            Command::Semaphore(command) => matches!(command, SemaphoreCommand::Create { .. }),
+            Command::Topic { command, .. } => {
+                matches!(command, TopicCommand::Commit { .. } | TopicCommand::Publish { .. })
+            }
+            Command::Transaction(
+                TransactionCommand::Transact { ops }
+                | TransactionCommand::Prepare { ops, .. }
+                | TransactionCommand::Decide { ops, .. },
+            ) => return ops.iter().map(Self::of_op).max().unwrap_or(Self::Bounded),
+            Command::Skip
+            | Command::Delete { .. }
+            | Command::Transaction(_)
+            | Command::Backup { .. }
+            | Command::Proc { .. } => false,
+        };
+        if adds { Self::Data } else { Self::Bounded }
+    }
+
+    fn of_op(op: &Op<&[u8]>) -> Self {
+        match op {
+            Op::Topic { op: TopicOp::Publish { records, .. }, .. }
+                if let [headers] = records.headers[..]
+                    && is_dead_letter(headers) =>
+            {
+                Self::DeadLetter
+            }
+            Op::Put { .. }
+            | Op::PutWith { .. }
+            | Op::Increment { .. }
+            | Op::Topic { op: TopicOp::Append { .. } | TopicOp::Publish { .. }, .. } => Self::Data,
+            Op::Expect { .. }
+            | Op::ExpectRange { .. }
+            | Op::ExpectHeld { .. }
+            | Op::Delete { .. }
+            | Op::Release { .. }
+            | Op::Topic { .. } => Self::Bounded,
+        }
+    }
+}
+
+fn is_dead_letter(headers: &[u8]) -> bool {
+    Headers::from_encoded(Bytes::copy_from_slice(headers)).get(Headers::DEAD_ID).is_some()
+}

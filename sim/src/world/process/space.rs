@@ -1,0 +1,24 @@
+//! Reports the free space of a limited disk to the node, and checks that the node never uses it up
+//! (check SPACE).
+
+use super::Process;
+use crate::world::clock::Nanos;
+use crate::world::member_id;
+
+impl Process {
+    /// Measures the disk as the runtime does: after each sync of the WAL, and once a second.
+    pub(super) fn measure_disk(&mut self, has_synced: bool) {
+        if !has_synced && self.world.now < self.next_measurement {
+            return;
+        }
+        self.next_measurement = self.world.now + MEASURE_EVERY;
+        let Some(disk) = self.machine().disk_space() else { return };
+        if disk.free_bytes == 0 {
+            let problem = format!("{}: its WAL has filled its disk", member_id(self.world.me));
+            self.world.sim.oracle(|oracle| oracle.fail("SPACE", problem));
+        }
+        self.node.set_disk_space(disk);
+    }
+}
+
+const MEASURE_EVERY: Nanos = 1_000_000_000;

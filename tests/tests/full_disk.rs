@@ -1,0 +1,143 @@
+//! Members on volumes that fill up: none halts, and no acknowledged write is lost.
+
+use std::env;
+use std::time::{Duration, Instant};
+
+use libring::{Error, Failure, Node, Partition};
+use ring_core::rng::Rng;
+use tests::PATIENCE;
+use tests::disks::Disk;
+use tests::members::Members;
+use tests::skip::skip;
+use tokio::runtime::Runtime;
+use tokio::task::JoinSet;
+
+/// Fills three volumes of `RING_VOLUME_MIB` (100 by default) until writes are refused, kills
+/// members, and empties the volumes again. Repeats this `RING_FILLS` times (2 by default).
+#[test]
+fn full_volumes_refuse_writes_until_they_are_emptied() {
+    let mut members = Members::new(3, 4).with_metrics();
+    let volume = setting("RING_VOLUME_MIB", 100) << 20;
+    let mounted = (0..3).map(|k| Disk::mount(&members.disk(k), volume));
+    let _disks = match mounted.collect::<Result<Vec<Disk>, String>>() {
+        Ok(disks) => disks,
+        Err(why) => return skip("full_volumes_refuse_writes_until_they_are_emptied", &why),
+    };
+    let runtime = Runtime::new().expect("worker threads can be started");
+    members.start_all();
+    let client = runtime.block_on(members.client());
+    for round in 0..setting("RING_FILLS", 2) {
+        let began = Instant::now();
+        let counts =
+            runtime.block_on(each_writer(|writer| fill(partition(&client, writer), round)));
+        let bytes = counts.iter().sum::<u64>() * VALUE_BYTES;
+        assert!(bytes > volume / 3, "only {bytes} B fit");
+        assert!((0..3).any(|k| members.metrics(k)["ring_disk_free_bytes"] < volume / 4));
+
+        // Every other round kills all members at once.
+        for k in (0..3).filter(|&k| round % 2 == 1 || round % 3 == k) {
+            members.kill(usize::try_from(k).expect("there are three"));
+        }
+        members.start_all();
+        let lock = runtime.block_on(client.lock("lock").exclusive()).expect("leases need no room");
+        let empty = |writer: usize| empty(partition(&client, writer), round, counts[writer]);
+        runtime.block_on(each_writer(empty));
+        runtime.block_on(lock.release()).expect("the lease was renewed meanwhile");
+
+        let deadline = Instant::now() + PATIENCE;
+        while (0..3).any(|k| members.metrics(k)["ring_disk_free_bytes"] < volume / 2) {
+            assert!(Instant::now() < deadline, "{:?}", members.run(&["status"]));
+            members.wait_led();
+        }
+        assert!((0..3).all(|k| !members.program(k).has_ended()));
+        eprintln!("round {round}: {} MiB stored and deleted in {:?}", bytes >> 20, began.elapsed());
+    }
+    (0..3).for_each(|k| members.stop(k));
+}
+
+/// A member whose disk is too small for the data keeps running, and catches up after a deletion.
+#[test]
+fn one_small_disk_stops_no_shard() {
+    let mut members = Members::new(3, 4).with_metrics();
+    let _disk = match Disk::mount(&members.disk(2), 48 << 20) {
+        Ok(disk) => disk,
+        Err(why) => return skip("one_small_disk_stops_no_shard", &why),
+    };
+    let runtime = Runtime::new().expect("worker threads can be started");
+    members.start_all();
+    let client = runtime.block_on(members.client());
+    let write = |partition: Partition| async move {
+        for key in 0..160 {
+            partition.put(key.to_string(), value(0, key)).await.expect("two of three have room");
+        }
+    };
+    runtime.block_on(each_writer(|writer| write(partition(&client, writer))));
+    let status = members.run(&["status"]);
+    assert!(status.ok().contains("the disk of member-3 is full"), "{status:?}");
+
+    runtime.block_on(each_writer(|writer| empty(partition(&client, writer), 0, 160)));
+    let deadline = Instant::now() + PATIENCE;
+    while !members.run(&["status"]).stdout.starts_with("healthy") {
+        assert!(Instant::now() < deadline, "{:?}", members.run(&["status"]));
+    }
+    members.kill(0);
+    runtime.block_on(partition(&client, 0).put("k", "v")).expect("the small member has caught up");
+}
+
+/// Writes keys until the disks have been full for a second. Returns their number.
+async fn fill(partition: Partition, round: u64) -> u64 {
+    let (mut count, mut refusals) = (0, 0);
+    let mut retry = tokio::time::interval(Duration::from_millis(100));
+    while refusals < 10 {
+        match partition.put(count.to_string(), value(round, count)).await {
+            Ok(_) => (count, refusals) = (count + 1, 0),
+            Err(Error::Failed(Failure::DiskFull(full))) => {
+                assert!(full.member.starts_with("member-"), "{full}");
+                refusals += 1;
+                retry.reset();
+                retry.tick().await;
+            }
+            Err(error) => panic!("put {count} of {}: {error}", partition.name()),
+        }
+    }
+    count
+}
+
+/// Checks that exactly the acknowledged keys exist, and deletes them.
+async fn empty(partition: Partition, round: u64, count: u64) {
+    for key in 0..=count {
+        let found = partition.get(key.to_string()).await.expect("reads need no room");
+        let expected = (key < count).then(|| value(round, key));
+        assert!(found.map(|it| it.value.to_vec()) == expected, "key {key} of {count} is wrong");
+    }
+    assert_eq!(partition.clear().await.expect("deletions need no room"), count);
+}
+
+async fn each_writer<F>(work: impl Fn(usize) -> F) -> Vec<F::Output>
+where
+    F: Future<Output: Send> + Send + 'static,
+{
+    let numbered = |writer| {
+        let work = work(writer);
+        async move { (writer, work.await) }
+    };
+    let mut results = (0..16).map(numbered).collect::<JoinSet<_>>().join_all().await;
+    results.sort_by_key(|(writer, _)| *writer);
+    results.into_iter().map(|(_, result)| result).collect()
+}
+
+fn partition(client: &Node, writer: usize) -> Partition {
+    client.partition(&format!("p{writer}")).with_deadline(PATIENCE)
+}
+
+/// A value that does not compress.
+fn value(round: u64, key: u64) -> Vec<u8> {
+    let mut rng = Rng::new(round << 32 | key);
+    (0..VALUE_BYTES / 8).flat_map(|_| rng.next().to_le_bytes()).collect()
+}
+
+fn setting(name: &str, default: u64) -> u64 {
+    env::var(name).map_or(default, |text| text.parse().expect("the setting is a number"))
+}
+
+const VALUE_BYTES: u64 = 32 << 10;
