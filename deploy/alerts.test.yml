@@ -265,3 +265,69 @@ tests:
           - exp_labels: {severity: warning, job: ring, instance: a}
             exp_annotations:
               summary: This node's certificate expires within two weeks. Renew it with `ring keys`.
+
+  - interval: 1m
+    input_series:
+      - series: 'up{job="ring", instance="a"}'
+        values: 1x10 stale
+    alert_rule_test:
+      - {eval_time: 10m, alertname: RingNoTargets, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingNoTargets
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ring}
+            exp_annotations:
+              summary: Prometheus knows no node of this cluster. Check that its pods exist and run.
+
+  - interval: 1m
+    input_series:
+      - series: 'ring_disk_free_bytes{job="ring", instance="a"}'
+        values: 90x60
+      - series: 'ring_disk_free_bytes{job="ring", instance="b"}'
+        values: 500x60
+      - series: 'ring_disk_reserve_bytes{job="ring", instance="a"}'
+        values: 25x60
+      - series: 'ring_disk_reserve_bytes{job="ring", instance="b"}'
+        values: 25x60
+      - series: 'ring_disk_total_bytes{job="ring", instance="a"}'
+        values: 1000x60
+      - series: 'ring_disk_total_bytes{job="ring", instance="b"}'
+        values: 1000x60
+    alert_rule_test:
+      - {eval_time: 9m, alertname: RingDiskFilling, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingDiskFilling
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, instance: a}
+            exp_annotations:
+              summary: This member's disk is nearly full. Delete data, or enlarge the disk.
+
+  - interval: 1m
+    input_series:
+      - series: 'ring_disk_full{job="ring", instance="a"}'
+        values: 1x60
+      - series: 'ring_disk_full{job="ring", instance="b"}'
+        values: 0x60
+    alert_rule_test:
+      - {eval_time: 0m, alertname: RingDiskFull, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingDiskFull
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ring, instance: a}
+            exp_annotations:
+              summary: This member's disk is full, so shards may refuse new data. Make room on it.
+
+  - interval: 1m
+    input_series:
+      - series: 'ring_shard_topics_max{job="ring", instance="a"}'
+        values: 60000x60
+      - series: 'ring_shard_topics_max{job="ring", instance="b"}'
+        values: 100x60
+    alert_rule_test:
+      - {eval_time: 9m, alertname: RingShardNearlyFull, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RingShardNearlyFull
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, instance: a}
+            exp_annotations:
+              summary: A shard nears its limit of 65,536 topics or procs. Delete the unused ones.

@@ -1,5 +1,5 @@
-# Prometheus alert rules for libring. They assume one scrape job for each cluster; RingTargetDown
-# also assumes that the job is named `ring`. Adapt the thresholds to your hardware and workload.
+# Prometheus alert rules for libring. They assume one scrape job for each cluster; the first two
+# also assume that the job is named `ring`. Adapt the thresholds to your hardware and workload.
 
 groups:
   - name: ring
@@ -10,6 +10,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Prometheus cannot scrape this node. Check its process and its metrics port.
+
+      - alert: RingNoTargets
+        expr: absent(up{job="ring"})
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus knows no node of this cluster. Check that its pods exist and run.
 
       - alert: RingNoMajority
         expr: ring_ready == 0
@@ -63,6 +70,21 @@ groups:
           summary: >-
             One fsync in 100 takes more than 250 ms. Give the member a faster or less busy disk.
 
+      - alert: RingDiskFilling
+        expr: ring_disk_free_bytes < 2 * ring_disk_reserve_bytes or
+          ring_disk_free_bytes < 0.1 * ring_disk_total_bytes
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: This member's disk is nearly full. Delete data, or enlarge the disk.
+
+      - alert: RingDiskFull
+        expr: ring_disk_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: This member's disk is full, so shards may refuse new data. Make room on it.
+
       - alert: RingSlowCommits
         expr: >-
           histogram_quantile(0.99,
@@ -107,6 +129,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A record has waited for more than an hour. `ring topic procs` names the proc.
+
+      - alert: RingShardNearlyFull
+        expr: ring_shard_topics_max > 50000 or ring_shard_procs_max > 50000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A shard nears its limit of 65,536 topics or procs. Delete the unused ones.
 
       - alert: RingCertificateExpires
         expr: ring_certificate_expiry_timestamp_seconds - time() < 14 * 86400

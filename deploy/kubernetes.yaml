@@ -31,6 +31,7 @@ metadata:
   name: ring
 spec:
   serviceName: ring
+  # Change this number here, and lower it by one at a time: see the guide.
   replicas: 3
   # The initial members wait for each other. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
@@ -59,14 +60,15 @@ spec:
           image: registry.example.com/ring:0.4.0
           args: ["serve", "--json"]
           env:
-            - name: NAMESPACE
-              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: RING_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: RING_SECRET
               valueFrom: {secretKeyRef: {name: ring, key: secret}}
+            # DNS caches keep the old address of a replaced pod for longer than a lease lasts.
             - name: RING_ADVERTISE
-              value: $(RING_NAME).ring.$(NAMESPACE).svc:4701
+              value: $(POD_IP):4701
             # Leave the next two variables unchanged when you add replicas. New members join through
             # the first three pods.
             - name: RING_EXPECT

@@ -128,7 +128,7 @@ fn pod(k: usize) -> Launch {
         let mut lines = entry.lines().map(str::trim);
         let (name, source) = lines.next().zip(lines.next()).expect("a name and a value");
         let value = match source {
-            "valueFrom: {fieldRef: {fieldPath: metadata.namespace}}" => String::from("default"),
+            "valueFrom: {fieldRef: {fieldPath: status.podIP}}" => String::from("10.0.0.1"),
             "valueFrom: {fieldRef: {fieldPath: metadata.name}}" => format!("ring-{k}"),
             "valueFrom: {secretKeyRef: {name: ring, key: secret}}" => String::from(SECRET),
             plain => plain.strip_prefix("value: ").expect(plain).trim_matches('"').to_owned(),
@@ -173,12 +173,12 @@ impl Site {
     /// unknown address or path fails the test.
     fn local(&self, k: usize, value: &str) -> String {
         let path = |name: &str| self.dir.path().join(name).display().to_string();
-        let domains = ["example.com", "ring", "ring.default.svc"];
+        let domains = ["example.com", "ring"];
         let is_named =
             |k: &usize| domains.iter().any(|domain| value == format!("ring-{k}.{domain}:4701"));
         match (value, (0..3).find(is_named)) {
             (_, Some(named)) => self.ports.address(named),
-            ("0.0.0.0:4701" | "127.0.0.1:4701", _) => self.ports.address(k),
+            ("0.0.0.0:4701" | "127.0.0.1:4701" | "10.0.0.1:4701", _) => self.ports.address(k),
             ("0.0.0.0:9701" | "127.0.0.1:9701", _) => self.ports.address(3 + k),
             ("/var/lib/ring", _) => path(&k.to_string()),
             ("/credential", _) => path("secret"),
