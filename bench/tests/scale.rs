@@ -14,7 +14,7 @@ fn scale(ring: &OsStr, parts: &[&str]) -> String {
 
 #[test]
 fn the_bounds_and_a_dimension_run() {
-    let report = scale(ring().get_program(), &["bounds", "keys"]);
+    let report = scale(ring().get_program(), &["bounds", "soak", "keys"]);
     assert!(report.contains("| responses ") && report.contains("| keys "), "{report}");
     assert!(!report.contains("failed"), "{report}");
 }

@@ -11,6 +11,7 @@ mod bounds;
 pub(crate) mod crowd;
 mod data;
 mod rig;
+mod soak;
 mod waiters;
 
 use std::path::PathBuf;
@@ -30,7 +31,8 @@ use crate::report::{Columns, Section, show};
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Parts to run; `bounds` and `dimensions` stand for all of their kind [default: all]
+    /// Parts to run; `bounds` and `dimensions` stand for all of their kind [default: all but
+    /// `soak`]
     #[arg(value_parser = PossibleValuesParser::new(names()))]
     parts: Vec<String>,
     /// Tiny sizes and short waits: shows that the parts run. The figures mean nothing.
@@ -75,6 +77,11 @@ const BOUNDS: &[Part<Verdict>] = parts! {
     "crowd", [5000, 8], crowd::crowd, "5,000 clients with a single connection, on five members";
 };
 
+/// Bounds that take many minutes, and run only if they are named.
+const LONG_BOUNDS: &[Part<Verdict>] = parts! {
+    "soak", [1_000_000, 20], soak::soak, "a million of every named thing, created and deleted";
+};
+
 const DIMENSIONS: &[Part<Figures>] = parts! {
     "keys", [500_000, 100], data::keys, "keys of 100 B, in random order";
     "tombstones", [50_000, 100], data::tombstones, "deleted keys before the first";
@@ -105,7 +112,7 @@ const DIMENSIONS: &[Part<Figures>] = parts! {
 };
 
 fn names() -> Vec<&'static str> {
-    let bounds = BOUNDS.iter().map(|part| part.name);
+    let bounds = BOUNDS.iter().chain(LONG_BOUNDS).map(|part| part.name);
     let dimensions = DIMENSIONS.iter().map(|part| part.name);
     ["bounds", "dimensions"].into_iter().chain(bounds).chain(dimensions).collect()
 }
@@ -121,7 +128,10 @@ pub(crate) fn run(given: &Arguments, data: PathBuf) -> Result<Section, String> {
     };
     let mut bounds = Columns::new(&["part", "load", "must hold", "measured", "holds"]);
     for part in BOUNDS.iter().filter(|part| is_wanted("bounds", part.name)) {
-        bounds.rows.push(run.bound(part)?);
+        bounds.rows.push(run.bound(part, TIME_MAX)?);
+    }
+    for part in LONG_BOUNDS.iter().filter(|part| given.parts.iter().any(|name| name == part.name)) {
+        bounds.rows.push(run.bound(part, 20 * TIME_MAX)?);
     }
     let mut dimensions = Columns::new(&["part", "N", "figure", "at N", "at 10 N", "ratio"]);
     for part in DIMENSIONS.iter().filter(|part| is_wanted("dimensions", part.name)) {
@@ -152,8 +162,8 @@ struct Run {
 }
 
 impl Run {
-    fn bound(&mut self, part: &Part<Verdict>) -> Result<Vec<String>, String> {
-        let verdict = self.measure(part, part.sizes[usize::from(self.quick)])?;
+    fn bound(&mut self, part: &Part<Verdict>, time_max: Duration) -> Result<Vec<String>, String> {
+        let verdict = self.measure(part, part.sizes[usize::from(self.quick)], time_max)?;
         let holds = verdict.as_ref().is_some_and(|verdict| verdict.holds);
         let Verdict { bound, measured, .. } =
             verdict.unwrap_or(Verdict { bound: "", measured: String::from(FAILED), holds });
@@ -164,7 +174,7 @@ impl Run {
 
     fn dimension(&mut self, part: &Part<Figures>) -> Result<Vec<Vec<String>>, String> {
         let n = part.sizes[usize::from(self.quick)];
-        let both = [self.measure(part, n)?, self.measure(part, 10 * n)?];
+        let both = [self.measure(part, n, TIME_MAX)?, self.measure(part, 10 * n, TIME_MAX)?];
         let labels: Vec<&str> = match both.iter().flatten().next() {
             Some(figures) => figures.iter().map(|(label, _)| *label).collect(),
             None => vec![""],
@@ -187,16 +197,21 @@ impl Run {
 
     /// Runs a load on a new member. If the load fails, returns `None` and adds a note with the
     /// reason.
-    fn measure<T>(&mut self, part: &Part<T>, n: u64) -> Result<Option<T>, String> {
+    fn measure<T>(
+        &mut self,
+        part: &Part<T>,
+        n: u64,
+        time_max: Duration,
+    ) -> Result<Option<T>, String> {
         eprintln!("scale: {} at {n}", part.name);
         let dir = Directory::new(&self.data, "scale")?;
         // Dropping the runtime ends every task that the load has left running.
         let runtime = Runtime::new().map_err(|e| format!("cannot start worker threads: {e}"))?;
         let outcome: Outcome<T> = runtime.block_on(async {
             let mut rig = Rig::start(&self.ring, dir.path(), self.quick).await?;
-            let outcome = timeout(PATIENCE, (part.load)(&mut rig, n)).await;
+            let outcome = timeout(time_max, (part.load)(&mut rig, n)).await;
             rig.check()?;
-            outcome.map_err(|_| format!("not done after {} s", PATIENCE.as_secs()))?
+            outcome.map_err(|_| format!("not done after {} s", time_max.as_secs()))?
         });
         let note = |error| self.notes.push(format!("`{}` {FAILED} at {n}: {error}", part.name));
         Ok(outcome.map_err(note).ok())
@@ -205,4 +220,4 @@ impl Run {
 
 const FAILED: &str = "failed";
 /// The longest that one measurement may take.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIME_MAX: Duration = Duration::from_secs(180);

@@ -158,6 +158,11 @@ impl Rig {
         float(bytes_in(&self.launcher.dir.join("data").join(part))) / float(MIB)
     }
 
+    /// The number of open file descriptors of the first member.
+    pub(super) fn descriptors(&self) -> Outcome<usize> {
+        Ok(self.servers[0].descriptors()?)
+    }
+
     fn members(&self) -> f64 {
         self.servers.iter().map(|_| 1.0).sum()
     }
