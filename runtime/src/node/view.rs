@@ -77,7 +77,6 @@ impl Node {
         }
     }
 
-    /// Lists the members in `table`, or the initial members if there is no table.
     /// The members' zones, as of this node's copy of the registry. A node that has just started
     /// may not know them yet.
     #[must_use]
@@ -85,6 +84,7 @@ impl Node {
         std::sync::Arc::clone(&self.inner.shared.zones.lock())
     }
 
+    /// Lists the members in `table`, or the initial members if there is no table.
     fn members_of(&self, table: Option<&Table>, connected: &BTreeSet<MemberId>) -> Vec<Member> {
         let shared = &self.inner.shared;
         let registered = match table {
