@@ -132,6 +132,7 @@ fn a_bad_configuration_names_the_field() {
     refused("shards = 'many'", &["ring.toml:2"]);
     refused("shards = 65537", &["shards"]);
     refused("replication = 0", &["replication"]);
+    refused("zone = 'eu-1a '", &["zone", "white space"]);
     refused("name = 'x'\n[members]\na = '127.0.0.1:1'", &["name", "x"]);
     refused("listen = '0.0.0.0:0'", &["insecure"]);
     run_ring(&["serve"]).refused(2, &["data"]);
@@ -139,6 +140,14 @@ fn a_bad_configuration_names_the_field() {
     let words = ["serve", "--memory", "--listen", "127.0.0.1:0", "--tag", &long];
     run_ring(&words).refused(2, &["tags"]);
     run_ring(&["serve", "--config", "/nowhere/ring.toml"]).refused(2, &["/nowhere/ring.toml"]);
+}
+
+#[test]
+fn a_member_warns_of_too_many_shards() {
+    let mut command = ring();
+    command.args(["serve", "--memory", "--listen", "127.0.0.1:0", "--shards", "1025"]);
+    let line = Program::spawn(command).wait_line("use at most 1024");
+    assert!(line.contains("WARN") && line.contains("1025 shards"), "{line}");
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Members on volumes that fill up: none halts, and no acknowledged write is lost.
 
 use std::env;
+use std::fs::File;
+use std::io::Write;
 use std::time::{Duration, Instant};
 
 use libring::{Error, Failure, Node, Partition};
@@ -8,6 +10,7 @@ use ring_core::rng::Rng;
 use tests::PATIENCE;
 use tests::disks::Disk;
 use tests::members::Members;
+use tests::program::Program;
 use tests::skip::skip;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
@@ -82,6 +85,44 @@ fn one_small_disk_stops_no_shard() {
     }
     members.kill(0);
     runtime.block_on(partition(&client, 0).put("k", "v")).expect("the small member has caught up");
+}
+
+/// Another program takes the last bytes of a disk. The member halts, and its next start reports how
+/// much space it needs.
+#[test]
+fn a_disk_without_a_free_byte_halts_its_member_until_there_is_room() {
+    let mut members = Members::new(3, 4);
+    let _disk = match Disk::mount(&members.disk(2), 100 << 20) {
+        Ok(disk) => disk,
+        Err(why) => return skip("a_disk_without_a_free_byte_halts_its_member", &why),
+    };
+    let runtime = Runtime::new().expect("worker threads can be started");
+    members.start_all();
+    let written = partition(&runtime.block_on(members.client()), 0);
+    let put = |key: u64| runtime.block_on(written.put(key.to_string(), value(0, key)));
+    for key in 0..100 {
+        put(key).expect("all disks have room");
+    }
+
+    let mut ballast = File::create(members.disk(2).join("ballast")).expect("the disk has room");
+    let (full, deadline) = (members.take(2), Instant::now() + PATIENCE);
+    while !full.has_ended() {
+        while ballast.write_all(&[1; 4096]).is_ok() {}
+        put(0).expect("two of three have room");
+        assert!(Instant::now() < deadline, "{}", full.output());
+    }
+    full.wait_exit().refused(6, &["No space left on device", "start this member again"]);
+
+    let shrink = |mib: u64| {
+        let bytes = ballast.metadata().expect("the file is open").len();
+        ballast.set_len(bytes - (mib << 20)).and_then(|()| ballast.sync_all()).expect("it shrinks");
+    };
+    let refusal = Program::spawn(members.command(2)).wait_exit();
+    refusal.refused(6, &["its disk is full: the member needs", "free bytes to start"]);
+    shrink(50);
+    members.start_all();
+    members.kill(0);
+    runtime.block_on(empty(written.clone(), 0, 100));
 }
 
 /// Writes keys until the disks have been full for a second. Returns their number.

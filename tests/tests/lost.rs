@@ -77,6 +77,19 @@ fn a_stopped_member_leaves() {
     assert_eq!(members.run(&["kv", "get", "k"]).ok().trim_end(), "v");
 }
 
+/// The replicas of a leaving member cannot arrive at a member that is down.
+#[test]
+fn a_leave_names_the_absent_member_that_it_waits_for() {
+    let mut members = Members::new(5, 16);
+    members.start_all();
+    members.wait_led();
+    members.kill(3);
+    let leave = Program::spawn(members.calling(&[0], &["leave", "member-5"]));
+    drop(leave.wait_line("replicas may be waiting for member-4"));
+    members.start_all();
+    assert!(leave.wait_exit().ok().ends_with(" has left\n"));
+}
+
 /// One of two members is lost. The shards that were on both members now lack a majority, so neither
 /// member can leave.
 #[test]

@@ -278,6 +278,32 @@ fn cluster_of(member: &Program) -> String {
     line.split(' ').find(|word| word.starts_with("cluster=")).expect("just found").to_owned()
 }
 
+/// The kernel delivers a signal to the first process of a container only if it has a handler.
+#[test]
+fn sigterm_ends_a_command_that_is_process_1() {
+    let unshare = || {
+        let mut command = Command::new("unshare");
+        command.args(["--map-root-user", "--pid", "--fork", "--kill-child"]);
+        command
+    };
+    if !unshare().arg("true").status().is_ok_and(|status| status.success()) {
+        return skip("sigterm_ends_a_command_that_is_process_1", "cannot create a PID namespace");
+    }
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let address = silent.local_addr().expect("the socket is bound").to_string();
+    let mut command = unshare();
+    command.arg(ring().get_program());
+    command.args(["--connect", &address, "--timeout", "10m", "kv", "get", "k"]);
+    let parent = Program::spawn(with_env_of(command, &ring()));
+    let _connection = silent.accept().expect("the command connects");
+
+    let children = format!("/proc/{0}/task/{0}/children", parent.id());
+    let child = fs::read_to_string(children).expect("the process is running");
+    let sent = Command::new("sh").args(["-c", "kill -TERM $0", child.trim()]).status();
+    assert!(sent.is_ok_and(|status| status.success()));
+    assert_eq!(parent.wait_exit().code, Some(143));
+}
+
 #[test]
 fn members_behind_one_name_bootstrap_one_cluster() {
     let Some(hosts) = Hosts::new("members_behind_one_name_bootstrap_one_cluster") else { return };

@@ -96,6 +96,11 @@ async def test_a_member_has_its_name_and_tags(tmp_path: Path) -> None:
     assert (tmp_path / "data").is_dir()
 
 
+async def test_a_zone_and_a_metrics_address_may_be_none() -> None:
+    async with libring.open(memory=True, zone=None, metrics=None) as node:
+        assert node.members()[0].zone is None
+
+
 async def test_a_node_logs_to_python(caplog: pytest.LogCaptureFixture) -> None:
     lines: list[tuple[int, str]] = []
     logger = logging.getLogger("shop")

@@ -179,6 +179,20 @@ impl Error {
         !self.is_outcome_unknown()
     }
 
+    /// Whether the cause is an outage, load or a full disk, so that a retry may succeed.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused(Refused::Full { .. })
+                | Self::Failed(
+                    Failure::Deadline
+                        | Failure::OutcomeUnknown
+                        | Failure::Locked
+                        | Failure::DiskFull(_)
+                )
+        )
+    }
+
     /// Whether the error is logged at level `warn`, because the cluster did not serve the call. An
     /// ordinary outcome, such as a conflict or a held lock, is logged at level `debug`.
     pub(crate) fn is_warning(&self) -> bool {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ring_core::call::Failure;
-use ring_core::error::Refused;
 use ring_core::registry::Registered;
 use ring_core::request::{Failure as RequestFailure, Waited};
 use ring_core::ring::TrackError;
@@ -190,17 +189,7 @@ impl Shared {
     }
 
     fn is_transient(&self, error: &Error) -> bool {
-        let may_pass = matches!(
-            error,
-            Error::Refused(Refused::Full { .. })
-                | Error::Failed(
-                    Failure::Deadline
-                        | Failure::OutcomeUnknown
-                        | Failure::Locked
-                        | Failure::DiskFull(_)
-                )
-        );
-        may_pass && !self.is_replaced()
+        error.is_transient() && !self.is_replaced()
     }
 
     /// Whether another cluster answers at the addresses of a majority of the members.

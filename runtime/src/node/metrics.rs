@@ -407,6 +407,13 @@ mod tests {
 
     use super::*;
 
+    #[tokio::test]
+    async fn a_scrape_during_recovery_does_not_wait_for_core() {
+        let shared = Shared::new(crate::Options::default());
+        let text = scrape(&shared).await.unwrap();
+        assert!(text.contains("\nring_readyz 0\n") && !text.contains("ring_log_bytes"), "{text}");
+    }
+
     #[test]
     fn the_buckets_of_a_histogram_are_cumulative() {
         let mut histogram = Histogram::default();

@@ -92,7 +92,7 @@ impl Merge {
 
     /// The size of the inputs, which bounds that of the output.
     pub(super) fn bytes(&self) -> u64 {
-        self.tables().map(file_bytes).sum()
+        self.inputs.iter().map(|run| bytes(run)).sum()
     }
 
     /// The number of input runs, which is also the number of files read at once. With one run, the

@@ -349,7 +349,6 @@ impl Chaos {
             }
             Fault::Shortage(_, percent, long) => {
                 machine.leave_free(*percent);
-                cluster.sim.oracle(|oracle| oracle.on_shortage());
                 self.at(now + long, What::EndShortage(m));
             }
             Fault::StoreWriteFails(_) => machine.store.fail_next_write(),

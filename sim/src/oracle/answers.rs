@@ -305,7 +305,8 @@ impl Oracle {
             Failure::Deadline | Failure::Interrupted | Failure::Older | Failure::Malformed => false,
             Failure::OutcomeUnknown => forgotten.is_some_and(|at| at + FORGOTTEN_FOR > question.at),
             Failure::Locked => {
-                self.writes_failed(question.group) > question.stuck || self.has_had_shortage()
+                self.writes_failed(question.group) > question.stuck
+                    || self.has_shortage_since(question.at)
             }
             Failure::Closed { .. } | Failure::DiskFull(_) => true,
         };

@@ -332,6 +332,7 @@ impl Process {
         let (node, times) = ((self.world.me, &self.node), (now.instant, self.world.now));
         self.world.sim.oracle(|oracle| oracle.on_outputs(node, self.outbox.outputs(), times));
         self.record_leads();
+        self.record_shortage();
         self.node.check();
         carry_out(&mut self.outbox, &mut self.world);
         self.world.end_turn();

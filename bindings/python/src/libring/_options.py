@@ -44,7 +44,7 @@ class Options(TypedDict, total=False):
     """The address at which others reach this member. Default: from `members`, or `listen`."""
     weight: int
     """This member's relative share of the keys. Default: 1."""
-    zone: str
+    zone: str | None
     """A name for the members that may fail together. Replicas are spread over the zones."""
     tags: Mapping[str, str]
     """Application metadata about this member, visible to others: at most 32 names and values."""
@@ -54,7 +54,7 @@ class Options(TypedDict, total=False):
     """The listen address. Default: this member's address in `members`."""
     transport: Transport
     """Replaces the node's sockets for all connections. Addresses can then be any strings."""
-    metrics: str
+    metrics: str | None
     """The address of the unencrypted Prometheus metrics endpoint, "host:port". Default: none."""
     data: str | os.PathLike[str]
     """The data directory, created if it is missing. Default: "ring-data"."""
@@ -119,7 +119,8 @@ class NodeOptions:
         self.name = given.get("name", "one")
         options: Mapping[str, Any] = given
         for name in ("name", "cluster", "listen", "advertise", "metrics", "zone"):
-            self._text(name, getattr(self.c, name))
+            if options.get(name) is not None or name not in ("metrics", "zone"):
+                self._text(name, getattr(self.c, name))
         self._set_flags()
         self._set_data()
         if "secret" in given:

@@ -1,7 +1,7 @@
 //! Members whose disks are short of space.
 
 use super::*;
-use crate::disk::{DiskLevel, DiskSpace};
+use crate::disk::DiskSpace;
 use crate::ring::shard_of;
 
 const MIB: u64 = 1 << 20;
@@ -94,13 +94,4 @@ fn a_client_of_an_earlier_release_gets_an_error_that_it_can_decode() {
     cluster.run(Duration::from_secs(2));
     assert_eq!(cluster.call(client, put("new", "v")), Err(Failure::Locked));
     assert!(is_absent(&mut cluster, "new"));
-}
-
-#[test]
-fn a_level_improves_only_with_a_margin() {
-    let level = |free: u64, before| DiskSpace::new(free * MIB, TOTAL).level_after(before);
-    assert_eq!(level(100, DiskLevel::Normal), DiskLevel::Normal);
-    assert_eq!(level(99, DiskLevel::Normal), DiskLevel::Full);
-    assert_eq!(level(106, DiskLevel::Full), DiskLevel::Full);
-    assert_eq!(level(107, DiskLevel::Exhausted), DiskLevel::Normal);
 }

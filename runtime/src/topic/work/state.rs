@@ -196,7 +196,7 @@ impl<C> State<C> {
         match result {
             Ok(Some((terms, claim))) => self.admit(now, lane, (terms, claim), was_probing),
             Ok(None) | Err(Error::Failed(Failure::Interrupted)) => {}
-            Err(error) if is_transient(&error) => self.resumes_at = Some(now + RETRY_PAUSE),
+            Err(error) if error.is_transient() => self.resumes_at = Some(now + RETRY_PAUSE),
             Err(error) if is_node_stopped(&error) => self.abort(now, Some(error)),
             Err(error) => {
                 self.error.get_or_insert(error);
@@ -391,20 +391,6 @@ impl<C> State<C> {
 
 pub(super) fn read(until: &AtomicU64) -> Instant {
     Instant(until.load(Ordering::Relaxed))
-}
-
-/// Whether an error is caused by an outage, by load or by a full disk.
-fn is_transient(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::Refused(Refused::Full { .. })
-            | Error::Failed(
-                Failure::Deadline
-                    | Failure::OutcomeUnknown
-                    | Failure::Locked
-                    | Failure::DiskFull(_)
-            )
-    )
 }
 
 fn is_node_stopped(error: &Error) -> bool {

@@ -6,6 +6,7 @@ use ring_core::shard::topic::command::TopicCommand;
 use ring_core::shard::transaction::command::TransactionOutcome;
 
 use super::{Expected, Found, OpenCall, Oracle, require};
+use crate::world::clock::Nanos;
 
 impl Oracle {
     pub(super) fn check_failure(
@@ -38,7 +39,7 @@ impl Oracle {
                     |sixteenths| full.disk.free_bytes < full.disk.reserve_bytes() * sixteenths / 16;
                 let needs_room = (is_below(17) && may_add_data(&open.call.action))
                     || (is_below(9) && may_move_dead_letter(open));
-                (needs_room && self.has_had_shortage(), true)
+                (needs_room && self.has_shortage_since(open.submitted_at), true)
             }
             // The caller is too old to learn why its command was skipped, or the reason was lost.
             Failure::Locked if self.was_skipped_for_space(open) => (true, true),
@@ -62,17 +63,18 @@ impl Oracle {
         Ok(())
     }
 
-    /// Records that a disk is short of space.
-    pub(crate) fn on_shortage(&mut self) {
-        self.replies.has_had_shortage = true;
+    /// Records that a disk is full.
+    pub(crate) fn on_shortage(&mut self, now: Nanos) {
+        self.replies.last_shortage = Some(now);
     }
 
-    pub(crate) fn has_had_shortage(&self) -> bool {
-        self.replies.has_had_shortage
+    /// Whether a leader may have known of a full disk at true time `at`, or later.
+    pub(crate) fn has_shortage_since(&self, at: Nanos) -> bool {
+        self.replies.last_shortage.is_some_and(|last| last + REPORT_AGE_MAX >= at)
     }
 
     fn was_skipped_for_space(&self, open: &OpenCall) -> bool {
-        self.has_had_shortage()
+        self.has_shortage_since(open.submitted_at)
             && (may_add_data(&open.call.action) || may_move_dead_letter(open))
             && self.replies.during(open).iter().any(|it| it.command == Command::Skip)
     }
@@ -134,3 +136,6 @@ fn is_in_first_format(action: &Action) -> bool {
             | Action::Key(_)
     )
 }
+
+/// How long a peer's report of a full disk may be in flight and then in effect.
+const REPORT_AGE_MAX: Nanos = 10_000_000_000;

@@ -66,8 +66,8 @@ pub(super) struct Replies {
     now: Nanos,
     /// The true time at which each entry was first applied.
     applied_at: BTreeMap<(GroupId, LogIndex), Nanos>,
-    /// Whether any disk has been short of space.
-    has_had_shortage: bool,
+    /// The true time at which a disk was last full.
+    last_shortage: Option<Nanos>,
     deferred: BTreeMap<Deferred, u64>,
     reached: Reached,
 }

@@ -1,6 +1,8 @@
 //! Reports the free space of a limited disk to the node, and checks that the node never uses it up
 //! (check SPACE).
 
+use ring_core::disk::DiskLevel;
+
 use super::Process;
 use crate::world::clock::Nanos;
 use crate::world::member_id;
@@ -18,6 +20,13 @@ impl Process {
             self.world.sim.oracle(|oracle| oracle.fail("SPACE", problem));
         }
         self.node.set_disk_space(disk);
+    }
+
+    /// Informs the oracle if the node regards its disk as full.
+    pub(super) fn record_shortage(&self) {
+        if self.node.view().disk().is_some_and(|(_, level)| level != DiskLevel::Normal) {
+            self.world.sim.oracle(|oracle| oracle.on_shortage(self.world.now));
+        }
     }
 }
 

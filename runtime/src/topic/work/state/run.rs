@@ -13,7 +13,7 @@ use ring_core::time::Instant;
 
 use super::{
     ABANDON_TIME, Effect, Host, LAST_TRY, OnCancel, OnReport, Phase, Plan, RETRY_PAUSE, RunId,
-    Terms, is_node_stopped, is_transient, read,
+    Terms, is_node_stopped, read,
 };
 use crate::error::Error;
 use crate::topic::work::{Cancellation, Outcome, Report};
@@ -282,7 +282,7 @@ impl<C> Run<C> {
         let Err(error) = result else { return };
         // The node itself repeats a release.
         let repeats = !matches!(ending, Ending::Release) && !context.time_for(since).is_zero();
-        if is_transient(&error) && repeats {
+        if error.is_transient() && repeats {
             if let Ending::Ack { is_repeated, .. } = &mut ending {
                 *is_repeated = true;
             }
@@ -297,7 +297,7 @@ impl<C> Run<C> {
             Report::Done
         } else if error == TopicError::Fenced.into() || is_node_stopped(&error) {
             Report::NotAcked(error)
-        } else if is_transient(&error) {
+        } else if error.is_transient() {
             context.effects.push_back(Effect::ReleaseUnawaited(self.terms.token.clone()));
             Report::NotAcked(error)
         } else {
