@@ -19,7 +19,9 @@
 //!
 //! Votes and other small WAL records are written regardless, so a member still halts if another
 //! program takes the last bytes. A member before protocol version 7 reports no level, and counts
-//! as normal. A caller of that age, or in a cluster of an earlier format, gets `Locked`.
+//! as normal. Rule 4 gives it no group, because it might hand that back at once, so a leader
+//! without room may have to refuse commands during an upgrade. A caller of that age, or in a
+//! cluster of an earlier format, gets `Locked`.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -30,7 +32,7 @@ use crate::disk::{DiskFull, DiskLevel, DiskSpace, RESERVE_BYTES_MAX};
 use crate::ids::{GroupId, MemberId, ReplicaId, len_u64, len_usize};
 use crate::io::Output;
 use crate::raft::Flow;
-use crate::raft::message::{Body, Membership};
+use crate::raft::message::{Body, Membership, Replica};
 use crate::shard::Growth;
 use crate::shard::task::StoreTask;
 use crate::time::Instant;
@@ -174,7 +176,7 @@ impl Node {
         for id in led.map(|(&id, _)| id).collect::<Vec<GroupId>>() {
             self.set_flows(now, id, offers_snapshots);
             if let Some(successor) = self.successor_with_room(now, id) {
-                self.transfer_leadership(now, id, successor);
+                self.send_offer(id, successor.member);
             }
         }
         if self.disks.level() == DiskLevel::Exhausted {
@@ -282,7 +284,12 @@ impl Node {
         }
         match (self.shortage(id, level), self.disks.own) {
             (Some(full), _) => Admission::Refuse(full),
-            (None, Some((_, own))) if own >= DiskLevel::Critical => Admission::Delay,
+            (None, Some((disk, own))) if own >= DiskLevel::Critical => {
+                match self.voters_with_room(id).next() {
+                    Some(_) => Admission::Delay,
+                    None => Admission::Refuse(self.disk_full(self.me, disk)),
+                }
+            }
             (None, Some((disk, _))) if !self.has_room_for_entries(len_u64(command.len())) => {
                 Admission::Refuse(self.disk_full(self.me, disk))
             }
@@ -343,21 +350,26 @@ impl Node {
     }
 
     /// Rule 4. The choice among equal voters depends on the group, to spread the load.
-    fn successor_with_room(&self, now: Instant, id: GroupId) -> Option<ReplicaId> {
+    pub(super) fn successor_with_room(&self, now: Instant, id: GroupId) -> Option<Replica> {
         let (group, own) = (&self.groups[&id], self.disks.level());
         let membership = group.raft.membership();
         if membership.is_joint() || !self.has_majority_below(membership, own) {
             return None;
         }
-        let able = membership.voters.iter().filter_map(|voter| {
-            let level = self.level_of(voter.member).filter(|&level| level < own)?;
-            let is_near = group.raft.hears(now, voter.id) && group.has_caught_up(voter.id);
-            is_near.then_some((level, voter.id))
-        });
-        let mut able: Vec<(DiskLevel, ReplicaId)> = able.collect();
+        let is_near = |voter| group.raft.hears(now, voter) && group.has_caught_up(voter);
+        let able = self.voters_with_room(id).filter(|(_, voter)| is_near(voter.id));
+        let mut able: Vec<(DiskLevel, Replica)> = able.collect();
         let first = len_usize(id.0.into()).checked_rem(able.len())?;
         able.rotate_left(first);
         able.into_iter().min_by_key(|&(level, _)| level).map(|(_, replica)| replica)
+    }
+
+    /// The voters that have a better level than this member, and would keep the leadership.
+    fn voters_with_room(&self, id: GroupId) -> impl Iterator<Item = (DiskLevel, Replica)> {
+        self.groups[&id].raft.membership().voters.iter().filter_map(move |voter| {
+            let level = self.level_of(voter.member).filter(|&level| level < self.disks.level())?;
+            self.takes_offers(voter.member).then_some((level, *voter))
+        })
     }
 }
 

@@ -183,6 +183,12 @@ impl Node {
         if let Some(stopping) = &mut self.stopping {
             return stopping.note_fitness(id, from, fitness);
         }
+        // A successor with a backlog is better than a leader without room.
+        if matches!(fitness, Fitness::Ready | Fitness::Behind)
+            && self.successor_with_room(now, id) == Some(replica)
+        {
+            return self.transfer_leadership(now, id, replica.id);
+        }
         let first = self.genesis.as_ref().filter(|_| self.table.is_none()).map(Genesis::layout);
         let is_preferred = self.preferred_leader(id, first.as_ref()) == Some(from);
         if fitness == Fitness::Ready && is_near && is_preferred {

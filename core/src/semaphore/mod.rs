@@ -692,7 +692,10 @@ impl Leases {
         {
             match self.all[&id].stage {
                 Stage::Waiting(_) => self.time_out(now, id),
-                Stage::Held(..) => self.lose(id),
+                Stage::Held(..) => {
+                    self.withdraw_expired(now, id);
+                    self.lose(id);
+                }
                 Stage::Asking => self.ask_again(now, id),
             }
         }

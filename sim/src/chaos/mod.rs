@@ -198,7 +198,10 @@ impl Chaos {
             What::Informed(m) => lock(&cluster.sim.machines[m].state).uninformed = false,
             What::Regrow(group) => cluster.regrow(group),
             What::NotFull(m) => lock(&cluster.sim.machines[m].disk).faults().full = false,
-            What::EndShortage(m) => lock(&cluster.sim.machines[m].state).foreign_bytes = 0,
+            What::EndShortage(m) => {
+                let mut state = lock(&cluster.sim.machines[m].state);
+                (state.foreign_bytes, state.shortage) = (0, None);
+            }
             What::Readable(m) => {
                 lock(&cluster.sim.machines[m].disk).faults().reads_fail = false;
             }
@@ -348,7 +351,7 @@ impl Chaos {
                 self.at(now + long, What::NotFull(m));
             }
             Fault::Shortage(_, percent, long) => {
-                machine.leave_free(*percent);
+                lock(&machine.state).shortage = Some(*percent);
                 self.at(now + long, What::EndShortage(m));
             }
             Fault::StoreWriteFails(_) => machine.store.fail_next_write(),

@@ -401,6 +401,7 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
         cluster.agreed(AGREE_MAX).await.map_err(stuck)?;
     }
     departed(&mut cluster).await?;
+    has_room(&cluster).await?;
     operators.ended(&cluster).await?;
     transactors.ended(&cluster).await?;
     topic_users.ended(&cluster).await?;
@@ -499,6 +500,18 @@ async fn departed(cluster: &mut Cluster) -> Result<(), Failure> {
     }
     cluster.settled(SETTLE_MAX).await.map_err(stuck)?;
     cluster.agreed(AGREE_MAX).await.map(drop).map_err(stuck)
+}
+
+/// Waits until the members have measured their disks again, and have reported the result.
+async fn has_room(cluster: &Cluster) -> Result<(), Failure> {
+    let (sim, end) = (&cluster.sim, cluster.sim.now() + nanos(SETTLE_MAX));
+    while sim.oracle(|oracle| oracle.has_shortage_since(sim.now())) {
+        if sim.now() > end {
+            return Err(stuck(Stuck(String::from("a disk with room still counts as full"))));
+        }
+        cluster.pass(sim.now() + 100_000_000).await.map_err(broken)?;
+    }
+    Ok(())
 }
 
 /// Waits until every watcher has received all changes.

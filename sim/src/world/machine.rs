@@ -88,13 +88,6 @@ impl Machine {
         Some(DiskSpace::new(total.saturating_sub(used), total))
     }
 
-    /// Makes another program take all free space beyond a percentage of the reserve.
-    pub(crate) fn leave_free(&self, percent: u64) {
-        let Some(disk) = self.disk_space() else { return };
-        let taken = disk.free_bytes.saturating_sub(disk.reserve_bytes() * percent / 100);
-        lock(&self.state).foreign_bytes += taken;
-    }
-
     /// A copy of its state.
     #[must_use]
     pub fn state(&self) -> MachineState {
@@ -153,6 +146,8 @@ pub struct MachineState {
     pub uninformed: bool,
     /// The bytes of the disk that another program has taken.
     pub foreign_bytes: u64,
+    /// At the next measurement, that program takes all space beyond this percentage of the reserve.
+    pub shortage: Option<u64>,
     /// The slowdown factor of the disk and the store.
     pub slow: u64,
     /// The additional slowdown factor of the store.
