@@ -353,6 +353,9 @@ impl Oracle {
             );
             return self.fail("LEASE", problem);
         }
+        if matches!(wish.kind, Kind::Renew) {
+            leases.acquires.on_renewed(&wish.seeker.0, token, until);
+        }
         let mut claims = leases.claims.iter_mut();
         let known = claims.find(|claim| (&claim.seeker, claim.token) == (&wish.seeker, token));
         match (known, wish.kind) {
@@ -375,9 +378,9 @@ impl Oracle {
                 self.on_claim(claim, (now, &runs()));
             }
             (known, Kind::Acquire(want)) => {
+                leases.acquires.on_granted((machine, request), &wish.seeker.0, token, until);
                 let until = known.map_or(until, |claim| until.max(claim.until));
                 leases.claims.retain(|claim| claim.seeker != wish.seeker);
-                leases.acquires.on_granted((machine, request), &wish.seeker.0, token);
                 leases.counts.held += 1;
                 leases.counts.waited += u64::from(now > asked.at + SECOND);
                 let (seeker, keep) = (wish.seeker.clone(), wish.keep);

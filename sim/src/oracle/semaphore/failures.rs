@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ring_core::ids::{GroupId, RequestId, Token};
 
-use super::{Health, Kind, Leases, Oracle, SECOND, Seeker, Stage};
+use super::{Claim, Health, Kind, Leases, Oracle, SECOND, Seeker, Stage};
 use crate::world::clock::Nanos;
 
 /// The acquires of a run.
@@ -20,9 +20,11 @@ pub(super) struct Acquires {
     /// The machines to which each holder has submitted an acquire.
     machines: BTreeMap<Seeker, BTreeSet<usize>>,
     /// The lease that each call received. Only the calls of running processes are kept.
-    granted: BTreeMap<(usize, RequestId), (String, Token)>,
-    /// By name and token: the number of calls that received the token and were not cancelled.
-    received: BTreeMap<(String, Token), u64>,
+    granted: BTreeMap<(usize, RequestId), (String, Token, Nanos)>,
+    /// By name and token: the end of the lease as reported to each call that was not cancelled.
+    received: BTreeMap<(String, Token), Vec<Nanos>>,
+    /// By name and token: the latest end that was reported to a renewal.
+    renewed: BTreeMap<(String, Token), Nanos>,
     /// Holders whose places may stay until their leases end.
     excused: BTreeSet<Seeker>,
     /// For how long each abandoned place has remained while the cluster was healthy.
@@ -39,9 +41,21 @@ impl Acquires {
     }
 
     /// Records that a call was granted a lease.
-    pub(super) fn on_granted(&mut self, call: (usize, RequestId), name: &str, token: Token) {
-        self.granted.insert(call, (name.to_owned(), token));
-        *self.received.entry((name.to_owned(), token)).or_default() += 1;
+    pub(super) fn on_granted(
+        &mut self,
+        call: (usize, RequestId),
+        name: &str,
+        token: Token,
+        until: Nanos,
+    ) {
+        self.granted.insert(call, (name.to_owned(), token, until));
+        self.received.entry((name.to_owned(), token)).or_default().push(until);
+    }
+
+    /// Records that a renewal has succeeded.
+    pub(super) fn on_renewed(&mut self, name: &str, token: Token, until: Nanos) {
+        let latest = self.renewed.entry((name.to_owned(), token)).or_default();
+        *latest = until.max(*latest);
     }
 
     /// Records that an unknown outcome was reported to the holder.
@@ -60,7 +74,7 @@ impl Acquires {
 impl Leases {
     /// Whether any caller has received this token and not cancelled its call.
     pub(super) fn is_reported(&self, name: &str, token: Token) -> bool {
-        self.acquires.received.get(&(name.to_owned(), token)).is_some_and(|calls| *calls > 0)
+        self.acquires.received.get(&(name.to_owned(), token)).is_some_and(|ends| !ends.is_empty())
     }
 
     /// A cancelled acquire counts as failed, even if it was answered.
@@ -69,10 +83,17 @@ impl Leases {
             (asked.is_cancelled, asked.must_succeed) = (true, false);
             return;
         }
-        let Some((name, token)) = self.acquires.granted.remove(&call) else { return };
-        self.acquires.received.entry((name.clone(), token)).and_modify(|calls| *calls -= 1);
-        if !self.is_reported(&name, token) {
-            self.claims.retain(|claim| (&claim.seeker.0, claim.token) != (&name, token));
+        let Some((name, token, until)) = self.acquires.granted.remove(&call) else { return };
+        let renewed = self.acquires.renewed.get(&(name.clone(), token)).copied();
+        let ends = self.acquires.received.entry((name.clone(), token)).or_default();
+        ends.swap_remove(ends.iter().position(|end| *end == until).expect("the call was granted"));
+        let is_this = |claim: &Claim| (&claim.seeker.0, claim.token) == (&name, token);
+        let Some(&latest) = ends.iter().max() else {
+            return self.claims.retain(|claim| !is_this(claim));
+        };
+        // The holder now relies only on what its other calls were told.
+        for claim in self.claims.iter_mut().filter(|claim| is_this(claim) && !claim.keep) {
+            claim.until = claim.until.min(latest.max(renewed.unwrap_or_default()));
         }
     }
 }

@@ -264,3 +264,16 @@ fn a_waiter_keeps_its_place_when_another_call_of_its_holder_times_out() {
     let Ok(Reply::Held { token: granted, .. }) = outcome else { panic!("{outcome:?}") };
     assert_eq!(granted, token.next(), "the waiter has its first place");
 }
+
+#[test]
+fn a_failed_repeat_does_not_keep_an_expired_lease_alive() {
+    let mut cluster = Cluster::with_format(6);
+    let (holder, value, want) = (Bytes::from("a"), Bytes::new(), Want::Exclusive);
+    let (lease, wait) = (SECOND * 5, SECOND);
+    let short = SemaphoreAction::Acquire { holder, want, lease, wait, keep: false, value };
+    cluster.submit(0, "l", Action::Semaphore(short));
+    assert_eq!(cluster.rows().0.len(), 1);
+    assert!(cluster.unanswered("a", false).is_err());
+    cluster.heal();
+    assert_eq!(cluster.rows(), (Vec::new(), 0));
+}
