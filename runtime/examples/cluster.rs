@@ -11,6 +11,10 @@ use libring::{Data, Node, OpenError, Options};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    run().await
+}
+
+async fn run() -> Result<(), Box<dyn Error>> {
     let a = start("a", Vec::new()).await?;
     let seed = a.address().ok_or("a does not listen")?.to_string();
     let b = start("b", vec![seed.clone()]).await?;
@@ -56,4 +60,10 @@ fn is_replicated(node: &Node) -> bool {
 #[test]
 fn runs() -> Result<(), Box<dyn Error>> {
     main()
+}
+
+#[test]
+#[cfg(feature = "simulation")]
+fn runs_in_virtual_time() {
+    libring::simulation::Simulation::new().seeds(3).run(async |_| run().await);
 }

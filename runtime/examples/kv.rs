@@ -11,6 +11,10 @@ use libring::{Data, Expect, Node, Options, Range};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    run().await
+}
+
+async fn run() -> Result<(), Box<dyn Error>> {
     // `Data::Dir("some/directory".into())` keeps the data on disk.
     let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await?;
     let users = node.partition("users");
@@ -43,4 +47,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
 #[test]
 fn runs() -> Result<(), Box<dyn Error>> {
     main()
+}
+
+#[test]
+#[cfg(feature = "simulation")]
+fn runs_in_virtual_time() {
+    libring::simulation::Simulation::new().seeds(3).run(async |_| run().await);
 }

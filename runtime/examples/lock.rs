@@ -10,6 +10,10 @@ use libring::{Data, Node, Options};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    run().await
+}
+
+async fn run() -> Result<(), Box<dyn Error>> {
     let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await?;
 
     // The node keeps renewing the lease until the program releases or drops it.
@@ -44,4 +48,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
 #[test]
 fn runs() -> Result<(), Box<dyn Error>> {
     main()
+}
+
+#[test]
+#[cfg(feature = "simulation")]
+fn runs_in_virtual_time() {
+    libring::simulation::Simulation::new().seeds(3).run(async |_| run().await);
 }

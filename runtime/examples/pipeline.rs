@@ -11,6 +11,10 @@ use libring::{Bytes, Claim, Data, Node, Options, ProcessorOptions};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    run().await
+}
+
+async fn run() -> Result<(), Box<dyn Error>> {
     let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await?;
 
     // The output of a stage commits atomically with the ack of its input, so each output record
@@ -49,4 +53,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
 #[test]
 fn runs() -> Result<(), Box<dyn Error>> {
     main()
+}
+
+#[test]
+#[cfg(feature = "simulation")]
+fn runs_in_virtual_time() {
+    libring::simulation::Simulation::new().seeds(3).run(async |_| run().await);
 }

@@ -14,6 +14,10 @@ use libring::{
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    run().await
+}
+
+async fn run() -> Result<(), Box<dyn Error>> {
     let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await?;
 
     // After its third failure, a job moves to the topic `emails-dead`.
@@ -57,4 +61,10 @@ async fn send(job: Claim) -> Result<Vec<Bytes>, HandlerError> {
 #[test]
 fn runs() -> Result<(), Box<dyn Error>> {
     main()
+}
+
+#[test]
+#[cfg(feature = "simulation")]
+fn runs_in_virtual_time() {
+    libring::simulation::Simulation::new().seeds(3).run(async |_| run().await);
 }

@@ -10,6 +10,10 @@ use libring::{Bytes, Data, Node, Options};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    run().await
+}
+
+async fn run() -> Result<(), Box<dyn Error>> {
     let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await?;
     node.partition("checking").put("ada", "100").await?;
 
@@ -46,4 +50,10 @@ fn parse_balance(value: Option<Bytes>) -> Result<u64, Box<dyn Error>> {
 #[test]
 fn runs() -> Result<(), Box<dyn Error>> {
     main()
+}
+
+#[test]
+#[cfg(feature = "simulation")]
+fn runs_in_virtual_time() {
+    libring::simulation::Simulation::new().seeds(3).run(async |_| run().await);
 }

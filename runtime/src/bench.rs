@@ -36,7 +36,9 @@ impl LogThread {
         let thread = {
             let files = Files::of(dir, FdRetry::until(|| true));
             let (shared, tasks) = (Arc::clone(&shared), Arc::clone(&tasks));
-            thread::spawn(move || wal::run(Writer::new(files), &tasks, &shared))
+            thread::spawn(move || {
+                crate::sys::time::block(wal::run(Writer::new(files), &tasks, &shared))
+            })
         };
         Self { shared, tasks, thread: Some(thread), taken: Vec::new() }
     }

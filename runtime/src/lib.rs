@@ -71,7 +71,7 @@
 //!
 //! | layer | module | contents |
 //! |---|---|---|
-//! | 0 | `sys` | clocks, locks, mailboxes, panics, file descriptors |
+//! | 0 | `sys` | clocks, locks, mailboxes, panics, file descriptors, simulated hosts |
 //! | 0 | [`security`] | mutual TLS, keys, sealed datagrams |
 //! | 1 | `error` | error types, and the remedies in their messages |
 //! | 2 | `logger` | the destination of a node's log output |
@@ -89,6 +89,7 @@
 //! | 6 | `request` | requests, handlers and streams |
 //! | 6 | `ring` | the hash ring: key ownership and its changes |
 //! | 7 | [`backup`] | backup, restore and recovery |
+//! | 7 | `simulation` | applications on simulated hosts, with the feature of this name |
 //! | 7 | `bench` | internals exposed to the library's own benchmarks |
 
 pub mod backup;
@@ -107,6 +108,8 @@ mod ring;
 pub mod security;
 mod semaphore;
 mod shared;
+#[cfg(feature = "simulation")]
+pub mod simulation;
 mod store;
 mod sys;
 mod topic;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -597,8 +597,7 @@ impl Place {
 /// Generates a unique holder name. It includes the node's name, so that operators can identify the
 /// holder.
 pub(crate) fn new_holder(shared: &Shared) -> Bytes {
-    static LAST: AtomicU64 = AtomicU64::new(0);
-    let number = LAST.fetch_add(1, Ordering::Relaxed);
+    let number = shared.holders.fetch_add(1, Ordering::Relaxed);
     let name = &shared.options.name;
     let name = &name[..name.floor_char_boundary(NAME_SHOWN)];
     Bytes::from(format!("{name}/{:08x}/{number}", shared.start))

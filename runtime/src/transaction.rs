@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use std::hash::{BuildHasher, RandomState};
 use std::ops::{Bound, RangeBounds};
 use std::time::Duration;
 
@@ -128,7 +127,7 @@ impl Node {
                 Err(NotCommitted::Stale(conflict)) => conflict,
             };
             drop(done);
-            let pause = Rng::new(RandomState::new().hash_one(())).duration(Duration::ZERO, longest);
+            let pause = Rng::new(self.inner.shared.random()).duration(Duration::ZERO, longest);
             if clock.instant() + pause >= end {
                 return Err(Error::Conflict(conflict).into());
             }

@@ -25,6 +25,7 @@ mod reshard;
 mod ring;
 mod secret;
 mod semaphore;
+mod simulation;
 mod tls;
 mod topic;
 mod transaction;

@@ -45,6 +45,9 @@ impl Control {
         self,
         work: impl FnOnce(&mut Job<'_>) -> Result<T, BackupError> + Send + 'static,
     ) -> Result<T, BackupError> {
+        if crate::sys::world::is_active() {
+            return Err(BackupError::Simulated);
+        }
         let (done, outcome) = oneshot::channel();
         let thread = std::thread::Builder::new().name("ring-backup".into()).spawn(move || {
             let outcome = work(&mut Job {

@@ -49,6 +49,8 @@ pub enum BackupError {
     Cancelled,
     /// The restore of a partition failed with the inner error, and may have written some keys.
     Partly(Box<Self>),
+    /// The call was made on a simulated host. Nothing changed.
+    Simulated,
 }
 
 impl BackupError {
@@ -130,6 +132,7 @@ impl fmt::Display for BackupError {
                 )
             }
             Self::Cancelled => f.write_str("it was cancelled"),
+            Self::Simulated => f.write_str("backups are not simulated: test them on real nodes"),
         }
     }
 }

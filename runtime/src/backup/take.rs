@@ -44,7 +44,7 @@ impl Node {
     }
 
     fn take_backup(&self, output: &mut Output, job: &mut Job<'_>) -> Result<Summary, BackupError> {
-        let (shared, clock) = (&self.inner.shared, self.inner.shared.clock);
+        let (shared, clock) = (&self.inner.shared, &self.inner.shared.clock);
         let genesis = shared.events.genesis().expect("a node that is up knows its cluster");
         let header = Header {
             cluster: genesis.name.clone(),

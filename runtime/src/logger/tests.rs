@@ -44,8 +44,7 @@ fn memory(logger: Option<Dispatch>) -> (Arc<Shared>, Threads) {
     let options = Options { data: Data::Memory, shards: 2, logger, ..Options::default() };
     let (shared, threads, _) = start(options, None).unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let mut phase = shared.events.phase();
-    runtime.block_on(async { phase.wait_for(|phase| *phase == Phase::Up).await.unwrap().clone() });
+    runtime.block_on(shared.events.phase().until(|phase| (*phase == Phase::Up).then_some(())));
     (shared, threads)
 }
 

@@ -14,13 +14,13 @@ use ring_core::wire::tunnel::Tunneled;
 use ring_core::wire::{MESSAGE_BYTES_MAX, Message, WireError};
 use tokio::io::AsyncWrite;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
-use tokio::time::sleep;
 
 use super::backlog::PASSING_BYTES_MAX;
 use super::outlet::{Outlet, Sent};
 use super::size::size;
 use crate::security::{Fault, Proof};
 use crate::sys::locks::Mutex;
+use crate::sys::time::sleep;
 
 /// A connection's send queue, bounded in bytes. Core queues messages without waiting, and the
 /// connection's writer task encodes and sends them. On an idle connection, the thread that runs

@@ -15,20 +15,22 @@
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ring_core::ConfigError;
 use tokio::net::{TcpListener, UdpSocket, lookup_host};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
 use super::port::bind_datagrams;
-use super::socket::{Entrance, guarded};
+use super::socket::{DatagramSocket, Entrance, guarded};
 use crate::error::OpenError;
 use crate::error::hint::Unresolved;
 use crate::options::Options;
 use crate::options::address::{host_without_port, unix_path};
 use crate::options::transport::Transport;
+use crate::sys::time::timeout;
+use crate::sys::world::lane::Lane;
 
 /// The addresses on which a member listens. `Display` gives a human-readable description.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,7 +86,7 @@ pub(crate) struct Listeners {
     /// The listener for incoming connections.
     pub(crate) entrance: Option<Entrance>,
     /// The gossip socket and its advertised address, or `None` if this node does not gossip.
-    pub(crate) datagrams: Option<(UdpSocket, SocketAddr)>,
+    pub(crate) datagrams: Option<(DatagramSocket, SocketAddr)>,
     /// The listeners of the metrics endpoint.
     pub(crate) scraped: Vec<TcpListener>,
 }
@@ -94,7 +96,8 @@ pub(crate) async fn listen(options: &Options) -> Result<Listeners, OpenError> {
     let (entrance, socket) = entrance(options).await?;
     let datagrams = match socket {
         Some(socket) => {
-            gossip_address(options, &socket).await.map(|advertised| (socket, advertised))
+            let advertised = gossip_address(options, &socket).await;
+            advertised.map(|advertised| (DatagramSocket::Udp(socket), advertised))
         }
         None => None,
     };
@@ -103,6 +106,26 @@ pub(crate) async fn listen(options: &Options) -> Result<Listeners, OpenError> {
         None => Vec::new(),
     };
     Ok(Listeners { entrance, datagrams, scraped })
+}
+
+/// Like [`listen`], on a simulated host. The metrics endpoint is not opened.
+pub(crate) fn listen_simulated(
+    lane: &Arc<Lane>,
+    options: &Options,
+) -> Result<Listeners, OpenError> {
+    let mut listeners = Listeners { entrance: None, datagrams: None, scraped: Vec::new() };
+    if options.transport.is_some() {
+        let problem = String::from("a simulated host has its own network: remove the transport");
+        return Err(OpenError::Config(ConfigError { field: "transport", problem }));
+    }
+    let Some(address) = options.listen_address() else { return Ok(listeners) };
+    let listener = lane.listen((&address, options.reached_at()), options.keys.is_none());
+    let listener = listener.map_err(|source| OpenError::Listen { address, source })?;
+    let port = listener.endpoint().clone();
+    let advertised = port.address().filter(|_| gossips(options));
+    listeners.datagrams = advertised.map(|at| (DatagramSocket::Simulated(port), at));
+    listeners.entrance = Some(Entrance::Simulated(listener));
+    Ok(listeners)
 }
 
 /// Binds the connection listener and the gossip socket, if the node has them.

@@ -25,6 +25,6 @@ pub(crate) mod udp;
 pub use self::counters::Connections;
 pub(crate) use self::link::Link;
 pub(crate) use self::port::Port;
-pub(crate) use self::socket::Entrance;
+pub(crate) use self::socket::{DatagramSocket, Entrance};
 pub use self::udp::DatagramCounts;
 pub(crate) use self::udp::Datagrams;

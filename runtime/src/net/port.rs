@@ -13,6 +13,7 @@ use std::os::fd::{AsFd, OwnedFd};
 
 use tokio::net::{TcpListener, UdpSocket};
 
+use super::socket::DatagramSocket;
 use crate::sys::platform;
 
 /// Stops a listener in every process that has a copy of its descriptor.
@@ -40,7 +41,8 @@ impl Port {
     }
 
     /// Like `of_listener`, for a UDP socket.
-    pub(crate) fn of_datagrams(socket: &UdpSocket) -> Option<Self> {
+    pub(crate) fn of_datagrams(socket: &DatagramSocket) -> Option<Self> {
+        let DatagramSocket::Udp(socket) = socket else { return None };
         socket.as_fd().try_clone_to_owned().ok().map(Self::Datagrams)
     }
 }
@@ -101,6 +103,7 @@ mod tests {
             listener.as_fd().try_clone_to_owned().unwrap(),
             datagrams.as_fd().try_clone_to_owned().unwrap(),
         );
+        let datagrams = DatagramSocket::Udp(datagrams);
         let port = Port::of_datagrams(&datagrams).unwrap();
         drop(datagrams);
         assert!(bind_datagrams(address).await.is_err(), "it is still in use");

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+
+use crate::sys::time::sleep;
 
 /// Connects to whichever address of a host name responds first. `earlier` is the number of previous
 /// dials. Each dial starts one address further down the list, because the first address may belong
@@ -35,6 +36,7 @@ async fn connect_any(found: Vec<SocketAddr>) -> io::Result<TcpStream> {
             attempts.spawn(TcpStream::connect(next));
         }
         tokio::select! {
+            biased;
             ended = attempts.join_next() => match ended {
                 None => return Err(failed),
                 Some(Ok(Ok(socket))) => return Ok(socket),

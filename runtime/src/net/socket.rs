@@ -10,14 +10,19 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::net::{TcpListener, TcpStream, UdpSocket, UnixListener, UnixStream};
 
 use super::port::stop_listening;
 use super::reach;
+use crate::options::Options;
 use crate::options::address::{UNIX, unix_path};
-use crate::options::transport::{Acceptor, Connection, Pending, Transport};
+use crate::options::transport::{Acceptor, Connection, Pending};
 use crate::sys::panics::{catch, panic_text};
 use crate::sys::platform;
+use crate::sys::world::{
+    self,
+    network::{Endpoint, Listener},
+};
 
 /// One end of a connection.
 pub(crate) enum Socket {
@@ -34,6 +39,13 @@ pub(crate) enum Entrance {
     /// another process may reuse the path after the close.
     Unix(SocketFile, UnixListener),
     Custom(Box<dyn Acceptor>),
+    Simulated(Listener),
+}
+
+/// The socket of the failure detector.
+pub(crate) enum DatagramSocket {
+    Udp(UdpSocket),
+    Simulated(Endpoint),
 }
 
 /// The file of a listening Unix domain socket. Dropping it removes the file.
@@ -45,10 +57,14 @@ impl Socket {
     pub(crate) async fn connect(
         address: &str,
         earlier: usize,
-        transport: Option<&dyn Transport>,
+        options: &Options,
     ) -> io::Result<Self> {
-        if let Some(transport) = transport {
+        if let Some(transport) = &options.transport {
             return guarded(|| transport.connect(address)).await.map(Self::Custom);
+        }
+        if let Some(lane) = world::current_lane() {
+            let stream = lane.connect(address, options.keys.is_none()).await?;
+            return Ok(Self::Custom(Box::new(stream)));
         }
         match unix_path(address) {
             Some(path) => UnixStream::connect(path).await.map(Self::Unix),
@@ -112,6 +128,10 @@ impl Entrance {
                 let (connection, from) = guarded(|| acceptor.accept()).await?;
                 Ok((Socket::Custom(connection), from))
             }
+            Self::Simulated(listener) => {
+                let (stream, from) = listener.accept().await;
+                Ok((Socket::Custom(Box::new(stream)), from))
+            }
         }
     }
 
@@ -119,8 +139,41 @@ impl Entrance {
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         match self {
             Self::Tcp(listeners) => listeners.first()?.local_addr().ok(),
+            Self::Simulated(listener) => listener.endpoint().address(),
             Self::Unix(..) | Self::Custom(_) => None,
         }
+    }
+}
+
+impl DatagramSocket {
+    pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
+        match self {
+            Self::Udp(socket) => socket.local_addr(),
+            Self::Simulated(port) => port.address().ok_or(io::ErrorKind::Unsupported.into()),
+        }
+    }
+
+    pub(crate) async fn readable(&self) -> io::Result<()> {
+        match self {
+            Self::Udp(socket) => socket.readable().await?,
+            Self::Simulated(port) => port.readable().await,
+        }
+        Ok(())
+    }
+
+    pub(crate) fn try_recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        match self {
+            Self::Udp(socket) => socket.try_recv_from(buffer),
+            Self::Simulated(port) => port.try_recv_from(buffer),
+        }
+    }
+
+    pub(crate) async fn send_to(&self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
+        match self {
+            Self::Udp(socket) => _ = socket.send_to(bytes, to).await?,
+            Self::Simulated(port) => port.send_to(bytes, to),
+        }
+        Ok(())
     }
 }
 
@@ -166,7 +219,7 @@ impl Drop for Entrance {
     fn drop(&mut self) {
         match self {
             Self::Tcp(listeners) => listeners.iter().for_each(stop_listening),
-            Self::Unix(..) | Self::Custom(_) => {}
+            Self::Unix(..) | Self::Custom(_) | Self::Simulated(_) => {}
         }
     }
 }

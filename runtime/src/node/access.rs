@@ -63,8 +63,7 @@ impl Shared {
     pub(super) async fn outdated(&self, peer: &Peer) -> End {
         let (Some(keys), Some(proof)) = (&self.keys, &peer.proof) else { return pending().await };
         let ends = |keys: &Keys| keys.revokes(proof) || keys.right() != peer.own_right;
-        let is_revoked =
-            keys.subscribe().wait_for(ends).await.is_ok_and(|keys| keys.revokes(proof));
+        let is_revoked = keys.until(|keys| ends(keys).then(|| keys.revokes(proof))).await;
         if is_revoked { End::Unsecured(Fault::revoked()) } else { End::Dropped }
     }
 
@@ -93,7 +92,7 @@ impl Shared {
     pub(crate) fn set_keys(&self, keys: &Keys) {
         self.set_right(keys.right());
         if let Some(in_use) = &self.keys {
-            in_use.send_replace(keys.clone());
+            in_use.set(keys.clone());
         }
         let (Some(datagrams), Some(seals)) = (self.datagrams.get(), keys.datagram()) else {
             return;

@@ -150,7 +150,7 @@ impl DiskState {
             if body != FOLLOW.as_bytes() {
                 store.compact();
             }
-            tokio::time::sleep(PROGRESS_PAUSE).await;
+            crate::sys::time::sleep(PROGRESS_PAUSE).await;
         }
         Self::of(shared).await
     }

@@ -31,7 +31,6 @@ use ring_core::wire::{Decoder, Message};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::time::{sleep, timeout};
 
 use crate::error::explain;
 use crate::net::link::{self, End, Link};
@@ -48,6 +47,7 @@ use crate::shared::rejections::Rejection;
 use crate::sys::fd_limit::{Room, Shares};
 use crate::sys::locks::Mutex;
 use crate::sys::mailbox::Closed;
+use crate::sys::time::{self, sleep, timeout};
 
 /// One member's connections.
 pub(crate) struct Net {
@@ -160,11 +160,12 @@ impl Net {
     pub(crate) fn dial(self: &Arc<Self>, dial: Dial, address: String) {
         let net = Arc::clone(self);
         self.tasks.spawn(async move {
-            let transport = net.shared.options.transport.as_deref();
-            let connecting = Socket::connect(&address, net.count_dial(&address), transport);
+            let options = &net.shared.options;
+            let connecting = Socket::connect(&address, net.count_dial(&address), options);
             let connected = tokio::select! {
-                connected = timeout(net.dial_time, connecting) => connected,
+                biased;
                 () = net.shared.events.is_over() => return,
+                connected = timeout(net.dial_time, connecting) => connected,
             };
             let problem = match connected {
                 Ok(Ok(socket)) if net.room(&socket) == Room::Files => {
@@ -205,7 +206,7 @@ impl Net {
     /// member may still be starting.
     fn note_unreached(&self, address: String, problem: String) {
         tracing::debug!(address, problem, "cannot connect");
-        let now = Instant::now();
+        let now = time::now();
         let mut unreached = self.unreached.lock();
         if unreached.len() >= UNREACHED_MAX {
             unreached.clear();
@@ -240,8 +241,9 @@ impl Net {
         let securing =
             async { if dialled { keys.dial(socket).await } else { keys.accept(socket).await } };
         let secured = tokio::select! {
-            secured = timeout(self.dial_time, securing) => secured,
+            biased;
             () = self.shared.events.is_over() => return None,
+            secured = timeout(self.dial_time, securing) => secured,
         };
         let failed = match secured {
             // A revocation list may have arrived since the handshake began.
@@ -351,12 +353,14 @@ where
     let conn = link.conn();
     link.open(to);
     let mut writer = tokio::spawn(write(Arc::clone(link)));
+    // Reading comes last, so that a peer that keeps sending cannot keep the connection open.
     let end = tokio::select! {
-        end = read(shared, link, &mut from, peer) => end,
+        biased;
         end = &mut writer => end.unwrap_or(End::Dropped),
         () = link.over() => End::Dropped,
         end = confirm(shared, link) => end,
         end = shared.outdated(peer) => end,
+        end = read(shared, link, &mut from, peer) => end,
     };
     link.kill();
     writer.abort();
@@ -427,7 +431,7 @@ impl Shared {
             // Record the rejection first: `refused` wakes a client that waits in `open`, and that
             // client then reads the rejection.
             let rejection = Rejection::of_fault(fault, why.clone());
-            self.rejections.record(Instant::now(), &peer.address, rejection);
+            self.rejections.record(time::now(), &peer.address, rejection);
             self.events.refused(&format!("{}: {why}", peer.address));
         }
         let Some(before) = self.events.notice(peer.source(), what) else {
@@ -445,7 +449,7 @@ impl Shared {
             return self.events.met_itself(&format!("{address}: {why}"));
         }
         self.events.refused(&format!("{address}: {why}"));
-        self.rejections.record(std::time::Instant::now(), address, reason.into());
+        self.rejections.record(time::now(), address, reason.into());
         if self.events.notice(NoticeSource::At(address.to_owned()), why.clone()).is_some() {
             tracing::warn!(address, "refused: {why}");
             if matches!(reason, Refusal::Cluster { .. }) && self.options.expect.is_some() {

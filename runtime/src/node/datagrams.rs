@@ -6,28 +6,29 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
-use tokio::time::sleep;
 
+use crate::net::DatagramSocket;
 use crate::net::udp::{Addressed, Datagrams};
 use crate::security::datagram::DATAGRAM_BYTES_MAX;
 use crate::shared::Shared;
 use crate::shared::inbox::Item;
 use crate::sys::mailbox::Closed;
+use crate::sys::time::sleep;
 
 /// Receives datagrams until the node stops.
 pub(super) async fn receive(
     datagrams: Arc<Datagrams>,
     shared: Arc<Shared>,
-    socket: Arc<UdpSocket>,
+    socket: Arc<DatagramSocket>,
 ) {
     let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
     let mut over = pin!(shared.events.is_over());
     loop {
         let ready = tokio::select! {
-            ready = socket.readable() => ready,
+            biased;
             () = &mut over => return,
+            ready = socket.readable() => ready,
         };
         if let Err(error) = ready {
             shared.cannot("cannot receive datagrams", &error);
@@ -66,7 +67,7 @@ fn hand_over(shared: &Shared, batch: Vec<Addressed>) -> Result<(), Closed> {
 /// be dropped. `scope` is the scope id of this node's address, if the address is link-local.
 pub(super) async fn transmit(
     datagrams: Arc<Datagrams>,
-    socket: Arc<UdpSocket>,
+    socket: Arc<DatagramSocket>,
     scope: u32,
     mut outgoing: mpsc::Receiver<Addressed>,
     alive: mpsc::Sender<()>,

@@ -3,7 +3,7 @@
 
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ring_core::call::Failure;
 use ring_core::registry::Registered;
@@ -18,6 +18,7 @@ use crate::shared::Shared;
 use crate::shared::inbox::Item;
 use crate::shared::rejections::Kind;
 use crate::sys::mailbox::Closed;
+use crate::sys::time;
 
 /// Explains errors using the current state of a node's connections. Cheap to clone. It does not
 /// keep the node running.
@@ -107,9 +108,9 @@ impl Shared {
             | Error::Incomplete(_)
             | Error::Denied(_) => format!("{operation}: {}", self.explain(error)),
         };
+        self.lane.get().into_iter().for_each(|lane| lane.record_failure(&text));
         let notices = if is_warning { &self.call_warnings } else { &self.call_details };
-        let Some(suppressed) =
-            notices.admit(Instant::now(), NoticeSource::Member(None), text.clone())
+        let Some(suppressed) = notices.admit(time::now(), NoticeSource::Member(None), text.clone())
         else {
             return;
         };
@@ -175,7 +176,7 @@ impl Shared {
         if self.events.connected().iter().any(|peer| !peer.is_client()) {
             return None;
         }
-        let rejections = self.rejections.recent(Instant::now());
+        let rejections = self.rejections.recent(time::now());
         let first = rejections.iter().min_by_key(|(_, first)| first.kind == Kind::Handshake);
         let Some((address, rejection)) = first else {
             return self.options.client.then_some(Cause { summary: UNREACHABLE, detail: None });
@@ -194,7 +195,7 @@ impl Shared {
 
     /// Whether another cluster answers at the addresses of a majority of the members.
     fn is_replaced(&self) -> bool {
-        let (members, rejections) = (self.registered(), self.rejections.recent(Instant::now()));
+        let (members, rejections) = (self.registered(), self.rejections.recent(time::now()));
         let replaced = members.iter().filter_map(|member| rejections.get(&member.address));
         replaced.filter(|rejection| rejection.kind == Kind::OtherCluster).count() * 2
             > members.len()

@@ -38,6 +38,7 @@ use crate::shared::inbox::{Core, Item, Next};
 use crate::shared::tracks::Tracks;
 use crate::sys::mailbox::{Mailbox, Taken};
 use crate::sys::panics::panic_text;
+use crate::sys::time;
 use crate::wal::WalTask;
 
 /// Core's state machine, together with the `Host` that carries out its outputs.
@@ -142,10 +143,10 @@ impl Engine {
     }
 
     /// Runs on the core thread until the node closes or halts. A panic halts only this node.
-    pub(crate) fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let shared = Arc::clone(&self.world.shared);
         self.guarded(Self::turn);
-        shared.inbox.serve(Box::new(self));
+        shared.inbox.serve(Box::new(self)).await;
     }
 
     fn guarded(&mut self, act: impl FnOnce(&mut Self)) {
@@ -344,9 +345,7 @@ impl Core for Engine {
             let is_due = wakeup.is_some_and(|at| at <= now);
             if taken == Taken::Late && !is_due && self.world.next.is_empty() {
                 self.alarm = wakeup;
-                return Next::Wait(
-                    wakeup.map(|at| std::time::Instant::now() + at.since(now).min(LONGEST_WAIT)),
-                );
+                return Next::Wait(wakeup.map(|at| time::now() + at.since(now).min(LONGEST_WAIT)));
             }
             self.guarded(Self::turn);
         }
@@ -508,6 +507,12 @@ impl Host {
         }
         if let Event::LeaderChanged { leader: Some(_), .. } = event {
             self.shared.meters.leader_changes.fetch_add(1, Ordering::Relaxed);
+        }
+        if let (Event::LeaderChanged { group, term, leader }, Some(lane)) =
+            (&event, self.shared.lane.get())
+        {
+            let leads = leader.as_ref() == self.shared.me.get();
+            lane.record_leadership(*group, leads.then_some(*term));
         }
         if let Event::Up { genesis } = &event
             && let Some(datagrams) = self.shared.datagrams.get()

@@ -16,11 +16,11 @@ use ring_core::node::Unready;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
 
 use super::metrics::scrape;
 use crate::shared::Shared;
 use crate::sys::fd_limit::{Room, Shares};
+use crate::sys::time::{sleep, timeout};
 
 /// A resource that answers `GET` and `HEAD`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Metrics: a snapshot, and the Prometheus text format.
 
 use std::fmt::{Display, Write as _};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use ring_core::call::Failure;
 use ring_core::config::{LIMITS, Limit, Unit};
@@ -25,6 +25,7 @@ use crate::shared::Shared;
 use crate::shared::calls::CallCounts;
 use crate::shared::inbox::Item;
 use crate::shared::meters::Histogram;
+use crate::sys::clock::Clock;
 use crate::sys::coop::on_any_executor;
 
 /// A consistent snapshot of a node's metrics. Counters start at zero when the node starts.
@@ -271,7 +272,7 @@ impl Metrics {
         text.gauge("ring_procs_lag_records_max", "Records not acked, worst proc", lag_max);
         text.gauge("ring_procs_pending_records", "Records in open claims", pending);
         text.gauge("ring_procs_retry_records", "Records that wait for a retry", retries);
-        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+        let now = Duration::from_millis(Clock::start().wall_ms());
         let age = oldest_ms.map_or(0, |ms| now.saturating_sub(Duration::from_millis(ms)).as_secs());
         text.gauge("ring_procs_oldest_record_seconds", "Age of the oldest unfinished record", age);
     }

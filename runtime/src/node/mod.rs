@@ -34,7 +34,7 @@ pub(crate) mod view;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ring_core::call::{Action, Failure, Reply};
 use ring_core::error::Refused;
@@ -44,7 +44,7 @@ use ring_core::node::Unready;
 use ring_core::registry::Table;
 use ring_core::wire::message::MemberStatus;
 use tokio::runtime::{self, RuntimeFlavor};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 
 use self::metrics::{Metrics, measure};
 use self::starting::Starting;
@@ -61,6 +61,7 @@ use crate::shared::events::{Events, Listener, Phase};
 use crate::shared::inbox::Item;
 use crate::sys::coop::on_any_executor;
 use crate::sys::locks::Mutex;
+use crate::sys::time;
 
 /// A member of a cluster, or a client of one, in this process. Cheap to clone.
 ///
@@ -338,15 +339,11 @@ impl Node {
     /// Resolves with the cause if the node halts because it cannot continue safely. Otherwise it
     /// never resolves.
     pub async fn halted(&self) -> Halt {
-        let mut phase = self.inner.shared.events.phase();
-        loop {
-            if let Phase::Halted(halt) = &*phase.borrow_and_update() {
-                return halt.clone();
-            }
-            if phase.changed().await.is_err() {
-                std::future::pending::<()>().await;
-            }
-        }
+        let halt = |phase: &Phase| match phase {
+            Phase::Halted(halt) => Some(halt.clone()),
+            Phase::Opening { .. } | Phase::Up | Phase::Closed => None,
+        };
+        self.inner.shared.events.phase().until(halt).await
     }
 
     /// Shuts down the node, for all clones of this handle.
@@ -399,18 +396,20 @@ impl Node {
 
     async fn wait_until_up(&self) -> Result<(), OpenError> {
         let shared = &self.inner.shared;
-        let up = reached(shared.events.phase());
+        let up = shared.events.phase().until(open_result);
         if !shared.options.client {
             return up.await;
         }
         let late = self.inner.alarm(shared.options.deadline);
         let given_up = async {
             tokio::select! {
+                biased;
                 () = late => {}
                 () = secret_mismatch(shared), if shared.options.secret.is_some() => {}
             }
         };
         tokio::select! {
+            biased;
             done = up => done?,
             () = given_up => {
                 let refused = match &*shared.events.phase().borrow() {
@@ -443,23 +442,18 @@ impl Node {
 /// this client. Unlike TLS keys, these settings cannot change while a node runs, so the client can
 /// fail without waiting for its deadline.
 async fn secret_mismatch(shared: &Shared) {
-    let mut phase = shared.events.phase();
-    while !shared.rejections.are_all_foreign(Instant::now(), &shared.options.join) {
-        if phase.changed().await.is_err() {
-            std::future::pending::<()>().await;
-        }
-    }
+    // Each rejection also changes the phase.
+    let is_foreign = || shared.rejections.are_all_foreign(time::now(), &shared.options.join);
+    shared.events.phase().until(|_| is_foreign().then_some(())).await;
 }
 
-async fn reached(mut phase: watch::Receiver<Phase>) -> Result<(), OpenError> {
-    loop {
-        match &*phase.borrow_and_update() {
-            Phase::Opening { .. } => {}
-            Phase::Up => return Ok(()),
-            Phase::Halted(halt) => return Err(OpenError::Halted(halt.clone())),
-            Phase::Closed => return Err(OpenError::Closed),
-        }
-        phase.changed().await.map_err(|_| OpenError::Closed)?;
+/// The result of opening, once a node has left the phase `Opening`.
+fn open_result(phase: &Phase) -> Option<Result<(), OpenError>> {
+    match phase {
+        Phase::Opening { .. } => None,
+        Phase::Up => Some(Ok(())),
+        Phase::Halted(halt) => Some(Err(OpenError::Halted(halt.clone()))),
+        Phase::Closed => Some(Err(OpenError::Closed)),
     }
 }
 
@@ -473,6 +467,7 @@ impl Inner {
     /// `block_on`, so the node's handler runtime is used in its place.
     pub(crate) fn executor(&self) -> Option<runtime::Handle> {
         match runtime::Handle::try_current() {
+            Ok(lane) if self.shared.lane.get().is_some() => Some(lane),
             Ok(callers) if callers.runtime_flavor() == RuntimeFlavor::CurrentThread => {
                 self.threads.lock().as_ref().and_then(Threads::handlers)
             }
@@ -491,7 +486,7 @@ impl Inner {
         let (ring, rung) = oneshot::channel();
         if let Some(threads) = &*self.threads.lock() {
             threads.spawn(async move {
-                tokio::time::sleep(after).await;
+                time::sleep(after).await;
                 let _: Result<(), ()> = ring.send(());
             });
         }

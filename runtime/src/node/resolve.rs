@@ -9,7 +9,6 @@ use std::time::Duration;
 use ring_core::Node;
 use tokio::net::lookup_host;
 use tokio::sync::oneshot;
-use tokio::time::sleep;
 
 use super::connection::Net;
 use crate::net::listen::{gossip_address_among, is_heard_at};
@@ -18,6 +17,7 @@ use crate::security::NoticeSource;
 use crate::shared::Shared;
 use crate::shared::inbox::Item;
 use crate::shared::resolved::Resolved;
+use crate::sys::time::sleep;
 
 impl Net {
     /// Starts the lookups. Call this before core processes its first input. `gossip` holds the UDP
@@ -28,6 +28,9 @@ impl Net {
         gossip: Option<(SocketAddr, SocketAddr)>,
     ) {
         let (shared, options) = (&self.shared, &self.shared.options);
+        if shared.lane.get().is_some() {
+            return; // The name of a simulated host has one address, which never changes.
+        }
         let bootstraps = options.expect.is_some() && options.transport.is_none();
         for name in options.join.iter().filter(|name| bootstraps && is_host_name(name)) {
             node.on_resolved(shared.clock.now(), name, &[]);

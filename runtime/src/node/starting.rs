@@ -12,6 +12,7 @@ use crate::shared::events::Listener;
 use crate::sys::coop::on_any_executor;
 use crate::sys::locks::Mutex;
 use crate::sys::node_thread::is_node_thread;
+use crate::sys::world;
 
 /// A startup in progress. As with a [`Node`], dropping it stops the node and waits for the node's
 /// threads.
@@ -31,8 +32,12 @@ impl Starting {
             drop(done.send(Node::start(options, listener)));
             drop(running);
         };
-        let builder = std::thread::Builder::new().name("ring-open".into());
-        builder.spawn(start).map_err(OpenError::System)?;
+        if world::is_active() {
+            start();
+        } else {
+            let builder = std::thread::Builder::new().name("ring-open".into());
+            builder.spawn(start).map_err(OpenError::System)?;
+        }
         Ok(Self { result, thread: Mutex::new(thread) })
     }
 

@@ -162,8 +162,10 @@ impl Node {
     /// Runs a task on the node's own threads. The task is dropped when the node stops, or
     /// immediately if it has already stopped.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        if let Some(executor) = self.inner.own_executor() {
-            executor.spawn(task);
+        match (self.inner.own_executor(), self.inner.shared.lane.get()) {
+            (Some(_), Some(lane)) => lane.spawn(task),
+            (Some(executor), None) => drop(executor.spawn(task)),
+            (None, _) => {}
         }
     }
 

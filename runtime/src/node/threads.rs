@@ -1,9 +1,12 @@
-//! Startup and shutdown of a node's threads.
+//! Startup and shutdown of a node's threads. On a simulated host they are tasks of one lane.
+
+mod simulated;
 
 use std::io;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak, mpsc};
 use std::thread::JoinHandle;
@@ -13,9 +16,7 @@ use ring_core::Config;
 use ring_core::node::{Node, Restored};
 use ring_core::shard::Worker;
 use ring_core::shard::task::StoreTask;
-use ring_core::store::MemoryStore;
-use tokio::net::UdpSocket;
-use tokio::runtime::Runtime;
+use tokio::runtime::{Handle, Runtime};
 use tokio::task::AbortHandle;
 use tracing::field::display;
 
@@ -29,19 +30,21 @@ use crate::data_dir::{Directory, Segments};
 use crate::error::OpenError;
 use crate::logger::{self, Logger};
 use crate::net::listen::{Listeners, listen};
-use crate::net::{Datagrams, Entrance, Port};
+use crate::net::{DatagramSocket, Datagrams, Entrance, Port};
 use crate::options::preflight::{check_options, fits, has_store, warn_of_surroundings};
 use crate::options::{Data, Options};
 use crate::request::{RequestHost, Requests};
 use crate::security::{Keys, follow};
 use crate::shared::Shared;
 use crate::shared::events::{Events, Listener};
-use crate::store::{self, DiskStore, Upkept, store_error};
+use crate::store::{self, DiskStore, Upkept, VolumeStore, store_error};
 use crate::sys::fd_retry::FdRetry;
 use crate::sys::locks::Mutex;
 use crate::sys::mailbox::Mailbox;
 use crate::sys::node_thread::{is_node_thread, mark_node_thread};
 use crate::sys::panics::panic_text;
+use crate::sys::time::{self, block, disconnected};
+use crate::sys::world;
 use crate::wal::{self, Files, WalTask, Writer};
 
 /// A node's threads and resources. Dropping it stops the node immediately.
@@ -55,6 +58,7 @@ pub(crate) struct Threads {
     gone: mpsc::Receiver<()>,
     /// Joined at shutdown, so that no thread outlives the node.
     handles: Mutex<Vec<JoinHandle<()>>>,
+    /// `None` on a simulated host, and after the shutdown.
     sockets: Option<Runtime>,
     /// Runs the request handlers that were registered from a current-thread runtime. Created on
     /// first use.
@@ -70,14 +74,14 @@ pub(crate) struct Threads {
     directory: Option<Directory>,
 }
 
-/// The recovered state, and the closures that the WAL and store threads will run.
+/// The recovered state, and the bodies of the WAL and store threads.
 struct Prepared {
     restored: Restored,
     log: Option<Body>,
     store: Body,
 }
 
-type Body = Box<dyn FnOnce() + Send>;
+type Body = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// A started node's shared state, threads and listening address.
 type Started = (Arc<Shared>, Threads, Option<SocketAddr>);
@@ -95,19 +99,16 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
     warn_of_surroundings(options);
     // Validate the configuration before touching any resource.
     let _probe = Node::new(options.config(None), Restored::default(), 0, shared.clock.now())?;
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let sockets = runtime("ring-net", (cores / 2).clamp(1, 4), &shared.logger)?;
-    let Listeners { entrance, datagrams, scraped } = sockets.block_on(listen(options))?;
+    let (sockets, executor, Listeners { entrance, datagrams, scraped }) = bind(&shared)?;
     let address = entrance.as_ref().and_then(Entrance::address);
     let mut config = options.config(address.map(|address| address.port()));
     shared.advertised.get_or_init(|| config.address.clone());
     config.gossip = datagrams.as_ref().map(|(_, address)| *address);
     let directory = match &options.data {
-        Data::Dir(path) if !options.client => Some(Directory::open(path)?),
+        Data::Dir(path) if !options.client && sockets.is_some() => Some(Directory::open(path)?),
         Data::Dir(_) | Data::Memory => None,
     };
-    let (net, connections) =
-        Net::new(Arc::clone(&shared), sockets.handle().clone(), config.members.len());
+    let (net, connections) = Net::new(Arc::clone(&shared), executor.clone(), config.members.len());
 
     let (running, gone) = mpsc::channel();
     let mut threads = Threads {
@@ -118,7 +119,7 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
         running: Some(running),
         gone,
         handles: Mutex::default(),
-        sockets: Some(sockets),
+        sockets,
         handlers: OnceLock::new(),
         listening: None,
         connections,
@@ -139,9 +140,10 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
         }
         threads.spawn(http::serve(scraped, Arc::downgrade(&shared)));
     }
-    let Prepared { restored, log, store } = match &threads.directory {
-        Some(directory) => threads.prepare_disk(directory)?,
-        None => threads.prepare_memory()?,
+    let Prepared { restored, log, store } = match (&threads.directory, shared.lane.get()) {
+        (Some(directory), _) => threads.prepare_disk(directory)?,
+        (None, Some(lane)) => threads.prepare_simulated(lane)?,
+        (None, None) => threads.prepare_memory(VolumeStore::new(None))?,
     };
     let mut node = new_core(config, restored, &shared)?;
     shared.me.get_or_init(|| node.view().me());
@@ -161,17 +163,27 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
         threads.begin("ring-log", log)?;
     }
     threads.begin("ring-store", store)?;
-    threads.begin("ring-core", Box::new(move || engine.run()))?;
-    if let (Some(entrance), Some(sockets)) = (entrance, &threads.sockets) {
-        threads.listening = Some(sockets.spawn(net.listen(entrance)).abort_handle());
-    }
+    threads.begin("ring-core", Box::pin(engine.run()))?;
+    threads.listening = entrance.map(|it| executor.spawn(net.listen(it)).abort_handle());
     threads.spawn(watch_core(Arc::downgrade(&shared), Arc::downgrade(&threads.requests)));
     log_start(&shared.options, address);
     Ok((shared, threads, address))
 }
 
+/// Starts the runtime that serves the sockets, or the node's lane, and binds the sockets.
+fn bind(shared: &Arc<Shared>) -> Result<(Option<Runtime>, Handle, Listeners), OpenError> {
+    if let Some(process) = world::current() {
+        return simulated::bind(&process, shared).map(|(lane, bound)| (None, lane, bound));
+    }
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let sockets = runtime("ring-net", (cores / 2).clamp(1, 4), &shared.logger)?;
+    let (executor, bound) = (sockets.handle().clone(), sockets.block_on(listen(&shared.options))?);
+    Ok((Some(sockets), executor, bound))
+}
+
 fn new_core(config: Config, restored: Restored, shared: &Shared) -> Result<Node, OpenError> {
-    let seed = getrandom::u64().map_err(|e| OpenError::System(io::Error::other(e)))?;
+    let seed = shared.lane.get().map_or_else(getrandom::u64, |lane| Ok(lane.process.random()));
+    let seed = seed.map_err(|e| OpenError::System(io::Error::other(e)))?;
     let mut node = Node::new(config, restored, seed, shared.clock.now())?;
     // Make core (the protocol state machine) deliver every request to the runtime. The runtime
     // rejects those that have no handler.
@@ -225,8 +237,8 @@ impl Threads {
         let (appends, shared) = (Arc::clone(&self.appends), Arc::clone(&self.shared));
         Ok(Prepared {
             restored: Restored { log, store: states, closed, forgotten },
-            log: Some(Box::new(move || {
-                if wal::run(Writer::new(files), &appends, &shared)
+            log: Some(Box::pin(async move {
+                if wal::run(Writer::new(files), &appends, &shared).await
                     && shared.is_sure.load(Ordering::Acquire)
                     && let Err(error) = clean_shutdown::mark(&root, &dir)
                 {
@@ -240,10 +252,10 @@ impl Threads {
         })
     }
 
-    fn prepare_memory(&self) -> Result<Prepared, OpenError> {
+    fn prepare_memory(&self, store: VolumeStore) -> Result<Prepared, OpenError> {
         let limits = &self.shared.options.limits;
         let place = PathBuf::from("memory");
-        let worker = Worker::new(MemoryStore::new(), limits);
+        let worker = Worker::new(store, limits);
         let (worker, store) = worker.map_err(store_error(&place))?;
         Ok(Prepared {
             restored: Restored { store, ..Restored::default() },
@@ -257,11 +269,11 @@ impl Threads {
         S::Snapshot: Send,
     {
         let (tasks, shared) = (Arc::clone(&self.tasks), Arc::clone(&self.shared));
-        Box::new(move || store::run(worker, &place, &tasks, &shared))
+        Box::pin(async move { store::run(worker, &place, &tasks, &shared).await })
     }
 
     /// Starts the tasks that receive and send datagrams.
-    fn carry_datagrams(&self, (socket, scope): (UdpSocket, u32), node: &Node, net: &Net) {
+    fn carry_datagrams(&self, (socket, scope): (DatagramSocket, u32), node: &Node, net: &Net) {
         let (shared, socket) = (&self.shared, Arc::new(socket));
         let keys = shared.options.keys.as_ref().and_then(Keys::datagram);
         let (me, boot) = (node.view().me(), node.view().boot());
@@ -274,7 +286,7 @@ impl Threads {
 
     /// Reloads the key files now and whenever they change. Call this before the first connection.
     fn follow_keys(&self) {
-        if let Some(keys) = &self.shared.options.keys {
+        if let (Some(keys), Some(_)) = (&self.shared.options.keys, &self.sockets) {
             let shared = Arc::clone(&self.shared);
             self.spawn(follow(keys.clone(), move |keys| shared.set_keys(keys)));
         }
@@ -282,10 +294,17 @@ impl Threads {
 
     fn begin(&self, name: &str, body: Body) -> Result<(), OpenError> {
         let (running, logger) = (self.running.clone(), self.shared.logger.clone());
+        if let Some(lane) = self.shared.lane.get() {
+            lane.spawn(async move {
+                body.await;
+                drop(running);
+            });
+            return Ok(());
+        }
         let thread = std::thread::Builder::new().name(name.into());
         let started = thread.spawn(move || {
             mark_node_thread();
-            logger.run(body);
+            logger.run(|| block(body));
             drop(running);
         });
         self.handles.lock().push(started.map_err(OpenError::System)?);
@@ -293,12 +312,13 @@ impl Threads {
     }
 
     /// The runtime that serves the sockets.
-    pub(crate) fn executor(&self) -> Option<tokio::runtime::Handle> {
-        self.sockets.as_ref().map(|sockets| sockets.handle().clone())
+    pub(crate) fn executor(&self) -> Option<Handle> {
+        let lane = || self.shared.lane.get().map(|lane| &lane.handle);
+        self.sockets.as_ref().map(Runtime::handle).or_else(lane).cloned()
     }
 
     /// Returns the runtime in `handlers`, or `None` if that runtime cannot start.
-    pub(crate) fn handlers(&self) -> Option<tokio::runtime::Handle> {
+    pub(crate) fn handlers(&self) -> Option<Handle> {
         if self.handlers.get().is_none() {
             let made = runtime("ring-handler", 1, &self.shared.logger);
             // The lock around `Threads` excludes concurrent callers.
@@ -323,6 +343,8 @@ impl Threads {
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         if let Some(sockets) = &self.sockets {
             sockets.spawn(task);
+        } else if let Some(lane) = self.shared.lane.get() {
+            lane.spawn(task);
         }
     }
 
@@ -335,6 +357,13 @@ impl Threads {
         // the watches that are waiting on it.
         if self.shared.options.client && !self.shared.calls.may_hold() {
             self.shared.inbox.close();
+        }
+        if let Some(lane) = self.shared.lane.get().cloned() {
+            return lane.spawn(async move {
+                let gone = self.shut_logged(true).await;
+                drop(self);
+                done(gone);
+            });
         }
         let thread = std::thread::Builder::new().name("ring-stop".into());
         // If the thread cannot start, dropping the closure stops the node.
@@ -349,6 +378,9 @@ impl Threads {
     pub(crate) fn stop(mut self) {
         self.shared.seal();
         self.shared.inbox.close();
+        if self.shared.lane.get().is_some() {
+            return drop(self);
+        }
         let (done, stopped) = mpsc::channel();
         let thread = std::thread::Builder::new().name("ring-stop".into());
         let started = thread.spawn(move || {
@@ -373,12 +405,17 @@ impl Threads {
     }
 
     fn shut(&mut self, in_order: bool) -> bool {
+        if let Some(lane) = self.shared.lane.get() {
+            self.shared.set_stopping();
+            lane.end();
+            return true;
+        }
         let logger = self.shared.logger.clone();
-        logger.run(|| self.shut_logged(in_order))
+        logger.run(|| block(self.shut_logged(in_order)))
     }
 
     /// Waits for the threads and then the connections. Returns whether the threads have exited.
-    fn shut_logged(&mut self, in_order: bool) -> bool {
+    async fn shut_logged(&mut self, in_order: bool) -> bool {
         let Some(running) = self.running.take() else {
             return true;
         };
@@ -386,13 +423,13 @@ impl Threads {
         self.shared.set_stopping();
         if in_order {
             // Running handlers may still need their leases.
-            self.shared.inbox.drain(self.drain_time);
+            self.shared.inbox.drain(self.drain_time).await;
             // Mark the leases as lost before releasing them, so that local holders see the loss
             // before other nodes can acquire the leases.
             self.shared.events.held.lose_all();
-            self.shared.calls.release_all();
-            self.shared.inbox.resign();
-            self.shared.inbox.end_waits();
+            self.shared.calls.release_all().await;
+            self.shared.inbox.resign().await;
+            self.shared.inbox.end_waits().await;
         } else {
             self.shared.seal();
         }
@@ -402,7 +439,7 @@ impl Threads {
         }
         // The core thread closes the mailboxes after queuing its last tasks, but that thread may
         // never have started.
-        let ended = self.gone.recv_timeout(CORE_TIME) == Err(mpsc::RecvTimeoutError::Disconnected);
+        let ended = disconnected(&mut self.gone, CORE_TIME).await;
         if !ended {
             tracing::error!("a thread of this node does not end; the data directory stays locked");
             std::mem::forget(self.directory.take());
@@ -414,13 +451,16 @@ impl Threads {
         if let Some(handlers) = self.handlers.take() {
             handlers.shutdown_background();
         }
+        if in_order {
+            let connections = self.connections.recv();
+            let wait = async { time::timeout(CONNECTIONS_TIME, connections).await };
+            let _: Result<_, _> = match &self.sockets {
+                Some(sockets) => sockets.block_on(wait),
+                None => wait.await,
+            };
+        }
         if let Some(sockets) = self.sockets.take() {
-            if in_order {
-                let connections = self.connections.recv();
-                let wait = async { tokio::time::timeout(CONNECTIONS_TIME, connections).await };
-                drop(sockets.block_on(wait));
-            }
-            if tokio::runtime::Handle::try_current().is_ok() {
+            if Handle::try_current().is_ok() {
                 sockets.shutdown_background();
             } else {
                 sockets.shutdown_timeout(SOCKETS_TIME);
@@ -476,7 +516,7 @@ async fn watch_core(shared: Weak<Shared>, requests: Weak<Requests>) {
         if is_idle {
             began.notified().await;
         }
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        time::sleep(Duration::from_secs(1)).await;
         let (Some(shared), Some(requests)) = (shared.upgrade(), requests.upgrade()) else {
             return;
         };

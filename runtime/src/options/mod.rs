@@ -15,6 +15,7 @@ use tracing::Dispatch;
 use self::address::{host_without_port, parse_address, unix_path};
 use self::transport::Transport;
 use crate::security::{Keys, Secret};
+use crate::sys::world;
 
 /// The configuration of a node. The defaults give a single-member cluster with its data in
 /// `ring-data`.
@@ -169,6 +170,10 @@ impl Default for Options {
     }
 }
 
+fn process_name() -> String {
+    format!("{}:{}", rustix::system::uname().nodename().to_string_lossy(), std::process::id())
+}
+
 impl Options {
     /// Builds core's configuration. `port` is the port that the member has bound, if any.
     pub(crate) fn config(&self, port: Option<u16>) -> Config {
@@ -223,8 +228,7 @@ impl Options {
     /// Gives an unnamed client a name by which operators can find its process.
     pub(crate) fn with_client_name(mut self) -> Self {
         if self.client && self.name == Config::default().name {
-            let machine = rustix::system::uname();
-            self.name = format!("{}:{}", machine.nodename().to_string_lossy(), std::process::id());
+            self.name = world::current().map_or_else(process_name, |process| process.name());
         }
         self
     }

@@ -1,6 +1,6 @@
 //! The table of this node's outstanding requests.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use ring_core::ids::RequestId;
@@ -75,19 +75,19 @@ impl PendingRequests {
 
     /// Fails overdue requests with an unknown outcome.
     pub(crate) fn fail_overdue(&self, now: Instant) {
-        let late: Vec<(RequestId, Waiting)> =
+        let late: BTreeMap<RequestId, Waiting> =
             self.0.lock().extract_if(|_, waiting| waiting.guard < now).collect();
         if !late.is_empty() {
             tracing::error!(requests = late.len(), "core does not answer: requests cancelled");
         }
-        for (_, waiting) in late {
+        for waiting in late.into_values() {
             let _: Result<(), Answer> = waiting.answer.send(Err(Failure::OutcomeUnknown.into()));
         }
     }
 
     /// Drops the remaining requests after the node has stopped. They never reached core.
     pub(super) fn clear(&self) {
-        let left = std::mem::take(&mut *self.0.lock());
+        let left: BTreeMap<RequestId, Waiting> = self.0.lock().drain().collect();
         drop(left);
     }
 }

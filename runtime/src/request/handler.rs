@@ -1,7 +1,7 @@
 //! Request handlers and their input.
 
 use std::any::Any;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::{poll_fn, ready};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -498,7 +498,7 @@ pub(crate) struct Routes {
 
 #[derive(Default)]
 struct Table {
-    by_route: HashMap<String, Handler>,
+    by_route: BTreeMap<String, Handler>,
     rest: Option<Handler>,
 }
 

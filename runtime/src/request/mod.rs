@@ -5,7 +5,7 @@ mod asking;
 mod handler;
 mod host;
 mod launch;
-mod monitoring;
+pub(crate) mod monitoring;
 mod stream;
 
 use std::fmt;

@@ -143,11 +143,11 @@ async fn trace(mut incoming: Incoming) -> Result<Response, HandlerError> {
 /// Writes the traced keys to the stream until its reader is gone.
 async fn trace_to(trace: &Trace, mut keys: StreamWriter) {
     let mut from = trace.lines(0).1;
-    let mut ticks = tokio::time::interval(EVERY);
     loop {
         tokio::select! {
-            _ = ticks.tick() => {}
+            biased;
             _ = keys.broken() => return,
+            () = crate::sys::time::sleep(EVERY) => {}
         }
         let (lines, next) = trace.lines(from);
         from = next;
@@ -158,7 +158,7 @@ async fn trace_to(trace: &Trace, mut keys: StreamWriter) {
 }
 
 /// Quotes text as a JSON string.
-fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     let mut quoted = String::from('"');
     for char in text.chars() {
         match char {

@@ -27,6 +27,7 @@ use crate::sys::clock::Clock;
 use crate::sys::coop::on_any_executor;
 use crate::sys::locks::Mutex;
 use crate::sys::mailbox::Closed;
+use crate::sys::time::disconnected;
 
 /// One node's table of calls in flight, and the submission of new calls to core (the protocol state
 /// machine).
@@ -148,7 +149,7 @@ impl Calls {
         action: Action,
         deadline: Duration,
     ) -> Result<Reply, Error> {
-        let (clock, (sender, mut answer)) = (self.clock, oneshot::channel());
+        let (clock, (sender, mut answer)) = (self.clock.clone(), oneshot::channel());
         let done: Completion = Box::new(move |_, result| {
             let has_time = matches!(result, Ok(Reply::Local { .. } | Reply::Ttl(_)));
             drop(sender.send((result, has_time.then(|| clock.instant()))));
@@ -180,7 +181,7 @@ impl Calls {
         });
         let (result, at) = on_any_executor(answer).await.map_err(|_| Refused::Halted)?;
         // The caller's task may run long after the result has arrived.
-        match (result, at.map(|at| clock.instant().since(at))) {
+        match (result, at.map(|at| self.clock.instant().since(at))) {
             (Ok(Reply::Local { found, age }), Some(waited)) => {
                 Ok(Reply::Local { found, age: age.map(|age| age.saturating_add(waited)) })
             }
@@ -284,11 +285,11 @@ impl Calls {
 
     /// Releases all of the node's leases and claims, so that waiters need not wait for their
     /// expiry. Blocks briefly, or longer if no majority is reachable.
-    pub(crate) fn release_all(&self) {
+    pub(crate) async fn release_all(&self) {
         if !self.may_hold() {
             return;
         }
-        let (done, given) = mpsc::channel::<()>();
+        let (done, mut given) = mpsc::channel::<()>();
         for action in
             [Action::Semaphore(SemaphoreAction::ReleaseAll), Action::Topic(TopicAction::Close)]
         {
@@ -297,7 +298,7 @@ impl Calls {
         }
         drop(done);
         // The channel closes when both release calls have ended.
-        let _: Result<(), mpsc::RecvTimeoutError> = given.recv_timeout(RELEASE_TIMEOUT * 2);
+        disconnected(&mut given, RELEASE_TIMEOUT * 2).await;
     }
 
     /// Detaches the caller from a call that is still running in core. Returns the completion and
@@ -403,8 +404,9 @@ impl Calls {
     pub(crate) fn fail_overdue(&self, checked: Instant) {
         let now = self.clock.instant();
         let mut table = self.table.lock();
-        let late: Vec<(RequestId, Waiting)> =
+        let mut late: Vec<(RequestId, Waiting)> =
             table.waiting.extract_if(|_, waiting| waiting.guard < checked).collect();
+        late.sort_unstable_by_key(|(request, _)| *request);
         table.failed += len_u64(late.len());
         for (_, waiting) in &late {
             table.on_ended(waiting, now);

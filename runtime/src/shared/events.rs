@@ -5,14 +5,13 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
 
 use ring_core::event::{Event, Halt, Peer};
 use ring_core::ids::MemberId;
 use ring_core::registry::Table;
 use ring_core::registry::genesis::Genesis;
 use ring_core::ring::Placement;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::broadcast;
 
 use super::leases;
 use crate::error::explain;
@@ -20,6 +19,8 @@ use crate::logger::log_event;
 use crate::security::{NoticeSource, Notices};
 use crate::sys::coop::on_any_executor;
 use crate::sys::locks::{Mutex, MutexGuard};
+use crate::sys::time;
+use crate::sys::watched::Watched;
 
 /// Publishes events and maintains the node's view of the cluster, which is derived from the events.
 pub(crate) struct Publisher {
@@ -27,7 +28,7 @@ pub(crate) struct Publisher {
     listeners: Mutex<Option<broadcast::Sender<Event>>>,
     /// Suppresses repeated log output.
     notices: Notices,
-    phase: watch::Sender<Phase>,
+    phase: Watched<Phase>,
     /// The cluster's bootstrap record, set when the node is up.
     genesis: OnceLock<Genesis>,
     /// The latest registry table: the members and the placement of shards.
@@ -63,7 +64,7 @@ impl Publisher {
         Self {
             listeners: Mutex::new(Some(broadcast::Sender::new(EVENTS))),
             notices: Notices::default(),
-            phase: watch::Sender::new(Phase::Opening { refused: None }),
+            phase: Watched::new(Phase::Opening { refused: None }),
             genesis: OnceLock::new(),
             table: Mutex::new(None),
             replication: Mutex::new(None),
@@ -113,7 +114,7 @@ impl Publisher {
         source: NoticeSource,
         what: impl Into<Cow<'static, str>>,
     ) -> Option<u64> {
-        self.notices.admit(Instant::now(), source, what)
+        self.notices.admit(time::now(), source, what)
     }
 
     /// A member's name, or its id if the name is unknown.
@@ -222,19 +223,14 @@ impl Publisher {
         self.is_ready.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn phase(&self) -> watch::Receiver<Phase> {
-        self.phase.subscribe()
+    pub(crate) fn phase(&self) -> &Watched<Phase> {
+        &self.phase
     }
 
     /// Resolves when the node has halted or closed.
     pub(crate) async fn is_over(&self) {
-        let mut phase = self.phase();
-        let over = |phase: &Phase| match phase {
-            Phase::Opening { .. } | Phase::Up => false,
-            Phase::Halted(_) | Phase::Closed => true,
-        };
-        // Cannot fail: `self` owns the sender.
-        let _: Result<_, watch::error::RecvError> = phase.wait_for(over).await;
+        let is_over = |phase: &Phase| matches!(phase, Phase::Halted(_) | Phase::Closed);
+        self.phase.until(|phase| is_over(phase).then_some(())).await;
     }
 
     /// Records why this node was rejected by a peer that it dialled. The error of `Node::open`
@@ -251,16 +247,9 @@ impl Publisher {
     }
 
     fn advance(&self, to: Phase) {
-        self.phase.send_if_modified(|phase| {
-            let moves = match (&*phase, &to) {
-                (Phase::Opening { .. }, _) => true,
-                (Phase::Up, Phase::Halted(_) | Phase::Closed) => true,
-                (Phase::Up | Phase::Halted(_) | Phase::Closed, _) => false,
-            };
-            if moves {
-                *phase = to;
-            }
-            moves
+        self.phase.set_if(to, |phase, to| match (phase, to) {
+            (Phase::Opening { .. }, _) | (Phase::Up, Phase::Halted(_) | Phase::Closed) => true,
+            (Phase::Up | Phase::Halted(_) | Phase::Closed, _) => false,
         });
     }
 }

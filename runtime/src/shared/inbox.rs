@@ -46,6 +46,8 @@ use crate::net::udp::Addressed;
 use crate::sys::locks::Mutex;
 use crate::sys::mailbox::{Closed, Mailbox, PushError, Taken};
 use crate::sys::node_thread::as_node_thread;
+use crate::sys::time::disconnected;
+use crate::sys::world::{self, Process};
 
 /// Core's input queue, and core itself behind the core lock.
 pub(crate) struct Inbox {
@@ -58,6 +60,8 @@ pub(crate) struct Inbox {
     asked: AtomicUsize,
     /// The number of incoming requests being handled.
     handling: AtomicUsize,
+    /// The node's process, on a simulated host.
+    process: Option<Process>,
 }
 
 /// An input for core.
@@ -160,6 +164,7 @@ impl Inbox {
             room: Notify::new(),
             asked: AtomicUsize::new(0),
             handling: AtomicUsize::new(0),
+            process: world::current(),
         }
     }
 
@@ -242,29 +247,31 @@ impl Inbox {
     }
 
     /// Runs the core thread's loop until the node stops.
-    pub(crate) fn serve(&self, core: Box<dyn Core>) {
+    pub(crate) async fn serve(&self, core: Box<dyn Core>) {
         *self.core_lock.lock() = Some(core);
-        loop {
-            let mut core_lock = self.core_lock.lock();
-            let core = core_lock.as_mut().expect("only the core thread removes core");
-            match core.work() {
-                Next::Wait(until) => {
-                    drop(core_lock);
-                    // Check the inbox only after releasing the lock, as `is_waited_for` does.
-                    fence(Ordering::SeqCst);
-                    self.items.wait(until);
-                }
-                Next::End => {
-                    let core = core_lock.take();
-                    drop(core_lock);
-                    return core.into_iter().for_each(|core| core.end());
-                }
-            }
+        while let Next::Wait(until) = self.work() {
+            // Check the inbox only after releasing the lock, as `is_waited_for` does.
+            fence(Ordering::SeqCst);
+            self.items.idle(until).await;
         }
+    }
+
+    /// Processes queued items on the core thread, and ends core if the node has stopped.
+    fn work(&self) -> Next {
+        let mut core_lock = self.core_lock.lock();
+        let next = core_lock.as_mut().expect("only the core thread removes core").work();
+        let ended = core_lock.take_if(|_| matches!(next, Next::End));
+        drop(core_lock);
+        ended.into_iter().for_each(|core| core.end());
+        next
     }
 
     /// Processes queued items on this thread if the core lock is free.
     fn work_here(&self) {
+        // A scenario may hold the node of a host that is paused.
+        if self.process.as_ref().is_some_and(|process| !process.is_running_here()) {
+            return self.items.wake();
+        }
         for _ in 0..TURNS_MAX {
             // Pairs with the fences in `is_waited_for` and `serve`. One thread queues an item and
             // finds the lock held; another releases the lock and checks the inbox. At least one of
@@ -334,26 +341,26 @@ impl Inbox {
     /// Sends the current revision to each watch that is waiting on this member, and blocks until
     /// the responses have been produced. A restarted replica has no change history, so a watch can
     /// resume on that replica only from the current revision.
-    pub(crate) fn end_waits(&self) {
-        self.put_and_wait(Item::EndWaits, END_WAITS_TIMEOUT);
+    pub(crate) async fn end_waits(&self) {
+        self.put_and_wait(Item::EndWaits, END_WAITS_TIMEOUT).await;
     }
 
     /// Sends new requests to other members, and blocks until the running handlers have responded
     /// or `timeout` has passed.
-    pub(crate) fn drain(&self, timeout: std::time::Duration) {
-        self.put_and_wait(Item::Drain, timeout);
+    pub(crate) async fn drain(&self, timeout: std::time::Duration) {
+        self.put_and_wait(Item::Drain, timeout).await;
     }
 
     /// Transfers this member's leaderships, and blocks until the transfers end or time out.
-    pub(crate) fn resign(&self) {
-        self.put_and_wait(Item::Resign, RESIGN_TIMEOUT);
+    pub(crate) async fn resign(&self) {
+        self.put_and_wait(Item::Resign, RESIGN_TIMEOUT).await;
     }
 
     /// Queues an item, and blocks until core drops the channel sender in the item.
-    fn put_and_wait(&self, item: fn(mpsc::Sender<()>) -> Item, timeout: std::time::Duration) {
-        let (done, ended) = mpsc::channel();
+    async fn put_and_wait(&self, item: fn(mpsc::Sender<()>) -> Item, timeout: std::time::Duration) {
+        let (done, mut ended) = mpsc::channel();
         if self.put(item(done), 0).is_ok() {
-            let _: Result<(), mpsc::RecvTimeoutError> = ended.recv_timeout(timeout);
+            disconnected(&mut ended, timeout).await;
         }
     }
 

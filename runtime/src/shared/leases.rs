@@ -4,7 +4,7 @@
 //! its lease's expiry time with the clock instead of waiting for an event, so a process that was
 //! paused sees immediately that its lease has expired.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -136,8 +136,8 @@ impl Table {
 
     /// Marks all leases as lost, because the node has stopped and no longer renews them.
     pub(crate) fn lose_all(&self) {
-        let all: Vec<Arc<Held>> = self.all.lock().drain().map(|(_, held)| held).collect();
-        for held in all {
+        let all: BTreeMap<Bytes, Arc<Held>> = self.all.lock().drain().collect();
+        for held in all.into_values() {
             held.lose();
         }
     }

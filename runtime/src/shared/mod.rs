@@ -29,16 +29,16 @@ pub(crate) mod stream_state;
 pub(crate) mod tracks;
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ring_core::call::Failure;
 use ring_core::error::Refused;
 use ring_core::event::Halt;
 use ring_core::ids::{GroupId, MemberId};
-use tokio::sync::watch;
 
 use self::calls::Calls;
 use self::client_ids::ClientIds;
@@ -56,12 +56,14 @@ use crate::options::Options;
 use crate::security::{Keys, Notices, Proof, Right};
 use crate::sys::clock::Clock;
 use crate::sys::locks::Mutex;
+use crate::sys::watched::Watched;
+use crate::sys::world::{self, lane::Lane};
 
 /// The state shared by the threads of one node.
 pub(crate) struct Shared {
     pub(crate) options: Options,
     /// The TLS keys in use. `options` holds the keys as they were at startup.
-    pub(crate) keys: Option<watch::Sender<Keys>>,
+    pub(crate) keys: Option<Watched<Keys>>,
     /// The keys' permission as an index into [`Right::ALL`], cached because each call reads it.
     right: AtomicUsize,
     /// The distinct certificates from each member's recent handshakes, oldest first.
@@ -89,6 +91,10 @@ pub(crate) struct Shared {
     pub(crate) call_details: Notices,
     /// A random number that identifies this run of the node.
     pub(crate) start: u32,
+    /// The number of holder names generated.
+    pub(crate) holders: AtomicU64,
+    /// The node's lane, on a simulated host.
+    pub(crate) lane: OnceLock<Arc<Lane>>,
     /// Set once writes to the data directory are forbidden.
     sealed: AtomicBool,
     /// The path of the data directory, if the node has one.
@@ -112,10 +118,10 @@ impl Shared {
 
     pub(crate) fn new(options: Options) -> Self {
         let (clock, inbox) = (Clock::start(), Arc::new(Inbox::new()));
-        let calls = Calls::new(Arc::clone(&inbox), clock, &options.limits);
+        let calls = Calls::new(Arc::clone(&inbox), clock.clone(), &options.limits);
         Self {
             logger: Logger::new(options.logger.clone()),
-            keys: options.keys.clone().map(watch::Sender::new),
+            keys: options.keys.clone().map(Watched::new),
             right: index_of(options.keys.as_ref().map_or(Right::Admin, Keys::right)).into(),
             introduced: Mutex::default(),
             client_ids: ClientIds::default(),
@@ -136,7 +142,12 @@ impl Shared {
             health: Mutex::new(Health::STARTING),
             // Without randomness, holder names could collide with the names from another run of the
             // node.
-            start: getrandom::u32().unwrap_or_else(|_| std::process::id()),
+            start: match world::current() {
+                Some(process) => u32::try_from(process.random() >> 32).expect("32 bits remain"),
+                None => getrandom::u32().unwrap_or_else(|_| std::process::id()),
+            },
+            holders: AtomicU64::new(0),
+            lane: OnceLock::new(),
             sealed: AtomicBool::new(false),
             root: OnceLock::new(),
             store: OnceLock::new(),
@@ -154,6 +165,11 @@ impl Shared {
 
     pub(crate) fn set_right(&self, right: Right) {
         self.right.store(index_of(right), Ordering::Relaxed);
+    }
+
+    /// A random number. On a simulated host it is drawn from the seed.
+    pub(crate) fn random(&self) -> u64 {
+        self.lane.get().map_or_else(|| RandomState::new().hash_one(()), |it| it.process.random())
     }
 
     /// Forbids all further writes to the data directory.
@@ -179,6 +195,12 @@ impl Shared {
             Some(_) => Refused::Halted.into(),
             None => Failure::Closed { maybe: false }.into(),
         };
+        // A member in memory is wiped by each restart, which a scenario may intend.
+        if let (Some(lane), Some(halt)) = (self.lane.get(), halt.as_ref())
+            && *halt != Halt::Wiped
+        {
+            lane.process.fail(format!("the node {:?} has halted: {halt}", self.options.name));
+        }
         self.events.end(halt);
         self.calls.end(later);
         self.events.close();

@@ -29,6 +29,7 @@
 //! | `version` | an immutable list of tables, and reads of it |
 //! | `manifest` | the list of tables on disk, and the check of the store's directory |
 //! | `inspect` | the report of `ring fsck` on a data directory |
+//! | `memory` | the store of a member without files |
 //! | `read_only` | a store opened without modifying it |
 //! | `loader` | building a new store from a backup |
 //! | `archive` | validation of `lsm-tree` files before that crate reads them |
@@ -52,6 +53,7 @@ mod levels;
 mod loader;
 mod long;
 mod manifest;
+mod memory;
 mod memtable;
 mod merge;
 mod output;
@@ -63,9 +65,8 @@ mod tables;
 mod upkeep;
 mod version;
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ring_core::io::Input;
 use ring_core::shard::Worker;
@@ -76,30 +77,36 @@ use crate::error::OpenError;
 use crate::shared::Shared;
 use crate::shared::inbox::Item;
 use crate::sys::mailbox::{Closed, Mailbox, Taken};
-use crate::sys::panics::panic_text;
+use crate::sys::panics::{catch, panic_text};
+use crate::sys::time;
 
 pub(crate) use disk::DiskStore;
 pub use inspect::{DirectoryProblem, DirectoryReport, TableReport, inspect_directory};
 pub(crate) use loader::Loader;
+pub(crate) use memory::VolumeStore;
 pub(crate) use read_only::ReadOnlyStore;
 use upkeep::Upkeep;
 pub(crate) use upkeep::Upkept;
 
 /// Runs the store thread until the mailbox is closed and empty, or the store fails. No task runs
 /// after `Shared::seal` has forbidden writes.
-pub(crate) fn run<S: Upkept>(
+pub(crate) async fn run<S: Upkept<Snapshot: Send> + Send>(
     mut worker: Worker<S>,
     place: &Path,
     tasks: &Mailbox<StoreTask>,
     shared: &Shared,
 ) {
-    let worked = catch_unwind(AssertUnwindSafe(|| {
+    let worked = catch(Box::pin(async {
         let mut taken = Vec::new();
         let mut upkeep = Upkeep::of(&worker);
         loop {
-            let tidy_at = worker.has_garbage().then(|| Instant::now() + TIDY_PAUSE);
+            let tidy_at = worker.has_garbage().then(|| time::now() + TIDY_PAUSE);
             let until = tidy_at.or(upkeep.as_ref().and_then(Upkeep::deadline));
-            let closed = tasks.take(&mut taken, until) == Taken::Closed;
+            let closed = tasks.next(&mut taken, until).await == Taken::Closed;
+            if !taken.is_empty() {
+                // In a simulation, a loop of calls must let the clock advance.
+                time::disk_delay().await;
+            }
             if shared.is_sealed() {
                 return;
             }
@@ -117,7 +124,7 @@ pub(crate) fn run<S: Upkept>(
             }
         }
     }));
-    if let Err(panic) = worked {
+    if let Err(panic) = worked.await {
         let problem = format!("a defect of libring: {}", panic_text(&*panic));
         tracing::error!(problem, "the store failed");
         shared.inbox.put_input(Input::Store(StoreDone::Failed { problem }));

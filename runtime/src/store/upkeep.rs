@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use ring_core::shard::Worker;
 use ring_core::shard::task::StoreDone;
-use ring_core::store::{MemoryStore, Store, StoreError, SyncNumber};
+use ring_core::store::{Store, StoreError, SyncNumber};
 
 use super::compactor::{Full, Request};
 use super::disk::DiskStore;
@@ -30,12 +30,6 @@ pub(crate) trait Upkept: Store {
 impl Upkept for DiskStore {
     fn on_disk(&self) -> Option<&DiskStore> {
         Some(self)
-    }
-}
-
-impl Upkept for MemoryStore {
-    fn on_disk(&self) -> Option<&DiskStore> {
-        None
     }
 }
 

@@ -2,9 +2,10 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use ring_core::time::{Instant, Now};
+use ring_core::time::{Instant, Now, nanos};
 
 use crate::sys::platform;
+use crate::sys::world::{self, Process};
 
 /// The wall clock, and monotonic time since this value was created.
 ///
@@ -12,28 +13,37 @@ use crate::sys::platform;
 /// resumed member knows that its peers have declared it dead. The clock does not count time during
 /// which a hypervisor pauses the machine. Such a pause cannot affect the safety of elections or
 /// linearizable reads, but a lease holder may then consider an expired lease valid.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Clock {
     origin: u64,
+    /// Set on a simulated host.
+    process: Option<Process>,
 }
 
 impl Clock {
     pub(crate) fn start() -> Self {
-        Self { origin: raw() }
+        let clock = Self { origin: 0, process: world::current() };
+        Self { origin: clock.instant().0, ..clock }
     }
 
     /// Reads both clocks.
-    pub(crate) fn now(self) -> Now {
-        let wall = SystemTime::now().duration_since(UNIX_EPOCH);
-        Now {
-            instant: self.instant(),
-            wall_ms: wall.map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX)),
+    pub(crate) fn now(&self) -> Now {
+        Now { instant: self.instant(), wall_ms: self.wall_ms() }
+    }
+
+    /// Reads the wall clock, in milliseconds since 1970.
+    pub(crate) fn wall_ms(&self) -> u64 {
+        if let Some(process) = &self.process {
+            return process.wall_ms();
         }
+        let wall = SystemTime::now().duration_since(UNIX_EPOCH);
+        wall.map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX))
     }
 
     /// Reads the monotonic clock.
-    pub(crate) fn instant(self) -> Instant {
-        Instant(raw().saturating_sub(self.origin))
+    pub(crate) fn instant(&self) -> Instant {
+        let now = self.process.as_ref().map_or_else(raw, |process| nanos(process.elapsed()));
+        Instant(now.saturating_sub(self.origin))
     }
 }
 

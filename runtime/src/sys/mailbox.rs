@@ -1,16 +1,20 @@
 //! A multi-producer, single-consumer queue whose consumer takes all queued items at once.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ring_core::ids::len_u64;
+use tokio::sync::Notify;
 
 use super::locks::{Condvar, Mutex, MutexGuard};
+use super::{time, world};
 
 /// The queue. The consumer swaps out the whole vector, so it takes the lock only once per batch.
 #[derive(Debug)]
 pub(crate) struct Mailbox<T> {
     state: Mutex<State<T>>,
     ready: Condvar,
+    /// Replaces `ready` on a simulated host, where the consumer is a task.
+    woken: Option<Notify>,
 }
 
 #[derive(Debug)]
@@ -52,7 +56,11 @@ impl<T> Mailbox<T> {
     pub(crate) fn new() -> Self {
         let state =
             State { items: Vec::new(), bytes: 0, nudged: false, is_asleep: false, closed: false };
-        Self { state: Mutex::new(state), ready: Condvar::new() }
+        Self {
+            state: Mutex::new(state),
+            ready: Condvar::new(),
+            woken: world::is_active().then(Notify::new),
+        }
     }
 
     /// Queues an item and wakes the consumer.
@@ -133,6 +141,41 @@ impl<T> Mailbox<T> {
         self.state.lock().bytes
     }
 
+    /// [`Mailbox::take`] for the body of a thread, which may be a task of a simulation.
+    pub(crate) async fn next(&self, into: &mut Vec<T>, until: Option<Instant>) -> Taken {
+        let Some(woken) = &self.woken else { return self.take(into, until) };
+        let is_nudged = self.await_wake(woken, until).await;
+        match self.take_now(into) {
+            Taken::Late if is_nudged => Taken::Items(0),
+            taken @ (Taken::Items(_) | Taken::Late | Taken::Closed) => taken,
+        }
+    }
+
+    /// [`Mailbox::wait`] for the body of a thread.
+    pub(crate) async fn idle(&self, until: Option<Instant>) {
+        match &self.woken {
+            Some(woken) => _ = self.await_wake(woken, until).await,
+            None => self.wait(until),
+        }
+    }
+
+    /// Like `wait`, but yields. Returns whether the consumer was nudged.
+    async fn await_wake(&self, woken: &Notify, until: Option<Instant>) -> bool {
+        loop {
+            let left = until.map_or(Duration::MAX, |until| until - time::now());
+            {
+                let mut state = self.state.lock();
+                let is_nudged = std::mem::take(&mut state.nudged);
+                let is_ready = is_nudged || !state.items.is_empty() || state.closed;
+                state.is_asleep = !is_ready && !left.is_zero();
+                if !state.is_asleep {
+                    return is_nudged;
+                }
+            }
+            let _: Result<(), _> = time::timeout(left, woken.notified()).await;
+        }
+    }
+
     /// Moves all queued items into `into`, which must be empty. Waits for an item, the deadline
     /// `until`, or a nudge. After a nudge there may be no item.
     pub(crate) fn take(&self, into: &mut Vec<T>, until: Option<Instant>) -> Taken {
@@ -177,6 +220,7 @@ impl<T> Mailbox<T> {
     pub(crate) fn close(&self) {
         self.state.lock().closed = true;
         self.ready.notify_all();
+        self.woken.iter().for_each(Notify::notify_one);
     }
 
     fn sleep<'a>(
@@ -197,6 +241,7 @@ impl<T> Mailbox<T> {
         drop(state);
         if was_asleep {
             self.ready.notify_one();
+            self.woken.iter().for_each(Notify::notify_one);
         }
     }
 }
@@ -215,7 +260,6 @@ impl<T> State<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
 
     #[test]
     fn everything_that_waits_is_taken_at_once_and_in_order() {

@@ -3,6 +3,9 @@
 //! | module | contents |
 //! |---|---|
 //! | `clock` | the clocks of a member |
+//! | `time` | the time, timers and waits of the current thread, real or simulated |
+//! | `world` | the hosts, network and volumes of a simulation |
+//! | `watched` | a value whose changes tasks can await |
 //! | `locks` | mutexes and condition variables, optionally fork-safe |
 //! | `mailbox` | a multi-producer queue that its consumer drains in batches |
 //! | `coop` | awaiting tokio's channels on any executor |
@@ -21,3 +24,6 @@ pub(crate) mod mailbox;
 pub(crate) mod node_thread;
 pub(crate) mod panics;
 pub(crate) mod platform;
+pub(crate) mod time;
+pub(crate) mod watched;
+pub(crate) mod world;

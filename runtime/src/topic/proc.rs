@@ -1,6 +1,5 @@
 //! Procs (durable consumers), their claims, and subscriptions.
 
-use std::hash::{BuildHasher, RandomState};
 use std::slice;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -262,7 +261,7 @@ impl Node {
     /// Generates a unique subscription name. Used by bindings.
     #[must_use]
     pub fn new_subscription(&self) -> String {
-        format!("~{:016x}", RandomState::new().hash_one(self.new_holder()))
+        format!("~{:016x}", self.inner.shared.random())
     }
 
     /// The time until an instant of this node's clock, such as a claim's expiry. Used by bindings.

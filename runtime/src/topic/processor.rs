@@ -18,13 +18,14 @@ use ring_core::call::{Failure, GivenOptions};
 use ring_core::error::Refused;
 use ring_core::shard::topic::command::TopicError;
 use ring_core::shard::topic::id::is_topic;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 
 use super::work::{Cancellation, Outcome, Report, Run, SetupError, WorkLoop};
 use super::{Claim, Proc, ProcOptions, ProcSettings};
 use crate::error::Error;
 use crate::node::Node;
 use crate::request::HandlerError;
+use crate::sys::watched::Watched;
 
 /// The inputs, outputs and limits of a serial processor. [`ProcessorSettings`] has all options.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,15 +64,30 @@ pub struct ProcessorSettings {
 pub struct Processor {
     procs: Vec<Proc>,
     work: WorkLoop,
-    end: watch::Receiver<End>,
+    end: Arc<Watched<End>>,
 }
 
 /// Set when the loop has ended, with the error if one has stopped it.
 type End = Option<Option<Error>>;
 
+/// Reports the end of a loop, at the latest when it is dropped.
+struct Ending(Arc<Watched<End>>);
+
+impl Ending {
+    fn report(&self, error: Option<Error>) {
+        self.0.set_if(Some(error), |end, _| end.is_none());
+    }
+}
+
+impl Drop for Ending {
+    fn drop(&mut self) {
+        self.report(None);
+    }
+}
+
 tokio::task_local! {
     /// Identifies the processor whose handler the current task runs.
-    static CURRENT: watch::Receiver<End>;
+    static CURRENT: Arc<Watched<End>>;
 }
 
 impl Node {
@@ -135,18 +151,18 @@ impl Node {
         })?;
         let executor = self.inner.executor().ok_or(Failure::Closed { maybe: false })?;
         let (procs, handler) = (prepared.procs(), Arc::new(handler));
-        let (ended, end) = watch::channel(None);
-        let (node, current) = (self.clone(), end.clone());
+        let end = Arc::new(Watched::new(None));
+        let (node, current, ended) = (self.clone(), Arc::clone(&end), Ending(Arc::clone(&end)));
         let on_run = move |run| {
             let task = process(node.clone(), run, Arc::clone(&handler));
-            executor.spawn(CURRENT.scope(current.clone(), task));
+            executor.spawn(CURRENT.scope(Arc::clone(&current), task));
         };
         let (node, proc) = (self.clone(), procs[0].name().to_owned());
         let work = prepared.start(on_run, move |error| {
             if let Some(error) = &error {
                 node.inner.shared.logger.run(|| tracing::warn!(proc, %error, "a processor stops"));
             }
-            ended.send_replace(Some(error));
+            ended.report(error);
         });
         Ok(Processor { procs, work, end })
     }
@@ -271,14 +287,12 @@ impl Processor {
     /// Resolves if the processor stops by itself, because one of its procs was destroyed or the
     /// node has stopped.
     pub async fn ended(&mut self) -> Error {
-        let end = self.end.wait_for(Option::is_some).await;
-        let error = end.ok().and_then(|end| end.clone().flatten());
-        error.unwrap_or(Failure::Closed { maybe: false }.into())
+        self.end.until(Clone::clone).await.unwrap_or(Failure::Closed { maybe: false }.into())
     }
 
     async fn stop_after(mut self, limit: Option<Duration>) {
         self.work.stop(limit);
-        if CURRENT.try_with(|current| current.same_channel(&self.end)) != Ok(true) {
+        if CURRENT.try_with(|current| Arc::ptr_eq(current, &self.end)) != Ok(true) {
             self.ended().await;
         }
     }

@@ -18,11 +18,11 @@ mod blocks;
 mod direct;
 pub(crate) mod space;
 pub(crate) mod torn_end;
+mod volume;
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -38,7 +38,8 @@ use crate::shared::Shared;
 use crate::shared::inbox::Item;
 use crate::sys::fd_retry::FdRetry;
 use crate::sys::mailbox::{Closed, Mailbox, Taken};
-use crate::sys::panics::panic_text;
+use crate::sys::panics::{catch, panic_text};
+use crate::sys::time;
 
 use blocks::Blocks;
 use direct::DirectFile;
@@ -53,12 +54,12 @@ pub(crate) enum WalTask {
 
 /// Runs the WAL thread until the mailbox is closed and empty, or the WAL fails. Nothing is written
 /// after `Shared::seal` has forbidden writes. Returns true if all submitted batches are durable.
-pub(crate) fn run(
+pub(crate) async fn run(
     mut writer: Writer<impl Disk>,
     tasks: &Mailbox<WalTask>,
     shared: &Shared,
 ) -> bool {
-    let worked = catch_unwind(AssertUnwindSafe(|| {
+    let worked = catch(Box::pin(async {
         let mut taken = Vec::new();
         let mut keep_until = None;
         let mut gauge = Gauge::default();
@@ -67,9 +68,10 @@ pub(crate) fn run(
                 let _: Result<(), Closed> = shared.inbox.put_here(Item::Disk(disk), 0);
             }
             let until = [keep_until, gauge.deadline()].into_iter().flatten().min();
-            if tasks.take(&mut taken, until) == Taken::Closed {
+            if tasks.next(&mut taken, until).await == Taken::Closed {
                 break;
             }
+            time::disk_delay().await;
             if shared.is_sealed() {
                 return Ok(false);
             }
@@ -86,7 +88,7 @@ pub(crate) fn run(
         }
         Ok(!shared.is_sealed())
     }));
-    let problem = match worked {
+    let problem = match worked.await {
         Ok(Ok(is_durable)) => return is_durable,
         Ok(Err(problem)) => problem,
         Err(panic) => format!("a defect of libring: {}", panic_text(&*panic)),
@@ -97,9 +99,9 @@ pub(crate) fn run(
 }
 
 /// The disk operations that the WAL needs.
-pub(crate) trait Disk {
+pub(crate) trait Disk: Send {
     /// An open segment.
-    type File;
+    type File: Send;
     /// Creates an empty segment.
     fn create(&mut self, segment: SegmentId) -> io::Result<Self::File>;
     /// Writes whole blocks.
@@ -168,7 +170,7 @@ impl<D: Disk> Writer<D> {
     /// kept, if it is large.
     fn keep_buffer(&mut self, until: Option<Instant>) -> Option<Instant> {
         let blocks = &mut self.open.as_mut().filter(|open| open.blocks.is_large())?.blocks;
-        let now = Instant::now();
+        let now = time::now();
         if until.is_some_and(|until| until <= now) {
             blocks.shrink();
             return None;

@@ -10,6 +10,7 @@ use ring_core::store::StoreState;
 use ring_core::wal::Recovered;
 
 use crate::error::OpenError;
+use crate::sys::time;
 
 /// Decides when the disk is measured.
 #[derive(Debug, Default)]
@@ -29,7 +30,7 @@ impl Gauge {
         &mut self,
         measure: impl FnOnce() -> Option<DiskSpace>,
     ) -> Option<DiskSpace> {
-        let now = Instant::now();
+        let now = time::now();
         let next =
             self.last.map(|(at, is_short)| at + BUSY_INTERVAL / if is_short { 10 } else { 1 });
         if next.is_some_and(|next| now < next) {

@@ -1,6 +1,5 @@
-use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use ring_core::ids::{Boot, len_u64, len_usize};
 use ring_core::wal::record::{Checkpoint, Record};
@@ -8,18 +7,20 @@ use ring_core::wal::{Log, Tail};
 
 use super::*;
 use crate::data_dir::Segments;
+use crate::sys::locks::Mutex;
+use crate::sys::time::block;
 
 /// A disk that records its operations, and fails the operation with a given number.
 #[derive(Clone, Default)]
 struct Paper {
-    done: Rc<RefCell<Vec<String>>>,
+    done: Arc<Mutex<Vec<String>>>,
     fails: Option<(usize, io::ErrorKind)>,
 }
 
 impl Paper {
     fn note(&self, what: String) -> io::Result<()> {
-        let number = self.done.borrow().len();
-        self.done.borrow_mut().push(what);
+        let number = self.done.lock().len();
+        self.done.lock().push(what);
         match self.fails {
             Some((at, kind)) if at == number => Err(kind.into()),
             _ => Ok(()),
@@ -88,11 +89,11 @@ fn queued_batches_share_one_write_and_one_sync() {
     let stored = writer.work_off(&mut appends(first)).unwrap();
     assert_eq!(stored, Some(LogSeq(1)));
     let wrote = "write seg1 4096 at 0";
-    assert_eq!(disk.done.take(), ["create seg1", wrote, "sync seg1", "sync names"]);
+    assert_eq!(disk.done.lock().split_off(0), ["create seg1", wrote, "sync seg1", "sync names"]);
 
     let stored = writer.work_off(&mut appends(rest)).unwrap();
     assert_eq!(stored, Some(LogSeq(4)));
-    assert_eq!(disk.done.take(), [wrote, "sync seg1"]);
+    assert_eq!(disk.done.lock().split_off(0), [wrote, "sync seg1"]);
 }
 
 /// A new segment is created only after all earlier segments are durable.
@@ -102,7 +103,7 @@ fn a_segment_is_durable_before_the_next_one_exists() {
     let mut writer = Writer::new(disk.clone());
     let made = batches(&[true, false, true, false]);
     assert_eq!(writer.work_off(&mut appends(&made)).unwrap(), Some(LogSeq(4)));
-    let done = disk.done.take();
+    let done = disk.done.lock().split_off(0);
     let expected = [
         "create seg1",
         "write seg1 4096 at 0",
@@ -129,12 +130,12 @@ fn old_segments_are_removed_after_earlier_batches_are_durable() {
     let mut tasks = appends(&made);
     tasks.push(WalTask::Discard { below: SegmentId(1) });
     assert_eq!(writer.work_off(&mut tasks).unwrap(), Some(LogSeq(2)));
-    let done = disk.done.take();
+    let done = disk.done.lock().split_off(0);
     assert_eq!(done[5..], ["sync seg1", "remove below seg1", "sync names"]);
 
     let mut tasks = vec![WalTask::Discard { below: SegmentId(1) }];
     assert_eq!(writer.work_off(&mut tasks).unwrap(), None);
-    assert_eq!(disk.done.take(), ["remove below seg1", "sync names"]);
+    assert_eq!(disk.done.lock().split_off(0), ["remove below seg1", "sync names"]);
 }
 
 /// No operation follows a failed operation, and no batch is reported as stored.
@@ -146,7 +147,7 @@ fn after_a_failure_nothing_is_done() {
         let mut writer = Writer::new(disk.clone());
         let problem = writer.work_off(&mut appends(&made)).unwrap_err();
         assert!(problem.starts_with("cannot "), "{problem}");
-        assert_eq!(disk.done.borrow().len(), at + 1);
+        assert_eq!(disk.done.lock().len(), at + 1);
     }
 }
 
@@ -167,7 +168,7 @@ fn the_thread_reports_a_failure_and_ends() {
         mailbox.push(WalTask::Append(batch), 0).unwrap();
     }
     let files = Files::of(&gone, FdRetry::until(|| true));
-    run(Writer::new(files), &mailbox, &shared); // returns although the mailbox is open
+    block(run(Writer::new(files), &mailbox, &shared)); // returns although the mailbox is open
     let mut items = Vec::new();
     shared.inbox.take(&mut items, None);
     let [Item::Input(Input::LogFailed { problem })] = &*items else { panic!("one failure") };
@@ -181,7 +182,7 @@ fn nothing_is_written_once_the_node_is_sealed() {
     let mailbox = Mailbox::new();
     mailbox.push(WalTask::Append(batches(&[true]).remove(0)), 0).unwrap();
     shared.seal();
-    run(Writer::new(Files::of(dir.path(), FdRetry::until(|| true))), &mailbox, &shared);
+    block(run(Writer::new(Files::of(dir.path(), FdRetry::until(|| true))), &mailbox, &shared));
     assert_eq!(segment_ids(dir.path()).unwrap(), []);
 }
 
@@ -238,7 +239,11 @@ fn a_cleanly_closed_wal_has_no_zeros_and_matches_its_marker() {
     let (shared, mailbox) = (Shared::new(crate::Options::default()), Mailbox::new());
     mailbox.push_all(&mut appends(&batches(&[true, false, true, false])));
     mailbox.close();
-    assert!(run(Writer::new(Files::of(dir.path(), FdRetry::until(|| true))), &mailbox, &shared));
+    assert!(block(run(
+        Writer::new(Files::of(dir.path(), FdRetry::until(|| true))),
+        &mailbox,
+        &shared
+    )));
     let report = wal::inspect(&mut Segments::of(dir.path()).unwrap());
     assert_eq!(report.segments.iter().map(|segment| segment.void).collect::<Vec<_>>(), [0, 0]);
     crate::data_dir::clean_shutdown::mark(dir.path(), dir.path()).unwrap();

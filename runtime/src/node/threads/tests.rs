@@ -38,8 +38,7 @@ fn put(
 
 fn wait_for(shared: &Shared, wanted: impl Fn(&Phase) -> bool) -> Phase {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let mut phase = shared.events.phase();
-    runtime.block_on(async { phase.wait_for(wanted).await.unwrap().clone() })
+    runtime.block_on(shared.events.phase().until(|phase| wanted(phase).then(|| phase.clone())))
 }
 
 /// A panic on the core thread halts this member and ends all calls, without harming the host

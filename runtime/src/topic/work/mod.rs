@@ -25,7 +25,6 @@ use ring_core::shard::topic::id::ClaimToken;
 use ring_core::shard::transaction::command::Op;
 use ring_core::time::Instant;
 use tokio::sync::Notify;
-use tokio::time::timeout;
 
 use self::state::{ABANDON_TIME, Effect, RunId, State, Terms};
 use super::proc::{Claimer, LONG_WAIT, claim_action, delivery_in};
@@ -33,6 +32,7 @@ use super::{Claim, Proc, accepted};
 use crate::error::Error;
 use crate::node::Node;
 use crate::sys::locks::Mutex;
+use crate::sys::time::timeout;
 
 /// Controls a running loop. Dropping this handle has no effect.
 #[derive(Clone)]

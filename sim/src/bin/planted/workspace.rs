@@ -32,7 +32,7 @@ impl Workspace {
         }
 
         let mut files = BTreeMap::new();
-        let settings = ["Cargo.lock", ".cargo/config.toml"].map(PathBuf::from);
+        let settings = OTHER_FILES.map(PathBuf::from);
         for path in list_files(root, &CRATES)?.into_iter().chain(settings) {
             files.insert(path.clone(), fs::read(root.join(path))?);
         }
@@ -111,6 +111,13 @@ fn manifest(original: &str) -> String {
 }
 
 const CRATES: [&str; 2] = ["core", "sim"];
+/// What their build needs besides.
+const OTHER_FILES: [&str; 4] = [
+    "Cargo.lock",
+    ".cargo/config.toml",
+    "runtime/src/simulation/page.html",
+    "runtime/src/simulation/page.js",
+];
 /// Most bugs need one seed, so the build takes most of the time. As in a user's release build,
 /// `assert!` is enabled and overflow checks are not.
 const PROFILE: &str = r#"

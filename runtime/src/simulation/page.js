@@ -22,6 +22,7 @@
  * @property {number} end
  * @property {number} machines
  * @property {number} members The machines after the members are client nodes.
+ * @property {string[]} [names] The names of the machines, if they are not n1, n2 and so on.
  * @property {[number, string][]} faults The time and description of each injected fault.
  * @property {Item[]} spans
  * @property {Item[]} calls
@@ -32,11 +33,8 @@
  */
 
 const SECOND = 1e9;
-/**
- * Sizes in pixels: the width of the name column, the height of a row with text and of a row without
- * text, and the width of a histogram column.
- */
-const [LEFT, ROW, THIN, COLUMN] = [64, 18, 6, 4];
+/** Sizes in pixels: the heights of a row with and without text, and a histogram column's width. */
+const [ROW, THIN, COLUMN] = [18, 6, 4];
 const CALL_ROWS_MAX = 6;
 /** If a lane has more rows of leaders than this, they are drawn without text. */
 const LEADER_ROWS_MAX = 6;
@@ -49,6 +47,10 @@ const MARKED_MAX = 20;
 const $ = (id) => document.getElementById(id);
 /** @type {Data} */
 const data = JSON.parse($('data').textContent);
+/** @type {(machine: number) => string} */
+const nameOf = (machine) => data.names?.[machine] ?? `n${machine + 1}`;
+/** The width of the name column, in pixels. */
+const LEFT = Math.max(64, ...(data.names ?? []).map((name) => 20 + 9 * name.length));
 for (const item of [...data.spans, ...data.calls]) {
   item.isOpen = item.to === null;
   item.to ??= data.end;
@@ -75,7 +77,7 @@ function splitIfDeposed(span) {
   const next = leaders.find((other) => other.group === span.group && other.term > span.term);
   if (!next || next.from >= span.to) return [span];
   const from = Math.max(span.from, next.from);
-  const text = `deposed by n${next.machine + 1}, but still ${span.text}`;
+  const text = `deposed by ${nameOf(next.machine)}, but still ${span.text}`;
   return [{ ...span, to: from, isOpen: false }, { ...span, from, kind: 'deposed', text }];
 }
 
@@ -120,7 +122,7 @@ const seconds = (time, digits = 6) => `${(time / SECOND).toFixed(digits)} s`;
 
 /** @type {(item: Item) => string} */
 function describe(item) {
-  const place = item.machine < 0 ? 'fault' : `n${item.machine + 1}`;
+  const place = item.machine < 0 ? 'fault' : nameOf(item.machine);
   const group = typeof item.group === 'number' ? `, g${item.group}` : '';
   const long = item.to > item.from ? ` for ${((item.to - item.from) / 1e6).toFixed(3)} ms` : '';
   const time = `${seconds(item.from)}${item.isOpen ? ' until the end of the run' : long}`;
@@ -236,11 +238,13 @@ function draw() {
   let y = ROW + 8;
   for (const lane of lanes) {
     const top = y;
-    const isNamed = new RegExp(`\\b[mn]${lane.machine + 1}\\b`).test(headline);
+    const isNamed = data.names
+      ? headline.startsWith(`"${nameOf(lane.machine)}"`)
+      : new RegExp(`\\b[mn]${lane.machine + 1}\\b`).test(headline);
     const name = { x: 12, y: y + 18, class: isNamed ? 'name alarm' : 'name' };
     const isClient = lane.machine >= data.members;
     add('line', { x2: width, y1: y, y2: y });
-    add('text', name, `n${lane.machine + 1}`);
+    add('text', name, nameOf(lane.machine));
     if (isClient) add('text', { x: 12, y: y + 32, class: 'faint' }, 'client');
     y += 5;
     y += drawSpans(lane.leaders, y, lane.leaders.rows > LEADER_ROWS_MAX ? THIN : ROW);

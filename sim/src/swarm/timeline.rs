@@ -165,5 +165,5 @@ fn keys_of(op: &Op) -> Vec<&Key> {
     }
 }
 
-const PAGE: &str = include_str!("page.html");
-const SCRIPT: &str = include_str!("page.js");
+const PAGE: &str = include_str!("../../../runtime/src/simulation/page.html");
+const SCRIPT: &str = include_str!("../../../runtime/src/simulation/page.js");

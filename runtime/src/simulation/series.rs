@@ -1,0 +1,221 @@
+//! The runs of one test: which seeds run, the proof of their determinism, and the report.
+//!
+//! The first seed runs twice, and so does a seed that fails. The second run records a timeline.
+
+use std::fmt::Write as _;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use super::run::Run;
+use super::timeline;
+use super::watchdog::Watchdog;
+use crate::sys::world::record::{Failure, Record, TRAIL_MAX, Timeline};
+
+/// The settings of a [`Series`].
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// The only seed to run. `RING_SEED` overrides it.
+    pub seed: Option<u64>,
+    /// Otherwise the seeds from 1 to this number run. `RING_SEEDS` overrides it.
+    pub seeds: u64,
+    /// The wall clock at the start of a run, in milliseconds since 1970.
+    pub start_ms: u64,
+    /// The virtual time at which a run fails.
+    pub limit: Duration,
+    /// The shell command that runs this test.
+    pub command: String,
+    /// The usual causes of nondeterminism in the caller's language.
+    pub causes: String,
+}
+
+/// The runs of one test.
+#[derive(Debug)]
+pub struct Series {
+    settings: Settings,
+    seeds: RangeInclusive<u64>,
+    run: Option<Run>,
+    has_replayed: bool,
+    /// A run that is to be repeated.
+    original: Option<Box<Original>>,
+    failure: Option<SimulationError>,
+    watchdog: Watchdog,
+}
+
+struct Original {
+    seed: u64,
+    record: Record,
+}
+
+/// Why a simulation has failed. Its text is a report for people.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SimulationError {
+    /// The seed that failed.
+    pub seed: u64,
+    /// Whether a second run of that seed was identical to the first.
+    pub is_deterministic: bool,
+    /// The failure, the command that replays it, and the path of its timeline.
+    pub report: String,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            seed: None,
+            seeds: 1,
+            start_ms: 1_767_225_600_000, // 2026-01-01, 00:00 UTC
+            limit: Duration::from_secs(24 * 3600),
+            command: String::from("..."),
+            causes: String::from("threads, real clocks and unseeded random numbers"),
+        }
+    }
+}
+
+impl Series {
+    /// Selects the seeds. The error names a wrong setting or variable.
+    pub fn new(settings: Settings) -> Result<Self, String> {
+        if crate::sys::world::is_active() {
+            return Err(String::from("a simulation is already running on this thread"));
+        }
+        let count = variable("RING_SEEDS")?.unwrap_or(settings.seeds);
+        if count == 0 {
+            return Err(String::from("the number of seeds must be greater than zero"));
+        }
+        let seeds = variable("RING_SEED")?.or(settings.seed).map_or(1..=count, |seed| seed..=seed);
+        Ok(Self::of(settings, seeds))
+    }
+
+    /// Begins a single run, which records a timeline and is not repeated.
+    pub fn single(seed: u64) -> Result<Self, String> {
+        if crate::sys::world::is_active() {
+            return Err(String::from("a simulation is already running on this thread"));
+        }
+        #[expect(clippy::reversed_empty_ranges, reason = "no run follows")]
+        let mut series = Self::of(Settings::default(), 1..=0);
+        series.begin(seed, true);
+        Ok(series)
+    }
+
+    fn of(settings: Settings, seeds: RangeInclusive<u64>) -> Self {
+        let (run, original, failure, watchdog) = (None, None, None, Watchdog::start());
+        Self { settings, seeds, run, has_replayed: false, original, failure, watchdog }
+    }
+
+    /// The run in progress.
+    #[must_use]
+    pub fn run(&self) -> Option<&Run> {
+        self.run.as_ref()
+    }
+
+    /// Ends the run in progress, and begins the next one. Returns `None` once all have passed.
+    pub fn next_run(&mut self) -> Result<Option<Run>, SimulationError> {
+        self.end_run();
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
+        }
+        let repeated = self.original.as_ref().map(|original| original.seed);
+        let seed = repeated.or_else(|| self.seeds.next());
+        Ok(seed.map(|seed| self.begin(seed, repeated.is_some())))
+    }
+
+    fn begin(&mut self, seed: u64, has_timeline: bool) -> Run {
+        let record = Record { timeline: has_timeline.then(Timeline::default), ..Record::default() };
+        let run = Run::new(seed, &self.settings, record);
+        self.watchdog.watch(&run);
+        self.run.insert(run).clone()
+    }
+
+    /// Ends all processes of the run in progress, if there is one.
+    pub fn end_run(&mut self) {
+        let Some(run) = self.run.take() else { return };
+        let (seed, record) = (run.seed, run.end());
+        match self.original.take() {
+            Some(original) => self.failure = self.compare(&run, &original.record, &record),
+            None if record.timeline.is_some() => {}
+            None if !self.has_replayed || record.failure.is_some() => {
+                self.original = Some(Box::new(Original { seed, record }));
+            }
+            None => {}
+        }
+        self.has_replayed = true;
+    }
+
+    fn compare(&self, run: &Run, first: &Record, second: &Record) -> Option<SimulationError> {
+        let seed = run.seed;
+        let place = |record: &Record| record.failure.as_ref().map(|it| (it.at, it.host));
+        let is_deterministic = first.digest == second.digest && place(first) == place(second);
+        let failure = second.failure.as_ref().or(first.failure.as_ref());
+        if is_deterministic && failure.is_none() {
+            return None;
+        }
+        let name = |host: usize| run.world.lock().hosts.get(host).map(|host| host.name.clone());
+        let at = |ms: u64, host| {
+            format!(
+                "at {}.{:03} s on host {:?}",
+                ms / 1000,
+                ms % 1000,
+                name(host).unwrap_or_default()
+            )
+        };
+        let mut report = String::new();
+        if !is_deterministic {
+            let steps = [first, second].map(|record| &record.trail);
+            let same =
+                steps[0].iter().zip(steps[1]).take_while(|(one, other)| one == other).count();
+            let step = steps.iter().filter_map(|trail| trail.get(same)).min_by_key(|step| step.at);
+            let place = match step {
+                Some(step) => at(step.at, step.host),
+                None if same == TRAIL_MAX => String::from("late in the run"),
+                None => String::from("in their result"),
+            };
+            let causes = &self.settings.causes;
+            let _ = writeln!(
+                report,
+                "seed {seed} is not deterministic: two runs differ {place}\nThe usual causes are \
+                 {causes}, and global variables that keep their values between runs."
+            );
+        }
+        if let Some(Failure { at: ms, host, text }) = failure {
+            let _ = writeln!(report, "seed {seed} failed {}: {}", at(*ms, *host), text.trim_end());
+        }
+        let command = format!("RING_SEED={seed} {}", self.settings.command);
+        let timeline = timeline::save(seed, &timeline::page(run, second, &command));
+        let timeline = timeline.map_or_else(
+            |error| format!("not written: {error}"),
+            |path| path.display().to_string(),
+        );
+        let _ = write!(report, "replay: {command}\ntimeline: {timeline}");
+        Some(SimulationError { seed, is_deterministic, report })
+    }
+}
+
+impl Drop for Series {
+    fn drop(&mut self) {
+        self.run.take().iter().for_each(|run| drop(run.end()));
+    }
+}
+
+impl std::fmt::Debug for Original {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "seed {}", self.seed)
+    }
+}
+
+impl std::fmt::Display for SimulationError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.report)
+    }
+}
+
+impl std::error::Error for SimulationError {}
+
+/// Reads a number from the environment. An empty variable counts as unset.
+fn variable(name: &str) -> Result<Option<u64>, String> {
+    let text = std::env::var_os(name).unwrap_or_default();
+    match text.to_string_lossy().trim() {
+        "" => Ok(None),
+        text => {
+            text.parse().map(Some).map_err(|_| format!("{name}: {text:?} is not a whole number"))
+        }
+    }
+}
