@@ -39,6 +39,7 @@
 #define RING_EV_MEMBER 3
 #define RING_EV_LEADER 4
 #define RING_EV_CLOSED 5
+#define RING_EV_OPENED 41
 #define RING_EV_MOVE 6
 #define RING_EV_STEAL 7
 #define RING_EV_LEFT 8
@@ -245,9 +246,21 @@
 #define RING_UNIT_NS 3
 #define RING_EV_CONNECT 35
 #define RING_EV_CONNECT_CANCELLED 36
+#define RING_FAULT_CRASH 1
+#define RING_FAULT_POWER_CUT 2
+#define RING_FAULT_RESTART 3
+#define RING_FAULT_EXIT 4
+#define RING_FAULT_PAUSE 5
+#define RING_FAULT_STALL 6
+#define RING_FAULT_STEP_CLOCK 7
+#define RING_FAULT_PARTITION 8
+#define RING_FAULT_ONE_WAY 9
+#define RING_FAULT_HEAL 10
+#define RING_FAULT_CHAOS 11
 typedef struct ring_core_t ring_core_t;
 typedef struct ring_cq_t ring_cq_t;
 typedef struct ring_node_t ring_node_t;
+typedef struct ring_sim_t ring_sim_t;
 typedef struct ring_transport_t ring_transport_t;
 typedef int32_t ring_status_t;
 typedef struct {
@@ -490,6 +503,28 @@ typedef struct {
   ring_bytes_t data;
   ring_event_t event;
 } ring_effect_t;
+typedef struct {
+  uint32_t size;
+  uint32_t seeds;
+  uint64_t seed;
+  uint64_t start_ms;
+  int64_t limit_ns;
+  ring_bytes_t command;
+  ring_bytes_t causes;
+} ring_sim_options_t;
+typedef struct {
+  uint32_t size;
+  uint32_t kind;
+  ring_bytes_t host;
+  ring_bytes_t others;
+  int64_t time_ns;
+} ring_fault_t;
+typedef struct {
+  ring_bytes_t name;
+  uint32_t life;
+  uint32_t is_running;
+  int64_t resumes_ns;
+} ring_host_t;
 #define RING_OK 0
 #define RING_AGAIN -1
 #define RING_CLOSED -2
@@ -554,6 +589,11 @@ ring_status_t ring_node_open(const ring_options_t *o,
                              ring_cq_t *events,
                              ring_node_t **out,
                              ring_error_t *err);
+ring_status_t ring_node_start(const ring_options_t *o,
+                              ring_cq_t *events,
+                              uint64_t tag,
+                              ring_node_t **out,
+                              ring_error_t *err);
 ring_status_t ring_node_cancel_open(ring_cq_t *events);
 ring_status_t ring_node_close(ring_node_t *n, ring_cq_t *cq, uint64_t tag, int64_t timeout_ns);
 void ring_node_free(ring_node_t *n);
@@ -602,3 +642,22 @@ int64_t ring_core_deadline(const ring_core_t *c);
 ring_status_t ring_core_next(ring_core_t *c, ring_effect_t *out);
 uint64_t ring_core_digest(const ring_core_t *c);
 void ring_core_free(ring_core_t *c);
+ring_status_t ring_sim_open(uint64_t seed, ring_sim_t **out, ring_error_t *err);
+ring_status_t ring_sim_open_series(const ring_sim_options_t *o, ring_sim_t **out, ring_error_t *err);
+ring_status_t ring_sim_next(ring_sim_t *sim, uint64_t *seed);
+void ring_sim_end(ring_sim_t *sim);
+void ring_sim_free(ring_sim_t *sim);
+ring_bytes_t ring_sim_message(ring_sim_t *sim);
+ring_status_t ring_sim_cluster(ring_sim_t *sim, uint32_t count, const ring_options_t *o);
+ring_status_t ring_sim_host(ring_sim_t *sim, ring_bytes_t name);
+ring_status_t ring_sim_zone(ring_sim_t *sim, ring_bytes_t zone, ring_bytes_t host);
+ring_status_t ring_sim_enter(ring_sim_t *sim, ring_bytes_t host);
+int64_t ring_sim_run(ring_sim_t *sim, int64_t until_ns);
+ring_status_t ring_sim_fault(ring_sim_t *sim, const ring_fault_t *fault);
+ring_status_t ring_sim_changed(ring_sim_t *sim, ring_host_t *out);
+ring_status_t ring_sim_note(ring_sim_t *sim, ring_bytes_t text);
+ring_status_t ring_sim_fail(ring_sim_t *sim, ring_bytes_t text);
+uint64_t ring_sim_random(ring_sim_t *sim);
+uint64_t ring_sim_wall_ms(ring_sim_t *sim);
+uint64_t ring_sim_digest(ring_sim_t *sim);
+ring_bytes_t ring_sim_timeline(ring_sim_t *sim);

@@ -93,6 +93,8 @@ fn header() -> String {
         "header/transport",
         "export/transport",
         "export/sans_io",
+        "header/simulation",
+        "export/simulation",
     ];
     for module in types.into_iter().chain(exports) {
         let file = format!("src/{module}.rs");

@@ -233,6 +233,28 @@ AT(ring_core_options_t, replication, 76);
 AT(ring_core_options_t, seed, 80);
 AT(ring_core_options_t, now_ns, 88);
 
+SIZE(ring_fault_t, 48);
+AT(ring_fault_t, size, 0);
+AT(ring_fault_t, kind, 4);
+AT(ring_fault_t, host, 8);
+AT(ring_fault_t, others, 24);
+AT(ring_fault_t, time_ns, 40);
+
+SIZE(ring_sim_options_t, 64);
+AT(ring_sim_options_t, size, 0);
+AT(ring_sim_options_t, seeds, 4);
+AT(ring_sim_options_t, seed, 8);
+AT(ring_sim_options_t, start_ms, 16);
+AT(ring_sim_options_t, limit_ns, 24);
+AT(ring_sim_options_t, command, 32);
+AT(ring_sim_options_t, causes, 48);
+
+SIZE(ring_host_t, 32);
+AT(ring_host_t, name, 0);
+AT(ring_host_t, life, 16);
+AT(ring_host_t, is_running, 20);
+AT(ring_host_t, resumes_ns, 24);
+
 SIZE(ring_input_t, 40);
 AT(ring_input_t, size, 0);
 AT(ring_input_t, kind, 4);

@@ -60,6 +60,7 @@ programs! {
     sans: ["1", "2", "3", "4", "5"], valgrind: false;
     secret: ["ADDRESS"], valgrind: false;
     sigpipe: ["ADDRESS"], valgrind: false;
+    simulation: [], valgrind: false;
     streams: ["ADDRESS"], valgrind: true;
     topic: [], valgrind: false;
     transaction: [], valgrind: false;
@@ -203,6 +204,10 @@ fn what_the_documents_show_works() {
     let shout = place.compile(&place.write("shout.c", shout), "c99", "shout");
     let exit = Program::spawn(place.command(&[&*shout.to_string_lossy()])).wait_exit();
     assert_eq!(exit.ok(), "HELLO\nWORLD\n");
+    let (simulation, _) = block(include_str!("../../docs/guide/testing.md"), "c");
+    let simulation = place.compile(&place.write("simulation.c", simulation), "c99", "simulation");
+    let exit = Program::spawn(place.command(&[&*simulation.to_string_lossy()])).wait_exit();
+    assert_eq!(exit.ok(), "written without m2\n");
     let (queue, _) = block(include_str!("../../docs/guide/queues.md"), "c");
     let queue = place.compile(&place.write("queue.c", queue), "c99", "queue");
     let exit = Program::spawn(place.command(&[&*queue.to_string_lossy()])).wait_exit();

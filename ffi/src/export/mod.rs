@@ -9,6 +9,7 @@
 //! | `backup` | backup, restore and recovery |
 //! | `transport` | connections that the host opens and accepts |
 //! | `sans_io` | a member whose I/O the host performs |
+//! | `simulation` | simulated hosts, virtual time and faults |
 
 mod abi;
 mod backup;
@@ -16,4 +17,5 @@ mod cq;
 mod limits;
 mod node;
 mod sans_io;
+mod simulation;
 pub(crate) mod transport;

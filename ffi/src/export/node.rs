@@ -5,8 +5,8 @@
 use std::ffi::c_void;
 use std::mem::size_of;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 
 use libring::{Data, Detector, OpenError, Options, Secret, Timers, Unready};
 use ring_core::ConfigError;
@@ -22,13 +22,18 @@ use crate::header::types::{
 };
 use crate::node::Handle;
 use crate::node::logger::{Free, Log, LogFn};
+use crate::node::opening::{Opener, Request};
+use crate::node::transport::Opening;
 use crate::op::{Op, nanos};
 use crate::queue::sink::Target;
 use crate::sys::{guard, raw};
 
 /// A member of a cluster, or a client of one; owns threads, sockets and files.
 pub struct ring_node_t {
-    handle: Arc<Handle>,
+    /// Set once the node is up.
+    handle: Arc<OnceLock<Arc<Handle>>>,
+    opener: Option<Opener>,
+    forks: u32,
     /// Dropped after the node has stopped, even if one of its threads hangs.
     log: Log,
 }
@@ -82,9 +87,10 @@ pub(crate) unsafe fn node<'a>(n: *const ring_node_t) -> Result<&'a Arc<Handle>, 
     guard::outside_callbacks()?;
     raw::check_pointer(n, "ring_node_t")?;
     // SAFETY: the pointer is not NULL, and the caller guarantees that it is a valid handle.
-    let handle = unsafe { &(*n).handle };
-    handle.same_process()?;
-    Ok(handle)
+    let node = unsafe { &*n };
+    guard::same_process(node.forks)?;
+    let not_up = || Fault::new(status::RING_CLOSED, "the node is not up; nothing happened");
+    node.handle.get().ok_or_else(not_up)
 }
 
 /// Runs the body of an exported function on a node; a panic stops the node.
@@ -145,40 +151,74 @@ pub unsafe extern "C" fn ring_node_open(
     out: *mut *mut ring_node_t,
     err: *mut ring_error_t,
 ) -> ring_status_t {
-    guard::run(
-        err,
-        |_| {},
-        || {
-            guard::outside_callbacks()?;
-            guard::begin();
-            // SAFETY: the caller's struct is readable for its `size`.
-            let o = unsafe { raw::read(o, "ring_options_t")? };
-            // From here on, every failure drops `log`, which calls `log_free`.
-            let log = HostLog::of(&o);
-            raw::check_pointer(out, "out")?;
-            let timeout = nanos(o.open_timeout_ns);
-            // SAFETY: the caller's views.
-            let (mut options, keys_dir) = unsafe { read_options(&o)? };
-            options.logger = log.dispatch(o.log_level)?;
-            let events = if events.is_null() {
-                None
-            } else {
-                // SAFETY: the caller's handle.
-                Some(Arc::clone(unsafe { cq::queue(events)? }))
-            };
-            // SAFETY: the caller's handle, or NULL.
-            let _opening = unsafe { crate::export::transport::attach(o.transport, &mut options)? };
-            let handle = Handle::open(options, keys_dir, timeout, events)?;
-            let node = Box::into_raw(Box::new(ring_node_t { handle, log }));
-            // SAFETY: checked above; the caller's out pointer.
-            unsafe { raw::write(out, node, "out") }
-        },
-    )
+    let open = || {
+        // SAFETY: guaranteed by the caller.
+        let (request, _attached, log) = unsafe { read_request(o, events, out)? };
+        let handle = Arc::new(OnceLock::from(request.open()?));
+        let node = Box::new(ring_node_t { handle, opener: None, forks: guard::forks(), log });
+        // SAFETY: checked by `read_request`; the caller's out pointer.
+        unsafe { raw::write(out, Box::into_raw(node), "out") }
+    };
+    guard::run(err, |_| {}, open)
 }
 
-/// Cancels every current and future ring_node_open() that has `events` as its queue. Such a call
-/// returns RING_CANCELLED once its port and data directory are free, or RING_OK if its node was up
-/// first. Open nodes and other uses of the queue are not affected.
+/// Like ring_node_open(), but does not wait: RING_EV_OPENED arrives in `events` with `tag`. Until
+/// it has reported RING_OK, calls on the node return RING_CLOSED.
+/// Ownership: the caller owns *out and frees it with ring_node_free(), also if the open fails. That
+/// call cancels an open in progress. `o` is copied; the caller keeps the queue.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: RING_OK, and exactly one RING_EV_OPENED follows. Otherwise RING_INVALID, RING_IO,
+/// RING_FORKED, RING_MISUSE.
+// SAFETY: as for ring_abi().
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_node_start(
+    o: *const ring_options_t,
+    events: *mut ring_cq_t,
+    tag: u64,
+    out: *mut *mut ring_node_t,
+    err: *mut ring_error_t,
+) -> ring_status_t {
+    let start = || {
+        // SAFETY: guaranteed by the caller.
+        let (request, attached, log) = unsafe { read_request(o, events, out)? };
+        let queue = request.events.clone().ok_or_else(|| Fault::invalid("events: NULL"))?;
+        let handle = Arc::default();
+        let opener = Some(request.start((queue, tag), Arc::clone(&handle), attached)?);
+        let node = Box::new(ring_node_t { handle, opener, forks: guard::forks(), log });
+        // SAFETY: checked by `read_request`; the caller's out pointer.
+        unsafe { raw::write(out, Box::into_raw(node), "out") }
+    };
+    guard::run(err, |_| {}, start)
+}
+
+/// Reads the arguments of an open. Dropping the `Log` calls `log_free`.
+///
+/// # Safety
+/// `o` and its views are readable, and its transport and `events` are NULL or valid handles.
+unsafe fn read_request(
+    o: *const ring_options_t,
+    events: *mut ring_cq_t,
+    out: *mut *mut ring_node_t,
+) -> Result<(Request, Option<Opening>, Log), Fault> {
+    guard::outside_callbacks()?;
+    guard::begin();
+    // SAFETY: the caller's struct is readable for its `size`.
+    let o = unsafe { raw::read(o, "ring_options_t")? };
+    let log = HostLog::of(&o);
+    raw::check_pointer(out, "out")?;
+    // SAFETY: the caller's views.
+    let (mut options, keys_dir) = unsafe { read_options(&o)? };
+    options.logger = log.dispatch(o.log_level)?;
+    // SAFETY: the caller's handle.
+    let events = (!events.is_null()).then(|| unsafe { cq::queue(events) }.cloned()).transpose()?;
+    // SAFETY: the caller's handle, or NULL.
+    let attached = unsafe { crate::export::transport::attach(o.transport, &mut options)? };
+    Ok((Request { options, keys_dir, timeout: nanos(o.open_timeout_ns), events }, attached, log))
+}
+
+/// Cancels every current and future ring_node_open() and ring_node_start() that has `events` as its
+/// queue. Such an open ends with RING_CANCELLED once its port and data directory are free, or with
+/// RING_OK if its node was up first. Open nodes and other uses of the queue are not affected.
 /// Ownership: none.
 /// Threads: any, but not in callbacks; does not block.
 /// Returns: RING_OK, RING_INVALID, RING_FORKED, RING_MISUSE.
@@ -192,7 +232,7 @@ pub unsafe extern "C" fn ring_node_cancel_open(events: *mut ring_cq_t) -> ring_s
             // SAFETY: the caller's handle. Cloned, because the opening thread may free the handle
             // as soon as its open is cancelled.
             let queue = Arc::clone(unsafe { cq::queue(events)? });
-            queue.cancels_opens.send_replace(true);
+            queue.cancels_opens.set(true);
             Ok(())
         },
     )
@@ -239,12 +279,16 @@ pub unsafe extern "C" fn ring_node_close(
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_node_free(n: *mut ring_node_t) {
     guard::run_or(drop, || {
-        // SAFETY: the caller's handle.
-        unsafe { node(n)? };
+        guard::outside_callbacks()?;
+        raw::check_pointer(n, "ring_node_t")?;
+        // SAFETY: not NULL; the caller's handle.
+        guard::same_process(unsafe { (*n).forks })?;
         // SAFETY: from `Box::into_raw` in ring_node_open(); the caller passes ownership.
         let node = unsafe { Box::from_raw(n) };
-        let ring_node_t { handle, log } = *node;
-        handle.stop();
+        let ring_node_t { handle, opener, log, .. } = *node;
+        drop(opener);
+        handle.get().cloned().into_iter().for_each(Handle::stop);
+        drop(handle);
         drop(log);
         Ok(())
     });
@@ -481,7 +525,7 @@ pub unsafe extern "C" fn ring_stream_reset(
 ///
 /// # Safety
 /// Every view in `o` meets the requirements of [`raw::bytes`].
-unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), Fault> {
+pub(super) unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), Fault> {
     let known = RING_CLIENT | RING_MEMORY | RING_INSECURE | RING_NO_GOSSIP | RING_HOLD;
     let unknown = o.flags & !(known | RING_SINGLE_CONNECTION | RING_ZERO_WEIGHT);
     if unknown != 0 {

@@ -9,6 +9,7 @@ use super::backup::ring_backup_t;
 use super::keys::ring_write_options_t;
 use super::limits::{ring_limit_info_t, ring_limit_t};
 use super::sans_io::{ring_core_options_t, ring_effect_t, ring_input_t};
+use super::simulation::{ring_fault_t, ring_host_t, ring_sim_options_t};
 use super::topic::{ring_proc_options_t, ring_proc_t};
 use super::types::*;
 
@@ -40,3 +41,6 @@ layout!(ring_backup_t, 144, size: 0, kind: 4, tag: 8, flags: 16, replication: 20
 layout!(ring_core_options_t, 96, size: 0, flags: 4, name: 8, cluster: 24, members: 40, n_members: 48, join: 56, n_join: 64, shards: 72, replication: 76, seed: 80, now_ns: 88);
 layout!(ring_input_t, 40, size: 0, kind: 4, peer: 8, token: 16, data: 24);
 layout!(ring_effect_t, 104, size: 0, kind: 4, peer: 8, token: 16, data: 24, event: 40);
+layout!(ring_fault_t, 48, size: 0, kind: 4, host: 8, others: 24, time_ns: 40);
+layout!(ring_sim_options_t, 64, size: 0, seeds: 4, seed: 8, start_ms: 16, limit_ns: 24, command: 32, causes: 48);
+layout!(ring_host_t, 32, name: 0, life: 16, is_running: 20, resumes_ns: 24);

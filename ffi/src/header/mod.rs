@@ -10,6 +10,7 @@
 //! | `types` | options, operations and events |
 //! | `args` | tagged arguments, and the description of an operation |
 //! | `keys`, `topic`, `work`, `backup`, `limits`, `transport`, `sans_io` | their features' items |
+//! | `simulation` | faults, and the settings of a simulation |
 //! | `layout` | compile-time assertions of struct sizes and field offsets |
 
 pub(crate) mod args;
@@ -18,6 +19,7 @@ pub(crate) mod keys;
 mod layout;
 pub(crate) mod limits;
 pub(crate) mod sans_io;
+pub(crate) mod simulation;
 pub(crate) mod status;
 pub(crate) mod status_table;
 pub(crate) mod topic;

@@ -115,6 +115,9 @@ pub const RING_EV_LEADER: u32 = 4;
 /// The node has stopped; this is its last event. RING_OUTCOME_UNKNOWN: a disk is unresponsive, and
 /// the data directory stays locked until the process exits.
 pub const RING_EV_CLOSED: u32 = 5;
+/// ring_node_start() has ended. `status` is what ring_node_open() would have returned, and `data`
+/// explains a failure.
+pub const RING_EV_OPENED: u32 = 41;
 /// Keys moved away from this member. `a` is their new owner (0: none), `b` the number of slots, and
 /// `data` the ranges of slots, each a pair of uint32_t: start (inclusive), end (exclusive).
 pub const RING_EV_MOVE: u32 = 6;

@@ -11,6 +11,7 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `opening` | opening a node, while its caller waits or in the background |
 //! | `pending` | operations, streams and requests that are open outside core |
 //! | `event` | conversion of node events and operation results to C events |
 //! | `logger` | log output, passed to the host's callback |
@@ -19,6 +20,7 @@
 
 pub(crate) mod event;
 pub(crate) mod logger;
+pub(crate) mod opening;
 pub(crate) mod pending;
 pub(crate) mod sans_io;
 pub(crate) mod transport;
@@ -32,11 +34,11 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use libring::simulation::embedding::{self, Task};
 use libring::{
-    Action, Error, Event as NodeEvent, Keys, Member, Node, Options, Refused, Reply, RequestId,
+    Action, Error, Event as NodeEvent, Member, Node, Options, Refused, Reply, RequestId,
     SemaphoreAction, TransactionAction,
 };
-use ring_core::config::{LIMITS, Scope};
 use tracing::Dispatch;
 use tracing::dispatcher::with_default;
 
@@ -57,7 +59,6 @@ use crate::sys::sync::{lock, wait_until};
 
 /// A node and its pending operations.
 pub(crate) struct Handle {
-    forks: u32,
     pub(crate) node: Node,
     in_flight: AtomicUsize,
     /// Set by RING_OP_DRAIN. Operations are still accepted, so that handlers can finish.
@@ -79,6 +80,9 @@ pub(crate) struct Handle {
     pub(crate) requests_max: usize,
     pub(crate) tracks_max: usize,
     closer: Mutex<Option<JoinHandle<()>>>,
+    /// Whether the node is on a simulated host. A task then replaces the closing thread.
+    is_simulated: bool,
+    closing_task: Mutex<Option<Task>>,
     /// The node's logger, which this layer's threads also use.
     logger: Option<Dispatch>,
 }
@@ -90,7 +94,28 @@ struct Audience {
     is_halt_emitted: AtomicBool,
 }
 
+/// Emits a node's last event when it is dropped, also by the crash of a simulated host.
+struct Closing {
+    handle: Arc<Handle>,
+    queue: Arc<Queue>,
+    tag: u64,
+    /// Whether all of the node's threads have exited.
+    is_gone: bool,
+}
+
+impl Drop for Closing {
+    fn drop(&mut self) {
+        self.handle.stop_now();
+        let status = if self.is_gone { status::RING_OK } else { status::RING_OUTCOME_UNKNOWN };
+        self.queue.push(Event { tag: self.tag, kind: RING_EV_CLOSED, status, ..Event::default() });
+    }
+}
+
 impl Audience {
+    fn new(queue: Arc<Queue>) -> Self {
+        Self { queue, is_halt_emitted: AtomicBool::new(false) }
+    }
+
     fn emit(&self, event: &NodeEvent) {
         if let NodeEvent::Halted { .. } = event
             && self.is_halt_emitted.swap(true, Ordering::SeqCst)
@@ -102,39 +127,8 @@ impl Audience {
 }
 
 impl Handle {
-    /// Opens a node, with the TLS keys from a key directory if one is given. Blocks until the node
-    /// is up.
-    pub(crate) fn open(
-        mut options: Options,
-        keys_dir: Option<String>,
-        timeout: Option<Duration>,
-        events: Option<Arc<Queue>>,
-    ) -> Result<Arc<Self>, Fault> {
-        let logger = options.logger.clone();
-        let (requests_max, deadline) = (options.limits.requests, options.deadline);
-        let tracks_max = options.limits.tracks;
-        let audience = events.map(|queue| {
-            let is_halt_emitted = AtomicBool::new(false);
-            Arc::new(Audience { queue, is_halt_emitted })
-        });
-        let listeners = audience.clone();
-        let open = move || -> Result<Node, Fault> {
-            warn_of_unused(&options);
-            if let Some(dir) = keys_dir {
-                let keys =
-                    Keys::read(&dir).map_err(|e| Fault::invalid(format!("keys_dir: {e}")))?;
-                options.keys = Some(keys);
-            }
-            wait_until_up(options, listeners, timeout)
-        };
-        let opened = spawn("ring-open", &logger, open).map_err(system)?.join();
-        let node = opened.map_err(|panic| {
-            let text = guard::panic_text(&*panic);
-            guard::let_go(panic);
-            Fault::panicked(&text)
-        })??;
-        Ok(Arc::new(Self {
-            forks: guard::forks(),
+    fn new(node: Node, options: &Options, audience: Option<Arc<Audience>>) -> Arc<Self> {
+        let handle = Arc::new(Self {
             node,
             in_flight: AtomicUsize::new(0),
             draining: AtomicBool::new(false),
@@ -145,12 +139,18 @@ impl Handle {
             pending: PendingOps::default(),
             jobs: Jobs::default(),
             audience,
-            deadline,
-            requests_max,
-            tracks_max,
+            deadline: options.deadline,
+            requests_max: options.limits.requests,
+            tracks_max: options.limits.tracks,
             closer: Mutex::new(None),
-            logger,
-        }))
+            is_simulated: embedding::is_active(),
+            closing_task: Mutex::new(None),
+            logger: options.logger.clone(),
+        });
+        if handle.is_simulated {
+            handle.end_with_host();
+        }
+        handle
     }
 
     /// Emits the halt event of a stopped node, if it halted. The event listener stopped with the
@@ -159,11 +159,6 @@ impl Handle {
         if let (Some(audience), Some(reason)) = (&self.audience, self.node.halt()) {
             audience.emit(&NodeEvent::Halted { reason });
         }
-    }
-
-    /// Fails unless this process created the node.
-    pub(crate) fn same_process(&self) -> Result<(), Fault> {
-        guard::same_process(self.forks)
     }
 
     /// Begins an operation.
@@ -179,6 +174,9 @@ impl Handle {
     pub(crate) fn call(self: &Arc<Self>, op: Op<'_>) -> Result<(Event, Option<Fault>), Fault> {
         let (one, operation) = (Arc::new(OneEvent::default()), op.operation());
         self.submit(op, Target::Call(Arc::clone(&one)))?;
+        if self.is_simulated && !one.has_come() {
+            return Err(would_block("ring_call()", "ring_submit()"));
+        }
         let event = one.wait();
         let fault = match (event.status, &*event.data) {
             (status::RING_OK, _) => None,
@@ -219,15 +217,21 @@ impl Handle {
         if self.closing.swap(true, Ordering::SeqCst) {
             return Err(Fault::closed());
         }
-        let this = Arc::clone(self);
+        let handle = Arc::clone(self);
+        if self.is_simulated {
+            let closing = Closing { handle, queue, tag, is_gone: true };
+            let task = Task::spawn(async move {
+                closing.handle.close_simulated(timeout).await;
+                drop(closing);
+            });
+            *lock(&self.closing_task) = Some(task);
+            return Ok(());
+        }
         let thread = spawn("ring-close", &self.logger, move || {
-            this.cancel_lasting();
-            this.wait_for_flights(timeout);
-            let gone = this.node.shut_down(!this.hurry.load(Ordering::SeqCst));
-            this.end_pending();
-            this.emit_halt();
-            let status = if gone { status::RING_OK } else { status::RING_OUTCOME_UNKNOWN };
-            queue.push(Event { tag, kind: RING_EV_CLOSED, status, ..Event::default() });
+            handle.cancel_lasting();
+            handle.wait_for_flights(timeout);
+            let is_gone = handle.node.shut_down(!handle.hurry.load(Ordering::SeqCst));
+            drop(Closing { handle, queue, tag, is_gone });
         });
         match thread {
             Ok(thread) => *closer = Some(thread),
@@ -237,6 +241,24 @@ impl Handle {
             }
         }
         Ok(())
+    }
+
+    async fn close_simulated(self: &Arc<Self>, timeout: Option<Duration>) {
+        self.cancel_lasting();
+        let began = embedding::now();
+        while self.awaits_flights() && timeout.is_none_or(|time| embedding::now() - began < time) {
+            embedding::sleep(Duration::from_millis(1)).await;
+        }
+        // This fails only on a disk that hangs.
+        let _: Result<(), Error> = self.node.clone().close().await;
+    }
+
+    /// Stops the node unless it has stopped, and ends all that is pending.
+    fn stop_now(self: &Arc<Self>) {
+        self.cancel_lasting();
+        self.node.shut_down(false);
+        self.end_pending();
+        self.emit_halt();
     }
 
     /// Sends new and undrained requests to other members.
@@ -253,18 +275,14 @@ impl Handle {
         self.hurry.store(true, Ordering::SeqCst);
         drop(lock(&self.turn));
         self.changed.notify_all();
+        if self.is_simulated {
+            let task = lock(&self.closing_task).take();
+            drop(task);
+            return self.stop_now();
+        }
         let this = Arc::clone(&self);
-        let thread = closer.take().map_or_else(
-            || {
-                spawn("ring-free", &self.logger, move || {
-                    this.cancel_lasting();
-                    this.node.shut_down(false);
-                    this.end_pending();
-                    this.emit_halt();
-                })
-            },
-            Ok,
-        );
+        let stop = || spawn("ring-free", &self.logger, move || this.stop_now());
+        let thread = closer.take().map_or_else(stop, Ok);
         drop(closer);
         match thread {
             Ok(thread) => {
@@ -531,47 +549,24 @@ impl Handle {
         begun.map(|request| request.0).map_err(|error| self.fault(error))
     }
 
+    /// A close stops waiting after a panic, because the operation that panicked may never be
+    /// counted as ended. The other operations end when the node stops.
+    fn awaits_flights(&self) -> bool {
+        self.in_flight.load(Ordering::SeqCst) > 0
+            && !self.hurry.load(Ordering::SeqCst)
+            && self.node.defect().is_none()
+    }
+
     fn wait_for_flights(&self, timeout: Option<Duration>) {
         let until = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         let mut turn = lock(&self.turn);
-        // Stop waiting after a panic, because the operation that panicked may never be counted as
-        // ended. The other operations end when the node stops.
-        let is_awaited = || {
-            self.in_flight.load(Ordering::SeqCst) > 0
-                && !self.hurry.load(Ordering::SeqCst)
-                && self.node.defect().is_none()
-        };
-        while is_awaited() {
+        while self.awaits_flights() {
             turn = match wait_until(&self.changed, turn, until) {
                 Ok(turn) => turn,
                 Err(_) => return,
             };
         }
     }
-}
-
-/// Opens a node on this thread. If a queue receives the node's events (`Audience`), the host can
-/// cancel the wait through that queue.
-fn wait_until_up(
-    options: Options,
-    audience: Option<Arc<Audience>>,
-    timeout: Option<Duration>,
-) -> Result<Node, Fault> {
-    let late = || {
-        let text = "the node was not up in time: is a majority of the members running?";
-        Fault::new(status::RING_TIMEOUT, text)
-    };
-    let Some(audience) = audience else {
-        return Ok(block_on(Node::open(options), timeout).ok_or_else(late)??);
-    };
-    let cancelled = || Fault::new(status::RING_CANCELLED, "the open was cancelled");
-    let mut cancels = audience.queue.cancels_opens.subscribe();
-    if *cancels.borrow() {
-        return Err(cancelled());
-    }
-    let cancel = async move { drop(cancels.wait_for(|cancels| *cancels).await) };
-    let opening = Node::open_until(options, move |event| audience.emit(&event), cancel);
-    block_on(opening, timeout).ok_or_else(late)??.ok_or_else(cancelled)
 }
 
 /// The holder whose lease `action` renews, if any.
@@ -583,13 +578,11 @@ fn holder_of(action: &Action) -> Option<Bytes> {
     }
 }
 
-/// On a client, warns about each configured limit that only members apply.
-fn warn_of_unused(options: &Options) {
-    for limit in LIMITS.iter().filter(|limit| options.client && limit.scope == Scope::Member) {
-        if limit.value(&options.limits, &options.timers) != limit.default_value() {
-            tracing::warn!("limits.{} has no effect on a client: set it on members", limit.name);
-        }
-    }
+/// Fails a simulation whose thread would block in `call`.
+pub(crate) fn would_block(call: &str, instead: &str) -> Fault {
+    let text = format!("{call} would block the thread of the simulation: use {instead}");
+    embedding::fail(&text);
+    Fault::new(status::RING_MISUSE, text)
 }
 
 pub(crate) fn system(error: std::io::Error) -> Fault {

@@ -96,7 +96,7 @@ impl Pager {
             // If the node halts during the pause, the next call ends the operation. If the node
             // closes, it cancels the operation and drops this task.
             return handle.spawn(async move {
-                tokio::time::sleep(Diagnostics::RETRY_PAUSE).await;
+                libring::simulation::embedding::sleep(Diagnostics::RETRY_PAUSE).await;
                 this.on_taken();
             });
         }

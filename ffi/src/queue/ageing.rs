@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use libring::simulation::embedding::now;
 use ring_core::time::nanos;
 
 use super::{Event, Source};
@@ -38,14 +39,14 @@ impl Event {
     pub(crate) fn keep_current(&mut self, time: Time) {
         let value = *time.field(self);
         if value != u64::MAX {
-            self.source = Some(Arc::new(Ageing { time, value, since: Instant::now() }));
+            self.source = Some(Arc::new(Ageing { time, value, since: now() }));
         }
     }
 }
 
 impl Source for Ageing {
     fn fill(&self, event: &mut Event) -> bool {
-        let waited = nanos(self.since.elapsed());
+        let waited = nanos(now() - self.since);
         *self.time.field(event) = match self.time {
             Time::LeftInA | Time::LeftInB => self.value.saturating_sub(waited),
             Time::AgeInA | Time::AgeInB => self.value.saturating_add(waited).min(u64::MAX - 1),

@@ -28,12 +28,13 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, TryLockError, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use tokio::sync::watch;
+use libring::simulation::embedding::{self, Watched};
 
 use self::line::Line;
 use crate::error::Fault;
 use crate::header::status::{self, ring_status_t};
 use crate::header::types::ring_id_t;
+use crate::node::would_block;
 use crate::op::backup::Jobs;
 use crate::sys::guard;
 use crate::sys::sync::{lock, wait, wait_until};
@@ -98,7 +99,7 @@ pub(crate) struct Queue {
     pub(crate) line: Line,
     pub(crate) jobs: Jobs,
     /// True after ring_node_cancel_open().
-    pub(crate) cancels_opens: watch::Sender<bool>,
+    pub(crate) cancels_opens: Watched<bool>,
 }
 
 #[derive(Default)]
@@ -147,7 +148,7 @@ impl Queue {
             users: Mutex::default(),
             line: Line::default(),
             jobs: Jobs::default(),
-            cancels_opens: watch::Sender::new(false),
+            cancels_opens: Watched::new(false),
         })
     }
 
@@ -203,6 +204,7 @@ impl Queue {
             Added::First { waiting } => waiting,
         };
         self.fd.set();
+        embedding::interrupt();
         if waiting {
             self.changed.notify_all();
         }
@@ -230,6 +232,9 @@ impl Queue {
             }
             if incoming.signalled {
                 break Ok(());
+            }
+            if embedding::is_active() && timeout != Some(Duration::ZERO) {
+                break Err(would_block("ring_cq_wait()", "ring_sim_run()"));
             }
             match wait_until(&self.changed, incoming, until) {
                 Ok(woken) => incoming = woken,

@@ -54,6 +54,10 @@ impl Sink {
 }
 
 impl OneEvent {
+    pub(crate) fn has_come(&self) -> bool {
+        lock(&self.event).is_some()
+    }
+
     pub(crate) fn wait(&self) -> Event {
         let mut event = lock(&self.event);
         loop {

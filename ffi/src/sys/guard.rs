@@ -164,6 +164,11 @@ pub(crate) fn spawn<T: Send + 'static>(
     name: &str,
     body: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
+    without_signals(|| std::thread::Builder::new().name(name.into()).spawn(body))
+}
+
+/// Runs a function that starts threads, with all signals blocked.
+pub(crate) fn without_signals<T>(start: impl FnOnce() -> T) -> T {
     let mut before = MaybeUninit::<libc::sigset_t>::uninit();
     let mut all = MaybeUninit::<libc::sigset_t>::uninit();
     // SAFETY: both sets are local. `sigfillset` fills one, and `pthread_sigmask` fills the other;
@@ -172,12 +177,12 @@ pub(crate) fn spawn<T: Send + 'static>(
         libc::sigfillset(all.as_mut_ptr());
         libc::pthread_sigmask(libc::SIG_SETMASK, all.as_ptr(), before.as_mut_ptr())
     };
-    let thread = std::thread::Builder::new().name(name.into()).spawn(body);
+    let started = start();
     if masked == 0 {
         // SAFETY: `pthread_sigmask` filled `before` above.
         unsafe {
             libc::pthread_sigmask(libc::SIG_SETMASK, before.as_ptr(), std::ptr::null_mut());
         }
     }
-    thread
+    started
 }

@@ -13,6 +13,7 @@ use crate::header::backup::ring_backup_t;
 use crate::header::keys::ring_write_options_t;
 use crate::header::limits::ring_limit_t;
 use crate::header::sans_io::{ring_core_options_t, ring_input_t};
+use crate::header::simulation::{ring_fault_t, ring_sim_options_t};
 use crate::header::topic::{ring_proc_options_t, ring_proc_t};
 use crate::header::types::{
     ring_bytes_t, ring_change_t, ring_cq_options_t, ring_error_t, ring_op_t, ring_options_t,
@@ -57,6 +58,10 @@ unsafe impl Sized32 for ring_op_t {
 unsafe impl Sized32 for ring_core_options_t {}
 // SAFETY: as above.
 unsafe impl Sized32 for ring_input_t {}
+// SAFETY: as above.
+unsafe impl Sized32 for ring_fault_t {}
+// SAFETY: as above.
+unsafe impl Sized32 for ring_sim_options_t {}
 // SAFETY: as above.
 unsafe impl Sized32 for ring_backup_t {
     const FORMER: &'static [usize] = &[offset_of!(ring_backup_t, shards)];

@@ -76,6 +76,9 @@ impl Job {
     /// Starts a job and returns its id.
     pub(crate) fn start(queue: &Arc<Queue>, tag: u64, work: Work) -> Result<u64, Fault> {
         static NEXT: AtomicU64 = AtomicU64::new(1);
+        if libring::simulation::embedding::is_active() {
+            return Err(Fault::invalid(libring::backup::BackupError::Simulated.to_string()));
+        }
         let id = NEXT.fetch_add(1, Ordering::Relaxed);
         let control = reporting(Arc::downgrade(queue), tag, id);
         let job = Arc::new(Self { id, tag, control, is_over: false.into(), thread: None.into() });

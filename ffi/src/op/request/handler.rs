@@ -20,6 +20,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Instant;
 
 use bytes::Bytes;
+use libring::simulation::embedding;
 use libring::{Error, HandlerError, Incoming, RequestFailure, Response, Way};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
@@ -275,7 +276,7 @@ impl RequestHead {
             headers: incoming.headers().to_vec(),
             streams,
             name: incoming.id(),
-            deadline: Instant::now().checked_add(incoming.time_left()),
+            deadline: embedding::now().checked_add(incoming.time_left()),
             one_way: incoming.is_one_way(),
             body: incoming.body().clone(),
         }
@@ -294,7 +295,7 @@ impl RequestHead {
             fields.stream(name, stream, ways(*way));
         }
         fields.request(self.name.caller.0, self.name.boot.0, self.name.number);
-        let left = self.deadline.map(|at| at.saturating_duration_since(Instant::now()));
+        let left = self.deadline.map(|at| at.saturating_duration_since(embedding::now()));
         let left = left.and_then(|left| u64::try_from(left.as_nanos()).ok());
         fields.time_left(left.unwrap_or(u64::MAX));
         if self.one_way {

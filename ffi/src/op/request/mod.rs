@@ -292,7 +292,7 @@ impl Handle {
         let handle = Arc::downgrade(self);
         self.spawn(async move {
             let late = if changes { Failure::OutcomeUnknown } else { Failure::Deadline };
-            let result = tokio::time::timeout(timeout, task).await;
+            let result = libring::simulation::embedding::timeout(timeout, task).await;
             let result = result.unwrap_or(Err(Error::Failed(late)));
             // If the task has no result, for example because the node stops, `end_pending` emits
             // the completion.
@@ -351,6 +351,7 @@ impl Handle {
                 }
             };
             tokio::select! {
+                biased;
                 _ = stopped => {}
                 result = tracked => owed.ended(result),
             }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use libring::simulation::embedding;
 use libring::{Action, Error, ProcOp, Reply, RequestId};
 
 use super::{Call, answers};
@@ -98,7 +99,7 @@ impl Handle {
         let Ok(Reply::Delivered(delivery)) = answer else {
             return self.hand_over(self.event_of(tag, id, answer), None);
         };
-        let (claimed, now) = (&delivery.claimed, Instant::now());
+        let (claimed, now) = (&delivery.claimed, embedding::now());
         let left = claimed.until.map(|until| self.node.time_until(until));
         let until = left.and_then(|left| now.checked_add(left));
         let undo = Undo::new(self, Call::give_back(&claimed.token), until);
@@ -127,7 +128,7 @@ impl Source for Undo {
     /// Updates the time left, which decreases while the event is queued.
     fn fill(&self, event: &mut Event) -> bool {
         if let Some(until) = self.until {
-            event.b = answers::nanos_left(Some(until.saturating_duration_since(Instant::now())));
+            event.b = answers::nanos_left(Some(until.saturating_duration_since(embedding::now())));
         }
         true
     }

@@ -157,6 +157,7 @@ impl Handle {
         let (this, work) = (Arc::clone(self), work(id));
         self.spawn(async move {
             tokio::select! {
+                biased;
                 _ = stopped => {}
                 result = work => {
                     this.end_op_with(id, result.map_err(|error| this.fault(error)));
