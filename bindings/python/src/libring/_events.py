@@ -142,7 +142,7 @@ class Events:
         return event
 
     def __del__(self) -> None:
-        self._news.inboxes.discard(self._inbox)
+        self._news.inboxes.pop(self._inbox, None)
 
 
 class News:
@@ -151,7 +151,7 @@ class News:
     def __init__(self, core: Core) -> None:
         self._core = core
         self._early: Inbox | None = Inbox(core)
-        self.inboxes = {self._early}
+        self.inboxes = {self._early: None}
         core.listeners[0] = self._on_event
 
     def _on_event(self, told: Told) -> None:
@@ -163,22 +163,22 @@ class News:
             self._core.lose_leases()
         event = to_event(told)
         if event is not None:
-            for inbox in self.inboxes:
+            for inbox in list(self.inboxes):
                 inbox.put(event)
 
     def events(self) -> Events:
         """Adds a listener. The first listener also receives earlier events."""
         inbox, self._early = self._early or Inbox(self._core), None
-        self.inboxes.add(inbox)
+        self.inboxes[inbox] = None
         return Events(self, inbox)
 
     def events_from_now(self) -> Events:
         inbox = Inbox(self._core)
-        self.inboxes.add(inbox)
+        self.inboxes[inbox] = None
         return Events(self, inbox)
 
     def end(self) -> None:
-        for inbox in self.inboxes:
+        for inbox in list(self.inboxes):
             inbox.end()
 
 

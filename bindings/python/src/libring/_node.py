@@ -14,7 +14,7 @@ from libring._backups import BackupSummary, backup_job
 from libring._errors import InvalidArgument, RingError, error_of
 from libring._events import Events, News
 from libring._health import STOPPING, Health, check_health
-from libring._native.core import CAUSES, Answer, Core, Told, in_thread, new_error
+from libring._native.core import CAUSES, Answer, Core, Told, new_error
 from libring._native.exit import unwatch, watch
 from libring._native.jobs import OnProgress, Path
 from libring._native.streams import wake
@@ -85,22 +85,19 @@ class Opening:
 
     async def _open(self) -> Node:
         loop = asyncio.get_running_loop()
-        options, failure = self._options, new_error()
+        options = self._options
         core = Core(loop)
         news = News(core)
         options.open_transport(core)
         core.log = options.open_log(loop)
-
-        def work() -> int:
-            return lib.py_node_open(core.node, options.c, core.queue, failure)
-
-        def undo(_: int) -> None:
+        try:
+            await core.start(options.c)
+        except (RingError, asyncio.CancelledError):
+            await core.free()
+            raise
+        except BaseException:  # the event loop may be gone
             core.stop()
-
-        status = await in_thread(loop, work, undo, lambda: lib.ring_node_cancel_open(core.queue))
-        if status:
-            core.release()
-            raise error_of(status, ffi.string(failure.text))
+            raise
         return Node(core, news, options.name, options.c.timeout_ns / 1e9 or TIMEOUT)
 
 
@@ -172,19 +169,11 @@ class Node(Topics):
                 await pending
         finally:
             # This cleanup also runs if the event loop stops meanwhile, and must then be quick.
-            await self._free()
-
-    async def _free(self) -> None:
-        core = self.core
-        unwatch(core)
-        assert core.loop is not None
-        try:
-            with suppress(RuntimeError):  # Python 3.12 starts no thread in an exit handler
-                await in_thread(core.loop, lambda: lib.py_node_free(core.node), lambda _: None)
-        finally:
-            lib.py_node_free(core.node)
-            core.release()
-            self._news.end()
+            unwatch(core)
+            try:
+                await core.free()
+            finally:
+                self._news.end()
 
     async def join(self, address: str) -> None:
         """Adds a seed address, which the node keeps dialing to reach the other members."""

@@ -14,6 +14,7 @@ from libring._errors import InvalidArgument
 from libring._limits import Limits, to_limits
 from libring._native.core import Core
 from libring._native.log import LogReader, open_log
+from libring._native.simulated import simulated_loop
 from libring._native.values import Data, Duration, to_bytes, to_count, to_nanos, to_text, to_view
 from libring._ring import ffi, lib
 from libring._transport import Connections, Transport
@@ -115,7 +116,7 @@ class NodeOptions:
         self._given = given
         self._kept: list[Any] = []
         if given.get("client") and "name" not in given:
-            given = self._given = {**given, "name": f"{socket.gethostname()}:{os.getpid()}"}
+            given = self._given = {**given, "name": process_name()}
         self.name = given.get("name", "one")
         options: Mapping[str, Any] = given
         for name in ("name", "cluster", "listen", "advertise", "metrics", "zone"):
@@ -244,6 +245,11 @@ class NodeOptions:
     def open_log(self, loop: AbstractEventLoop) -> LogReader:
         """Connects the node's log output. Called just before the node opens."""
         return open_log(loop, self.c, *self._log)
+
+
+def process_name() -> str:
+    loop = simulated_loop()
+    return f"{socket.gethostname()}:{os.getpid()}" if loop is None else loop.process_name()
 
 
 def to_secret(value: Data) -> bytes:

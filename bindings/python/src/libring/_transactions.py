@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import random
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -11,6 +10,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
 from libring._errors import Conflict, NotInteger, OutOfBounds, Overflow, RingError, error_of
 from libring._native.core import Calls
+from libring._native.simulated import randomness
 from libring._native.values import (
     NO_OPTIONS,
     Arg,
@@ -372,7 +372,7 @@ async def transact(
                 return result
         finally:
             transaction._is_over = True
-        pause = RNG.uniform(0, longest)
+        pause = randomness().uniform(0, longest)
         if time.monotonic() + pause >= begun + (to_nanos(timeout) / 1e9 or node.timeout):
             raise stale
         await sleep(pause)
@@ -417,5 +417,3 @@ RANGE_KEYS_MAX: Final = 4096
 # The first and the maximum exponential backoff after a conflict, in seconds.
 PAUSE_FIRST: Final = 0.002
 PAUSE_MAX: Final = 0.25
-# Processes that seed `random` identically must still get different jitter.
-RNG: Final = random.SystemRandom()

@@ -28,11 +28,10 @@ static void py_node_forked(py_node_t *n) {
   n->absent = RING_FORKED;
 }
 
-/* Blocks until the node is up. */
-static ring_status_t py_node_open(py_node_t *n, const ring_options_t *o, ring_cq_t *events,
-                                  ring_error_t *err) {
+static ring_status_t py_node_start(py_node_t *n, const ring_options_t *o, ring_cq_t *events,
+                                   uint64_t tag, ring_error_t *err) {
   ring_node_t *node = NULL;
-  ring_status_t status = ring_node_open(o, events, &node, err);
+  ring_status_t status = ring_node_start(o, events, tag, &node, err);
   pthread_rwlock_wrlock(&n->lock);
   n->node = node;
   pthread_rwlock_unlock(&n->lock);

@@ -2,8 +2,8 @@
 typedef struct { ...; } py_node_t;
 void py_node_init(py_node_t *n);
 void py_node_forked(py_node_t *n);
-ring_status_t py_node_open(py_node_t *n, const ring_options_t *o, ring_cq_t *events,
-                           ring_error_t *err);
+ring_status_t py_node_start(py_node_t *n, const ring_options_t *o, ring_cq_t *events,
+                            uint64_t tag, ring_error_t *err);
 void py_node_free(py_node_t *n);
 ring_status_t py_node_close(py_node_t *n, ring_cq_t *cq, uint64_t tag,
                             int64_t timeout_ns);

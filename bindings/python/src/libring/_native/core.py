@@ -13,13 +13,15 @@ import os
 import struct
 import threading
 import weakref
-from asyncio import AbstractEventLoop, CancelledError, Future, get_running_loop, shield
+from asyncio import AbstractEventLoop, Future, get_running_loop
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future as ThreadFuture
+from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from libring._errors import RingError, RingForked, error_of
 from libring._native.fields import Fields
+from libring._native.simulated import SimulatedLoop, simulated_loop
 from libring._native.streams import End
 from libring._native.subjects import describe
 from libring._native.values import Op
@@ -190,6 +192,17 @@ class Core:
         loop.add_reader(self.fd, self.drain)
         cores.add(self)
 
+    async def start(self, options: Any) -> None:
+        """Opens the node. It must be freed also if this fails."""
+        (tag, queue, opened), error, loop = self.begin(), new_error(), simulated_loop()
+        with nullcontext() if loop is None else loop.starting(self):
+            status = lib.py_node_start(self.node, options, queue, tag, error)
+        if status:
+            raise error_of(status, ffi.string(error.text))
+        status, _, _, text, _ = await opened
+        if status:
+            raise error_of(status, text)
+
     def begin(self, split: int = 0) -> tuple[int, Any, Any]:
         """Returns the tag, the queue and the future for a new operation."""
         loop = self.loop
@@ -294,10 +307,10 @@ class Core:
             request = self.requests.get(told.id)
             if request is not None:
                 request.on_gone(is_over=told.a == 1)
-        elif told.kind == lib.RING_EV_CLOSED:
-            closing = self.futures.pop(tag, None)
-            if closing is not None and not closing.done():
-                closing.set_result((told.status, 0, 0, told.data, None))
+        elif told.kind in (lib.RING_EV_OPENED, lib.RING_EV_CLOSED):
+            future = self.futures.pop(tag, None)
+            if future is not None and not future.done():
+                future.set_result((told.status, 0, 0, told.data, None))
         else:
             listener = self.listeners.get(tag)
             if listener is not None:
@@ -347,6 +360,16 @@ class Core:
             if not future.done():
                 future.set_result((lib.RING_CLOSED, 0, 0, b"the node is closed", None))
 
+    async def free(self) -> None:
+        """Stops the node, and waits for its threads without blocking the event loop."""
+        assert self.loop is not None
+        try:
+            with suppress(RuntimeError):  # Python 3.12 starts no thread in an exit handler
+                await in_thread(self.loop, lambda: lib.py_node_free(self.node), lambda _: None)
+        finally:
+            lib.py_node_free(self.node)
+            self.release()
+
     def stop(self) -> None:
         """Stops the node immediately, from any thread. No acknowledged write is lost."""
         lib.py_node_free(self.node)
@@ -385,18 +408,13 @@ def refusal(id: int, op: Op | None) -> RingError:
     return error_of(status, f"{describe(op)}: {CAUSES.get(status) or error_of(status)}")
 
 
-async def in_thread(
-    loop: AbstractEventLoop,
-    work: Callable[[], T],
-    undo: Callable[[T], None],
-    interrupt: Callable[[], object] | None = None,
-) -> T:
-    """Runs a blocking function on a new thread.
+async def in_thread(loop: AbstractEventLoop, work: Callable[[], T], undo: Callable[[T], None]) -> T:
+    """Runs a blocking function on a new thread, or on a simulated host inline.
 
     If the caller has stopped waiting, the result is passed to `undo`, which may run on any thread.
-    If `interrupt` is given, a cancelled caller calls it to end the work early, and then waits for
-    `undo` to finish.
     """
+    if isinstance(loop, SimulatedLoop):
+        return work()
     future: Future[T] = loop.create_future()
 
     def settle(result: T) -> None:
@@ -413,19 +431,7 @@ async def in_thread(
             undo(result)
 
     threading.Thread(target=run, name="libring", daemon=True).start()
-    if interrupt is None:
-        return await future
-    try:
-        return await shield(future)
-    except CancelledError:
-        interrupt()
-        try:
-            await future
-        finally:
-            # If this second wait is also cancelled, `settle` passes the late result to `undo`.
-            if future.done() and not future.cancelled():
-                undo(future.result())
-        raise
+    return await future
 
 
 def forget_parents() -> None:

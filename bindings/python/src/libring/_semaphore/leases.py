@@ -7,13 +7,13 @@ here before the acquire is submitted. Knowing the name also lets a cancelled wai
 from __future__ import annotations
 
 import asyncio
-import secrets
 import warnings
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from libring._errors import LeaseLost, RingError, error_of
 from libring._native.core import NOBODY, Calls, Core
+from libring._native.simulated import randomness
 from libring._native.values import Op
 from libring._ring import lib
 
@@ -209,7 +209,7 @@ class Entered(Generic[T]):
 def new_holder(name: str) -> bytes:
     """Generates a unique holder name, prefixed with the node's name for diagnostics."""
     shown = name.encode()[:NAME_SHOWN].decode(errors="ignore")
-    return f"{shown}/{secrets.token_hex(8)}".encode()
+    return f"{shown}/{randomness().getrandbits(64):016x}".encode()
 
 
 NAME_SHOWN: Final = 200

@@ -24,6 +24,7 @@ from multiprocessing.process import BaseProcess
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from libring._native.core import in_thread
+from libring._native.simulated import refuse_if_simulated
 from libring._native.values import Duration, to_nanos_or_zero
 from libring._request.handlers import logger
 from libring._results import collect, complete
@@ -77,6 +78,8 @@ class Runner:
                 return None, RuntimeError(f"the handler has raised {error!r}")
             except BaseException as error:
                 return None, error
+            finally:
+                current.pool = None
 
         self.is_on_thread = True
         output, error = await in_thread(asyncio.get_running_loop(), work, lambda _: None)
@@ -118,6 +121,7 @@ class ProcessPool(Pool):
     """A pool of `ProcessRunner`s, which it restarts in the background."""
 
     def __init__(self, handler: BatchHandler, has_output: bool, runs_max: int | None) -> None:
+        refuse_if_simulated("`processes` are not simulated: leave the option out in this test")
         try:
             self._new_process = partial(ProcessRunner, frame((handler, has_output)), runs_max)
         except (pickle.PicklingError, AttributeError, TypeError) as error:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 import math
+import time as clocks
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from time import monotonic
 from typing import Any, Final, Literal, Self, TypeAlias, Unpack
 
 from libring._errors import error_of
@@ -411,7 +411,7 @@ class Topics(Scope):
 
     async def extend(self, token: str, time: Duration, *, timeout: Duration | None = None) -> float:
         """As `Claim.extend`, by token. Returns the seconds for which the claim stays open."""
-        return max(0.0, await self._link().extend(token, time, timeout) - monotonic())
+        return max(0.0, await self._link().extend(token, time, timeout) - clocks.monotonic())
 
     async def reclaim(
         self,

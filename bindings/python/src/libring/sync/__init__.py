@@ -15,6 +15,7 @@ from typing import Any, TypeAlias, TypeVar, Unpack, overload
 import libring
 from libring._backups import BackupSummary, backup_job
 from libring._native.jobs import OnProgress, Path
+from libring._native.simulated import refuse_if_simulated
 from libring._native.values import Data, Duration, Json, to_count, to_view
 from libring._node import check_handler, slot
 from libring._options import Options
@@ -79,6 +80,7 @@ __all__ = [
 
 def open(**options: Unpack[Options]) -> Node:
     """Opens a node, and waits until it is up. The options are those of `libring.open()`."""
+    refuse_if_simulated("libring.sync needs real threads: use `libring.open` in a simulation")
     opening = libring.open(**options)
 
     async def wait() -> libring.Node:
