@@ -12,6 +12,32 @@ const { PLATFORM } = require('./platform.js');
  * A completion queue of the addon.
  * @typedef {{ readonly queue: unique symbol }} Handle
  */
+/** @typedef {number | [status: number, text: string]} Outcome */
+/**
+ * The functions of src/simulation.c.
+ * @typedef {object} Simulation
+ * @property {(seeds: number, seed: number, start: number, limit: number, command: string,
+ *   causes: string) => Outcome} open
+ * @property {() => [status: number, seed: number, report: string]} next
+ * @property {() => void} end
+ * @property {() => void} free
+ * @property {(count: number, numbers: Float64Array, texts: string[], members: string[],
+ *   join: string[], tags: string[], limits: Float64Array) => Outcome} cluster
+ * @property {(name: string) => Outcome} host
+ * @property {(zone: string, host: string) => Outcome} zone
+ * @property {(host: string) => Outcome} enter
+ * @property {(until: number) => Outcome} run
+ * @property {(kind: number, host: string, others: string, time: number) => Outcome} fault
+ * @property {() => [host: string, life: number, isRunning: number, resumes: number] |
+ *   undefined} changed
+ * @property {(text: string) => Outcome} note
+ * @property {(text: string) => Outcome} fail
+ * @property {() => number} random
+ * @property {() => number} wall
+ * @property {() => bigint} digest
+ * @property {(callback: (kind: number, number: number, ...line: any[]) => void) => void} messages
+ * @property {(queue: Handle) => number} pending
+ */
 /**
  * The exports of src/addon.c. Each function is documented in the C source.
  * @typedef {object} Addon
@@ -21,7 +47,6 @@ const { PLATFORM } = require('./platform.js');
  * @property {(number: number, numbers: Float64Array, texts: string[],
  *   members: string[], join: string[], tags: string[], limits: Float64Array,
  *   hasTransport?: boolean) => Handle | [status: number, text: string]} openNode
- * @property {(queue: Handle) => [status: number, text: string] | undefined} opened
  * @property {(queue: Handle) => void} cancelOpen
  * @property {(queue: Handle, timeout: number) => number} closeNode
  * @property {(queue: Handle) => void} freeNode
@@ -49,6 +74,7 @@ const { PLATFORM } = require('./platform.js');
  * @property {{ readonly [name: string]: number }} constants
  * @property {[name: string, unit: number, lowest: number, highest: number][]} limits
  * @property {[name: string, link: string][]} operations by their codes
+ * @property {Simulation} simulation
  * @property {number} abi
  * @property {string} version
  */

@@ -297,6 +297,8 @@ class Calls {
       this.connections?.onCancelled(Number(record.id));
     } else if (kind === RING_EV_GONE) {
       this.handlers?.onGone(record.id, record.a === 1);
+    } else if (kind === addon.constants.RING_EV_OPENED) {
+      this.reader.onOpened?.(record.status, record.text());
     } else if (CALL_EVENTS.has(kind)) {
       this.#calls[record.tag]?.onEvent?.(record);
     } else {

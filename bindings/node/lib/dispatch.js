@@ -11,7 +11,7 @@ const { Record, listen } = require('./record.js');
  * The callbacks of a queue's reader.
  * @typedef {object} Reader
  * @property {() => void} onWake the queue has events
- * @property {() => void} [onOpened] the node is open, or did not open
+ * @property {(status: number, text: string) => void} [onOpened] the node is open, or did not open
  * @property {() => void} [onFreed] the node has ended
  * @property {(level: number, line: string, lost: number) => void} [onLine]
  */
@@ -21,16 +21,17 @@ const readers = new Map();
 let last = 0;
 
 /** The values of `enum message` in src/addon.h. */
-const [LINE, WAKE, OPENED, FREED] = [0, 1, 2, 3];
+const [LINE, WAKE, FREED] = [0, 1, 2];
 
-listen((kind, number, ...line) => {
+/** @type {(kind: number, number: number, ...line: any[]) => void} */
+function deliver(kind, number, ...line) {
   const reader = readers.get(number);
   if (!reader) return;
   if (kind === WAKE) reader.onWake();
   else if (kind === LINE) reader.onLine?.(line[0], line[1], line[2]);
-  else if (kind === OPENED) reader.onOpened?.();
   else if (kind === FREED) reader.onFreed?.();
-});
+}
+listen(deliver);
 
 /**
  * Registers a reader, and returns its number.
@@ -95,8 +96,10 @@ function safely(run) {
 }
 
 exports.addReader = addReader;
+exports.deliver = deliver;
 exports.drain = drain;
 exports.removeReader = removeReader;
 exports.safely = safely;
 exports.EVENTS = EVENTS;
+exports.FREED = FREED;
 exports.TURN = TURN;

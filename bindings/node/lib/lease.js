@@ -9,6 +9,7 @@ const { describe } = require('./describe.js');
 const { RingError, cancelled } = require('./error.js');
 const { attach, sample } = require('./origin.js');
 const { checkWork, warnIfUnfinished } = require('./result.js');
+const simulated = require('./simulated.js');
 
 const { RING_OK, RING_TAKEN, RING_FENCED, RING_NOT_HELD } = addon.constants;
 const { RING_OP_ACQUIRE, RING_OP_RELEASE, RING_TRY, RING_BY_HAND } = addon.constants;
@@ -42,7 +43,7 @@ const NAME_SHOWN = 200;
 /** @param {Calls} calls */
 function newHolder(calls) {
   const name = Buffer.from(calls.name).toString('utf8', 0, NAME_SHOWN);
-  return `${name}/${START}/${++last}`;
+  return `${name}/${simulated.current()?.nextNumber() ?? `${START}/${++last}`}`;
 }
 
 /**

@@ -145,7 +145,7 @@ function open(given) {
     const queue = addon.openNode(number, numbers, texts, members, join, tags, limits, !!transport);
     if (Array.isArray(queue)) {
       calls.forget();
-      throw new RingError(...queue);
+      throw openError(queue);
     }
     calls.queue = queue;
     if (transport) calls.connections = new Connections(transport, queue);
@@ -161,10 +161,10 @@ function open(given) {
         );
       safely(() => log?.(LEVELS[level - 1], line));
     };
-    calls.reader.onOpened = () => {
+    calls.reader.onOpened = (status, text) => {
       signal?.removeEventListener('abort', onAbort);
-      const failure = addon.opened(queue);
-      const error = signal?.aborted ? cancelled('open', signal) : failure && openError(failure);
+      const failure = status !== RING_OK && openError([status, text]);
+      const error = signal?.aborted ? cancelled('open', signal) : failure;
       if (!error) {
         addon.hold(-1);
         resolve(node);

@@ -7,6 +7,7 @@ const addon = require('./addon.js');
 const check = require('./check.js');
 const limits = require('./limits.js');
 const { checkTransport } = require('./transport.js');
+const simulated = require('./simulated.js');
 
 const { RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD } = addon.constants;
 const { RING_SINGLE_CONNECTION, RING_ZERO_WEIGHT } = addon.constants;
@@ -141,7 +142,8 @@ function read(given) {
   for (const [field, [when, flag]] of Object.entries(FLAGS))
     if (of(field, check.flag) === when) flags |= flag;
   if (options.weight === 0) flags |= RING_ZERO_WEIGHT;
-  if (options.client && options.name === undefined) options.name = `${hostname()}:${process.pid}`;
+  if (options.client && options.name === undefined)
+    options.name = simulated.current()?.label ?? `${hostname()}:${process.pid}`;
   const log = toLog(options.log);
   const numbers = Object.entries(NUMBERS).map(([field, test]) => of(field, test) ?? 0);
   if (numbers[numbers.length - 1] === 0 || !log.write) numbers[numbers.length - 1] = log.level;

@@ -7,6 +7,8 @@
 // call fails and its stack was not captured, its error gets the frames of the async functions that
 // await the call. V8 finds those frames at no cost to calls that succeed.
 
+const simulated = require('./simulated.js');
+
 /** @typedef {{ stack?: string }} Origin */
 
 /** At most `CAPTURES_MAX` calls capture their stack in every `PERIOD` milliseconds. */
@@ -37,6 +39,8 @@ function capture(below = capture) {
  * @param {Function} below
  */
 function sample(below) {
+  // A call without a stack fails a few promise reactions later, which a replay would notice.
+  if (simulated.current()) return capture(below);
   if (left === 0) {
     const now = performance.now();
     if (now < periodEnd) return undefined;

@@ -3,7 +3,6 @@
 // Procs: durable consumers of a topic. A *claim* reserves records for one worker until the worker
 // acks them or the claim fails.
 
-const { setTimeout: sleep } = require('node:timers/promises');
 const { constants } = require('./addon.js');
 const check = require('./check.js');
 const { Claim } = require('./claim.js');
@@ -13,6 +12,7 @@ const { toCamel } = require('./json.js');
 const { BACKGROUND } = require('./origin.js');
 const { CHANGEABLE, OFFSET, flattenProc, merge } = require('./rules.js');
 const { warnOnce } = require('./warn.js');
+const { sleep } = require('./simulated.js');
 
 const { RING_OK, RING_NOT_FOUND, RING_OP_CLAIM, RING_SKIP_DISABLED, RING_WITH_HEADERS } = constants;
 

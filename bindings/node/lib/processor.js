@@ -5,8 +5,6 @@
 // handler.
 
 const { setMaxListeners } = require('node:events');
-const { setImmediate } = require('node:timers');
-const { setTimeout: sleep } = require('node:timers/promises');
 const { constants } = require('./addon.js');
 const { toNanos } = require('./args.js');
 const { Call } = require('./calls.js');
@@ -21,6 +19,7 @@ const { Run } = require('./run.js');
 const { INTERRUPTED, isModule, runnersOf } = require('./runner.js');
 const { givenDelay, textOf } = require('./thrown.js');
 const { warnOnce } = require('./warn.js');
+const { setImmediate, sleep } = require('./simulated.js');
 
 const { RING_EV_RUN, RING_EV_WORKING, RING_CANCELLED, RING_TIMEOUT } = constants;
 const { RING_ARG_FROM, RING_ARG_TO, RING_ARG_CONCURRENCY, RING_ARG_MAX_RUN_TIME } = constants;

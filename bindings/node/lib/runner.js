@@ -9,6 +9,7 @@ const abort = require('./abort.js');
 const check = require('./check.js');
 const children = require('./children.js');
 const { outputOf } = require('./result.js');
+const simulated = require('./simulated.js');
 
 /** @typedef {import('./run.js').Run} Run */
 /** @typedef {(string | Uint8Array)[]} Bodies */
@@ -59,6 +60,10 @@ class Thread {
    * @param {(error: unknown) => void} onError receives the errors that belong to no current run
    */
   constructor(workerData, runsMax, onError) {
+    const refusal = simulated
+      .current()
+      ?.refuse('threads are not simulated: pass the handler itself');
+    if (refusal) throw refusal;
     this.#workerData = workerData;
     this.#runsMax = runsMax;
     this.#onError = onError;

@@ -2,7 +2,6 @@
 'use strict';
 // Transactions. Reads and changes are buffered here and submitted as one list of steps.
 
-const { setTimeout: sleep } = require('node:timers/promises');
 const addon = require('./addon.js');
 const check = require('./check.js');
 const { describe } = require('./describe.js');
@@ -13,6 +12,7 @@ const { idsOf, toBody } = require('./log.js');
 const { Partition } = require('./partition.js');
 const { all, checkWork, hasPromises, warnIfUnfinished } = require('./result.js');
 const { DELIVERY, EXPIRY, deliveryOf, expiryOf, flattenWrites } = require('./writes.js');
+const { sleep } = require('./simulated.js');
 
 const { RING_OK, RING_CONFLICT, RING_INVALID, RING_MISUSE } = addon.constants;
 const { RING_NOT_HELD, RING_OP_TRANSACT, RING_IF_VALUE, RING_STEP_EXPECT } = addon.constants;

@@ -56,8 +56,8 @@ static napi_value make_operations(napi_env env) {
   return table;
 }
 
-/* A Worker unloads its addons when it ends, but a node that is still opening has a thread that runs
- * this addon's code. A reference that is never closed keeps the addon loaded. */
+/* A Worker unloads its addons when it ends, but threads of the library can outlive their node, for
+ * example on a disk that hangs. A reference that is never closed keeps the addon loaded. */
 static bool stay_loaded(void) {
   static const char here = 0;
   Dl_info self;
@@ -70,7 +70,7 @@ NAPI_MODULE_INIT() {
     napi_callback function;
   } functions[] = {
       {"start", host_start},       {"hold", host_hold_more},    {"openNode", node_open},
-      {"opened", node_opened},     {"cancelOpen", node_cancel_open}, {"closeNode", node_close},
+      {"cancelOpen", node_cancel_open}, {"closeNode", node_close},
       {"freeNode", node_free},     {"openQueue", queue_open},   {"freeQueue", queue_free},
       {"drain", queue_drain},      {"submit", op_submit},       {"ask", op_ask},
       {"cancel", op_cancel},       {"write", stream_write},     {"credit", stream_credit},
@@ -102,6 +102,7 @@ NAPI_MODULE_INIT() {
   napi_set_named_property(env, exports, "constants", numbers);
   napi_set_named_property(env, exports, "limits", make_limits(env));
   napi_set_named_property(env, exports, "operations", make_operations(env));
+  napi_set_named_property(env, exports, "simulation", make_simulation(env));
   napi_set_named_property(env, exports, "abi", make_number(env, ring_abi()));
   napi_set_named_property(env, exports, "version", make_text(env, ring_version(), NAPI_AUTO_LENGTH));
   return exports;

@@ -4,9 +4,8 @@
  * called a host. A host has any number of queues, and one thread-safe function through which the
  * library's threads signal new events.
  *
- * All code runs on the thread of its environment, with three exceptions that take the host's
- * lock: `post`, the opening of a node, and the teardown of an environment while a node is still
- * opening. */
+ * All code runs on the thread of its environment, except `host_post` and `host_log`, which take
+ * the host's lock. */
 #ifndef LIBRING_ADDON_H
 #define LIBRING_ADDON_H
 
@@ -53,24 +52,16 @@ typedef struct queue {
   ring_cq_t *cq; /* NULL: freed */
   uint32_t number;
   uint32_t pending; /* operations that have not ended */
+  bool is_simulated;
   struct queue *next;
 } queue_t;
 
-/* A node goes from opening to open (even if opening failed) to freed. A node is abandoned if its
- * environment ends while it is opening. The opening thread then frees it, and nothing else touches
- * it. */
-enum node_state { NODE_OPENING, NODE_OPEN, NODE_FREED, NODE_ABANDONED };
-
 struct node {
-  atomic_int references; /* one per queue that JavaScript holds, one for the opening thread */
+  atomic_int references; /* one per queue that JavaScript holds */
   host_t *host;
   queue_t queue; /* the main queue; scans and watches have their own, in `host->queues` */
-  enum node_state state; /* under the host's lock while it opens */
-  ring_node_t *handle;
-  ring_options_t options; /* the node owns `options.transport` */
-  arena_t texts; /* the memory that `options` points to */
-  ring_status_t status;
-  ring_error_t error;
+  ring_node_t *handle; /* NULL: freed */
+  ring_transport_t *transport;
   node_t *next;
 };
 
@@ -101,6 +92,10 @@ struct host {
   uint32_t pending; /* the keep-alive count */
   queue_t *queues;
   node_t *nodes;
+  ring_sim_t *sim;
+  bool is_simulated; /* whether new queues belong to `sim` */
+  void **kept;       /* the messages about such queues, until the simulation fetches them */
+  size_t n_kept, kept_room;
   arena_t scratch;
   slate_t *slate;
   unsigned char *records;
@@ -108,16 +103,18 @@ struct host {
 };
 
 /* host.c: the kinds of message about a queue. The kind is stored in a message's low bits. */
-enum message { MESSAGE_LINE, MESSAGE_WAKE, MESSAGE_OPENED, MESSAGE_FREED };
+enum message { MESSAGE_LINE, MESSAGE_WAKE, MESSAGE_FREED };
 
-void host_post(host_t *host, enum message message, uint32_t number);
-void host_log(host_t *host, uint32_t number, int32_t level, ring_bytes_t line);
+void host_post(const queue_t *queue, enum message message);
+void host_log(const queue_t *queue, int32_t level, ring_bytes_t line);
+void host_deliver_kept(host_t *host, napi_value callback);
 void host_hold(host_t *host, int32_t change);
 void host_add_node(node_t *node);
 void host_remove_node(node_t *node);
 void host_forget(host_t *host);
 
 /* node.c */
+bool read_options(napi_env env, arena_t *arena, napi_value *args, ring_options_t *o);
 void node_end(node_t *node);
 void node_forget(node_t *node);
 
@@ -135,7 +132,6 @@ queue_t *read_queue(napi_env env, napi_callback_info info);
 napi_value host_start(napi_env env, napi_callback_info info);
 napi_value host_hold_more(napi_env env, napi_callback_info info);
 napi_value node_open(napi_env env, napi_callback_info info);
-napi_value node_opened(napi_env env, napi_callback_info info);
 napi_value node_cancel_open(napi_env env, napi_callback_info info);
 napi_value node_close(napi_env env, napi_callback_info info);
 napi_value node_free(napi_env env, napi_callback_info info);
@@ -160,8 +156,12 @@ napi_value transport_accept(napi_env env, napi_callback_info info);
 /* Creates a pair of connected stream sockets, which do not block and are closed by `exec`. */
 bool make_pair(int ends[2]);
 
+/* simulation.c */
+napi_value make_simulation(napi_env env);
+void simulation_end(host_t *host);
+
 /* transport.c */
-bool transport_begin(napi_env env, node_t *node, napi_value wanted);
+bool transport_begin(napi_env env, node_t *node, napi_value wanted, ring_error_t *error);
 void transport_end(node_t *node);
 
 /* queue.c */

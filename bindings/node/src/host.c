@@ -17,29 +17,45 @@ typedef struct {
   char text[];
 } line_t;
 
+/* Sends a message under the host's lock. Returns false if it is dropped. */
+static bool send_word(const queue_t *queue, void *word) {
+  host_t *host = queue->host;
+  if (!host->wakes) return false;
+  if (!queue->is_simulated)
+    return napi_call_threadsafe_function(host->wakes, word, napi_tsfn_nonblocking) == napi_ok;
+  if (host->n_kept == host->kept_room) {
+    void **more = realloc(host->kept, (2 * host->kept_room + 16) * sizeof *more);
+    if (!more) return false;
+    host->kept = more;
+    host->kept_room = 2 * host->kept_room + 16;
+  }
+  host->kept[host->n_kept++] = word;
+  return true;
+}
+
 /*
  * Posts a message to the host's thread. A message is one machine word: either a queue's number with
  * the kind in the low bits, or the address of a `line_t`. The low bits of such an address are zero.
  */
-void host_post(host_t *host, enum message message, uint32_t number) {
-  void *word = (void *)((uintptr_t)number << KIND_BITS | message);
-  pthread_mutex_lock(&host->lock);
-  if (host->wakes) napi_call_threadsafe_function(host->wakes, word, napi_tsfn_nonblocking);
-  pthread_mutex_unlock(&host->lock);
+void host_post(const queue_t *queue, enum message message) {
+  pthread_mutex_lock(&queue->host->lock);
+  send_word(queue, (void *)((uintptr_t)queue->number << KIND_BITS | message));
+  pthread_mutex_unlock(&queue->host->lock);
 }
 
-void host_log(host_t *host, uint32_t number, int32_t level, ring_bytes_t text) {
+void host_log(const queue_t *queue, int32_t level, ring_bytes_t text) {
+  host_t *host = queue->host;
   line_t *line = malloc(sizeof *line + text.len);
   pthread_mutex_lock(&host->lock);
   if (!line || !host->wakes || host->lines >= LINES_MAX) {
     host->lost++;
     free(line);
   } else {
-    *line = (line_t){number, host->lost, level, text.len};
+    *line = (line_t){queue->number, host->lost, level, text.len};
     memcpy(line->text, text.ptr, text.len);
     host->lines++;
     host->lost = 0;
-    if (napi_call_threadsafe_function(host->wakes, line, napi_tsfn_nonblocking) != napi_ok) free(line);
+    if (!send_word(queue, line)) free(line);
   }
   pthread_mutex_unlock(&host->lock);
 }
@@ -73,6 +89,12 @@ static void on_message(napi_env env, napi_value callback, void *context, void *w
   napi_call_function(env, undefined, callback, count, args, NULL);
 }
 
+/* The callback must not call the addon. */
+void host_deliver_kept(host_t *host, napi_value callback) {
+  for (size_t i = 0; i < host->n_kept; i++) on_message(host->env, callback, host, host->kept[i]);
+  host->n_kept = 0;
+}
+
 /* Adds `change` to the keep-alive count. The process stays alive while the count is not zero. */
 void host_hold(host_t *host, int32_t change) {
   uint32_t before = host->pending;
@@ -82,21 +104,15 @@ void host_hold(host_t *host, int32_t change) {
   if (before != 0 && host->pending == 0) napi_unref_threadsafe_function(host->env, host->wakes);
 }
 
-/* Tears down the environment. Open nodes are stopped, which ends every thread that could call into
- * the environment. A node that is still opening is cancelled: its opening thread frees it without
- * notifying the environment. */
+/* Tears down the environment. Its nodes are stopped, which ends every thread that could call into
+ * the environment. */
 static void on_end(void *arg) {
   host_t *host = arg;
   pthread_mutex_lock(&host->lock);
   host->wakes = NULL;
-  for (node_t *node = host->nodes; node; node = node->next) {
-    if (node->state != NODE_OPENING) continue;
-    node->state = NODE_ABANDONED;
-    ring_node_cancel_open(node->queue.cq);
-  }
   pthread_mutex_unlock(&host->lock);
-  for (node_t *node = host->nodes; node; node = node->next)
-    if (node->state == NODE_OPEN) node_end(node);
+  simulation_end(host);
+  for (node_t *node = host->nodes; node; node = node->next) node_end(node);
   while (host->queues) queue_end(host->queues);
 }
 
@@ -118,6 +134,8 @@ void host_remove_node(node_t *node) {
  */
 void host_forget(host_t *host) {
   if (atomic_fetch_sub(&host->references, 1) != 1) return;
+  for (size_t i = 0; i < host->n_kept; i++) on_message(NULL, NULL, host, host->kept[i]);
+  free(host->kept);
   arena_free(&host->scratch);
   pthread_mutex_destroy(&host->lock);
   free(host);

@@ -1,13 +1,11 @@
-/* The lifecycle of a node: opened on its own thread, closed by the library, freed on the thread
- * of its environment. */
+/* The lifecycle of a node: opened and closed by the library, and freed on the thread of its
+ * environment. */
 #include "addon.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 void node_forget(node_t *node) {
   if (atomic_fetch_sub(&node->references, 1) != 1) return;
-  arena_free(&node->texts);
   host_forget(node->host);
   free(node);
 }
@@ -16,37 +14,13 @@ void node_forget(node_t *node) {
 void node_end(node_t *node) {
   ring_node_free(node->handle);
   node->handle = NULL;
-  node->state = NODE_FREED;
   transport_end(node);
   queue_end(&node->queue);
   queue_forget(node->host, node);
 }
 
 static void on_log(void *arg, int32_t level, ring_bytes_t line) {
-  node_t *node = arg;
-  host_log(node->host, node->queue.number, level, line);
-}
-
-/* ring_node_open() may wait indefinitely for other members, so it must not occupy a thread of
- * the Node.js pool. */
-static void *open_thread(void *arg) {
-  node_t *node = arg;
-  host_t *host = node->host;
-  node->status = ring_node_open(&node->options, node->queue.cq, &node->handle, &node->error);
-  arena_free(&node->texts); /* free it now: garbage collection may come much later */
-  pthread_mutex_lock(&host->lock);
-  bool is_wanted = node->state == NODE_OPENING;
-  if (is_wanted) node->state = NODE_OPEN;
-  pthread_mutex_unlock(&host->lock);
-  if (is_wanted) {
-    host_post(host, MESSAGE_OPENED, node->queue.number);
-  } else {
-    ring_node_free(node->handle);
-    transport_end(node);
-    ring_cq_free(node->queue.cq);
-  }
-  node_forget(node);
-  return NULL;
+  host_log(arg, level, line);
 }
 
 /* Positions in the argument `numbers` of `openNode`, in the order of lib/options.js. */
@@ -59,25 +33,26 @@ enum {
 enum { NAME, CLUSTER, LISTEN, DATA, KEYS, ADVERTISE, METRICS, ZONE, SECRET, TEXTS };
 
 /* `list` has a value for each limit, in the order of ring_limit_info(). 0 means not set. */
-static bool read_limits(napi_env env, node_t *node, napi_value list) {
+static bool read_limits(napi_env env, arena_t *arena, napi_value list, ring_options_t *o) {
   size_t count;
   void *data;
   napi_typedarray_type type;
   if (napi_get_typedarray_info(env, list, &type, &count, &data, NULL, NULL) != napi_ok)
     return false;
-  ring_limit_t *limits = arena_take(&node->texts, count * sizeof *limits);
+  ring_limit_t *limits = arena_take(arena, count * sizeof *limits);
   if (type != napi_float64_array || !limits) return false;
   const double *values = data;
   ring_limit_info_t info;
   for (uint32_t i = 0; i < count && ring_limit_info(i, &info) == RING_OK; i++)
     if (values[i] > 0)
-      limits[node->options.n_limits++] = (ring_limit_t){info.name, (uint64_t)values[i]};
-  node->options.limits = limits;
+      limits[o->n_limits++] = (ring_limit_t){info.name, (uint64_t)values[i]};
+  o->limits = limits;
   return true;
 }
 
-static bool read_options(napi_env env, node_t *node, napi_value *args) {
-  ring_options_t *o = &node->options;
+/* `args` are those of `openNode`, from `numbers` on. The options are valid during this call from
+ * JavaScript, until `arena` is cleared. */
+bool read_options(napi_env env, arena_t *arena, napi_value *args, ring_options_t *o) {
   ring_bytes_t *texts, *members, *join, *tags;
   size_t n_texts, n_tags, n_numbers;
   void *data;
@@ -85,12 +60,10 @@ static bool read_options(napi_env env, node_t *node, napi_value *args) {
   if (napi_get_typedarray_info(env, args[0], &type, &n_numbers, &data, NULL, NULL) != napi_ok) return false;
   if (type != napi_float64_array || n_numbers != NUMBERS) return false;
   ring_options_init(o, sizeof *o);
-  /* The opening thread reads these values later, so they must not point into JavaScript's memory.
-   * `read_list` copies strings. The secret is the only other value, and is copied below. */
-  if (!read_list(env, &node->texts, args[1], &texts, &n_texts) || n_texts != TEXTS) return false;
-  if (!read_list(env, &node->texts, args[2], &members, &o->n_members)) return false;
-  if (!read_list(env, &node->texts, args[3], &join, &o->n_join)) return false;
-  if (!read_list(env, &node->texts, args[4], &tags, &n_tags) || n_tags % 2 != 0) return false;
+  if (!read_list(env, arena, args[1], &texts, &n_texts) || n_texts != TEXTS) return false;
+  if (!read_list(env, arena, args[2], &members, &o->n_members)) return false;
+  if (!read_list(env, arena, args[3], &join, &o->n_join)) return false;
+  if (!read_list(env, arena, args[4], &tags, &n_tags) || n_tags % 2 != 0) return false;
   const double *numbers = data;
   o->flags = (uint32_t)numbers[FLAGS];
   o->shards = (uint32_t)numbers[SHARDS];
@@ -108,10 +81,6 @@ static bool read_options(napi_env env, node_t *node, napi_value *args) {
   o->suspicion_min = (uint32_t)numbers[SUSPICION_MIN];
   o->suspicion_max = (uint32_t)numbers[SUSPICION_MAX];
   o->log_level = (int32_t)numbers[LOG_LEVEL];
-  if (o->log_level != 0) {
-    o->log = on_log;
-    o->log_arg = node;
-  }
   o->name = texts[NAME];
   o->cluster = texts[CLUSTER];
   o->listen = texts[LISTEN];
@@ -120,17 +89,12 @@ static bool read_options(napi_env env, node_t *node, napi_value *args) {
   o->advertise = texts[ADVERTISE];
   o->metrics = texts[METRICS];
   o->zone = texts[ZONE];
-  if (texts[SECRET].len > 0) {
-    void *copy = arena_take(&node->texts, texts[SECRET].len);
-    if (!copy) return false;
-    memcpy(copy, texts[SECRET].ptr, texts[SECRET].len);
-    o->secret = (ring_bytes_t){copy, texts[SECRET].len};
-  }
+  if (texts[SECRET].len > 0) o->secret = texts[SECRET];
   o->members = members;
   o->join = join;
   o->tags = (const ring_pair_t *)tags; /* a pair is two views */
   o->n_tags = n_tags / 2;
-  return read_limits(env, node, args[5]);
+  return read_limits(env, arena, args[5], o);
 }
 
 static void on_collected(napi_env env, void *queue, void *hint) {
@@ -140,12 +104,12 @@ static void on_collected(napi_env env, void *queue, void *hint) {
 }
 
 /* (number, numbers, texts, members, join, tags, limits, has a transport) => the node's queue, or
- * [status, text]. MESSAGE_OPENED follows. */
+ * [status, text]. RING_EV_OPENED follows. */
 napi_value node_open(napi_env env, napi_callback_info info) {
   size_t argc = 8;
   napi_value args[8], queue;
   ring_error_t error = {.size = sizeof error, .code = RING_INVALID, .text = "the options cannot be read"};
-  pthread_t thread;
+  ring_options_t options;
   host_t *host = NULL;
   node_t *node = calloc(1, sizeof *node);
   napi_get_cb_info(env, info, &argc, args, NULL, NULL);
@@ -154,36 +118,31 @@ napi_value node_open(napi_env env, napi_callback_info info) {
     free(node);
     return make_failure(env, &error);
   }
-  node->references = 2;
+  node->references = 1;
   node->host = node->queue.host = host;
   node->queue.node = node;
-  node->error.size = sizeof node->error;
   host_add_node(node);
-  if (read_options(env, node, args + 1) && queue_begin(&node->queue, &error) == RING_OK) {
-    bool is_ready = transport_begin(env, node, args[7]);
-    if (is_ready && pthread_create(&thread, NULL, open_thread, node) == 0) {
-      pthread_detach(thread);
-      napi_create_external(env, &node->queue, on_collected, NULL, &queue);
-      return queue;
+  if (read_options(env, &host->scratch, args + 1, &options) &&
+      queue_begin(&node->queue, &error) == RING_OK) {
+    options.log = options.log_level != 0 ? on_log : NULL;
+    options.log_arg = &node->queue;
+    if (transport_begin(env, node, args[7], &error)) {
+      options.transport = node->transport;
+      ring_node_start(&options, node->queue.cq, 0, &node->handle, &error);
     }
-    transport_end(node);
-    queue_end(&node->queue);
-    error = (ring_error_t){.size = sizeof error, .code = RING_IO, .text = "cannot create a thread"};
+    if (!node->handle) node_end(node);
+  }
+  arena_clear(&host->scratch);
+  if (node->handle) {
+    napi_create_external(env, &node->queue, on_collected, NULL, &queue);
+    return queue;
   }
   host_remove_node(node);
-  node->references = 1;
   node_forget(node);
   return make_failure(env, &error);
 }
 
-/* (queue) => undefined if the node opened, otherwise [status, text]. */
-napi_value node_opened(napi_env env, napi_callback_info info) {
-  queue_t *queue = read_queue(env, info);
-  if (!queue || queue->node->status == RING_OK) return NULL;
-  return make_failure(env, &queue->node->error);
-}
-
-/* (queue): cancels the opening of a node. MESSAGE_OPENED still follows. */
+/* (queue): cancels the opening of a node. RING_EV_OPENED still follows. */
 napi_value node_cancel_open(napi_env env, napi_callback_info info) {
   queue_t *queue = read_queue(env, info);
   if (queue) ring_node_cancel_open(queue->cq);
@@ -207,10 +166,10 @@ napi_value node_close(napi_env env, napi_callback_info info) {
  * line. */
 napi_value node_free(napi_env env, napi_callback_info info) {
   queue_t *queue = read_queue(env, info);
-  if (!queue || queue->node->state != NODE_OPEN) return NULL;
+  if (!queue || !queue->node->handle) return NULL;
   node_end(queue->node);
   host_remove_node(queue->node);
-  host_post(queue->node->host, MESSAGE_FREED, queue->number);
+  host_post(queue, MESSAGE_FREED);
   return NULL;
 }
 

@@ -5,12 +5,12 @@
 #include <string.h>
 
 static void on_wake(void *arg) {
-  queue_t *queue = arg;
-  host_post(queue->host, MESSAGE_WAKE, queue->number);
+  host_post(arg, MESSAGE_WAKE);
 }
 
 ring_status_t queue_begin(queue_t *queue, ring_error_t *error) {
   ring_cq_options_t options = {.size = sizeof options, .wake = on_wake, .wake_arg = queue};
+  queue->is_simulated = queue->host->is_simulated;
   return ring_cq_open(&options, &queue->cq, error);
 }
 

@@ -8,29 +8,23 @@
  * Creates the node's transport if `wanted` is true. The transport's events go to the node's queue.
  * Returns false if the creation fails.
  */
-bool transport_begin(napi_env env, node_t *node, napi_value wanted) {
+bool transport_begin(napi_env env, node_t *node, napi_value wanted, ring_error_t *error) {
   bool is_wanted = false;
   napi_get_value_bool(env, wanted, &is_wanted);
   if (!is_wanted) return true;
-  return ring_transport_open(node->queue.cq, 0, &node->options.transport, NULL) == RING_OK;
+  return ring_transport_open(node->queue.cq, 0, &node->transport, error) == RING_OK;
 }
 
 void transport_end(node_t *node) {
-  ring_transport_free(node->options.transport);
-  node->options.transport = NULL;
+  ring_transport_free(node->transport);
+  node->transport = NULL;
 }
 
 /* Returns the transport of the queue's node. Returns NULL, which the library rejects, if the node
- * is freed or abandoned. Only the calling thread moves a node into those states, so the result
- * stays valid after the lock is released. */
+ * is freed. */
 static ring_transport_t *to_transport(napi_env env, napi_value value) {
   queue_t *queue = to_queue(env, value);
-  if (!queue || !queue->node) return NULL;
-  node_t *node = queue->node;
-  pthread_mutex_lock(&node->host->lock);
-  bool is_alive = node->state == NODE_OPENING || node->state == NODE_OPEN;
-  pthread_mutex_unlock(&node->host->lock);
-  return is_alive ? node->options.transport : NULL;
+  return queue && queue->node ? queue->node->transport : NULL;
 }
 
 /* A text for log output, truncated to the length that the library keeps. */

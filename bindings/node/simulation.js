@@ -1,0 +1,251 @@
+// @ts-check
+'use strict';
+// Runs an application on simulated hosts. simulation.d.ts documents the API.
+
+const path = require('node:path');
+const timers = require('node:timers/promises');
+const addon = require('./lib/addon.js');
+const check = require('./lib/check.js');
+const { read: readOptions } = require('./lib/options.js');
+const { contexts } = require('./lib/simulation/context.js');
+const { install } = require('./lib/simulation/hooks.js');
+const { Run } = require('./lib/simulation/run.js');
+
+/** @typedef {import('./simulation.js').Hosts} Hosts */
+
+const { simulation, constants } = addon;
+/** The options of `open` that differ between members. */
+const OWN_OPTIONS = [
+  ...'name members join listen advertise data memory client zone'.split(' '),
+  ...'transport log logLevel signal onGathering'.split(' '),
+];
+const KNOWN = ['seeds', 'seed', 'start', 'limit'];
+const CAUSES =
+  'random numbers from `crypto`, real I/O, timer functions that were captured before ' +
+  '`libring/simulation` was loaded';
+
+/** Resolves when the latest series has ended. A thread runs one at a time. */
+let latest = Promise.resolve();
+
+class SimulationError extends Error {
+  name = 'SimulationError';
+
+  /**
+   * @param {string} report
+   * @param {number} seed
+   */
+  constructor(report, seed) {
+    super(report);
+    this.seed = seed;
+  }
+}
+
+class Sim {
+  #run;
+
+  /** @param {Run} run */
+  constructor(run) {
+    this.#run = run;
+    this.seed = run.seed;
+  }
+
+  /**
+   * @param {number} count
+   * @param {import('./index.js').Options} [options]
+   */
+  cluster(count, options) {
+    const own = OWN_OPTIONS.find((name) => name in Object(options));
+    if (own) throw check.invalid(`${own}: not an option of a cluster; open such members in hosts`);
+    const { numbers, texts, members, join, tags, limits } = readOptions(options);
+    wholeNumber('members', count);
+    this.#run.call(() => simulation.cluster(count, numbers, texts, members, join, tags, limits));
+    return Array.from({ length: count }, (_, at) => `m${at + 1}:7000`);
+  }
+
+  /** @type {(name: string, main: () => unknown) => void} */
+  host(name, main) {
+    check.callable('main', main);
+    this.#run.addHost(text('name', name), main);
+  }
+
+  /** @type {(name: string, hosts: Hosts) => void} */
+  zone(name, hosts) {
+    for (const host of toNames(hosts))
+      this.#run.call(() => simulation.zone(text('name', name), host));
+  }
+
+  /** @param {string} host */
+  crash(host) {
+    this.#fault(constants.RING_FAULT_CRASH, host);
+  }
+
+  /** @param {string} host */
+  powerCut(host) {
+    this.#fault(constants.RING_FAULT_POWER_CUT, host);
+  }
+
+  /** @param {string} host */
+  restart(host) {
+    this.#fault(constants.RING_FAULT_RESTART, host);
+  }
+
+  /** @type {(host: string, time: number) => void} */
+  pause(host, time) {
+    this.#fault(constants.RING_FAULT_PAUSE, host, '', time ?? NaN);
+  }
+
+  /** @type {(host: string, time: number) => void} */
+  stall(host, time) {
+    this.#fault(constants.RING_FAULT_STALL, host, '', time ?? NaN);
+  }
+
+  /** @type {(host: string, time: number) => void} */
+  stepClock(host, time) {
+    this.#fault(constants.RING_FAULT_STEP_CLOCK, host, '', time ?? NaN);
+  }
+
+  /** @type {(left: Hosts, right: Hosts, options?: { oneWay?: boolean }) => void} */
+  partition(left, right, options) {
+    const { oneWay } = check.options(options, ['oneWay']);
+    const kind = oneWay ? constants.RING_FAULT_ONE_WAY : constants.RING_FAULT_PARTITION;
+    this.#fault(kind, toNames(left).join(' '), toNames(right).join(' '));
+  }
+
+  heal() {
+    this.#fault(constants.RING_FAULT_HEAL, '');
+  }
+
+  /** @param {number} time */
+  async chaos(time) {
+    this.#fault(constants.RING_FAULT_CHAOS, '', '', time ?? NaN);
+    await timers.setTimeout(Math.ceil(time));
+  }
+
+  /** @type {<T>(host: string, work: () => T) => Promise<Awaited<T>>} */
+  on = async (host, work) => {
+    check.callable('work', work);
+    this.#run.entered(text('host', host), () => {});
+    return await contexts.run({ process: this.#process(), host }, work);
+  };
+
+  /** @type {<T>(work: () => T) => Promise<Awaited<T>>} */
+  outside = (work) =>
+    new Promise((resolve, reject) => {
+      check.callable('work', work);
+      const process = this.#process();
+      this.#run.outside.push(async () => {
+        try {
+          const result = await work();
+          process.ready.push(() => resolve(result));
+        } catch (error) {
+          process.ready.push(() => reject(error));
+        }
+      });
+    });
+
+  /** @param {string} note */
+  note(note) {
+    this.#run.call(() => simulation.note(text('text', note)));
+  }
+
+  random() {
+    return this.#run.call(simulation.random);
+  }
+
+  now() {
+    return this.#run.now;
+  }
+
+  digest() {
+    return this.#run.call(simulation.digest);
+  }
+
+  #process() {
+    const process = contexts.getStore()?.process;
+    if (!process) throw new Error('only the scenario and its hosts can call this');
+    return process;
+  }
+
+  /**
+   * @param {number} kind
+   * @param {string} host
+   * @param {string} [others]
+   * @param {number} [time]
+   */
+  #fault(kind, host, others = '', time = 0) {
+    if (!(Math.abs(time) < 2 ** 31)) throw check.invalid('time: expected milliseconds below 2^31');
+    this.#run.call(() => simulation.fault(kind, text('host', host), others, Number(time)));
+  }
+}
+
+/**
+ * @param {import('./simulation.js').SimulationOptions | ((sim: Sim) => unknown)} options
+ * @param {(sim: Sim) => unknown} [scenario]
+ * @returns {Promise<void>}
+ */
+async function simulate(options, scenario) {
+  if (typeof options === 'function') return simulate({}, options);
+  const { seeds = 1, seed, start, limit } = check.options(options, KNOWN);
+  check.callable('scenario', scenario);
+  if (contexts.getStore()) throw new Error('a simulation is already running here');
+  if (start !== undefined && !(Number(start) > 0))
+    throw check.invalid('start: expected a Date after 1970');
+  const settings = /** @type {const} */ ([
+    wholeNumber('seeds', seeds),
+    seed === undefined ? 0 : wholeNumber('seed', seed),
+    Number(start ?? 0),
+    limit === undefined ? 0 : check.milliseconds('limit', limit),
+  ]);
+  const series = latest.then(async () => {
+    const opened = simulation.open(...settings, replayCommand(), CAUSES);
+    if (Array.isArray(opened)) throw check.invalid(opened[1]);
+    await runSeries(/** @type {(sim: Sim) => unknown} */ (scenario));
+  });
+  latest = series.catch(() => {});
+  await series;
+}
+
+/** @param {(sim: Sim) => unknown} scenario */
+async function runSeries(scenario) {
+  /** @type {Run | undefined} */
+  let run;
+  const uninstall = install(() => run);
+  try {
+    for (;;) {
+      const [status, seed, report] = simulation.next();
+      if (status === constants.RING_OK) return;
+      if (status !== constants.RING_AGAIN) throw new SimulationError(report, seed);
+      const sim = new Sim((run = new Run(seed)));
+      await run.perform(() => scenario(sim));
+    }
+  } finally {
+    uninstall();
+    simulation.free();
+  }
+}
+
+function replayCommand() {
+  const file = process.argv[1] ? path.relative('.', process.argv[1]) : '';
+  const isOwnProgram = file && !file.includes('node_modules');
+  return isOwnProgram ? `node '${file.replaceAll("'", "'\\''")}'` : 'npm test';
+}
+
+/** @type {(field: string, value: unknown) => string} */
+function text(field, value) {
+  if (typeof value !== 'string') throw check.invalid(`${field}: expected a string`);
+  return value;
+}
+
+/** @type {(field: string, value: any) => number} */
+function wholeNumber(field, value) {
+  if (Number.isInteger(value) && value >= 1 && value < 2 ** 32) return value;
+  throw check.invalid(`${field}: expected a whole number from 1 to 2^32 - 1`);
+}
+
+/** @param {Hosts} hosts */
+function toNames(hosts) {
+  return [hosts].flat().map((host) => text('hosts', host));
+}
+
+exports.SimulationError = SimulationError;
+exports.simulate = simulate;
