@@ -6,6 +6,7 @@ mod backup;
 mod byte_flips;
 mod c;
 mod causes;
+mod chaos;
 mod cli;
 mod conformance;
 mod crash_points;

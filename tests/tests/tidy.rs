@@ -111,6 +111,25 @@ fn comments_fit_and_tables_of_modules_are_complete() {
     assert!(flaws.is_empty(), "not tidy:\n{}", flaws.join("\n"));
 }
 
+/// A simulated host does not know of tokio's own timers, and cannot replay tokio's random choices.
+#[test]
+fn the_library_uses_only_what_a_simulation_can_replay() {
+    let is_library = |file: &&String| {
+        (file.starts_with("runtime/src/") || file.starts_with("ffi/src/"))
+            && file.ends_with(".rs")
+            && !file.ends_with("tests.rs")
+            && !file.starts_with("runtime/src/sys/")
+    };
+    for file in files().iter().filter(is_library) {
+        let code: String = production_code(&read(file)).split_whitespace().collect();
+        for call in ["time::sleep", "time::timeout", "time::interval", "time::{", "sync::watch"] {
+            assert!(!code.contains(&format!("tokio::{call}")), "{file}: use `sys`, not {call}");
+        }
+        let mut selects = code.split("select!{").skip(1);
+        assert!(selects.all(|rest| rest.starts_with("biased;")), "{file}: `select!` is not biased");
+    }
+}
+
 /// Cargo compiles only the test files that `main.rs` or the manifest names.
 #[test]
 fn every_test_file_is_compiled() {

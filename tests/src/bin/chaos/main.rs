@@ -1,0 +1,41 @@
+//! Runs the public API under chaos, on simulated hosts. docs/internals/testing.md describes the
+//! suite.
+//!
+//! - `chaos SEEDS` runs the Rust API.
+//! - `chaos judge` checks the journal of one run, which it reads as JSON from standard input. The
+//!   suites of the Python and Node.js packages call this.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `journal` | what the programs of a run have seen |
+//! | `judge` | the checks of a journal |
+//! | `scenario`, `workloads` | the phases of a run, and the Rust programs |
+
+#![expect(clippy::unwrap_used, reason = "a panic fails the run")]
+
+mod journal;
+mod judge;
+mod scenario;
+mod workloads;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use libring::simulation::Simulation;
+
+fn main() -> ExitCode {
+    let argument = std::env::args().nth(1).unwrap_or_default();
+    let result = match (argument.as_str(), argument.parse()) {
+        ("judge", _) => serde_json::from_reader(std::io::stdin().lock())
+            .map_err(|error| error.to_string())
+            .and_then(|entries: Vec<journal::Entry>| judge::check(&entries)),
+        (_, Ok(seeds)) => {
+            let simulation = Simulation::new().seeds(seeds).tick(Duration::from_millis(10));
+            simulation.try_run(scenario::run).map_err(|error| error.report)
+        }
+        _ => Err(String::from("usage: chaos SEEDS | chaos judge < JOURNAL")),
+    };
+    result
+        .inspect_err(|problem| eprintln!("{problem}"))
+        .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}

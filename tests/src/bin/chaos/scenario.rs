@@ -1,0 +1,143 @@
+//! The phases of a run: chaos, a rolling restart, stalled workers, and the checks of what is left.
+//! Three programs embed the members, and two are clients.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::rc::Rc;
+use std::time::Duration;
+
+use libring::simulation::Sim;
+use libring::{Data, Error, Node, OpenError, Options, SemaphoreError};
+use tokio::time::sleep;
+
+use crate::journal::{Event, Journal};
+use crate::judge;
+use crate::workloads::{KEYS, Life, number};
+
+/// What the scenario and the hosts share.
+#[derive(Default)]
+pub(crate) struct Control {
+    /// Whether the programs no longer close their nodes at random.
+    pub(crate) is_calm: Cell<bool>,
+    pub(crate) is_ending: Cell<bool>,
+    /// The member that is to close and reopen. It resets this when it is ready again.
+    restart: Cell<Option<&'static str>>,
+    /// The nodes whose programs have ended all calls and dropped all other handles.
+    idle: RefCell<BTreeMap<&'static str, Node>>,
+}
+
+pub(crate) async fn run(sim: Sim) -> Result<(), String> {
+    let (journal, control) = (Journal::new(sim.clone()), Rc::new(Control::default()));
+    for host in MEMBERS.into_iter().chain(CLIENTS) {
+        let (journal, control) = (journal.clone(), Rc::clone(&control));
+        sim.host(host, move || program(host, journal.clone(), Rc::clone(&control)));
+    }
+    sleep(seconds(2)).await;
+    sim.chaos(seconds(60)).await;
+    control.is_calm.set(true);
+    sleep(seconds(25)).await;
+    journal.record(Event::Calm);
+    for member in MEMBERS {
+        control.restart.set(Some(member));
+        until("a member has not restarted", async || control.restart.get().is_none()).await;
+        sleep(seconds(2)).await;
+    }
+    CLIENTS.into_iter().for_each(|client| sim.stall(client, seconds(8)));
+    sleep(seconds(12)).await;
+    control.is_ending.set(true);
+    until("a call has not ended", async || control.idle.borrow().len() == 5).await;
+    let nodes: Vec<Node> = control.idle.borrow().values().cloned().collect();
+    check_remains(&nodes, &journal).await;
+    judge::check(&journal.entries())
+}
+
+async fn program(host: &'static str, journal: Journal, control: Rc<Control>) {
+    loop {
+        let node = match Node::open(options(host)).await {
+            Err(OpenError::Unreachable { .. }) => continue,
+            opened => opened.unwrap(),
+        };
+        let life = Life::new(&node, &journal, &control, CLIENTS.contains(&host));
+        let lifetime = life.up_to(Duration::from_secs(120));
+        let close = async {
+            if control.restart.get() == Some(host) {
+                until("a member is not ready", async || node.readiness().is_ok()).await;
+                control.restart.set(None);
+            }
+            let end = journal.sim.now() + lifetime;
+            let is_due = || !control.is_calm.get() && journal.sim.now() > end;
+            while !is_due() && control.restart.get() != Some(host) {
+                if control.is_ending.get() {
+                    return false;
+                }
+                sleep(Duration::from_millis(100)).await;
+            }
+            life.close().await;
+            true
+        };
+        if let ((), false) = tokio::join!(biased; life.work(), close) {
+            control.idle.borrow_mut().insert(host, node);
+            return pending().await;
+        }
+    }
+}
+
+fn options(host: &str) -> Options {
+    let address = |member| format!("{member}:7000");
+    let options = Options { name: host.into(), deadline: seconds(5), ..Options::default() };
+    if CLIENTS.contains(&host) {
+        return Options { client: true, join: MEMBERS.map(address).into(), ..options };
+    }
+    let members = MEMBERS.map(|member| (member.to_owned(), address(member))).into();
+    Options { members, shards: 2, data: Data::Dir("data".into()), hold_requests: true, ..options }
+}
+
+/// Checks that no node renews or waits for anything, and records the final state.
+async fn check_remains(nodes: &[Node], journal: &Journal) {
+    let node = &nodes[0];
+    until("a node holds or awaits a lease that no program has", async || {
+        let lock = node.lock("lock").read().await;
+        let permit = node.semaphore("permit", 1).read().await;
+        let election = node.election("election").read().await;
+        [lock, permit, election].iter().all(|info| match info {
+            Ok(info) => info.active + info.waiting == 0,
+            Err(error) => matches!(error, Error::Semaphore(SemaphoreError::NotFound)),
+        })
+    })
+    .await;
+    let life = Life::new(node, journal, &Rc::default(), true);
+    let worker = life.start_worker().await.unwrap();
+    node.wait_for_procs(&["work"], seconds(300)).await.unwrap();
+    worker.stop().await;
+    for key in 0..KEYS {
+        assert!(life.get(key).await, "a key cannot be read");
+        assert!(life.append(key, (key + 1) % KEYS).await, "a list is still locked");
+    }
+    let output = node.topic("done").range(..).collect().await.unwrap();
+    for node in nodes {
+        until("a call or request is left in a node", async || {
+            let metrics = node.metrics().await.unwrap();
+            metrics.calls.open + metrics.requests_waiting == 0
+        })
+        .await;
+    }
+    journal.record(Event::Output { jobs: output.iter().map(|job| number(&job.body)).collect() });
+}
+
+async fn until(problem: &str, is_done: impl AsyncFn() -> bool) {
+    for _ in 0..600 {
+        if is_done().await {
+            return;
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    panic!("{problem} after a minute");
+}
+
+pub(crate) const fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
+
+const MEMBERS: [&str; 3] = ["m1", "m2", "m3"];
+const CLIENTS: [&str; 2] = ["a", "b"];

@@ -1,0 +1,59 @@
+//! Runs the Rust API under chaos, and shows that the judge of its journals can fail.
+
+use std::io::Write;
+use std::process::{Command, Stdio};
+
+use serde_json::{Value, json};
+
+const CHAOS: &str = env!("CARGO_BIN_EXE_chaos");
+
+#[test]
+fn the_api_keeps_its_promises_under_chaos() {
+    let output = Command::new(CHAOS).arg("1").output().expect("the program was built");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+/// The judge's complaint about a journal. Each event follows a millisecond after the one before.
+fn complaint(events: &[Value]) -> String {
+    let mut journal = [events, &[json!({"event": "output", "jobs": []})]].concat();
+    journal.iter_mut().zip(0..).for_each(|(event, at)| event["at"] = json!(at));
+    let mut command = Command::new(CHAOS);
+    command.arg("judge").stdin(Stdio::piped()).stderr(Stdio::piped());
+    let mut judge = command.spawn().expect("the program was built");
+    write!(judge.stdin.take().expect("a pipe"), "{}", json!(journal)).expect("the judge reads");
+    let output = judge.wait_with_output().expect("the judge ends");
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+#[test]
+fn the_judge_rejects_each_kind_of_violation() {
+    let call = |id: u64, call: Value| json!({"event": "call", "id": id, "call": call});
+    let ok = |id: u64, result: Value| json!({"event": "ok", "id": id, "result": result});
+    let failed = |id: u64| json!({"event": "failed", "id": id, "is_unknown": false, "error": ""});
+    let held = |id: u64| json!({"event": "held", "id": id, "life": id, "name": "lock", "token": id, "left": 9});
+    let run = |id: u64, charged: u64| json!({"event": "run", "id": id, "life": 1, "job": 1, "charged": charged});
+    let change = |n: u64| json!({"event": "change", "watch": 1, "revision": n, "value": n});
+    let put = |id: u64| [call(id, json!({"put": 0})), ok(id, json!([[id]]))];
+    let (calm, commit) = (|| json!({"event": "calm"}), || call(1, json!("commit")));
+    let (request, append) = (|| call(1, json!({"request": true})), || json!({"append": [0, 1]}));
+    let get = || call(2, json!({"get": 0}));
+    let cases = [
+        ("VIOLATION", vec![call(1, json!({"put": 0})), failed(1), get(), ok(2, json!([[1, 1]]))]),
+        (
+            "VIOLATION",
+            vec![call(1, append()), failed(1), call(2, append()), ok(2, json!([[], [1]]))],
+        ),
+        ("a watch has skipped", [put(1), put(2), put(3), [change(1), change(3)]].concat()),
+        ("two holders", vec![held(1), held(2)]),
+        ("another member could", vec![calm(), request(), failed(1)]),
+        ("handled 1 times", vec![request(), json!({"event": "handled", "request": 1}), failed(1)]),
+        ("its concurrency", vec![commit(), run(2, 0), run(3, 0), run(4, 0)]),
+        ("is charged", vec![calm(), commit(), run(2, 1)]),
+        ("has 0 outputs", vec![commit(), ok(1, json!([]))]),
+        ("no put has succeeded", vec![]),
+    ];
+    for (expected, events) in cases {
+        let found = complaint(&events);
+        assert!(found.contains(expected), "{expected:?} is not in {found:?}");
+    }
+}
