@@ -97,3 +97,8 @@ pub struct Queues;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/kv.md")]
 pub struct KeyValue;
+
+/// The guide to testing.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/testing.md")]
+pub struct TestingGuide;

@@ -98,6 +98,11 @@ test('the workers of the queue guide finish both jobs', async (t) => {
   assert.deepEqual((await run(t, program)).split('\n').sort(), ['', 'remind ada', 'welcome ada']);
 });
 
+test('the simulation of the testing guide passes', async (t) => {
+  const [program] = programsOf('docs/guide/testing.md');
+  assert.equal(await run(t, `${program}console.log('passed');`), 'passed\n');
+});
+
 test('the web server of the guide responds, and exits on SIGTERM', async (t) => {
   const member = await open({ memory: true, listen: '127.0.0.1:0' });
   t.after(() => member.close());

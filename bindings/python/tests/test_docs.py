@@ -78,6 +78,13 @@ def test_the_programs_of_the_key_value_guide() -> None:
     assert ends == [("visits: 1\n", ""), ("call 1 of 100\n", ""), ("accepted\n", "")]
 
 
+def test_the_simulations_of_the_readme_and_the_testing_guide() -> None:
+    pages = [(CHECKOUT / page).read_text() for page in ["README.md", "docs/guide/testing.md"]]
+    *passing, failing = map(run_python, programs_of("".join(pages)))
+    assert [ended.returncode for ended in passing] == [0, 0]
+    assert "AssertionError: a card was charged twice\nreplay: RING_SEED=" in failing.stdout
+
+
 def test_the_workers_of_the_guide_to_job_queues() -> None:
     page = (CHECKOUT / "docs/guide/queues.md").read_text()
     queue, shutdown = map(run_python, programs_of(page))
