@@ -11,7 +11,7 @@ const { Record, listen } = require('./record.js');
  * The callbacks of a queue's reader.
  * @typedef {object} Reader
  * @property {() => void} onWake the queue has events
- * @property {(status: number, text: string) => void} [onOpened] the node is open, or did not open
+ * @property {() => void} [onOpened] the node is open, or did not open
  * @property {() => void} [onFreed] the node has ended
  * @property {(level: number, line: string, lost: number) => void} [onLine]
  */
@@ -21,7 +21,7 @@ const readers = new Map();
 let last = 0;
 
 /** The values of `enum message` in src/addon.h. */
-const [LINE, WAKE, FREED] = [0, 1, 2];
+const [LINE, WAKE, OPENED, FREED] = [0, 1, 2, 3];
 
 /** @type {(kind: number, number: number, ...line: any[]) => void} */
 function deliver(kind, number, ...line) {
@@ -29,6 +29,7 @@ function deliver(kind, number, ...line) {
   if (!reader) return;
   if (kind === WAKE) reader.onWake();
   else if (kind === LINE) reader.onLine?.(line[0], line[1], line[2]);
+  else if (kind === OPENED) reader.onOpened?.();
   else if (kind === FREED) reader.onFreed?.();
 }
 listen(deliver);

@@ -161,9 +161,9 @@ function open(given) {
         );
       safely(() => log?.(LEVELS[level - 1], line));
     };
-    calls.reader.onOpened = (status, text) => {
+    calls.reader.onOpened = () => {
       signal?.removeEventListener('abort', onAbort);
-      const failure = status !== RING_OK && openError([status, text]);
+      const failure = calls.openFailure && openError(calls.openFailure);
       const error = signal?.aborted ? cancelled('open', signal) : failure;
       if (!error) {
         addon.hold(-1);

@@ -56,8 +56,8 @@ static napi_value make_operations(napi_env env) {
   return table;
 }
 
-/* A Worker unloads its addons when it ends, but threads of the library can outlive their node, for
- * example on a disk that hangs. A reference that is never closed keeps the addon loaded. */
+/* A Worker unloads its addons when it ends, but a node that is still opening has a thread that runs
+ * this addon's code. A reference that is never closed keeps the addon loaded. */
 static bool stay_loaded(void) {
   static const char here = 0;
   Dl_info self;

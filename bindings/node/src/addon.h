@@ -57,11 +57,12 @@ typedef struct queue {
 } queue_t;
 
 struct node {
-  atomic_int references; /* one per queue that JavaScript holds */
+  atomic_int references; /* one per queue that JavaScript holds, one for `node_abandon` */
   host_t *host;
   queue_t queue; /* the main queue; scans and watches have their own, in `host->queues` */
   ring_node_t *handle; /* NULL: freed */
   ring_transport_t *transport;
+  bool has_opened; /* whether RING_EV_OPENED was drained */
   node_t *next;
 };
 
@@ -103,7 +104,7 @@ struct host {
 };
 
 /* host.c: the kinds of message about a queue. The kind is stored in a message's low bits. */
-enum message { MESSAGE_LINE, MESSAGE_WAKE, MESSAGE_FREED };
+enum message { MESSAGE_LINE, MESSAGE_WAKE, MESSAGE_OPENED, MESSAGE_FREED };
 
 void host_post(const queue_t *queue, enum message message);
 void host_log(const queue_t *queue, int32_t level, ring_bytes_t line);
@@ -116,6 +117,7 @@ void host_forget(host_t *host);
 /* node.c */
 bool read_options(napi_env env, arena_t *arena, napi_value *args, ring_options_t *o);
 void node_end(node_t *node);
+bool node_abandon(node_t *node);
 void node_forget(node_t *node);
 
 /* values.c */

@@ -98,21 +98,22 @@ void host_deliver_kept(host_t *host, napi_value callback) {
 /* Adds `change` to the keep-alive count. The process stays alive while the count is not zero. */
 void host_hold(host_t *host, int32_t change) {
   uint32_t before = host->pending;
-  host->pending = before + (uint32_t)change;
+  /* Code of a simulated process can release a hold after its simulation has ended. */
+  host->pending = change < 0 && (uint32_t)-change > before ? 0 : before + (uint32_t)change;
   if (!host->wakes) return; /* the environment is shutting down */
   if (before == 0 && host->pending != 0) napi_ref_threadsafe_function(host->env, host->wakes);
   if (before != 0 && host->pending == 0) napi_unref_threadsafe_function(host->env, host->wakes);
 }
 
-/* Tears down the environment. Its nodes are stopped, which ends every thread that could call into
- * the environment. */
+/* Tears down the environment. Its nodes are stopped, and no thread calls into it any more. */
 static void on_end(void *arg) {
   host_t *host = arg;
   pthread_mutex_lock(&host->lock);
   host->wakes = NULL;
   pthread_mutex_unlock(&host->lock);
   simulation_end(host);
-  for (node_t *node = host->nodes; node; node = node->next) node_end(node);
+  for (node_t *node = host->nodes; node; node = node->next)
+    if (!node_abandon(node)) node_end(node);
   while (host->queues) queue_end(host->queues);
 }
 

@@ -19,6 +19,26 @@ void node_end(node_t *node) {
   queue_forget(node->host, node);
 }
 
+static void *free_abandoned(void *arg) {
+  node_t *node = arg;
+  ring_node_free(node->handle);
+  transport_end(node);
+  ring_cq_free(node->queue.cq);
+  node_forget(node);
+  return NULL;
+}
+
+/* Frees a node that is still opening on another thread, because a recovery cannot be interrupted.
+ * Returns false if the caller must free the node. */
+bool node_abandon(node_t *node) {
+  pthread_t thread;
+  if (node->has_opened || node->queue.is_simulated) return false;
+  atomic_fetch_add(&node->references, 1);
+  if (pthread_create(&thread, NULL, free_abandoned, node) == 0) return !pthread_detach(thread);
+  atomic_fetch_sub(&node->references, 1);
+  return false;
+}
+
 static void on_log(void *arg, int32_t level, ring_bytes_t line) {
   host_log(arg, level, line);
 }
@@ -104,7 +124,7 @@ static void on_collected(napi_env env, void *queue, void *hint) {
 }
 
 /* (number, numbers, texts, members, join, tags, limits, has a transport) => the node's queue, or
- * [status, text]. RING_EV_OPENED follows. */
+ * [status, text]. RING_EV_OPENED and then MESSAGE_OPENED follow. */
 napi_value node_open(napi_env env, napi_callback_info info) {
   size_t argc = 8;
   napi_value args[8], queue;
@@ -142,7 +162,7 @@ napi_value node_open(napi_env env, napi_callback_info info) {
   return make_failure(env, &error);
 }
 
-/* (queue): cancels the opening of a node. RING_EV_OPENED still follows. */
+/* (queue): cancels the opening of a node. Its messages still follow. */
 napi_value node_cancel_open(napi_env env, napi_callback_info info) {
   queue_t *queue = read_queue(env, info);
   if (queue) ring_node_cancel_open(queue->cq);

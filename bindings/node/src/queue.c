@@ -120,6 +120,9 @@ napi_value queue_drain(napi_env env, napi_callback_info info) {
   for (int32_t i = 0; i < count; i++) {
     to += pack(env, &host->events[i], to, args[1], &n_bodies);
     ended += host->events[i].kind == RING_EV_DONE;
+    if (host->events[i].kind != RING_EV_OPENED) continue;
+    queue->node->has_opened = true;
+    host_post(queue, MESSAGE_OPENED); /* it follows the log lines of the open */
   }
   if (count > 0) ring_events_release(host->events, (uint32_t)count);
   if (ended > queue->pending) ended = queue->pending; /* see `queue_forget` */

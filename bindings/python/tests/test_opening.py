@@ -72,3 +72,15 @@ async def test_a_cancelled_open_has_freed_its_port_and_its_directory(
             datagrams.bind(("127.0.0.1", port))
     async with libring.open(expect=1, **options) as node:
         assert address_of(node) == address
+
+
+def test_an_open_whose_event_loop_was_closed_frees_its_directory(tmp_path: Path) -> None:
+    loop = asyncio.new_event_loop()
+    opening = libring.open(data=tmp_path, shards=1).__await__()
+
+    async def begin() -> None:
+        next(opening)
+
+    loop.run_until_complete(begin())
+    loop.close()
+    libring.sync.open(data=tmp_path).close()

@@ -226,6 +226,26 @@ def test_an_unseeded_sleep_is_reported_as_nondeterministic() -> None:
     assert "is not deterministic" in failure_of(lambda: asyncio.sleep(next(lengths)))
 
 
+def test_an_exit_in_any_task_ends_only_its_host(caplog: pytest.LogCaptureFixture) -> None:
+    async def leave(code: int) -> None:
+        sys.exit(code)
+
+    async def idle() -> None:
+        async with asyncio.TaskGroup():
+            await asyncio.Event().wait()
+
+    async def scenario(sim: Sim) -> None:
+        sim.host("a", lambda: asyncio.gather(leave(0), idle()))
+        sim.host("b", lambda: asyncio.gather(idle()))
+        kept.append(asyncio.create_task(asyncio.wait_for(idle(), 1)))
+        await asyncio.sleep(2)
+
+    kept: list[object] = []
+    simulate(scenario)
+    assert "never retrieved, on host 'scenario'" in caplog.text
+    assert "SystemExit: 3" in failure_of(lambda: asyncio.gather(leave(3)))
+
+
 def test_wrong_arguments_are_explained() -> None:
     async def scenario(sim: Sim) -> None:
         with pytest.raises(libring.InvalidArgument, match='"m9"'):

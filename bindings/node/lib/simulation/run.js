@@ -14,6 +14,7 @@ const { Process } = require('./process.js');
 /** @typedef {import('../addon.js').Handle} Handle */
 
 const { simulation } = addon;
+const { RING_FAULT_EXIT } = addon.constants;
 const SCENARIO = 'scenario';
 /** Milliseconds. Every limit of virtual time comes earlier. */
 const FOREVER = 2 ** 43;
@@ -174,8 +175,9 @@ class Run {
     await untilIdle();
     this.#updateHosts();
     simulation.messages(this.#onMessage);
-    if (process.isAlive && process.isFinished && host !== SCENARIO)
-      simulation.fault(addon.constants.RING_FAULT_EXIT, host, '', 0);
+    // The turn may have settled a promise of another process.
+    for (const [name, { isFinished }] of this.#running)
+      if (isFinished && name !== SCENARIO) simulation.fault(RING_FAULT_EXIT, name, '', 0);
   }
 
   /** @type {typeof deliver} */

@@ -15,7 +15,7 @@ from libring._errors import InvalidArgument, RingError, error_of
 from libring._events import Events, News
 from libring._health import STOPPING, Health, check_health
 from libring._native.core import CAUSES, Answer, Core, Told, new_error
-from libring._native.exit import unwatch, watch
+from libring._native.exit import opening, stop_abandoned, unwatch, watch
 from libring._native.jobs import OnProgress, Path
 from libring._native.streams import wake
 from libring._native.subjects import describe
@@ -86,10 +86,12 @@ class Opening:
     async def _open(self) -> Node:
         loop = asyncio.get_running_loop()
         options = self._options
+        stop_abandoned()
         core = Core(loop)
         news = News(core)
         options.open_transport(core)
         core.log = options.open_log(loop)
+        opening.add(core)
         try:
             await core.start(options.c)
         except (RingError, asyncio.CancelledError):
@@ -98,6 +100,8 @@ class Opening:
         except BaseException:  # the event loop may be gone
             core.stop()
             raise
+        finally:
+            opening.discard(core)
         return Node(core, news, options.name, options.c.timeout_ns / 1e9 or TIMEOUT)
 
 

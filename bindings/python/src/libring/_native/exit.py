@@ -24,6 +24,14 @@ def unwatch(core: Core) -> None:
     unclosed.pop(core, None)
 
 
+def stop_abandoned(is_exiting: bool = False) -> None:
+    """Stops the nodes that were opening when their event loops were closed."""
+    for core in list(opening):
+        if is_exiting or core.loop is None or core.loop.is_closed():
+            opening.discard(core)
+            core.stop()
+
+
 def stop(core: Core) -> None:
     name, pid = unclosed.pop(core, ("", 0))
     # Compare process ids, because a child of fork() garbage-collects the objects of its parent's
@@ -38,6 +46,8 @@ def stop_all() -> None:
     """Runs after every exit handler that was registered after the import of this package."""
     for core in list(unclosed):
         stop(core)
+    stop_abandoned(is_exiting=True)
 
 
+opening: Final[set[Core]] = set()
 unclosed: Final[dict[Core, tuple[str, int]]] = {}

@@ -14,9 +14,10 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVarTuple
+from weakref import WeakSet
 
 from libring._native.core import Core
-from libring._native.exit import unwatch
+from libring._native.exit import opening, unwatch
 from libring._native.simulated import SimulatedLoop
 
 if TYPE_CHECKING:
@@ -61,6 +62,7 @@ class HostLoop(SimulatedLoop):
         self.resumes = 0
         """The time before which it gets no turn."""
         self._tasks: dict[asyncio.Future[Any], None] = {}
+        self._failed: WeakSet[asyncio.Future[Any]] = WeakSet()
         self._cores: list[Core] = []
         self._iterations = (0, 0)
         # `BaseEventLoop` reads these two, and calls `_process_events` and `_write_to_self`.
@@ -95,6 +97,7 @@ class HostLoop(SimulatedLoop):
         self.run.forget_readers(self)
         cores, self._cores = self._cores, []
         for core in cores:
+            opening.discard(core)
             unwatch(core)
             core.stop()
 
@@ -105,7 +108,7 @@ class HostLoop(SimulatedLoop):
         tasks, self._tasks = self._tasks, {}
         for task in tasks:
             task._log_destroy_pending = False  # type: ignore[attr-defined]
-            with suppress(Exception):
+            with suppress(Exception, BaseExceptionGroup, SystemExit):
                 task.get_coro().close()  # type: ignore[attr-defined]
 
     # The package
@@ -158,8 +161,20 @@ class HostLoop(SimulatedLoop):
         else:
             task = super().create_task(coro, **options)
         self._tasks[task] = None
-        task.add_done_callback(lambda done: self._tasks.pop(done, None))
+        task.add_done_callback(self._on_done)
         return task
+
+    def _on_done(self, task: asyncio.Future[Any]) -> None:
+        self._tasks.pop(task, None)
+        if task._log_traceback:
+            self._failed.add(task)
+
+    def report_failed_tasks(self) -> None:
+        """Logs the exceptions that nobody has retrieved, as asyncio does when a program ends."""
+        for task in sorted(self._failed, key=hash):
+            if task._log_traceback:
+                message = f"Task exception was never retrieved, on host {self.host!r}"
+                self.call_exception_handler({"message": message, "exception": task.exception()})
 
     def run_in_executor(
         self, executor: Any, func: Callable[[*Ts], Any], *args: *Ts

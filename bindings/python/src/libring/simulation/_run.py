@@ -10,15 +10,15 @@ import random
 import select
 import sys
 import threading
-import time
 import traceback
 import warnings
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from typing import Any, Final, TypeAlias
 from unittest.mock import patch
 
 from libring._ring import ffi, lib
+from libring.simulation._clocks import virtual_clocks
 from libring.simulation._loop import HostLoop
 from libring.simulation._series import Series, text_of, view
 
@@ -53,10 +53,12 @@ class Run:
         """Runs until the scenario ends or the run fails."""
         random.seed(self.random.random())
         try:
-            with self._virtual_clocks(), warnings.catch_warnings():
+            with virtual_clocks(self), warnings.catch_warnings():
                 warnings.filterwarnings("ignore", "the node .* was not closed")
                 self._start(SCENARIO, 0, lambda: scenario(self))
                 self._take_turns()
+                for loop in self._loops:
+                    loop.report_failed_tasks()
         finally:
             self._end()
 
@@ -92,6 +94,15 @@ class Run:
             yield
         finally:
             self._enter(previous)
+
+    @property
+    def is_inside(self) -> bool:
+        """Whether the calling code runs on a simulated host."""
+        return bool(self._host) and threading.get_ident() == self.thread
+
+    def wall_clock(self) -> int:
+        """The current host's wall clock."""
+        return lib.ring_sim_wall_ms(self._series.handle) * 1_000_000
 
     # Descriptors
 
@@ -129,9 +140,7 @@ class Run:
                 self._enter(self.intruded.host)
                 self.fail(OTHER_THREAD)
             elif due:
-                loop = self.random.choice(due)
-                self._enter(loop.host)
-                loop.run_forever()
+                self._turn(self.random.choice(due))
             elif self.outside_work:
                 self._work_outside(*self.outside_work.pop(0))
             elif self.now >= next_collection:
@@ -140,6 +149,16 @@ class Run:
             else:
                 now = lib.ring_sim_run(self._series.handle, int(min(*turns.values(), FOREVER)))
                 self._is_over, self.now = now < 0, max(now, self.now)
+
+    def _turn(self, loop: HostLoop) -> None:
+        self._enter(loop.host)
+        try:
+            loop.run_forever()
+        except SystemExit as error:
+            if error.code or loop.host == SCENARIO:
+                self.fail(traceback.format_exc())
+            else:
+                self.fault(lib.RING_FAULT_EXIT, loop.host)
 
     def _enter(self, host: str) -> None:
         self.call(lib.ring_sim_enter, view(host))
@@ -170,12 +189,11 @@ class Run:
     async def _run_main(self, name: str, main: Main) -> None:
         try:
             await main()
-        except (KeyboardInterrupt, GeneratorExit):
+        except (KeyboardInterrupt, GeneratorExit, SystemExit):
             raise
         except BaseException as error:
-            if not isinstance(error, SystemExit) or error.code or name == SCENARIO:
-                trace = error.__traceback__ and error.__traceback__.tb_next
-                return self.fail("".join(traceback.format_exception(None, error, trace)))
+            trace = error.__traceback__ and error.__traceback__.tb_next
+            return self.fail("".join(traceback.format_exception(None, error, trace)))
         if name == SCENARIO:
             self._is_over = True
             self._interrupt()
@@ -192,27 +210,6 @@ class Run:
                     done.set_result(runner.run(perform()))
                 except Exception as error:
                     done.set_exception(error)
-
-    @contextmanager
-    def _virtual_clocks(self) -> Iterator[None]:
-        """Replaces the clocks of `time`. Other threads and `Sim.outside` read the real ones."""
-
-        def replace(name: str, read: Callable[[], float]) -> None:
-            real = getattr(time, name)
-
-            def clock() -> Any:
-                is_inside = self._host and threading.get_ident() == self.thread
-                return read() if is_inside and not self.has_ended else real()
-
-            stack.enter_context(patch.object(time, name, clock))
-
-        with ExitStack() as stack:
-            for name in ("monotonic", "perf_counter"):
-                replace(name, lambda: self.now / 1e9)
-                replace(f"{name}_ns", lambda: self.now)
-            replace("time", lambda: lib.ring_sim_wall_ms(self._series.handle) / 1000)
-            replace("time_ns", lambda: lib.ring_sim_wall_ms(self._series.handle) * 1_000_000)
-            yield
 
     def _end(self) -> None:
         """Ends all processes. What their cleanup code reports is of no interest."""
