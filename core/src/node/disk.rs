@@ -4,7 +4,7 @@
 //! space that remains after that.
 //!
 //! 1. A member compacts its WAL early enough that the headroom stays above the reserve, and in
-//!    small steps once that is impossible.
+//!    small steps once that is impossible. A compaction copies no entries for which it has no room.
 //! 2. Members report their levels to each other. A leader refuses a command that adds data unless
 //!    a majority of its voters is connected and at [`DiskLevel::Normal`].
 //! 3. The leader proposes a `Skip` in place of a refused command. If an earlier copy of the command

@@ -442,6 +442,7 @@ impl Node {
         let too_long = self.log.bytes() > self.config.limits.log_bytes || is_early;
         let pinning: Vec<GroupId> =
             if too_long { self.log.pinning().collect() } else { Vec::new() };
+        let mut room = self.disks.own().map_or(u64::MAX, |(disk, _)| disk.free_bytes / 2);
         for state in states {
             let id = state.group;
             if !self.groups.contains_key(&id) {
@@ -461,8 +462,9 @@ impl Node {
                 let compacts = target > group.raft.log().cut_index();
                 if pins {
                     // Rewrite the remaining entries at the end of the WAL, so that an idle group
-                    // does not prevent the deletion of an old segment.
-                    group.raft.rewrite(target, fx);
+                    // does not prevent the deletion of an old segment. Without room for the copy,
+                    // the segment stays.
+                    room -= group.raft.rewrite(target, room, fx);
                 }
                 if compacts || pins {
                     group.raft.cut(target, fx);

@@ -454,13 +454,16 @@ impl Raft {
     }
 
     /// Writes the entries after `index` to the WAL again, so that the following compaction at
-    /// `index` frees old WAL segments.
-    pub fn rewrite(&mut self, index: LogIndex, fx: &mut Effects) {
+    /// `index` frees old WAL segments. Does nothing if they exceed `bytes_max`. Returns their size.
+    pub fn rewrite(&mut self, index: LogIndex, bytes_max: u64, fx: &mut Effects) -> u64 {
         let from = index.max(self.log.cut_index()).next();
         let entries = self.log.slice(from, self.log.last_index(), usize::MAX, usize::MAX);
-        if !entries.is_empty() {
-            self.record_entries(entries, fx);
+        let bytes = crate::ids::len_u64(entries.iter().map(|entry| entry.body.size()).sum());
+        if entries.is_empty() || bytes > bytes_max {
+            return 0;
         }
+        self.record_entries(entries, fx);
+        bytes
     }
 
     /// When [`Raft::on_wakeup`] is due.
