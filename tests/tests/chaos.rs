@@ -37,6 +37,8 @@ fn the_judge_rejects_each_kind_of_violation() {
     let (calm, commit) = (|| json!({"event": "calm"}), || call(1, json!("commit")));
     let (request, append) = (|| call(1, json!({"request": true})), || json!({"append": [0, 1]}));
     let get = || call(2, json!({"get": 0}));
+    let leads = |token: u64| json!({"event": "held", "id": token, "life": 1, "name": "election", "token": token, "left": 1});
+    let leaders = std::iter::once(calm()).chain((600..2400).map(|at| leads(at / 600)));
     let cases = [
         ("VIOLATION", vec![call(1, json!({"put": 0})), failed(1), get(), ok(2, json!([[1, 1]]))]),
         (
@@ -45,6 +47,7 @@ fn the_judge_rejects_each_kind_of_violation() {
         ),
         ("a watch has skipped", [put(1), put(2), put(3), [change(1), change(3)]].concat()),
         ("two holders", vec![held(1), held(2)]),
+        ("an observer has missed", leaders.collect()),
         ("another member could", vec![calm(), request(), failed(1)]),
         ("handled 1 times", vec![request(), json!({"event": "handled", "request": 1}), failed(1)]),
         ("its concurrency", vec![commit(), run(2, 0), run(3, 0), run(4, 0)]),

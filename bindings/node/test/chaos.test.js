@@ -156,12 +156,12 @@ class Life {
     const signal = below(4) ? undefined : AbortSignal.timeout(below(1000));
     const options = { lease: 3000, wait: 2000, signal };
     const lease = await (below(2)
-      ? this.node.lock('lock').acquire(options)
+      ? this.node.lock('lock').acquire({ ...options, lease: 10_000 })
       : this.node.election('election').elect('me', options));
     const id = ++this.run.lastId;
-    for (let round = 0; round < 3; round++) {
+    for (let rounds = below(60); rounds >= 0; rounds--) {
       this.recordHeld(id, lease.name, lease);
-      await sleep(below(1000));
+      await sleep(40);
     }
     this.run.record('released', { id });
     await lease.release();
@@ -238,7 +238,7 @@ async function program(run, host) {
   if (run.isEnding) for (await work; ; await sleep(1000)) run.idle.set(host, await node.metrics());
   life.isClosing = true;
   run.record('closing', { life: life.id });
-  await Promise.all([node.close(), work]);
+  await Promise.all([node.close(run.isCalm || below(2) ? {} : { timeout: 20 }), work]);
   return program(run, host);
 }
 
@@ -248,6 +248,11 @@ async function until(problem, isDone) {
     assert.ok(round < 600, `${problem} after a minute`);
     await sleep(100);
   }
+}
+
+/** @type {(run: Run, observer: import('../index.js').Observer) => Promise<void>} */
+async function observe(run, observer) {
+  for await (const leader of observer) if (leader) run.record('observed', { token: leader.token });
 }
 
 /**
@@ -282,7 +287,14 @@ test('the API keeps its promises under chaos', () =>
     await sleep(2000);
     await sim.chaos(60_000);
     run.isCalm = true;
-    await sleep(25_000);
+    // These pauses outlast the wait for a lock, but not its lease.
+    for (const client of [...CLIENTS, ...CLIENTS]) {
+      await sleep(4000);
+      sim.pause(client, 6000);
+    }
+    await sleep(15_000);
+    const observer = (await openNode('observer')).election('election').observe();
+    const observed = observe(run, observer);
     run.record('calm');
     for (run.restart of Object.keys(MEMBERS)) {
       await until('a member has not restarted', () => run.restart === undefined);
@@ -292,6 +304,7 @@ test('the API keeps its promises under chaos', () =>
     await sleep(12_000);
     run.isEnding = true;
     await until('a call has not ended', () => run.idle.size === 5);
+    await Promise.all([observer.return(), observed]);
     await checkRemains(run);
     const input = JSON.stringify(run.journal);
     const judged = spawnSync(findBuilt('chaos', 'tests'), ['judge'], { input, encoding: 'utf8' });

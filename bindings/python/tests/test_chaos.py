@@ -111,7 +111,7 @@ class Life:
 
     async def watch(self) -> None:
         id = next(self.run.ids)
-        async with asyncio.timeout(random.uniform(0, 20)):
+        async with asyncio.timeout(random.uniform(0, 40)):
             async for _, value, revision in self.node.partition("keys").watch():
                 self.run.record("change", watch=id, revision=revision, value=int(value or 0))
 
@@ -121,14 +121,14 @@ class Life:
 
     async def hold_lease(self) -> None:
         """Holds the lock or the leadership. Some waits are cancelled."""
-        lock = self.node.lock("lock", lease=3, wait=2)
+        lock = self.node.lock("lock", lease=10, wait=2)
         candidacy = self.node.election("election", lease=3, wait=2).elect("me")
         async with asyncio.timeout(random.random() if random.random() < 0.25 else None):
             lease = await (lock if random.random() < 0.5 else candidacy).acquire()
         id = next(self.run.ids)
-        for _ in range(3):
+        for _ in range(random.randint(1, 60)):
             self.record_held(id, lease.name, lease)
-            await asyncio.sleep(random.random())
+            await asyncio.sleep(0.04)
         self.run.record("released", id=id)
         await lease.release()
 
@@ -228,7 +228,7 @@ async def live(run: Run, host: str, node: libring.Node) -> bool:
             await asyncio.sleep(0.1)
         life.is_closing = True
         run.record("closing", life=life.id)
-        await node.close()
+        await node.close(timeout=None if run.is_calm else random.choice([0.02, None]))
     return True
 
 
@@ -238,6 +238,12 @@ async def until(problem: str, is_done: Callable[[], object]) -> None:
             return
         await asyncio.sleep(0.1)
     raise AssertionError(f"{problem} after a minute")
+
+
+async def observe(run: Run, node: libring.Node) -> None:
+    async for leader in node.election("election").observe():
+        if leader:
+            run.record("observed", token=leader.token)
 
 
 async def check_remains(run: Run) -> None:
@@ -263,7 +269,11 @@ async def scenario(sim: Sim) -> None:
     await asyncio.sleep(2)
     await sim.chaos(60)
     run.is_calm = True
-    await asyncio.sleep(25)
+    for client in CLIENTS * 2:  # these pauses outlast the wait for a lock, but not its lease
+        await asyncio.sleep(4)
+        sim.pause(client, 6)
+    await asyncio.sleep(15)
+    observer = asyncio.create_task(observe(run, await open_node("observer")))
     run.record("calm")
     for run.restart in MEMBERS:
         await until("a member has not restarted", lambda: run.restart is None)
@@ -273,6 +283,7 @@ async def scenario(sim: Sim) -> None:
     await asyncio.sleep(12)
     run.is_ending = True
     await until("a call has not ended", lambda: len(run.idle) == 5)
+    observer.cancel()
     await check_remains(run)
     command = [str(find_built("chaos")), "judge"]
     judged = subprocess.run(command, input=json.dumps(run.journal), text=True, capture_output=True)

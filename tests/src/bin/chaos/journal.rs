@@ -37,8 +37,11 @@ pub(crate) enum Event {
     Held { id: u64, life: u64, name: String, token: u64, left: u64 },
     /// The program no longer relies on the lease.
     Released { id: u64 },
-    /// The program is about to close its node, and no longer relies on its leases.
+    /// The program is about to close its node. From here on, a lease promises only the moment at
+    /// which its `left` is read.
     Closing { life: u64 },
+    /// An observer has reported the leader with this token.
+    Observed { token: u64 },
     /// A handler has received a request.
     Handled { request: u64 },
     /// A processor's handler begins. `charged` is the job's number of failed attempts.

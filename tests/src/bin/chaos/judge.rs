@@ -18,6 +18,7 @@ pub(crate) fn check(entries: &[Entry]) -> Found {
     check_histories(entries, &calls)?;
     check_watches(entries, &calls)?;
     check_leases(entries)?;
+    check_observer(entries)?;
     check_requests(entries, &calls)?;
     check_runs(entries, &calls)?;
     check_output(entries, &calls)?;
@@ -155,10 +156,8 @@ fn check_leases(entries: &[Entry]) -> Found {
         latest.values_mut().filter(|span| ends(span)).for_each(|span| span.until = 0);
         match entry.event {
             Event::Closing { life } => drop(closing.insert(life)),
-            Event::Held { id, life, ref name, token, left }
-                if left > 0 && !closing.contains(&life) =>
-            {
-                let mut until = entry.at + left;
+            Event::Held { id, life, ref name, token, left } if left > 0 => {
+                let mut until = if closing.contains(&life) { 0 } else { entry.at + left };
                 match latest.get(name.as_str()) {
                     Some(own) if own.ids.0 == id => until = until.max(own.until),
                     Some(other) if other.until > entry.at || other.token >= token => {
@@ -177,6 +176,27 @@ fn check_leases(entries: &[Entry]) -> Found {
     Ok(())
 }
 
+/// An observer may skip a leader, for example during a failover, but not most of those that last.
+fn check_observer(entries: &[Entry]) -> Found {
+    let (mut elected, mut lasting, mut observed) =
+        (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+    for entry in entries.iter().skip_while(|entry| !matches!(entry.event, Event::Calm)) {
+        match &entry.event {
+            Event::Observed { token } => _ = observed.insert(token),
+            Event::Held { name, token, left: 1.., .. } if name == "election" => {
+                let since = *elected.entry(token).or_insert(entry.at);
+                lasting.extend((entry.at >= since + 500).then_some(token));
+            }
+            _ => {}
+        }
+    }
+    let missed = lasting.difference(&observed).count();
+    if missed > 1 + lasting.len() / 4 {
+        return Err(format!("an observer has missed {missed} of {} leaders", lasting.len()));
+    }
+    Ok(())
+}
+
 /// A clean close fails no request, and a request that had no effect has reached no handler.
 fn check_requests(entries: &[Entry], Calls(calls): &Calls<'_>) -> Found {
     let mut handled = BTreeMap::new();
@@ -188,7 +208,9 @@ fn check_requests(entries: &[Entry], Calls(calls): &Calls<'_>) -> Found {
     for (id, record) in calls {
         let Call::Request(is_once) = record.call else { continue };
         let (count, end) = (handled.get(id).copied().unwrap_or(0), record.end);
-        if record.is_calm && record.result().is_none() {
+        // The manual's exception: the request was on its way when the connection closed.
+        let was_on_its_way = is_once && count == 0 && !record.had_no_effect();
+        if record.is_calm && record.result().is_none() && !was_on_its_way {
             return Err(format!(
                 "a request has failed although another member could serve it: {end:?}"
             ));

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use libring::simulation::Sim;
-use libring::{Data, Error, Node, OpenError, Options, SemaphoreError};
+use libring::{Claim, Data, Error, Node, OpenError, Options, ProcessorSettings, SemaphoreError};
 use tokio::time::sleep;
 
 use crate::journal::{Event, Journal};
@@ -36,7 +36,13 @@ pub(crate) async fn run(sim: Sim) -> Result<(), String> {
     sleep(seconds(2)).await;
     sim.chaos(seconds(60)).await;
     control.is_calm.set(true);
-    sleep(seconds(25)).await;
+    // These pauses outlast the wait for a lock, but not its lease.
+    for client in CLIENTS.repeat(2) {
+        sleep(seconds(4)).await;
+        sim.pause(client, seconds(6));
+    }
+    sleep(seconds(15)).await;
+    let observer = tokio::spawn(observe(Node::open(options("a")).await.unwrap(), journal.clone()));
     journal.record(Event::Calm);
     for member in MEMBERS {
         control.restart.set(Some(member));
@@ -48,6 +54,8 @@ pub(crate) async fn run(sim: Sim) -> Result<(), String> {
     control.is_ending.set(true);
     until("a call has not ended", async || control.idle.borrow().len() == 5).await;
     let nodes: Vec<Node> = control.idle.borrow().values().cloned().collect();
+    observer.abort();
+    check_stop(&nodes[0]).await;
     check_remains(&nodes, &journal).await;
     judge::check(&journal.entries())
 }
@@ -93,14 +101,38 @@ fn options(host: &str) -> Options {
     Options { members, shards: 2, data: Data::Dir("data".into()), hold_requests: true, ..options }
 }
 
+async fn observe(node: Node, journal: Journal) {
+    let mut observer = node.election("election").observe();
+    while let Ok(leader) = observer.next().await {
+        leader.iter().for_each(|leader| journal.record(Event::Observed { token: leader.token.0 }));
+    }
+}
+
+/// Checks that a handler which `stop` interrupts costs its job no attempt.
+async fn check_stop(node: &Node) {
+    node.topic("slow").commit("job").await.unwrap();
+    for _ in 0..2 {
+        let (charges, mut charged) = tokio::sync::mpsc::unbounded_channel();
+        let hang = move |claim: Claim| {
+            charges.send(claim.reclaims).unwrap();
+            pending()
+        };
+        let settings = ProcessorSettings::new(&["slow"]).shared();
+        let worker = node.processor_with("slow", settings, hang).await.unwrap();
+        assert_eq!(charged.recv().await, Some(0), "a stop has cost a job an attempt");
+        worker.stop_within(seconds(1)).await;
+    }
+}
+
 /// Checks that no node renews or waits for anything, and records the final state.
 async fn check_remains(nodes: &[Node], journal: &Journal) {
     let node = &nodes[0];
     until("a node holds or awaits a lease that no program has", async || {
         let lock = node.lock("lock").read().await;
         let permit = node.semaphore("permit", 1).read().await;
+        let long = node.semaphore("long", 1).read().await;
         let election = node.election("election").read().await;
-        [lock, permit, election].iter().all(|info| match info {
+        [lock, permit, long, election].iter().all(|info| match info {
             Ok(info) => info.active + info.waiting == 0,
             Err(error) => matches!(error, Error::Semaphore(SemaphoreError::NotFound)),
         })

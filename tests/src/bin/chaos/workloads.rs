@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use libring::{
     Bytes, Claim, Error, HandlerError, Incoming, Lease, Node, ProcSettings, Processor,
-    ProcessorSettings, Range, Request,
+    ProcessorSettings, Range, Request, Transaction,
 };
 use tokio::time::{sleep, timeout};
 
@@ -45,6 +45,7 @@ impl Life {
             self.repeat(2000, async || drop(self.watch().await)),
             self.repeat(2000, async || drop(self.hold_lease().await)),
             self.repeat(2000, async || drop(self.hold_by_name().await)),
+            self.repeat(500, async || self.cancel_by_name().await),
             self.repeat(300, async || self.request().await),
             self.repeat(4000, async || self.commit().await),
             self.process(),
@@ -98,15 +99,17 @@ impl Life {
 
     pub(crate) async fn append(&self, first: u64, second: u64) -> bool {
         let append = async |id: u64| {
-            let transaction = self.node.transaction();
-            let (mut lists, mut text) = (Vec::new(), String::new());
-            for list in [first, second] {
-                let found = transaction.get(&format!("list-{list}"), "list").await?;
-                text = String::from_utf8(found.unwrap_or_default().into()).unwrap();
-                lists.push(text.split_whitespace().map(|it| it.parse().unwrap()).collect());
-            }
-            transaction.put(&format!("list-{second}"), "list", format!("{text} {id}"));
-            transaction.commit().await.map(|()| lists)
+            let work = async move |transaction: &Transaction| {
+                let (mut lists, mut text) = (Vec::new(), String::new());
+                for list in [first, second] {
+                    let found = transaction.get(&format!("list-{list}"), "list").await?;
+                    text = String::from_utf8(found.unwrap_or_default().into()).unwrap();
+                    lists.push(text.split_whitespace().map(|it| it.parse().unwrap()).collect());
+                }
+                transaction.put(&format!("list-{second}"), "list", format!("{text} {id}"));
+                Ok(lists)
+            };
+            self.node.transact(work).await
         };
         self.journal.call(Call::Append(first, second), append).await
     }
@@ -114,17 +117,23 @@ impl Life {
     async fn watch(&self) -> Result<(), Error> {
         let (id, mut watch) =
             (self.journal.next_id(), self.node.partition("keys").watch(Range::all()).await?);
-        while self.is_active() && self.below(100) > 0 {
-            match timeout(seconds(1), watch.next()).await {
-                Ok(Ok(change)) => {
-                    let (revision, value) = (change.revision.0, number(&change.value.unwrap()));
-                    self.journal.record(Event::Change { watch: id, revision, value });
-                }
-                Ok(Err(_)) => break,
-                Err(_) => {}
+        let read = async {
+            while let Ok(change) = watch.next().await {
+                let (revision, value) = (change.revision.0, number(&change.value.unwrap()));
+                self.journal.record(Event::Change { watch: id, revision, value });
             }
+        };
+        let end = self.journal.sim.now() + self.up_to(seconds(200));
+        let wait = async {
+            while self.is_active() && self.journal.sim.now() < end {
+                sleep(seconds(1)).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = read => Ok(()),
+            () = wait => Ok(()),
         }
-        Ok(())
     }
 
     /// Holds the lock or the leadership. Some waits are cancelled, and some leases are dropped.
@@ -132,7 +141,7 @@ impl Life {
         let (lock, election) = (self.node.lock("lock"), self.node.election("election"));
         let acquire = async {
             match self.below(2) {
-                0 => lock.with_lease(seconds(3)).with_wait(seconds(2)).exclusive().await,
+                0 => lock.with_lease(seconds(10)).with_wait(seconds(2)).exclusive().await,
                 _ => election.with_lease(seconds(3)).with_wait(seconds(2)).elect("me").await,
             }
         };
@@ -141,9 +150,9 @@ impl Life {
             return Ok(());
         };
         let (id, lease) = (self.journal.next_id(), lease?);
-        for _ in 0..3 {
+        for _ in 0..=self.below(120) {
             self.record_held(id, lease.name(), lease.token().0, lease.left());
-            sleep(self.up_to(seconds(1))).await;
+            sleep(Duration::from_millis(20)).await;
         }
         self.journal.record(Event::Released { id });
         if self.below(4) == 0 { Ok(()) } else { lease.release().await }
@@ -162,6 +171,21 @@ impl Life {
             permit.release(id.to_string(), held.token).await?;
         }
         Ok(())
+    }
+
+    /// Cancels the acquires of a named holder. A lease that is left behind outlasts the run.
+    async fn cancel_by_name(&self) {
+        if !self.is_client || !self.control.is_calm.get() {
+            return;
+        }
+        let holder = self.journal.next_id().to_string();
+        let permit = self.node.semaphore("long", 1).with_lease(seconds(3600));
+        if let Ok(Ok(held)) =
+            timeout(self.up_to(seconds(1)), permit.acquire_as(holder.clone())).await
+        {
+            sleep(seconds(1)).await;
+            while permit.release(holder.clone(), held.token).await.is_err() {}
+        }
     }
 
     fn record_held(&self, id: u64, name: &str, token: u64, left: Duration) {
