@@ -74,9 +74,9 @@ export interface Sim {
   /**
    * Draws faults from the seed for this time, with lengths from 10 ms to 60 s. Afterwards all links
    * are healed, and all hosts that have not exited run. A host with a member in memory does not
-   * crash.
+   * crash. An abort of `signal` ends the faults early, and the call then resolves.
    */
-  chaos(time: number): Promise<void>;
+  chaos(time: number, options?: { signal?: AbortSignal }): Promise<void>;
   /** Runs `work()`. The nodes that it opens suffer the host's faults, but `work` does not. */
   on<T>(host: string, work: () => T): Promise<Awaited<T>>;
   /** Runs `work()` in the real world, where it may do I/O. Virtual time stands still meanwhile. */

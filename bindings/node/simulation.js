@@ -21,7 +21,7 @@ const OWN_OPTIONS = [
 ];
 const KNOWN = ['seeds', 'seed', 'start', 'limit'];
 const CAUSES =
-  'random numbers from `crypto`, real I/O, timer functions that were captured before ' +
+  '`import()`, random numbers from `crypto`, real I/O, timer functions that were captured before ' +
   '`libring/simulation` was loaded';
 
 /** Resolves when the latest series has ended. A thread runs one at a time. */
@@ -115,10 +115,15 @@ class Sim {
     this.#fault(constants.RING_FAULT_HEAL, '');
   }
 
-  /** @param {number} time */
-  async chaos(time) {
+  /**
+   * @param {number} time
+   * @param {{ signal?: AbortSignal }} [options]
+   */
+  async chaos(time, options) {
+    const { signal } = check.options(options, ['signal']);
     this.#fault(constants.RING_FAULT_CHAOS, '', '', time ?? NaN);
-    await timers.setTimeout(Math.ceil(time));
+    const end = () => this.#fault(constants.RING_FAULT_CHAOS, '');
+    await timers.setTimeout(Math.ceil(time), undefined, { signal }).catch(end);
   }
 
   /** @type {<T>(host: string, work: () => T) => Promise<Awaited<T>>} */
@@ -129,19 +134,7 @@ class Sim {
   };
 
   /** @type {<T>(work: () => T) => Promise<Awaited<T>>} */
-  outside = (work) =>
-    new Promise((resolve, reject) => {
-      check.callable('work', work);
-      const process = this.#process();
-      this.#run.outside.push(async () => {
-        try {
-          const result = await work();
-          process.ready.push(() => resolve(result));
-        } catch (error) {
-          process.ready.push(() => reject(error));
-        }
-      });
-    });
+  outside = async (work) => this.#process().outside(check.callable('work', work));
 
   /** @param {string} note */
   note(note) {

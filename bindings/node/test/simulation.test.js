@@ -12,6 +12,8 @@ const net = require('node:net');
 const path = require('node:path');
 const { test } = require('node:test');
 const { setTimeout: sleep } = require('node:timers/promises');
+const { promisify } = require('node:util');
+const zlib = require('node:zlib');
 const { open } = require('../index.js');
 const { digests } = require('./simulated-workers.js');
 
@@ -150,6 +152,24 @@ test('errors that a host does not handle fail the run', async () => {
   assert.match(await failureOf(() => process.nextTick(fail)), /no apples/);
   assert.match(await failureOf(() => void sleep(10).then(fail)), /no apples/);
 });
+
+test('process.exit ends only its host', async () => {
+  assert.match(await failureOf(() => process.exit(3)), /process\.exit\(3\)/);
+  await simulate(async (sim) => {
+    sim.host('a', () => [
+      setTimeout(() => assert.fail(), 20),
+      setTimeout(() => process.exit(), 10),
+    ]);
+    await sleep(100);
+  });
+});
+
+test('work for the thread pool takes no virtual time', () =>
+  simulate(async (sim) => {
+    const digest = await crypto.subtle.digest('SHA-256', Buffer.from('apple'));
+    const packed = await promisify(zlib.gzip)(Buffer.from(digest));
+    assert.deepEqual([zlib.gunzipSync(packed).length, sim.now()], [32, 0]);
+  }));
 
 test('real I/O, threads and timers fail the run', async () => {
   assert.match(await failureOf(() => net.connect(1, '127.0.0.1').destroy()), /real sockets/);

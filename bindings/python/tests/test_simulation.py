@@ -240,10 +240,34 @@ def test_an_exit_in_any_task_ends_only_its_host(caplog: pytest.LogCaptureFixture
         kept.append(asyncio.create_task(asyncio.wait_for(idle(), 1)))
         await asyncio.sleep(2)
 
+    async def check() -> None:
+        raise AssertionError("no apples")
+
+    async def check_in_background() -> None:
+        kept.append(asyncio.create_task(check()))
+        await asyncio.sleep(60)
+
     kept: list[object] = []
+    assert "no apples" in failure_of(check_in_background)
     simulate(scenario)
     assert "never retrieved, on host 'scenario'" in caplog.text
     assert "SystemExit: 3" in failure_of(lambda: asyncio.gather(leave(3)))
+
+
+def test_cancelling_chaos_ends_its_faults() -> None:
+    async def scenario(sim: Sim) -> None:
+        async def main() -> None:
+            starts.append(sim.now())
+            await asyncio.Event().wait()
+
+        starts: list[float] = []
+        sim.host("a", main)
+        with suppress(TimeoutError):
+            await asyncio.wait_for(sim.chaos(300), 100)
+        await asyncio.sleep(200)
+        assert 0 < starts[-1] < 101
+
+    simulate(scenario)
 
 
 def test_wrong_arguments_are_explained() -> None:

@@ -23,7 +23,8 @@ pub const RING_FAULT_ONE_WAY: u32 = 9;
 /// All partitions end.
 pub const RING_FAULT_HEAL: u32 = 10;
 /// Faults are drawn from the seed for `time_ns`. Afterwards all links are healed, and all hosts
-/// run. Only the hosts of ring_sim_host() and ring_sim_cluster() crash.
+/// run. Only the hosts of ring_sim_host() and ring_sim_cluster() crash. A time of 0 ends
+/// the faults early.
 pub const RING_FAULT_CHAOS: u32 = 11;
 
 /// A fault, for ring_sim_fault().

@@ -30,8 +30,9 @@ impl Chaos {
         Self { next_fault: now + 1 + rng.below(GAP_MAX), rng, until: now, repairs: BTreeMap::new() }
     }
 
-    pub(super) fn extend(&mut self, until: u64) {
-        self.until = self.until.max(until);
+    /// Makes the period last at least this long from now, or with zero ends it.
+    pub(super) fn set_length(&mut self, now: u64, length: u64) {
+        self.until = if length == 0 { now } else { self.until.max(now.saturating_add(length)) };
     }
 
     pub(super) fn next_event(&self) -> u64 {

@@ -266,10 +266,18 @@ impl Sim {
 
     /// Draws faults from the seed for this time, with lengths from 10 ms to 60 s. Afterwards all
     /// links are healed, and all hosts that have not exited run. A host with a member in memory
-    /// does not crash.
+    /// does not crash. Dropping the future ends the faults early.
     pub async fn chaos(&self, time: Duration) {
+        struct Ending<'a>(Option<&'a Run>);
+        impl Drop for Ending<'_> {
+            fn drop(&mut self) {
+                self.0.iter().for_each(|run| expect(run.inject(Fault::Chaos(Duration::ZERO))));
+            }
+        }
         expect(self.0.inject(Fault::Chaos(time)));
+        let mut ending = Ending(Some(&self.0));
         sleep(time).await;
+        ending.0.take();
     }
 
     /// Runs `work` with another current host. The nodes that it opens suffer that host's faults,

@@ -69,7 +69,7 @@ pub enum Fault<'a> {
     OneWayPartition(&'a [&'a str], &'a [&'a str]),
     /// All partitions end.
     Heal,
-    /// Faults are drawn from the seed for this long.
+    /// Faults are drawn from the seed for this long. Zero ends them.
     Chaos(Duration),
 }
 
@@ -396,7 +396,7 @@ impl Programs {
             Fault::Chaos(time) => {
                 let rng = Rng::new(self.rng.next());
                 let chaos = self.chaos.get_or_insert_with(|| Chaos::new(rng, state.now));
-                chaos.extend(state.now.saturating_add(millis(time)));
+                chaos.set_length(state.now, millis(time));
                 return Ok(());
             }
         };

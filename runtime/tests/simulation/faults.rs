@@ -131,6 +131,23 @@ fn members_take_their_zones_from_their_hosts() {
 }
 
 #[test]
+fn dropping_chaos_ends_its_faults() {
+    quick().run(async |sim| {
+        let starts = Rc::new(Cell::new(0));
+        let counted = Rc::clone(&starts);
+        sim.host("a", move || {
+            counted.set(counted.get() + 1);
+            pending::<()>()
+        });
+        assert!(timeout(seconds(100), sim.chaos(seconds(300))).await.is_err());
+        sleep(seconds(1)).await;
+        let before = starts.get();
+        sleep(seconds(200)).await;
+        assert!(before > 1 && starts.get() == before);
+    });
+}
+
+#[test]
 fn a_clock_step_moves_one_wall_clock() {
     quick().run(async |sim| {
         sim.on("a", async {}).await;

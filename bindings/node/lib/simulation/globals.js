@@ -8,6 +8,7 @@ const crypto = require('node:crypto');
 const { syncBuiltinESMExports } = require('node:module');
 const timers = require('node:timers');
 const promises = require('node:timers/promises');
+const zlib = require('node:zlib');
 const { contexts } = require('./context.js');
 const { Timer } = require('./process.js');
 
@@ -129,6 +130,34 @@ replace([crypto, globalThis.crypto], 'randomUUID', ({ process }) =>
     Math.floor(process.run.random() * 16).toString(16),
   ),
 );
+replace([process], 'exit', ({ process }, code) => {
+  throw process.run.exit(process, code);
+});
+
+// Work for the thread pool runs while virtual time stands still.
+const { subtle } = globalThis.crypto;
+for (const name of Object.getOwnPropertyNames(Object.getPrototypeOf(subtle))) {
+  const real = Reflect.get(subtle, name).bind(subtle);
+  if (name !== 'constructor')
+    replace([subtle], name, (it, ...args) => it.process.outside(() => real(...args)));
+}
+for (const [owner, names] of /** @type {[any, string][]} */ ([
+  [crypto, 'scrypt pbkdf2 hkdf generateKey generateKeyPair randomBytes randomFill sign verify'],
+  [zlib, 'gzip gunzip deflate inflate deflateRaw inflateRaw unzip brotliCompress brotliDecompress'],
+])) {
+  for (const name of names.split(' ')) {
+    const real = owner[name];
+    replace([owner], name, (it, ...args) => {
+      if (typeof args.at(-1) !== 'function') return real(...args);
+      const callback = args.pop();
+      const work = () =>
+        new Promise((resolve) =>
+          real(...args, (/** @type {any[]} */ ...results) => resolve(results)),
+        );
+      return void it.process.outside(work).then((results) => callback(...results));
+    });
+  }
+}
 syncBuiltinESMExports();
 
 /**

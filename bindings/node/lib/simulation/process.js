@@ -125,6 +125,26 @@ class Process {
     else this.ready.shift()?.();
   }
 
+  /**
+   * Runs `work` in the real world, while virtual time stands still.
+   * @param {() => any} work
+   * @returns {Promise<any>}
+   */
+  outside(work) {
+    return new Promise((resolve, reject) => {
+      this.holds++;
+      this.run.outside.push(async () => {
+        try {
+          const result = await work();
+          this.ready.push(() => resolve(result));
+        } catch (error) {
+          this.ready.push(() => reject(error));
+        }
+        this.holds--;
+      });
+    });
+  }
+
   /** @param {Timer} timer */
   addTimer(timer) {
     if (!this.isAlive) return;

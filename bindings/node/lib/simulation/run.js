@@ -95,6 +95,20 @@ class Run {
     return error;
   }
 
+  /**
+   * Ends a process that has called `process.exit`. Returns the error that unwinds its stack.
+   * @param {Process} process
+   * @param {unknown} code
+   */
+  exit(process, code) {
+    const error = new Error(`process.exit(${code ?? ''}) was called`);
+    if (!process.isAlive) return error;
+    if (Number(code ?? 0) !== 0 || process.host === SCENARIO) return this.refuse(error.message);
+    simulation.fault(RING_FAULT_EXIT, process.host, '', 0);
+    this.#updateHosts();
+    return error;
+  }
+
   nextNumber() {
     return ++this.#lastNumber;
   }
@@ -170,7 +184,7 @@ class Run {
     try {
       contexts.run({ process, host }, () => process.step());
     } catch (error) {
-      this.fail(inspect(error));
+      if (process.isAlive) this.fail(inspect(error));
     }
     await untilIdle();
     this.#updateHosts();

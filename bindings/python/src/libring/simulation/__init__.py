@@ -112,11 +112,15 @@ class Sim:
         """Draws faults from the seed for this time, with lengths from 10 ms to 60 s.
 
         Afterwards all links are healed, and all hosts that have not exited run. A host with a
-        member in memory does not crash.
+        member in memory does not crash. Cancelling the call ends the faults early.
         """
         nanos = to_nanos_or_zero(time, "time")
         self._run.fault(lib.RING_FAULT_CHAOS, nanos=nanos)
-        await asyncio.sleep(nanos / 1e9)
+        try:
+            await asyncio.sleep(nanos / 1e9)
+        except asyncio.CancelledError:
+            self._run.fault(lib.RING_FAULT_CHAOS)
+            raise
 
     async def on(self, host: str, work: Callable[[], Awaitable[T]]) -> T:
         """Runs `work()`. The nodes that it opens suffer the host's faults, but `work` does not."""

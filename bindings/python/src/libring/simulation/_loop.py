@@ -11,7 +11,7 @@ import math
 import threading
 import traceback
 from collections.abc import Callable, Coroutine, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVarTuple
 from weakref import WeakSet
@@ -202,7 +202,10 @@ class HostLoop(SimulatedLoop):
         return False
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
-        if not self.run.has_ended:
+        if isinstance(error := context.get("exception"), AssertionError):
+            with self.run.entered(self.host) if not self.run.has_ended else nullcontext():
+                self.run.fail("".join(traceback.format_exception(error)))
+        elif not self.run.has_ended:
             super().call_exception_handler(context)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import gc
+import inspect
 import itertools
 import random
 import select
@@ -188,7 +189,9 @@ class Run:
 
     async def _run_main(self, name: str, main: Main) -> None:
         try:
-            await main()
+            if not inspect.isawaitable(work := main()):
+                raise TypeError("expected an async function, or a function that calls one")
+            await work
         except (KeyboardInterrupt, GeneratorExit, SystemExit):
             raise
         except BaseException as error:
