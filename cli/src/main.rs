@@ -107,7 +107,7 @@ fn on_tokio(command: impl Future<Output = Result<(), Stop>>) -> Result<(), Stop>
         .enable_all()
         .build()
         .map_err(|e| Stop::new(Code::Io, format!("cannot start worker threads: {e}")))?;
-    runtime.spawn(process::exit_on_sigterm_as_init());
+    process::exit_on_sigterm_as_init(&runtime);
     let result = runtime.block_on(command);
     runtime.shutdown_background();
     result

@@ -69,13 +69,17 @@ impl Signals {
 
 /// Gives SIGTERM its default effect in the first process of a container, to which the kernel
 /// delivers only the signals that it handles.
-pub(crate) async fn exit_on_sigterm_as_init() {
+pub(crate) fn exit_on_sigterm_as_init(runtime: &tokio::runtime::Runtime) {
+    // Listen before the command starts. An earlier signal would be lost.
+    let _context = runtime.enter();
     if std::process::id() == 1
         && let Ok(mut terminate) = listen(SignalKind::terminate())
-        && terminate.recv().await.is_some()
-        && !HANDLES_SIGTERM.load(Ordering::Relaxed)
     {
-        std::process::exit(128 + SignalKind::terminate().as_raw_value());
+        runtime.spawn(async move {
+            if terminate.recv().await.is_some() && !HANDLES_SIGTERM.load(Ordering::Relaxed) {
+                std::process::exit(128 + SignalKind::terminate().as_raw_value());
+            }
+        });
     }
 }
 
