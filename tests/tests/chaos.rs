@@ -39,13 +39,17 @@ fn the_judge_rejects_each_kind_of_violation() {
     let get = || call(2, json!({"get": 0}));
     let leads = |token: u64| json!({"event": "held", "id": token, "life": 1, "name": "election", "token": token, "left": 1});
     let leaders = std::iter::once(calm()).chain((600..2400).map(|at| leads(at / 600)));
+    let last_read = [call(4, json!({"get": 0})), ok(4, json!([[3, 3]]))];
     let cases = [
         ("VIOLATION", vec![call(1, json!({"put": 0})), failed(1), get(), ok(2, json!([[1, 1]]))]),
         (
             "VIOLATION",
             vec![call(1, append()), failed(1), call(2, append()), ok(2, json!([[], [1]]))],
         ),
-        ("a watch has skipped", [put(1), put(2), put(3), [change(1), change(3)]].concat()),
+        (
+            "a watch has skipped",
+            [put(1), put(2), put(3), [change(1), change(3)], last_read].concat(),
+        ),
         ("two holders", vec![held(1), held(2)]),
         ("an observer has missed", leaders.collect()),
         ("another member could", vec![calm(), request(), failed(1)]),

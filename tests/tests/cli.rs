@@ -146,8 +146,12 @@ fn a_bad_configuration_names_the_field() {
 fn a_member_warns_of_too_many_shards() {
     let mut command = ring();
     command.args(["serve", "--memory", "--listen", "127.0.0.1:0", "--shards", "1025"]);
-    let line = Program::spawn(command).wait_line("use at most 1024");
-    assert!(line.contains("WARN") && line.contains("1025 shards"), "{line}");
+    command.env("RING_LOG", "warn");
+    let member = Program::spawn(command);
+    drop(member.wait_line("is up"));
+    member.terminate();
+    let exit = format!("{:?}", member.wait_exit());
+    assert!(exit.contains("1025 shards: ") && exit.contains("use at most 1024"), "{exit}");
 }
 
 #[test]

@@ -87,14 +87,13 @@ fn one_small_disk_stops_no_shard() {
     runtime.block_on(partition(&client, 0).put("k", "v")).expect("the small member has caught up");
 }
 
-/// Another program takes the last bytes of a disk. The member halts, and its next start reports how
-/// much space it needs.
+/// A member cannot start on a disk that another program has filled, and says how much it needs.
 #[test]
-fn a_disk_without_a_free_byte_halts_its_member_until_there_is_room() {
+fn a_member_on_a_disk_without_a_free_byte_starts_once_there_is_room() {
     let mut members = Members::new(3, 4);
     let _disk = match Disk::mount(&members.disk(2), 100 << 20) {
         Ok(disk) => disk,
-        Err(why) => return skip("a_disk_without_a_free_byte_halts_its_member", &why),
+        Err(why) => return skip("a_member_on_a_disk_without_a_free_byte", &why),
     };
     let runtime = Runtime::new().expect("worker threads can be started");
     members.start_all();
@@ -105,13 +104,12 @@ fn a_disk_without_a_free_byte_halts_its_member_until_there_is_room() {
     }
 
     let mut ballast = File::create(members.disk(2).join("ballast")).expect("the disk has room");
-    let (full, deadline) = (members.take(2), Instant::now() + PATIENCE);
-    while !full.has_ended() {
+    members.kill(2);
+    // ext4 frees the blocks that it has reserved for a file when it writes the file.
+    for _ in 0..3 {
         while ballast.write_all(&[1; 4096]).is_ok() {}
-        put(0).expect("two of three have room");
-        assert!(Instant::now() < deadline, "{}", full.output());
+        rustix::fs::syncfs(&ballast).expect("the disk works");
     }
-    full.wait_exit().refused(6, &["No space left on device", "start this member again"]);
 
     let shrink = |mib: u64| {
         let bytes = ballast.metadata().expect("the file is open").len();

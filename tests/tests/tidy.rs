@@ -117,8 +117,9 @@ fn the_library_uses_only_what_a_simulation_can_replay() {
     let is_library = |file: &&String| {
         (file.starts_with("runtime/src/") || file.starts_with("ffi/src/"))
             && file.ends_with(".rs")
-            && !file.ends_with("tests.rs")
+            && !file.contains("/tests")
             && !file.starts_with("runtime/src/sys/")
+            && *file != "runtime/src/security/reload.rs" // it does not run in a simulation
     };
     for file in files().iter().filter(is_library) {
         let code: String = production_code(&read(file)).split_whitespace().collect();

@@ -106,7 +106,7 @@ impl Leases {
         self.end(id, if is_unknown { Err(Failure::OutcomeUnknown) } else { result });
     }
 
-    /// Withdraws the call of a lease that its holder has let expire. A failed acquire under the same
+    /// Withdraws the call of a lease that its holder let expire. A failed acquire under the same
     /// name may have extended the row, and this call's id would keep it there for up to a day.
     pub(super) fn withdraw_expired(&mut self, now: Instant, id: u64) {
         let lease = &self.all[&id];

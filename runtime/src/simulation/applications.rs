@@ -20,7 +20,7 @@ pub(super) type Main<'a> = Pin<Box<dyn Future<Output = Result<(), String>> + 'a>
 type Factory = Rc<dyn Fn() -> Main<'static>>;
 
 thread_local! {
-    /// What each host of this thread's run starts. A `Sim` can move between tasks, and these cannot.
+    /// What each host of this thread's run starts. Unlike a `Sim`, these are not `Send`.
     static FACTORIES: RefCell<BTreeMap<String, Factory>> = const { RefCell::new(BTreeMap::new()) };
 }
 

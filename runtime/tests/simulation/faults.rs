@@ -160,7 +160,11 @@ fn a_clock_step_moves_one_wall_clock() {
 #[test]
 fn addresses_and_directories_are_taken_and_freed_as_in_production() {
     quick().run(async |sim| -> Outcome {
-        for listen in ["127.0.0.1:7001", "0.0.0.0:0", "unix:/run/ring.sock"] {
+        for (listen, address) in [
+            ("127.0.0.1:7001", "127.0.0.1:7001"),
+            ("0.0.0.0:7002", "a:7002"),
+            ("unix:/run/ring.sock", "unix:/run/ring.sock"),
+        ] {
             let data = Data::Dir(format!("data-{}", listen.len()).into());
             let options =
                 Options { listen: Some(listen.into()), data, insecure: true, ..Options::default() };
@@ -172,10 +176,8 @@ fn addresses_and_directories_are_taken_and_freed_as_in_production() {
                 "{again:?}"
             );
             member.close().await?;
-            let member = sim.on("a", Node::open(options)).await?;
-            member.partition("fruit").get("apple").await?;
-            let address = member.registry().unwrap().members[0].address.clone();
-            let options = Options { insecure: true, ..client_options(&[address]) };
+            let _member = sim.on("a", Node::open(options)).await?;
+            let options = Options { insecure: true, ..client_options(&[address.into()]) };
             let other = timeout(seconds(10), Node::open(options)).await??;
             assert_eq!(other.partition("fruit").get("apple").await?.unwrap().value, "red");
         }

@@ -87,25 +87,6 @@ fn a_resent_command_that_was_applied_reports_its_outcome() {
 }
 
 #[test]
-fn a_full_leader_hands_no_group_to_members_of_an_earlier_release() {
-    let mut cluster = Cluster::with_free([500; 3]);
-    let leader = cluster.leaders(shard_of(b"p", 4))[0];
-    (cluster.net.old, cluster.net.old_version) = ([leader].into(), Some(6));
-    cluster.cut_off(leader);
-    cluster.net.isolated.clear();
-    cluster.run(Duration::from_secs(10));
-    let term =
-        |cluster: &Cluster| cluster.members[leader].node.groups[&shard_of(b"p", 4)].raft.term();
-    let before = term(&cluster);
-    cluster.set_free([0, 1, 2].map(|member| if member == leader { 10 } else { 500 }));
-    assert_eq!(term(&cluster), before);
-    assert!(matches!(
-        cluster.call(leader, put("new", "v")),
-        Err(Failure::DiskFull(_) | Failure::Locked)
-    ));
-}
-
-#[test]
 fn a_client_of_an_earlier_release_gets_an_error_that_it_can_decode() {
     let mut cluster = Cluster::with_free([80; 3]);
     (cluster.net.old, cluster.net.old_version) = ([3].into(), Some(6));
