@@ -169,9 +169,10 @@ async def test_a_late_ack_is_not_a_handler_failure(caplog: pytest.LogCaptureFixt
         async def loses_its_claim(batch: Batch) -> None:
             if not batch.reclaims:
                 await node.reclaim(batch.token)
+            else:  # a late ack is not reported once the next attempt has acked the record
+                await until(lambda: "could not ack" in caplog.text)
 
         await node.topic("in").commit("a")
         await node.processor("p", loses_its_claim, source="in")
         await node.wait_for_procs()
-        await until(lambda: "could not ack" in caplog.text)
     assert not [record for record in caplog.records if record.exc_info]
