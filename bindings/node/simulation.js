@@ -57,7 +57,7 @@ class Sim {
     const own = OWN_OPTIONS.find((name) => name in Object(options));
     if (own) throw check.invalid(`${own}: not an option of a cluster; open such members in hosts`);
     const { numbers, texts, members, join, tags, limits } = readOptions(options);
-    wholeNumber('members', count);
+    check.positive('members', count);
     this.#run.call(() => simulation.cluster(count, numbers, texts, members, join, tags, limits));
     return Array.from({ length: count }, (_, at) => `m${at + 1}:7000`);
   }
@@ -65,13 +65,13 @@ class Sim {
   /** @type {(name: string, main: () => unknown) => void} */
   host(name, main) {
     check.callable('main', main);
-    this.#run.addHost(text('name', name), main);
+    this.#run.addHost(check.text('name', name), main);
   }
 
   /** @type {(name: string, hosts: Hosts) => void} */
   zone(name, hosts) {
     for (const host of toNames(hosts))
-      this.#run.call(() => simulation.zone(text('name', name), host));
+      this.#run.call(() => simulation.zone(check.text('name', name), host));
   }
 
   /** @param {string} host */
@@ -129,7 +129,7 @@ class Sim {
   /** @type {<T>(host: string, work: () => T) => Promise<Awaited<T>>} */
   on = async (host, work) => {
     check.callable('work', work);
-    this.#run.entered(text('host', host), () => {});
+    this.#run.entered(check.text('host', host), () => {});
     return await contexts.run({ process: this.#process(), host }, work);
   };
 
@@ -138,7 +138,7 @@ class Sim {
 
   /** @param {string} note */
   note(note) {
-    this.#run.call(() => simulation.note(text('text', note)));
+    this.#run.call(() => simulation.note(check.text('text', note)));
   }
 
   random() {
@@ -167,7 +167,7 @@ class Sim {
    */
   #fault(kind, host, others = '', time = 0) {
     if (!(Math.abs(time) < 2 ** 31)) throw check.invalid('time: expected milliseconds below 2^31');
-    this.#run.call(() => simulation.fault(kind, text('host', host), others, Number(time)));
+    this.#run.call(() => simulation.fault(kind, check.text('host', host), others, Number(time)));
   }
 }
 
@@ -184,8 +184,8 @@ async function simulate(options, scenario) {
   if (start !== undefined && !(Number(start) > 0))
     throw check.invalid('start: expected a Date after 1970');
   const settings = /** @type {const} */ ([
-    wholeNumber('seeds', seeds),
-    seed === undefined ? 0 : wholeNumber('seed', seed),
+    check.positive('seeds', seeds),
+    seed === undefined ? 0 : check.positive('seed', seed),
     Number(start ?? 0),
     limit === undefined ? 0 : check.milliseconds('limit', limit),
   ]);
@@ -223,21 +223,9 @@ function replayCommand() {
   return isOwnProgram ? `node '${file.replaceAll("'", "'\\''")}'` : 'npm test';
 }
 
-/** @type {(field: string, value: unknown) => string} */
-function text(field, value) {
-  if (typeof value !== 'string') throw check.invalid(`${field}: expected a string`);
-  return value;
-}
-
-/** @type {(field: string, value: any) => number} */
-function wholeNumber(field, value) {
-  if (Number.isInteger(value) && value >= 1 && value < 2 ** 32) return value;
-  throw check.invalid(`${field}: expected a whole number from 1 to 2^32 - 1`);
-}
-
 /** @param {Hosts} hosts */
 function toNames(hosts) {
-  return [hosts].flat().map((host) => text('hosts', host));
+  return check.texts('hosts', [hosts].flat());
 }
 
 exports.SimulationError = SimulationError;

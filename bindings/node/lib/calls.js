@@ -24,6 +24,7 @@ const {
   RING_EV_WRITABLE,
 } = addon.constants;
 const { RING_EV_WORKING, RING_EV_RUN, RING_EV_RUN_CANCELLED } = addon.constants;
+const { RING_EV_OPENED } = addon.constants;
 const { words, floats, ids } = numbers;
 
 /** The events that precede the completion of their call. */
@@ -299,7 +300,7 @@ class Calls {
       this.connections?.onCancelled(Number(record.id));
     } else if (kind === RING_EV_GONE) {
       this.handlers?.onGone(record.id, record.a === 1);
-    } else if (kind === addon.constants.RING_EV_OPENED) {
+    } else if (kind === RING_EV_OPENED) {
       if (record.status !== RING_OK) this.openFailure = [record.status, record.text()];
     } else if (CALL_EVENTS.has(kind)) {
       this.#calls[record.tag]?.onEvent?.(record);
