@@ -180,6 +180,7 @@ impl Right {
             | Message::AskStatus { leave: Leave::No, .. }
             | Message::RequestsTaken { .. }
             | Message::RequestsSent { .. }
+            | Message::RequestsEnd { .. }
             | Message::StreamCredit { .. } => Self::Read,
             Message::Tunnel { item: Tunneled::Data(message), .. } => Self::of_message(message),
             Message::Tunnel { .. } => Self::Read,

@@ -139,6 +139,7 @@ impl Node {
             | Message::Request { .. }
             | Message::RequestsTaken { .. }
             | Message::RequestsSent { .. }
+            | Message::RequestsEnd { .. }
             | Message::StreamCredit { .. } => {}
             Message::Ping => self.send(from, Message::Pong),
             Message::Founding(report) => self.on_bootstrap_report(now, from, &report),

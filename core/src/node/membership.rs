@@ -199,6 +199,7 @@ impl Node {
     pub fn stop(&mut self, now: Now) {
         if !self.halted {
             self.announce_departure(now.instant);
+            self.send_requests_end();
         }
     }
 

@@ -150,12 +150,25 @@ impl Node {
             self.requests.on_taken(conn, upto);
         } else if let Message::RequestsSent { upto } = message {
             self.requests.on_sent(conn, upto);
+        } else if let Message::RequestsEnd { upto } = message {
+            self.requests.on_end(conn, upto);
         } else if let Message::StreamCredit { of, upto } = message {
             self.requests.on_credit(conn, of, upto);
         } else {
             return Some(message);
         }
         None
+    }
+
+    /// Notifies all peers that their requests in flight will not be handled.
+    pub(super) fn send_requests_end(&mut self) {
+        let peers: Vec<MemberId> = self.links.connected().collect();
+        for peer in peers {
+            let upto = self.links.conn_of(peer).and_then(|conn| self.requests.end_of(conn));
+            if let Some(upto) = upto.filter(|_| self.decodes(peer, 7)) {
+                self.send(peer, Message::RequestsEnd { upto });
+            }
+        }
     }
 
     /// Redirects the requests for a group's partitions to its newly known leader.

@@ -41,6 +41,8 @@ struct OutgoingRequest {
     request: Request,
     bytes: usize,
     at: At,
+    /// The offset of the latest attempt on its connection.
+    offset: u64,
     /// The number of times that the request has been sent.
     attempts: u32,
     /// The number of completed rounds through all candidates.
@@ -154,6 +156,10 @@ impl Callers {
             At::Due(_) | At::Queued(..) => None,
             At::Sent(via, _) | At::Answered(via) => Some(via),
         }
+    }
+
+    pub(super) fn set_offset(&mut self, request: RequestId, offset: u64) {
+        self.requests.entry(request).and_modify(|asked| asked.offset = offset);
     }
 
     pub(super) fn has(&self, request: RequestId) -> bool {
@@ -328,6 +334,7 @@ impl Requests {
             request: what,
             bytes,
             at: At::Due(now),
+            offset: 0,
             attempts: 0,
             rounds: 0,
             skipped: Vec::new(),
@@ -541,8 +548,8 @@ impl Requests {
     }
 
     /// Handles a lost connection. Requests that were sent on the connection may have been handled.
-    /// Requests that were only queued were not handled.
-    pub(super) fn on_callee_lost(&mut self, now: Instant, via: Via) {
+    /// Requests that were only queued, or sent from offset `end` on, were not handled.
+    pub(super) fn on_callee_lost(&mut self, now: Instant, via: Via, end: Option<u64>) {
         let on_it: Vec<RequestId> = self
             .callers
             .requests
@@ -556,14 +563,11 @@ impl Requests {
         for request in on_it {
             let asked = self.callers.requests.get_mut(&request).expect("just listed");
             match asked.at {
-                At::Queued(_, member) => {
-                    asked.skip(member);
-                    asked.waited = Waited::Connection;
-                    self.callers.put_off(request, now);
-                }
-                At::Sent(_, member) => {
-                    asked.maybe = true;
-                    if asked.may_go_again() {
+                At::Queued(_, member) | At::Sent(_, member) => {
+                    let is_unhandled = matches!(asked.at, At::Queued(..))
+                        || end.is_some_and(|end| asked.offset >= end);
+                    asked.maybe |= !is_unhandled;
+                    if is_unhandled || asked.may_go_again() {
                         asked.skip(member);
                         asked.waited = Waited::Connection;
                         self.callers.put_off(request, now);

@@ -46,6 +46,8 @@ struct Lane {
     taken: u64,
     /// Total weight acknowledged to the peer.
     reported: u64,
+    /// The offset from which the peer handles no request, once it is stopping.
+    end: Option<u64>,
 }
 
 /// The timers that run while a connection's window is full.
@@ -181,6 +183,18 @@ impl Lanes {
         let lane = self.lanes.entry(conn).or_default();
         lane.taken = lane.taken.max(upto);
         self.untold.insert(conn);
+    }
+
+    pub(super) fn taken(&self, conn: ConnId) -> u64 {
+        self.lanes.get(&conn).map_or(0, |lane| lane.taken)
+    }
+
+    pub(super) fn on_end(&mut self, conn: ConnId, upto: u64) {
+        self.lanes.entry(conn).or_default().end = Some(upto);
+    }
+
+    pub(super) fn end(&self, conn: ConnId) -> Option<u64> {
+        self.lanes.get(&conn)?.end
     }
 
     /// Sends the acknowledgements that are due, and requests an acknowledgement on each connection

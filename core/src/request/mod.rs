@@ -15,7 +15,8 @@
 //!    [`Fault::Busy`] or [`Fault::TooLarge`] before it invokes the handler, so these errors mean
 //!    that the request was not handled. If the connection is lost after a request was sent, the
 //!    outcome is unknown: the request ends with [`Failure::OutcomeUnknown`] unless a later attempt
-//!    gets a response. A request that never left this node was not handled.
+//!    gets a response. A request that never left this node was not handled, and neither was one
+//!    that a stopping receiver has excluded with [`Message::RequestsEnd`].
 //! 4. *Only a [`Kind::Retried`] request without streams is retried after an unknown outcome.* The
 //!    retry goes to the next candidate, with the same request number and a higher attempt count.
 //!    The handler can read that count. Such a request may be handled twice: by two members, or by
@@ -554,12 +555,24 @@ impl Requests {
         self.lanes.on_sent(conn, upto);
     }
 
+    /// The offset from which no request on a connection will be handled; `None` unless this node is
+    /// stopping.
+    pub(crate) fn end_of(&self, conn: ConnId) -> Option<u64> {
+        self.is_stopping().then(|| self.lanes.taken(conn))
+    }
+
+    /// Handles the peer's report that it handles no request from offset `upto` on.
+    pub(crate) fn on_end(&mut self, conn: ConnId, upto: u64) {
+        self.lanes.on_end(conn, upto);
+    }
+
     /// Handles the loss of a connection and of everything in flight on it.
     pub(crate) fn on_conn_lost(&mut self, now: Instant, conn: ConnId) {
         let via = Via::Conn(conn);
+        let end = self.lanes.end(conn);
         let freed = self.lanes.drop_conn(conn);
         self.server.release(freed);
-        self.on_callee_lost(now, via);
+        self.on_callee_lost(now, via, end);
         self.on_caller_lost(via);
     }
 
@@ -695,14 +708,15 @@ impl Requests {
     fn flush_lanes(&mut self, now: Instant) {
         while let Some((conn, waiting)) = self.lanes.next() {
             match waiting {
-                lanes::Waiting::Part(part) => self.put(conn, part),
+                lanes::Waiting::Part(part) => _ = self.put(conn, part),
                 lanes::Waiting::Reply(part, bytes) => {
                     self.server.release(bytes);
                     self.put(conn, part);
                 }
                 lanes::Waiting::Ask(request) => {
                     if let Some(ask) = self.leave(now, conn, request) {
-                        self.put(conn, ask);
+                        let at = self.put(conn, ask);
+                        self.callers.set_offset(request, at);
                     }
                 }
             }
@@ -710,9 +724,11 @@ impl Requests {
         self.lanes.report(now, &mut self.sends);
     }
 
-    fn put(&mut self, conn: ConnId, part: Part) {
+    /// Sends a part, and returns its offset.
+    fn put(&mut self, conn: ConnId, part: Part) -> u64 {
         let at = self.lanes.advance(conn, part.weight());
         self.sends.push((conn, Message::Request { at, part }));
+        at
     }
 
     /// The path to a stream's other end, and the stream's id on the wire; `None` if the other end

@@ -253,6 +253,7 @@ impl Message {
             | Self::TableVersion(_)
             | Self::Version(_)
             | Self::RequestsTaken { .. }
+            | Self::RequestsEnd { .. }
             | Self::StreamCredit { .. }
             | Self::Offer { .. }
             | Self::OfferResponse { .. }

@@ -292,6 +292,11 @@ pub enum Message {
         /// The disk.
         full: Box<DiskFull>,
     },
+    /// The sender is about to close the connection, like `GOAWAY` in HTTP/2. Since version 7.
+    RequestsEnd {
+        /// No request at this offset or a later one reaches a handler, unless it is one-way.
+        upto: u64,
+    },
 }
 
 /// Whether a member could take over the leadership of a group. Add variants only at the end.

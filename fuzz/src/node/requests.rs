@@ -60,6 +60,7 @@ pub(super) fn said(u: &mut Unstructured<'_>, lone: &mut Lone, conn: ConnId) -> R
     Ok(match u.int_in_range(0..=15)? {
         0 => Message::RequestsTaken { upto: near(u, &[place, 64, 1 << 12])? },
         1 => Message::RequestsSent { upto: near(u, &[place])? },
+        4 => Message::RequestsEnd { upto: near(u, &[0, 64, 1 << 12])? },
         2 | 3 => {
             let upto = near(u, &[0, 64, 1 << 10, 512 << 10])?;
             Message::StreamCredit { of: stream(u, lone)?, upto }

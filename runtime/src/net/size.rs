@@ -68,6 +68,7 @@ pub(super) fn size(message: &Message) -> usize {
             | Message::ChangeRefused(_)
             | Message::RequestsTaken { .. }
             | Message::RequestsSent { .. }
+            | Message::RequestsEnd { .. }
             | Message::StreamCredit { .. }
             | Message::Version(_)
             | Message::Tunnel { .. }

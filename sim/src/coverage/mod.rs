@@ -266,6 +266,7 @@ impl CoverageTracker {
             | Message::Request { .. }
             | Message::RequestsTaken { .. }
             | Message::RequestsSent { .. }
+            | Message::RequestsEnd { .. }
             | Message::StreamCredit { .. }
             | Message::Tunnel { .. }
             | Message::Offer { .. }

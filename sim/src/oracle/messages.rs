@@ -51,6 +51,7 @@ impl Oracle {
             | Message::Request { .. }
             | Message::RequestsTaken { .. }
             | Message::RequestsSent { .. }
+            | Message::RequestsEnd { .. }
             | Message::StreamCredit { .. }
             | Message::Tunnel { .. }
             | Message::Offer { .. }

@@ -60,7 +60,9 @@ message_kinds! {
     StreamData: Message::Request { part: Part::Data { .. }, .. },
     StreamAbort: Message::Request { part: Part::Abort { .. } | Part::Stop { .. }, .. },
     StreamCredit: Message::StreamCredit { .. },
-    RequestWindow: Message::RequestsTaken { .. } | Message::RequestsSent { .. },
+    RequestWindow: Message::RequestsTaken { .. }
+        | Message::RequestsSent { .. }
+        | Message::RequestsEnd { .. },
     TunnelControl: Message::Tunnel { .. },
     Vote: Message::Raft(Raft { body: Body::PreVote { .. } | Body::Vote { .. }, .. }),
     VoteResponse:

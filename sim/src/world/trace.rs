@@ -230,6 +230,7 @@ impl Brief {
             Message::Request { at, part } => plain("request", none, *at, part.weight()),
             Message::RequestsTaken { upto } => plain("requests taken", none, *upto, 0),
             Message::RequestsSent { upto } => plain("requests sent", none, *upto, 0),
+            Message::RequestsEnd { upto } => plain("requests end", none, *upto, 0),
             Message::StreamCredit { of, upto } => plain("stream credit", none, of.number, *upto),
         }
     }

@@ -30,6 +30,27 @@ fn an_at_most_once_request_is_not_resent() {
     }
 }
 
+#[test]
+fn a_request_beyond_the_end_of_a_stopping_member_goes_to_the_next_in_line() {
+    let mut receiver = One::new(&[ME, A]);
+    let mut one = One::new(&[A, B]);
+    one.ask(1, request(Kind::Once));
+    receiver.comes(A, Part::Ask(Box::new(one.asked().1))).unwrap();
+    assert_eq!(receiver.machine.end_of(ConnId(2)), None);
+    one.ask(2, request(Kind::Once));
+    receiver.machine.drain();
+    one.machine.on_end(ConnId(2), receiver.machine.end_of(ConnId(2)).unwrap());
+    one.ask(3, request(Kind::Once));
+    one.sent.clear();
+    one.lose(A);
+    assert_eq!(one.effects(), [failed(1, Failure::OutcomeUnknown)]);
+    let resent = one.sent().into_iter().map(|(conn, part)| {
+        let Part::Ask(ask) = part else { panic!("{part:?}") };
+        (conn, ask.number)
+    });
+    assert_eq!(Vec::from_iter(resent), [(ConnId(3), 2), (ConnId(3), 3)]);
+}
+
 /// A request of any kind is tried elsewhere after a definite rejection.
 #[test]
 fn a_rejected_at_most_once_request_goes_elsewhere() {

@@ -549,6 +549,7 @@ fn requests() -> BoxedStrategy<Message> {
         1 => any::<u8>().prop_map(Message::Version),
         1 => number().prop_map(|upto| Message::RequestsTaken { upto }),
         1 => number().prop_map(|upto| Message::RequestsSent { upto }),
+        1 => number().prop_map(|upto| Message::RequestsEnd { upto }),
         1 => (of(), number()).prop_map(|(of, upto)| Message::StreamCredit { of, upto }),
     ]
     .boxed()

@@ -459,6 +459,7 @@ fn operations() -> Vec<Golden> {
         ("removal refused", refused, "2a020004"),
         ("disk", Message::Disk { disk, level: DiskLevel::Critical }, "2b05ac0202"),
         ("disk full", Message::DiskFull { group, session, seqs, full }, "2c03040109016d05ac02"),
+        ("requests end", Message::RequestsEnd { upto: 300 }, "2dac02"),
     ]
 }
 
@@ -603,8 +604,8 @@ fn every_variant_has_golden_bytes() {
     }
     tags.sort_unstable();
     tags.dedup();
-    assert_eq!(tags, (0..=44).collect::<Vec<u8>>());
-    assert_eq!(postcard::from_bytes::<Message>(&[45]), unknown);
+    assert_eq!(tags, (0..=45).collect::<Vec<u8>>());
+    assert_eq!(postcard::from_bytes::<Message>(&[46]), unknown);
     assert_eq!(raft_tags, (0..=13).collect::<Vec<u8>>());
     assert_eq!(postcard::from_bytes::<Message>(&[4, 1, 1, 1, 1, 14]), unknown);
 }

@@ -208,9 +208,7 @@ fn check_requests(entries: &[Entry], Calls(calls): &Calls<'_>) -> Found {
     for (id, record) in calls {
         let Call::Request(is_once) = record.call else { continue };
         let (count, end) = (handled.get(id).copied().unwrap_or(0), record.end);
-        // The manual's exception: the request was on its way when the connection closed.
-        let was_on_its_way = is_once && count == 0 && !record.had_no_effect();
-        if record.is_calm && record.result().is_none() && !was_on_its_way {
+        if record.is_calm && record.result().is_none() {
             return Err(format!(
                 "a request has failed although another member could serve it: {end:?}"
             ));
