@@ -39,6 +39,7 @@ use libring::{
     Action, Error, Event as NodeEvent, Member, Node, Options, Refused, Reply, RequestId,
     SemaphoreAction, TransactionAction,
 };
+use tokio::sync::Notify;
 use tracing::Dispatch;
 use tracing::dispatcher::with_default;
 
@@ -64,12 +65,10 @@ pub(crate) struct Handle {
     /// Set by RING_OP_DRAIN. Operations are still accepted, so that handlers can finish.
     pub(crate) draining: AtomicBool,
     pub(crate) closing: AtomicBool,
-    /// Makes the closing thread stop waiting for operations in flight.
+    /// Makes a close stop waiting for operations in flight.
     hurry: AtomicBool,
-    /// The mutex for `changed`, on which the closing thread waits until `in_flight` is zero or
-    /// `hurry` is set.
-    turn: Mutex<()>,
-    changed: Condvar,
+    /// Wakes [`Self::settled`].
+    changed: Notify,
     pub(crate) pending: PendingOps,
     pub(crate) jobs: Jobs,
     /// The receiver of the node's own events.
@@ -134,8 +133,7 @@ impl Handle {
             draining: AtomicBool::new(false),
             closing: AtomicBool::new(false),
             hurry: AtomicBool::new(false),
-            turn: Mutex::new(()),
-            changed: Condvar::new(),
+            changed: Notify::new(),
             pending: PendingOps::default(),
             jobs: Jobs::default(),
             audience,
@@ -221,15 +219,18 @@ impl Handle {
         if self.is_simulated {
             let closing = Closing { handle, queue, tag, is_gone: true };
             let task = Task::spawn(async move {
-                closing.handle.close_simulated(timeout).await;
+                let handle = &closing.handle;
+                let _: Result<(), _> =
+                    embedding::timeout(timeout.unwrap_or(Duration::MAX), handle.settled()).await;
+                // This fails only on a disk that hangs.
+                let _: Result<(), Error> = handle.node.clone().close().await;
                 drop(closing);
             });
             *lock(&self.closing_task) = Some(task);
             return Ok(());
         }
         let thread = spawn("ring-close", &self.logger, move || {
-            handle.cancel_lasting();
-            handle.wait_for_flights(timeout);
+            block_on(handle.settled(), timeout);
             let is_gone = handle.node.shut_down(!handle.hurry.load(Ordering::SeqCst));
             drop(Closing { handle, queue, tag, is_gone });
         });
@@ -241,16 +242,6 @@ impl Handle {
             }
         }
         Ok(())
-    }
-
-    async fn close_simulated(self: &Arc<Self>, timeout: Option<Duration>) {
-        self.cancel_lasting();
-        let began = embedding::now();
-        while self.awaits_flights() && timeout.is_none_or(|time| embedding::now() - began < time) {
-            embedding::sleep(Duration::from_millis(1)).await;
-        }
-        // This fails only on a disk that hangs.
-        let _: Result<(), Error> = self.node.clone().close().await;
     }
 
     /// Stops the node unless it has stopped, and ends all that is pending.
@@ -273,8 +264,7 @@ impl Handle {
         let mut closer = lock(&self.closer);
         self.closing.store(true, Ordering::SeqCst);
         self.hurry.store(true, Ordering::SeqCst);
-        drop(lock(&self.turn));
-        self.changed.notify_all();
+        self.changed.notify_one();
         if self.is_simulated {
             let task = lock(&self.closing_task).take();
             drop(task);
@@ -298,8 +288,7 @@ impl Handle {
     /// Halts the node because of a bug in this layer. Later calls report the bug.
     pub(crate) fn defect(&self, text: &str) {
         self.node.halt_on_defect(text);
-        drop(lock(&self.turn)); // so that the closing thread cannot miss the wakeup
-        self.changed.notify_all();
+        self.changed.notify_one();
     }
 
     /// Runs `act` on a thread of the node. A panic halts the node.
@@ -376,8 +365,7 @@ impl Handle {
     pub(crate) fn end_one(&self) {
         let before = self.in_flight.fetch_sub(1, Ordering::SeqCst);
         if before == 1 && self.closing.load(Ordering::SeqCst) {
-            drop(lock(&self.turn)); // so that the closing thread cannot miss the wakeup
-            self.changed.notify_all();
+            self.changed.notify_one();
         }
     }
 
@@ -549,22 +537,15 @@ impl Handle {
         begun.map(|request| request.0).map_err(|error| self.fault(error))
     }
 
-    /// A close stops waiting after a panic, because the operation that panicked may never be
-    /// counted as ended. The other operations end when the node stops.
-    fn awaits_flights(&self) -> bool {
-        self.in_flight.load(Ordering::SeqCst) > 0
+    /// Cancels the lasting operations, and waits for the others. It stops waiting after a panic,
+    /// because the operation that panicked may never be counted as ended.
+    async fn settled(self: &Arc<Self>) {
+        self.cancel_lasting();
+        while self.in_flight.load(Ordering::SeqCst) > 0
             && !self.hurry.load(Ordering::SeqCst)
             && self.node.defect().is_none()
-    }
-
-    fn wait_for_flights(&self, timeout: Option<Duration>) {
-        let until = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-        let mut turn = lock(&self.turn);
-        while self.awaits_flights() {
-            turn = match wait_until(&self.changed, turn, until) {
-                Ok(turn) => turn,
-                Err(_) => return,
-            };
+        {
+            self.changed.notified().await;
         }
     }
 }
