@@ -53,7 +53,6 @@ fn runs() -> Result<(), Box<dyn Error>> {
 }
 
 #[test]
-#[cfg(feature = "simulation")]
 fn runs_in_virtual_time() {
     libring::simulation::Simulation::new().seeds(3).run(async |_| run().await);
 }

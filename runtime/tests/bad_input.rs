@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use libring::{Data, Node, OpenError, Options};
 
-use crate::common::{alone, client, free_addresses, members, quick};
+use crate::common::{alone, client, free_addresses, members, quick, simulate};
 
 async fn error(options: Options) -> OpenError {
     match Node::open(options).await {
@@ -246,20 +246,22 @@ async fn a_client_without_a_cluster_times_out() {
     assert!(error.to_string().contains(&join), "{error}");
 }
 
-#[tokio::test]
-async fn a_client_of_another_cluster_gets_an_error() {
-    let address = free_addresses(1).remove(0);
-    let options = Options { listen: Some(address.clone()), data: Data::Memory, ..quick() };
-    let node = Node::open(options).await.unwrap();
-    let stray = Options {
-        cluster: "other".into(),
-        client: true,
-        join: vec![address],
-        deadline: Duration::from_secs(2),
-        ..quick()
-    };
-    let error = error(stray).await;
-    let OpenError::Unreachable { refused: Some(why), .. } = &error else { panic!("{error}") };
-    assert!(why.contains("\"ring\""), "{error}");
-    node.close().await.unwrap();
+#[test]
+fn a_client_of_another_cluster_gets_an_error() {
+    simulate(async || {
+        let address = free_addresses(1).remove(0);
+        let options = Options { listen: Some(address.clone()), data: Data::Memory, ..quick() };
+        let node = Node::open(options).await.unwrap();
+        let stray = Options {
+            cluster: "other".into(),
+            client: true,
+            join: vec![address],
+            deadline: Duration::from_secs(2),
+            ..quick()
+        };
+        let error = error(stray).await;
+        let OpenError::Unreachable { refused: Some(why), .. } = &error else { panic!("{error}") };
+        assert!(why.contains("\"ring\""), "{error}");
+        node.close().await.unwrap();
+    });
 }

@@ -10,7 +10,7 @@ use libring::{
 use tokio::time::timeout;
 
 use crate::common::heard::Heard;
-use crate::common::{client, close, members, open_all};
+use crate::common::{client, close, members, open_all, simulate};
 
 const SHORT: Duration = Duration::from_millis(200);
 const MINUTE: Duration = Duration::from_secs(60);
@@ -53,59 +53,61 @@ async fn await_cause(node: &Node, cause: &str) -> String {
     timeout(MINUTE, explained).await.expect(cause)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn streams_and_waits_resume_after_all_members_have_restarted() {
-    let dir = tempfile::tempdir().unwrap();
-    let options = members(3, Some(dir.path()));
-    let nodes = open_all(&options).await;
-    let (node, heard) = open_client(&options, SHORT).await;
-    let (p, t) = (nodes[0].partition("p"), nodes[0].topic("t"));
-    let revision = p.put("first", "").await.unwrap();
-    t.proc("worker", ProcOptions::default()).create().await.unwrap();
-    t.commit("first").await.unwrap();
+#[test]
+fn streams_and_waits_resume_after_all_members_have_restarted() {
+    simulate(async || {
+        let dir = tempfile::tempdir().unwrap();
+        let options = members(3, Some(dir.path()));
+        let nodes = open_all(&options).await;
+        let (node, heard) = open_client(&options, SHORT).await;
+        let (p, t) = (nodes[0].partition("p"), nodes[0].topic("t"));
+        let revision = p.put("first", "").await.unwrap();
+        t.proc("worker", ProcOptions::default()).create().await.unwrap();
+        t.commit("first").await.unwrap();
 
-    let before = Revision(revision.0 - 1);
-    let mut watch = node.partition("p").watch_after(Range::all(), before).unwrap();
-    let mut tail = persist(async || node.topic("t").tail(Offset::All).await).await;
-    let mut observer = node.election("e").observe();
-    assert_eq!(watch.next().await.unwrap().key, "first");
-    assert_eq!(tail.next().await.unwrap().unwrap().body, "first");
-    assert_eq!(observer.next().await.unwrap(), None);
+        let before = Revision(revision.0 - 1);
+        let mut watch = node.partition("p").watch_after(Range::all(), before).unwrap();
+        let mut tail = persist(async || node.topic("t").tail(Offset::All).await).await;
+        let mut observer = node.election("e").observe();
+        assert_eq!(watch.next().await.unwrap().key, "first");
+        assert_eq!(tail.next().await.unwrap().unwrap().body, "first");
+        assert_eq!(observer.next().await.unwrap(), None);
 
-    close(nodes).await;
-    let waiter = node.clone();
-    let waits = tokio::spawn(async move {
-        let (lock, other) = (waiter.lock("l").with_wait(MINUTE), waiter.election("other"));
-        let procs = waiter.wait_for_procs(&["worker"], MINUTE);
-        let (change, log, leader, procs, lock, lead) = tokio::join!(
-            watch.next(),
-            tail.next(),
-            observer.next(),
-            procs,
-            lock.exclusive(),
-            other.elect("")
-        );
-        assert_eq!(change.unwrap().key, "second");
-        assert_eq!(log.unwrap().unwrap().body, "second");
-        assert_eq!(leader.unwrap().unwrap().value, "boss");
-        assert_eq!((procs, lock.err(), lead.err()), (Ok(()), None, None));
+        close(nodes).await;
+        let waiter = node.clone();
+        let waits = tokio::spawn(async move {
+            let (lock, other) = (waiter.lock("l").with_wait(MINUTE), waiter.election("other"));
+            let procs = waiter.wait_for_procs(&["worker"], MINUTE);
+            let (change, log, leader, procs, lock, lead) = tokio::join!(
+                watch.next(),
+                tail.next(),
+                observer.next(),
+                procs,
+                lock.exclusive(),
+                other.elect("")
+            );
+            assert_eq!(change.unwrap().key, "second");
+            assert_eq!(log.unwrap().unwrap().body, "second");
+            assert_eq!(leader.unwrap().unwrap().value, "boss");
+            assert_eq!((procs, lock.err(), lead.err()), (Ok(()), None, None));
+        });
+        for call in [
+            "watch of \"p\"",
+            "tail of topic \"t\"",
+            "observe of election \"e\"",
+            "lookup of proc \"worker\"",
+        ] {
+            heard.until(&format!("{call}: no member is reachable; the call had no effect")).await;
+        }
+        assert_eq!(heard.lines("lookup of proc \"worker\": no member").len(), 1, "rate-limited");
+
+        let nodes = open_all(&options).await;
+        nodes[0].partition("p").put("second", "").await.unwrap();
+        nodes[0].topic("t").commit("second").await.unwrap();
+        nodes[0].topic("t").existing_proc("worker").destroy().await.unwrap();
+        let _lease = nodes[0].election("e").elect("boss").await.unwrap();
+        timeout(MINUTE, waits).await.unwrap().unwrap();
     });
-    for call in [
-        "watch of \"p\"",
-        "tail of topic \"t\"",
-        "observe of election \"e\"",
-        "lookup of proc \"worker\"",
-    ] {
-        heard.wait(&format!("{call}: no member is reachable; the call had no effect"));
-    }
-    assert_eq!(heard.lines("lookup of proc \"worker\": no member").len(), 1, "rate-limited");
-
-    let nodes = open_all(&options).await;
-    nodes[0].partition("p").put("second", "").await.unwrap();
-    nodes[0].topic("t").commit("second").await.unwrap();
-    nodes[0].topic("t").existing_proc("worker").destroy().await.unwrap();
-    let _lease = nodes[0].election("e").elect("boss").await.unwrap();
-    timeout(MINUTE, waits).await.unwrap().unwrap();
 }
 
 /// While a watch waits, writes to other keys advance the shard's revision. A restart then empties
@@ -133,44 +135,48 @@ async fn a_watch_that_missed_nothing_survives_a_restart_after_writes_to_other_ke
     assert!(matches!(watch.next().await, Err(WatchError::Compacted { .. })));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_watch_turns_to_a_replica_that_still_has_the_history() {
-    let dir = tempfile::tempdir().unwrap();
-    let options = members(3, Some(dir.path()));
-    let mut nodes = open_all(&options).await;
-    let revision = nodes[2].partition("p").put("k", "").await.unwrap();
-    nodes[2].partition("p").get("k").await.unwrap().unwrap(); // Its replica has applied the put.
-    nodes.pop().unwrap().close().await.unwrap();
+#[test]
+fn a_watch_turns_to_a_replica_that_still_has_the_history() {
+    simulate(async || {
+        let dir = tempfile::tempdir().unwrap();
+        let options = members(3, Some(dir.path()));
+        let mut nodes = open_all(&options).await;
+        let revision = nodes[2].partition("p").put("k", "").await.unwrap();
+        nodes[2].partition("p").get("k").await.unwrap().unwrap(); // Its replica has applied the put.
+        nodes.pop().unwrap().close().await.unwrap();
 
-    let restarted = open_all(&options[2..]).await;
-    let before = Revision(revision.0 - 1);
-    let mut watch = restarted[0].partition("p").watch_after(Range::all(), before).unwrap();
-    assert_eq!(watch.next().await.unwrap().revision, revision);
+        let restarted = open_all(&options[2..]).await;
+        let before = Revision(revision.0 - 1);
+        let mut watch = restarted[0].partition("p").watch_after(Range::all(), before).unwrap();
+        assert_eq!(watch.next().await.unwrap().revision, revision);
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn streams_wait_while_the_table_of_calls_is_full() {
-    let limits = Limits { calls: 8, ..Limits::default() };
-    let node = open_all(&[Options { limits, ..members(1, None).remove(0) }]).await.remove(0);
-    let (p, t) = (node.partition("p"), node.topic("t"));
-    let mut watch = p.watch(Range::all()).await.unwrap();
-    let mut tail = t.tail(Offset::All).await.unwrap();
-    let subscription = t.subscribe(Offset::All, 1).await.unwrap();
-    let mut observer = node.election("e").observe();
-    p.put("k", "").await.unwrap();
-    t.commit("log").await.unwrap();
+#[test]
+fn streams_wait_while_the_table_of_calls_is_full() {
+    simulate(async || {
+        let limits = Limits { calls: 8, ..Limits::default() };
+        let node = open_all(&[Options { limits, ..members(1, None).remove(0) }]).await.remove(0);
+        let (p, t) = (node.partition("p"), node.topic("t"));
+        let mut watch = p.watch(Range::all()).await.unwrap();
+        let mut tail = t.tail(Offset::All).await.unwrap();
+        let subscription = t.subscribe(Offset::All, 1).await.unwrap();
+        let mut observer = node.election("e").observe();
+        p.put("k", "").await.unwrap();
+        t.commit("log").await.unwrap();
 
-    // This member does not exist, so each call occupies one of `limits.calls` until its deadline.
-    let absent = Action::Status { member: libring::MemberId(77) };
-    let hold = || node.submit("", absent.clone(), Some(Duration::from_secs(1)), |_, _| ());
-    let full = std::iter::repeat_with(hold).find_map(Result::err).unwrap();
-    assert!(matches!(full, Error::Refused(Refused::Full { .. })), "{full}");
-    let (change, log, claim, leader) =
-        tokio::join!(watch.next(), tail.next(), subscription.next(), observer.next());
-    assert_eq!(change.unwrap().key, "k");
-    assert_eq!(log.unwrap().unwrap().body, "log");
-    assert_eq!(claim.unwrap().logs[0].body, "log");
-    assert_eq!(leader.unwrap(), None);
+        // This member does not exist, so each call occupies one of `limits.calls` until its deadline.
+        let absent = Action::Status { member: libring::MemberId(77) };
+        let hold = || node.submit("", absent.clone(), Some(Duration::from_secs(1)), |_, _| ());
+        let full = std::iter::repeat_with(hold).find_map(Result::err).unwrap();
+        assert!(matches!(full, Error::Refused(Refused::Full { .. })), "{full}");
+        let (change, log, claim, leader) =
+            tokio::join!(watch.next(), tail.next(), subscription.next(), observer.next());
+        assert_eq!(change.unwrap().key, "k");
+        assert_eq!(log.unwrap().unwrap().body, "log");
+        assert_eq!(claim.unwrap().logs[0].body, "log");
+        assert_eq!(leader.unwrap(), None);
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -190,47 +196,55 @@ async fn streams_end_when_their_node_closes_during_an_outage() {
     assert_eq!((log, leader), (Err(closed.clone()), Err(closed)));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_client_of_a_replaced_cluster_says_so_and_ends_its_streams() {
-    let options = members(1, None);
-    let nodes = open_all(&options).await;
-    let (node, heard) = open_client(&options, SHORT).await;
-    let mut watch = node.partition("p").watch_after(Range::all(), Revision(0)).unwrap();
-    close(nodes).await;
+#[test]
+fn a_client_of_a_replaced_cluster_says_so_and_ends_its_streams() {
+    simulate(async || {
+        let options = members(1, None);
+        let nodes = open_all(&options).await;
+        let (node, heard) = open_client(&options, SHORT).await;
+        let mut watch = node.partition("p").watch_after(Range::all(), Revision(0)).unwrap();
+        close(nodes).await;
 
-    let _other = open_all(&options).await;
-    let ended = timeout(MINUTE, watch.next()).await.unwrap();
-    assert_eq!(ended, Err(WatchError::Call(Failure::Deadline.into())));
-    let text = await_cause(&node, "refused by the cluster; the call had no effect (127.").await;
-    assert!(text.ends_with("open a new client)"), "{text}");
-    heard.wait("watch of \"p\": refused by the cluster");
+        let _other = open_all(&options).await;
+        let ended = timeout(MINUTE, watch.next()).await.unwrap();
+        assert_eq!(ended, Err(WatchError::Call(Failure::Deadline.into())));
+        let text = await_cause(&node, "refused by the cluster; the call had no effect (127.").await;
+        assert!(text.ends_with("open a new client)"), "{text}");
+        heard.until("watch of \"p\": refused by the cluster").await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_cause_of_a_timeout_follows_the_members_that_are_left() {
-    let options: Vec<_> =
-        members(3, None).into_iter().map(|o| Options { replication: 1, ..o }).collect();
-    let mut nodes = open_all(&options).await;
-    let (node, heard) = open_client(&options, MINUTE).await;
-    let holder = node.partition("users").info().await.unwrap().replicas[0];
-    node.topic("none").info().await.unwrap_err();
-    heard.wait("info of topic \"none\": there is no such topic");
+#[test]
+fn the_cause_of_a_timeout_follows_the_members_that_are_left() {
+    simulate(async || {
+        let options: Vec<_> =
+            members(3, None).into_iter().map(|o| Options { replication: 1, ..o }).collect();
+        let mut nodes = open_all(&options).await;
+        let (node, heard) = open_client(&options, MINUTE).await;
+        let holder = node.partition("users").info().await.unwrap().replicas[0];
+        node.topic("none").info().await.unwrap_err();
+        heard.until("info of topic \"none\": there is no such topic").await;
 
-    let place = nodes.iter().position(|node| node.whoami() == holder).unwrap();
-    nodes.remove(place).close().await.unwrap();
-    let absent = format!("(not connected to member \"{}\")", options[place].name);
-    await_cause(&node, &format!("timed out; the call had no effect {absent}")).await;
+        let place = nodes.iter().position(|node| node.whoami() == holder).unwrap();
+        nodes.remove(place).close().await.unwrap();
+        let absent = format!("(not connected to member \"{}\")", options[place].name);
+        await_cause(&node, &format!("timed out; the call had no effect {absent}")).await;
 
-    nodes.pop().unwrap().close().await.unwrap();
-    for node in [&node, &nodes[0]] {
-        await_cause(node, "no majority is connected; the call had no effect").await;
-    }
-    heard.wait("get in \"users\": no majority is connected; the call had no effect");
+        nodes.pop().unwrap().close().await.unwrap();
+        for node in [&node, &nodes[0]] {
+            await_cause(node, "no majority is connected; the call had no effect").await;
+        }
+        heard.until("get in \"users\": no majority is connected; the call had no effect").await;
 
-    close(nodes).await;
-    await_cause(&node, "no member is reachable; the call had no effect").await;
-    node.request("k", Request::new("resize").deadline(SHORT)).await.unwrap_err();
-    heard.wait("request to route \"resize\": no member is reachable; the request was not handled");
+        close(nodes).await;
+        await_cause(&node, "no member is reachable; the call had no effect").await;
+        node.request("k", Request::new("resize").deadline(SHORT)).await.unwrap_err();
+        heard
+            .until(
+                "request to route \"resize\": no member is reachable; the request was not handled",
+            )
+            .await;
+    });
 }
 
 /// The seed accepts connections and never responds, as a frozen member does.

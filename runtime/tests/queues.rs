@@ -15,7 +15,7 @@ use libring::{
 };
 use tokio::sync::{Barrier, mpsc, watch};
 
-use crate::common::{client, members, one, open_all};
+use crate::common::{client, members, one, open_all, simulate};
 
 const NOW: Duration = Duration::ZERO;
 const SHORTEST: Duration = Duration::from_millis(100);
@@ -319,25 +319,27 @@ async fn a_worker_that_is_paused_past_its_claim_is_fenced() {
 
 /// The handler runs until a second claim, which serves as a control, has timed out. That claim
 /// begins after the handler's claim, has the same timeout, and is never extended.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_handler_that_outlasts_its_claim_is_extended_and_runs_once() {
-    let check = async |settings: ProcSettings| {
-        let (node, settings) = (one(4).await, settings.reclaim_timeout(SHORTEST * 20));
-        queue(&node, "a", settings.clone()).await;
-        let control = node.topic("jobs").proc_with("control", settings.clone());
-        let slow = move |job: Claim| {
-            let control = control.clone();
-            async move {
-                while claim(&control).await.reclaims == 0 {}
-                Ok(vec![format!("attempt {}", job.reclaims).into()])
-            }
+#[test]
+fn a_handler_that_outlasts_its_claim_is_extended_and_runs_once() {
+    simulate(async || {
+        let check = async |settings: ProcSettings| {
+            let (node, settings) = (one(4).await, settings.reclaim_timeout(SHORTEST * 20));
+            queue(&node, "a", settings.clone()).await;
+            let control = node.topic("jobs").proc_with("control", settings.clone());
+            let slow = move |job: Claim| {
+                let control = control.clone();
+                async move {
+                    while claim(&control).await.reclaims == 0 {}
+                    Ok(vec![format!("attempt {}", job.reclaims).into()])
+                }
+            };
+            let settings = workers(settings).max_run_time(Duration::MAX);
+            let _workers = node.processor_with("work", settings, slow).await.unwrap();
+            node.wait_for_procs(&["work"], MINUTE).await.unwrap();
+            assert_eq!(text(&node, "done").await, "attempt 0");
         };
-        let settings = workers(settings).max_run_time(Duration::MAX);
-        let _workers = node.processor_with("work", settings, slow).await.unwrap();
-        node.wait_for_procs(&["work"], MINUTE).await.unwrap();
-        assert_eq!(text(&node, "done").await, "attempt 0");
-    };
-    tokio::join!(check(shared()), check(ProcSettings::new()));
+        tokio::join!(check(shared()), check(ProcSettings::new()));
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

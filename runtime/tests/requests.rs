@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::common::keys::Authority;
-use crate::common::{client, close, in_memory, linked, members, open_all, quick, until};
+use crate::common::{client, close, in_memory, linked, members, open_all, quick, simulate, until};
 
 /// A timeout that expires only if the test hangs.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -261,31 +261,33 @@ async fn a_handler_hears_that_its_caller_gave_up() {
     close(nodes).await;
 }
 
-#[tokio::test]
-async fn a_one_way_request_does_not_wait_for_its_handler() {
-    let nodes = three().await;
-    let handled = Arc::new(AtomicUsize::new(0));
-    let count = Arc::clone(&handled);
-    let handler = move |incoming: Incoming| {
-        let count = Arc::clone(&count);
-        async move {
-            assert!(incoming.is_one_way());
-            count.fetch_add(1, Ordering::Relaxed);
-            std::future::pending::<()>().await;
-            Ok("")
+#[test]
+fn a_one_way_request_does_not_wait_for_its_handler() {
+    simulate(async || {
+        let nodes = three().await;
+        let handled = Arc::new(AtomicUsize::new(0));
+        let count = Arc::clone(&handled);
+        let handler = move |incoming: Incoming| {
+            let count = Arc::clone(&count);
+            async move {
+                assert!(incoming.is_one_way());
+                count.fetch_add(1, Ordering::Relaxed);
+                std::future::pending::<()>().await;
+                Ok("")
+            }
+        };
+        nodes[0].handle("note", handler).unwrap();
+        echo(&nodes);
+        for n in 0..150 {
+            let caller = &nodes[n % 3];
+            caller.fire(key_of(&nodes[0]), Request::new("note")).await.unwrap();
         }
-    };
-    nodes[0].handle("note", handler).unwrap();
-    echo(&nodes);
-    for n in 0..150 {
-        let caller = &nodes[n % 3];
-        caller.fire(key_of(&nodes[0]), Request::new("note")).await.unwrap();
-    }
-    until("all are handled", LIMIT, async || handled.load(Ordering::Relaxed) >= 150).await;
-    // None of these requests has ended, and they do not block a further request.
-    let response = nodes[1].request(key_of(&nodes[0]), Request::new("echo")).await.unwrap();
-    assert_eq!(*by(&response), name_of(&nodes[0]));
-    close(nodes).await;
+        until("all are handled", LIMIT, async || handled.load(Ordering::Relaxed) >= 150).await;
+        // None of these requests has ended, and they do not block a further request.
+        let response = nodes[1].request(key_of(&nodes[0]), Request::new("echo")).await.unwrap();
+        assert_eq!(*by(&response), name_of(&nodes[0]));
+        close(nodes).await;
+    });
 }
 
 #[tokio::test]
@@ -299,32 +301,34 @@ async fn a_request_that_no_member_can_handle_says_why_at_its_deadline() {
     close(nodes).await;
 }
 
-#[tokio::test]
-async fn requests_end_when_their_node_is_closed() {
-    let node = in_memory().await;
-    let (begun, mut begins) = mpsc::unbounded_channel();
-    let handler = move |incoming: Incoming| {
-        let begun = begun.clone();
-        async move {
-            begun.send(())?;
-            std::future::pending::<()>().await;
-            drop(incoming);
-            Ok("")
-        }
-    };
-    node.handle("never", handler).unwrap();
-    let request = Request::new("never").stream("s", Way::Both);
-    let mut call = node.call("k", request).unwrap();
-    let (mut reader, mut writer) = (call.reader("s").unwrap(), call.writer("s").unwrap());
-    begins.recv().await.unwrap();
-    node.clone().close().await.unwrap();
-    let closed = RequestFailure::Closed { maybe: true };
-    assert_eq!(failure(timeout(LIMIT, call.response()).await.unwrap()), closed);
-    let ended = timeout(LIMIT, reader.next()).await.unwrap();
-    assert_eq!(ended, Err(Broken::Closed));
-    assert_eq!(timeout(LIMIT, writer.write("x")).await.unwrap(), Err(Broken::Closed));
-    let never = node.request("k", Request::new("never")).await;
-    assert_eq!(failure(never), RequestFailure::Closed { maybe: false });
+#[test]
+fn requests_end_when_their_node_is_closed() {
+    simulate(async || {
+        let node = in_memory().await;
+        let (begun, mut begins) = mpsc::unbounded_channel();
+        let handler = move |incoming: Incoming| {
+            let begun = begun.clone();
+            async move {
+                begun.send(())?;
+                std::future::pending::<()>().await;
+                drop(incoming);
+                Ok("")
+            }
+        };
+        node.handle("never", handler).unwrap();
+        let request = Request::new("never").stream("s", Way::Both);
+        let mut call = node.call("k", request).unwrap();
+        let (mut reader, mut writer) = (call.reader("s").unwrap(), call.writer("s").unwrap());
+        begins.recv().await.unwrap();
+        node.clone().close().await.unwrap();
+        let closed = RequestFailure::Closed { maybe: true };
+        assert_eq!(failure(timeout(LIMIT, call.response()).await.unwrap()), closed);
+        let ended = timeout(LIMIT, reader.next()).await.unwrap();
+        assert_eq!(ended, Err(Broken::Closed));
+        assert_eq!(timeout(LIMIT, writer.write("x")).await.unwrap(), Err(Broken::Closed));
+        let never = node.request("k", Request::new("never")).await;
+        assert_eq!(failure(never), RequestFailure::Closed { maybe: false });
+    });
 }
 
 /// The values that a handler has captured, including the node itself, are dropped when the node

@@ -6,7 +6,7 @@ use libring::{
     Data, Error, Event, Failure, Kind, Node, Options, Range, Refused, SemaphoreError, Token,
 };
 
-use crate::common::{client, close, members, open_all};
+use crate::common::{client, close, members, open_all, simulate};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -240,22 +240,24 @@ async fn ten_thousand_wait_in_line() {
 
 /// If a holder acquires a permit again under the same name, its lease is not falsely reported as
 /// lost.
-#[tokio::test]
-async fn a_holder_that_acquires_twice_keeps_its_lease() {
-    let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await.unwrap();
-    let one = node.semaphore("s", 1).with_lease(SECOND);
-    let mut events = node.events();
-    let first = one.acquire_as("me").await.unwrap();
-    one.acquire_as("me").await.unwrap();
-    one.release("me", first.token).await.unwrap();
-    // Wait for longer than both leases would have lasted. No `LeaseLost` event may arrive.
-    let next = one.acquire().await.unwrap();
-    let told = tokio::time::timeout(SECOND * 2, async {
-        while !matches!(events.next().await, Some(Event::LeaseLost { .. })) {}
+#[test]
+fn a_holder_that_acquires_twice_keeps_its_lease() {
+    simulate(async || {
+        let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await.unwrap();
+        let one = node.semaphore("s", 1).with_lease(SECOND);
+        let mut events = node.events();
+        let first = one.acquire_as("me").await.unwrap();
+        one.acquire_as("me").await.unwrap();
+        one.release("me", first.token).await.unwrap();
+        // Wait for longer than both leases would have lasted. No `LeaseLost` event may arrive.
+        let next = one.acquire().await.unwrap();
+        let told = tokio::time::timeout(SECOND * 2, async {
+            while !matches!(events.next().await, Some(Event::LeaseLost { .. })) {}
+        });
+        assert!(told.await.is_err(), "it was released");
+        next.release().await.unwrap();
+        node.close().await.unwrap();
     });
-    assert!(told.await.is_err(), "it was released");
-    next.release().await.unwrap();
-    node.close().await.unwrap();
 }
 
 #[tokio::test]

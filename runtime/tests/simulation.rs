@@ -1,7 +1,5 @@
 //! Tests of `libring::simulation`: its faults, its replay and its reports.
 
-#![cfg(feature = "simulation")]
-
 mod faults;
 mod reports;
 
@@ -10,37 +8,12 @@ use std::error::Error;
 use std::time::Duration;
 
 use libring::simulation::{Sim, Simulation};
-use libring::{Claim, Node, OpenError, Options, ProcessorSettings};
+use libring::{Claim, Node, Options, ProcessorSettings};
 use tokio::time::sleep;
 
+use crate::common::hosts::{client, client_options, open, seconds, small};
+
 type Outcome = Result<(), Box<dyn Error>>;
-
-const fn seconds(count: u64) -> Duration {
-    Duration::from_secs(count)
-}
-
-/// Few shards make a run faster.
-fn small() -> Options {
-    Options { shards: 1, ..Options::default() }
-}
-
-fn client_options(join: &[String]) -> Options {
-    Options { client: true, join: join.to_vec(), ..Options::default() }
-}
-
-async fn client(join: &[String]) -> Node {
-    open(client_options(join)).await
-}
-
-/// Opens a client. Under chaos the cluster may be out of reach for a while.
-async fn open(options: Options) -> Node {
-    loop {
-        match Node::open(options.clone()).await {
-            Err(OpenError::Unreachable { .. }) => {}
-            opened => return opened.unwrap(),
-        }
-    }
-}
 
 /// Takes a lock, writes a key and commits a job, again and again, while it processes such jobs.
 async fn work(options: Options) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use libring::{Bytes, Error, Expect, KeyError, Range, Refused, SemaphoreError, Transaction};
 use tokio::task::JoinSet;
 
-use crate::common::{members, one, open_all};
+use crate::common::{members, one, open_all, simulate};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -114,27 +114,30 @@ async fn work_runs_again_only_after_stale_reads() {
     assert_eq!(node.partition("b").get("n").await, Ok(None));
 }
 
-#[tokio::test]
-async fn work_does_not_run_again_after_an_unknown_outcome() {
-    let mut nodes = open_all(&members(3, None)).await;
-    let runs = AtomicU32::new(0);
-    let work = async |t: &Transaction| {
-        runs.fetch_add(1, Ordering::Relaxed);
-        t.put("a", "k", "v");
-        Ok::<_, Error>(())
-    };
-    nodes[0].transact(work).await.unwrap();
-    let lease = nodes[0].lock("door").with_lease(MINUTE).exclusive().await.unwrap();
-    for node in nodes.split_off(1) {
-        node.close().await.unwrap();
-    }
-    let time = Duration::from_secs(3);
-    let t = nodes[0].transaction().with_deadline(time);
-    t.release(&lease);
-    let meanwhile = async { assert!(!lease.is_held(), "the next holder may have it") };
-    let (failed, _, ()) = tokio::join!(nodes[0].transact_within(time, work), t.commit(), meanwhile);
-    assert!(failed.unwrap_err().is_outcome_unknown());
-    assert_eq!(runs.load(Ordering::Relaxed), 2);
+#[test]
+fn work_does_not_run_again_after_an_unknown_outcome() {
+    simulate(async || {
+        let mut nodes = open_all(&members(3, None)).await;
+        let runs = AtomicU32::new(0);
+        let work = async |t: &Transaction| {
+            runs.fetch_add(1, Ordering::Relaxed);
+            t.put("a", "k", "v");
+            Ok::<_, Error>(())
+        };
+        nodes[0].transact(work).await.unwrap();
+        let lease = nodes[0].lock("door").with_lease(MINUTE).exclusive().await.unwrap();
+        for node in nodes.split_off(1) {
+            node.close().await.unwrap();
+        }
+        let time = Duration::from_secs(3);
+        let t = nodes[0].transaction().with_deadline(time);
+        t.release(&lease);
+        let meanwhile = async { assert!(!lease.is_held(), "the next holder may have it") };
+        let (failed, _, ()) =
+            tokio::join!(nodes[0].transact_within(time, work), t.commit(), meanwhile);
+        assert!(failed.unwrap_err().is_outcome_unknown());
+        assert_eq!(runs.load(Ordering::Relaxed), 2);
+    });
 }
 
 #[tokio::test]

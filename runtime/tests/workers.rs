@@ -12,7 +12,7 @@ use libring::{
 use tokio::sync::{Notify, mpsc};
 
 use crate::common::heard::Heard;
-use crate::common::poll;
+use crate::common::{poll, simulate};
 
 const NOW: Duration = Duration::ZERO;
 const SHORTEST: Duration = Duration::from_millis(100);
@@ -60,62 +60,68 @@ async fn first_headers(node: &Node, topic: &str) -> Headers {
     tail.next_with_headers().await.unwrap().unwrap().1
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_job_that_waits_for_a_blocked_host_costs_no_attempt() {
-    let (node, heard) = open().await;
-    node.topic("jobs").commit("a").await.unwrap();
-    let settings = shared().reclaim_timeout(SHORTEST * 30).max_reclaims(1);
-    let mut runs = runs_of(&node, workers(settings).concurrency(1)).await;
-    heard.wait("the processor \"work\" has started no handler for 3s");
+#[test]
+fn a_job_that_waits_for_a_blocked_host_costs_no_attempt() {
+    simulate(async || {
+        let (node, heard) = open().await;
+        node.topic("jobs").commit("a").await.unwrap();
+        let settings = shared().reclaim_timeout(SHORTEST * 30).max_reclaims(1);
+        let mut runs = runs_of(&node, workers(settings).concurrency(1)).await;
+        heard.until("the processor \"work\" has started no handler for 3s").await;
 
-    let run = begin_next(&mut runs).await;
-    assert_eq!(run.claim().reclaims, 0);
-    run.finish(Outcome::Succeeded(Vec::new()), drop);
-    node.wait_for_procs(&["work"], MINUTE).await.unwrap();
-    assert_eq!(node.topics().await.unwrap().len(), 1, "there is no dead letter");
+        let run = begin_next(&mut runs).await;
+        assert_eq!(run.claim().reclaims, 0);
+        run.finish(Outcome::Succeeded(Vec::new()), drop);
+        node.wait_for_procs(&["work"], MINUTE).await.unwrap();
+        assert_eq!(node.topics().await.unwrap().len(), 1, "there is no dead letter");
+    });
 }
 
 /// The claims of the first worker time out, as if it had died.
-#[tokio::test(flavor = "multi_thread")]
-async fn jobs_whose_worker_died_run_alone_before_their_last_attempt() {
-    let (node, _) = open().await;
-    node.topic("jobs").commit_all(["a", "b", "c"]).await.unwrap();
-    let settings = shared().reclaim_timeout(SHORTEST * 20).max_reclaims(2);
-    for _ in 0..3 {
-        drop(claim(&node, "work", settings.clone()).await);
-    }
-    let proc = node.topic("jobs").existing_proc("work");
-    let timed_out = async || (proc.status().await.unwrap().retries == 3).then_some(());
-    poll("three timeouts", MINUTE, timed_out).await;
+#[test]
+fn jobs_whose_worker_died_run_alone_before_their_last_attempt() {
+    simulate(async || {
+        let (node, _) = open().await;
+        node.topic("jobs").commit_all(["a", "b", "c"]).await.unwrap();
+        let settings = shared().reclaim_timeout(SHORTEST * 20).max_reclaims(2);
+        for _ in 0..3 {
+            drop(claim(&node, "work", settings.clone()).await);
+        }
+        let proc = node.topic("jobs").existing_proc("work");
+        let timed_out = async || (proc.status().await.unwrap().retries == 3).then_some(());
+        poll("three timeouts", MINUTE, timed_out).await;
 
-    let mut runs = runs_of(&node, workers(settings.reclaim_timeout(HOUR))).await;
-    for _ in 0..3 {
-        let run = begin_next(&mut runs).await;
-        assert_eq!((run.delivery().runs_alone, run.claim().reclaims), (true, 1));
-        assert_eq!(proc.status().await.unwrap().pending, 1);
-        run.finish(Outcome::Succeeded(Vec::new()), drop);
-    }
+        let mut runs = runs_of(&node, workers(settings.reclaim_timeout(HOUR))).await;
+        for _ in 0..3 {
+            let run = begin_next(&mut runs).await;
+            assert_eq!((run.delivery().runs_alone, run.claim().reclaims), (true, 1));
+            assert_eq!(proc.status().await.unwrap().pending, 1);
+            run.finish(Outcome::Succeeded(Vec::new()), drop);
+        }
+    });
 }
 
-#[tokio::test]
-async fn a_timeout_and_an_error_leave_their_cause() {
-    let (node, _) = open().await;
-    node.topic("jobs").commit("a").await.unwrap();
-    let hasty = shared().reclaim_timeout(SHORTEST * 10).max_reclaims(1);
-    drop(claim(&node, "work", hasty.clone()).await);
-    let _runs = runs_of(&node, workers(hasty)).await;
-    let error =
-        first_headers(&node, "jobs-dead").await.get(Headers::DEAD_ERROR).map(<[u8]>::to_vec);
-    assert_eq!(error, Some(LastFailure::TimedOut.to_string().into_bytes()));
+#[test]
+fn a_timeout_and_an_error_leave_their_cause() {
+    simulate(async || {
+        let (node, _) = open().await;
+        node.topic("jobs").commit("a").await.unwrap();
+        let hasty = shared().reclaim_timeout(SHORTEST * 10).max_reclaims(1);
+        drop(claim(&node, "work", hasty.clone()).await);
+        let _runs = runs_of(&node, workers(hasty)).await;
+        let error =
+            first_headers(&node, "jobs-dead").await.get(Headers::DEAD_ERROR).map(<[u8]>::to_vec);
+        assert_eq!(error, Some(LastFailure::TimedOut.to_string().into_bytes()));
 
-    let failing = claim(&node, "serial", ProcSettings::new().max_reclaims(1)).await;
-    failing.reclaim_with(None, Some("no route")).await.unwrap();
-    let proc = node.topic("jobs").existing_proc("serial");
-    let (status, failure) = proc.diagnose().await.unwrap();
-    assert!(status.info.is_disabled);
-    assert_eq!(failure, Some(LastFailure::Error("no route".into())));
-    proc.resume().await.unwrap();
-    assert_eq!(proc.diagnose().await.unwrap().1, None);
+        let failing = claim(&node, "serial", ProcSettings::new().max_reclaims(1)).await;
+        failing.reclaim_with(None, Some("no route")).await.unwrap();
+        let proc = node.topic("jobs").existing_proc("serial");
+        let (status, failure) = proc.diagnose().await.unwrap();
+        assert!(status.info.is_disabled);
+        assert_eq!(failure, Some(LastFailure::Error("no route".into())));
+        proc.resume().await.unwrap();
+        assert_eq!(proc.diagnose().await.unwrap().1, None);
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -160,22 +166,24 @@ async fn a_wait_for_a_processor_covers_all_its_sources() {
     assert!(node.wait_for_procs(&["work"], SHORTEST).await.is_err());
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_rule_for_finished_records_keeps_jobs_that_no_proc_has_read() {
-    let (node, heard) = open().await;
-    let (jobs, control) = (node.topic("jobs"), node.topic("control"));
-    let all = Prune { age: Some(NOW), ..Prune::default() };
-    jobs.retain_finished(all, SHORTEST).await.unwrap();
-    assert_eq!(heard.lines("the topic"), [""; 0]);
-    control.retain(all, SHORTEST * 3).await.unwrap();
-    heard.wait("the topic \"control\" has no proc");
+#[test]
+fn a_rule_for_finished_records_keeps_jobs_that_no_proc_has_read() {
+    simulate(async || {
+        let (node, heard) = open().await;
+        let (jobs, control) = (node.topic("jobs"), node.topic("control"));
+        let all = Prune { age: Some(NOW), ..Prune::default() };
+        jobs.retain_finished(all, SHORTEST).await.unwrap();
+        assert_eq!(heard.lines("the topic"), [""; 0]);
+        control.retain(all, SHORTEST * 3).await.unwrap();
+        heard.until("the topic \"control\" has no proc").await;
 
-    for topic in [&jobs, &control] {
-        topic.commit("a").await.unwrap();
-    }
-    poll("a removal", MINUTE, async || (control.length().await == Ok(0)).then_some(())).await;
-    claim(&node, "work", shared()).await.ack().await.unwrap();
-    poll("a removal", MINUTE, async || (jobs.length().await == Ok(0)).then_some(())).await;
+        for topic in [&jobs, &control] {
+            topic.commit("a").await.unwrap();
+        }
+        poll("a removal", MINUTE, async || (control.length().await == Ok(0)).then_some(())).await;
+        claim(&node, "work", shared()).await.ack().await.unwrap();
+        poll("a removal", MINUTE, async || (jobs.length().await == Ok(0)).then_some(())).await;
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -27,6 +27,11 @@ impl Heard {
         lines.iter().filter(|line| line.starts_with(of)).cloned().collect()
     }
 
+    /// Waits for a line with this prefix, without blocking the thread.
+    pub(crate) async fn until(&self, of: &str) {
+        super::until(of, Duration::from_secs(30), async || !self.lines(of).is_empty()).await;
+    }
+
     /// Waits for a line with this prefix.
     pub(crate) fn wait(&self, of: &str) {
         let (lines, came) = &*self.lines;

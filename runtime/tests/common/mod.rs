@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "each test executable uses its part")]
 
 pub(crate) mod heard;
+pub(crate) mod hosts;
 pub(crate) mod keys;
 #[allow(unreachable_pub, reason = "the end-to-end tests use it too")]
 #[path = "../../../tests/src/ports.rs"]
@@ -17,10 +18,20 @@ use std::time::Duration;
 use ports::Ports;
 use proxy::Proxy;
 
+use libring::simulation::{Simulation, embedding};
 use libring::{Data, Node, Options, Timers};
 
-/// Addresses that are reserved until the calling test ends.
+/// Runs a test in virtual time. Its nodes share one simulated host.
+pub(crate) fn simulate(test: impl AsyncFn()) {
+    Simulation::new().tick(Duration::from_millis(5)).run(async |_| test().await);
+}
+
+/// Addresses that are reserved until the calling test ends. In a simulation, each call returns the
+/// same ones.
 pub(crate) fn free_addresses(count: usize) -> Vec<String> {
+    if embedding::is_active() {
+        return (1..=count).map(|k| format!("127.0.0.1:{}", 7000 + k)).collect();
+    }
     thread_local!(static RESERVED: RefCell<Vec<Ports>> = RefCell::default());
     let ports = Ports::reserve(count.try_into().unwrap());
     let addresses = (0..count).map(|k| ports.address(k)).collect();

@@ -3,6 +3,9 @@
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
+#[path = "../common/hosts.rs"]
+mod hosts;
+
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -11,21 +14,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use libring::simulation::{Sim, Simulation};
-use libring::{Claim, CommitOptions, HandlerError, Node, Options, ProcSettings, ProcessorSettings};
+use libring::{Claim, CommitOptions, HandlerError, Node, ProcSettings, ProcessorSettings};
 use tokio::time::sleep;
 
-const fn seconds(count: u64) -> Duration {
-    Duration::from_secs(count)
-}
-
-async fn client(join: &[String]) -> Node {
-    loop {
-        let options = Options { client: true, join: join.to_vec(), ..Options::default() };
-        if let Ok(node) = Node::open(options).await {
-            return node;
-        }
-    }
-}
+use hosts::{client, seconds, small};
 
 /// Runs a scenario with its bug until a seed fails, and without the bug up to that seed.
 fn find(symptom: &str, scenario: impl AsyncFn(Sim, bool)) {
@@ -38,8 +30,7 @@ fn find(symptom: &str, scenario: impl AsyncFn(Sim, bool)) {
 
 /// Runs `main` on two hosts beside a cluster, under chaos. Returns a client.
 async fn run_twice(sim: &Sim, main: impl AsyncFn(Node) + 'static) -> Node {
-    let (join, main) =
-        (sim.cluster_with(3, &Options { shards: 1, ..Options::default() }), Rc::new(main));
+    let (join, main) = (sim.cluster_with(3, &small()), Rc::new(main));
     for name in ["a", "b"] {
         let (join, main) = (join.clone(), Rc::clone(&main));
         sim.host(name, move || {
@@ -47,7 +38,8 @@ async fn run_twice(sim: &Sim, main: impl AsyncFn(Node) + 'static) -> Node {
             async move { main(client(&join).await).await }
         });
     }
-    sim.chaos(seconds(120)).await;
+    // Unoptimized, ten minutes would take too long.
+    sim.chaos(seconds(if cfg!(debug_assertions) { 120 } else { 600 })).await;
     client(&join).await
 }
 
