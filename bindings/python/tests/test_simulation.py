@@ -6,6 +6,7 @@ import asyncio
 import gc
 import os
 import random
+import re
 import runpy
 import subprocess
 import sys
@@ -268,6 +269,25 @@ def test_cancelling_chaos_ends_its_faults() -> None:
         assert 0 < starts[-1] < 101
 
     simulate(scenario)
+
+
+def test_a_scenario_can_skip_its_test() -> None:
+    async def scenario(sim: Sim) -> None:
+        pytest.skip("no apples")
+
+    with pytest.raises(pytest.skip.Exception, match="no apples"):
+        simulate(scenario)
+
+
+def test_log_lines_name_their_time_and_host(caplog: pytest.LogCaptureFixture) -> None:
+    async def scenario(sim: Sim) -> None:
+        await asyncio.sleep(2)
+        node = await sim.on("a", lambda: libring.open(memory=True))
+        await node.close()
+
+    with caplog.at_level("INFO"):
+        simulate(scenario)
+    assert re.search(r"2\.0\d\d s on a:1: started", caplog.text)
 
 
 def test_wrong_arguments_are_explained() -> None:

@@ -176,6 +176,9 @@ fn line_of(event: &Event<'_>) -> String {
     let around = place.len() + ELLIPSIS.len_utf8() + " []".len();
     let mut line =
         Line { text: String::new(), most: LINE_BYTES.saturating_sub(around), is_full: false };
+    if let Some(place) = libring::simulation::embedding::place() {
+        let _: fmt::Result = write!(line, "{place}: ");
+    }
     event.record(&mut Message(&mut line));
     event.record(&mut Fields(&mut line));
     let mut text = line.text;

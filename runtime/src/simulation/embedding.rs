@@ -55,3 +55,9 @@ pub fn fail(text: &str) {
         process.fail(text.to_owned());
     }
 }
+
+/// The virtual time and the process that this thread is running, for log output.
+#[must_use]
+pub fn place() -> Option<String> {
+    world::current().map(|it| format!("{:.3} s on {}", it.elapsed().as_secs_f64(), it.name()))
+}

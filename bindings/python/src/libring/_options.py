@@ -242,7 +242,7 @@ class NodeOptions:
             raise
         self.c.transport = core.connections.handle
 
-    def open_log(self, loop: AbstractEventLoop) -> LogReader:
+    def open_log(self, loop: AbstractEventLoop) -> LogReader | None:
         """Connects the node's log output. Called just before the node opens."""
         return open_log(loop, self.c, *self._log)
 

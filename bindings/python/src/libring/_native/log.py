@@ -12,6 +12,7 @@ from asyncio import AbstractEventLoop
 from collections.abc import Callable
 from typing import Any, Final
 
+from libring._native.simulated import SimulatedLoop
 from libring._ring import lib
 
 
@@ -57,8 +58,12 @@ class LogReader:
 
 def open_log(
     loop: AbstractEventLoop, options: Any, level: int, write: Callable[[int, str], object]
-) -> LogReader:
-    """Directs the log output of a `ring_options_t` to `write`."""
+) -> LogReader | None:
+    """Directs the log output of a `ring_options_t` to `write`. A simulation needs no reader."""
+    if isinstance(loop, SimulatedLoop):
+        options.log = loop.log_callback(lambda level, line: write(LEVELS[level], line))
+        options.log_level = to_ring_level(level)
+        return None
     reader, writer = socket.socketpair()
     writer.setblocking(False)
     writer.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, BUFFER)

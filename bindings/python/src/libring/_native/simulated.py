@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 from abc import abstractmethod
+from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Final, NoReturn
 
@@ -24,6 +25,10 @@ class SimulatedLoop(asyncio.BaseEventLoop):
     @abstractmethod
     def starting(self, core: Core) -> AbstractContextManager[None]:
         """A context in which a node starts on the current host."""
+
+    @abstractmethod
+    def log_callback(self, write: Callable[[int, str], object]) -> object:
+        """A value for `ring_options_t.log` that passes each line to `write` on this loop."""
 
     @abstractmethod
     def refuse(self, problem: str) -> NoReturn:

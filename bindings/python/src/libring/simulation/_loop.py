@@ -12,13 +12,15 @@ import threading
 import traceback
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager, nullcontext, suppress
-from contextvars import ContextVar
+from contextvars import ContextVar, copy_context
 from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVarTuple
 from weakref import WeakSet
 
 from libring._native.core import Core
 from libring._native.exit import opening, unwatch
 from libring._native.simulated import SimulatedLoop
+from libring._ring import ffi
+from libring.simulation._series import text_of
 
 if TYPE_CHECKING:
     from libring.simulation._run import Run
@@ -64,6 +66,7 @@ class HostLoop(SimulatedLoop):
         self._tasks: dict[asyncio.Future[Any], None] = {}
         self._failed: WeakSet[asyncio.Future[Any]] = WeakSet()
         self._cores: list[Core] = []
+        self._log_callbacks: list[object] = []
         self._iterations = (0, 0)
         # `BaseEventLoop` reads these two, and calls `_process_events` and `_write_to_self`.
         self._selector = self
@@ -121,6 +124,16 @@ class HostLoop(SimulatedLoop):
         self._cores = [*(other for other in self._cores if other.queue), core]
         with self.run.entered(chosen_host.get() or self.host):
             yield
+
+    def log_callback(self, write: Callable[[int, str], object]) -> object:
+        def on_line(_: object, level: int, line: Any) -> None:
+            if not self.is_closed():
+                self.call_soon(write, level, text_of(line), context=context)
+                self.due = 0
+
+        context = copy_context()
+        self._log_callbacks.append(ffi.callback("void(void *, int32_t, ring_bytes_t)", on_line))
+        return self._log_callbacks[-1]
 
     def refuse(self, problem: str) -> NoReturn:
         self.run.fail(f"{problem}\n{''.join(traceback.format_stack(limit=6)[:-1])}")

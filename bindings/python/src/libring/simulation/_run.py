@@ -43,6 +43,7 @@ class Run:
         self._context = contextvars.copy_context()
         self._host = SCENARIO
         self._is_over = False
+        self._skip: BaseException | None = None
         self._mains: dict[str, Main] = {}
         self._running: dict[str, HostLoop] = {}
         self._loops: list[HostLoop] = []
@@ -62,6 +63,8 @@ class Run:
                     loop.report_failed_tasks()
         finally:
             self._end()
+        if self._skip is not None:
+            raise self._skip
 
     # The scenario's calls
 
@@ -195,6 +198,9 @@ class Run:
         except (KeyboardInterrupt, GeneratorExit, SystemExit):
             raise
         except BaseException as error:
+            if type(error).__name__ in SKIPS:
+                self._skip, self._is_over = error, True
+                return self._interrupt()
             trace = error.__traceback__ and error.__traceback__.tb_next
             return self.fail("".join(traceback.format_exception(None, error, trace)))
         if name == SCENARIO:
@@ -229,6 +235,8 @@ class Run:
 
 
 SCENARIO: Final = "scenario"
+SKIPS: Final = ("Skipped", "SkipTest")
+"""The exceptions with which pytest and unittest skip a test."""
 COLLECT_EVERY: Final = 10 * 10**9
 FOREVER: Final = 2**62
 OTHER_THREAD: Final = (
