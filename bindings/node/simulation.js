@@ -122,6 +122,7 @@ class Sim {
   async chaos(time, options) {
     const { signal } = check.options(options, ['signal']);
     this.#fault(constants.RING_FAULT_CHAOS, '', '', time ?? NaN);
+    this.#run.chaosBegan = time > 0 ? this.now() : NaN;
     const end = () => this.#fault(constants.RING_FAULT_CHAOS, '');
     await timers.setTimeout(Math.ceil(time), undefined, { signal }).catch(end);
   }

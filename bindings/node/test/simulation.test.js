@@ -197,12 +197,16 @@ test('wrong arguments are explained', async () => {
     await assert.rejects(simulate(assert.ok), /already running/);
   });
   await assert.rejects(simulate({ seeds: 0 }, assert.ok), /seeds: expected/);
+  await assert.rejects(
+    simulate((sim) => void sim.chaos(1000)),
+    /must await `sim.chaos`/,
+  );
   const never = () => new Promise(() => {});
   await assert.rejects(simulate({ limit: 60_000 }, never), /limit of virtual time/);
 });
 
 test('the examples run unchanged, and end', async () => {
-  for (const name of ['kv', 'lock', 'pipeline', 'queue', 'upring']) {
+  for (const name of ['kv', 'lock', 'pipeline', 'queue', 'upring', 'borough', 'clusterluck']) {
     const file = path.join(__dirname, '..', 'examples', `${name}.js`);
     const program = new Function('require', 'console', fs.readFileSync(file, 'utf8'));
     /** @type {string[]} */

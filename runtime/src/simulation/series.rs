@@ -74,31 +74,28 @@ impl Default for Settings {
 impl Series {
     /// Selects the seeds. The error names a wrong setting or variable.
     pub fn new(settings: Settings) -> Result<Self, String> {
-        if crate::sys::world::is_active() {
-            return Err(String::from("a simulation is already running on this thread"));
-        }
         let count = variable("RING_SEEDS")?.unwrap_or(settings.seeds);
         if count == 0 {
             return Err(String::from("the number of seeds must be greater than zero"));
         }
         let seeds = variable("RING_SEED")?.or(settings.seed).map_or(1..=count, |seed| seed..=seed);
-        Ok(Self::of(settings, seeds))
+        Self::of(settings, seeds)
     }
 
     /// Begins a single run, which records a timeline and is not repeated.
     pub fn single(seed: u64) -> Result<Self, String> {
-        if crate::sys::world::is_active() {
-            return Err(String::from("a simulation is already running on this thread"));
-        }
         #[expect(clippy::reversed_empty_ranges, reason = "no run follows")]
-        let mut series = Self::of(Settings::default(), 1..=0);
+        let mut series = Self::of(Settings::default(), 1..=0)?;
         series.begin(seed, true);
         Ok(series)
     }
 
-    fn of(settings: Settings, seeds: RangeInclusive<u64>) -> Self {
+    fn of(settings: Settings, seeds: RangeInclusive<u64>) -> Result<Self, String> {
+        if crate::sys::world::is_active() {
+            return Err(String::from("a simulation is already running on this thread"));
+        }
         let (run, original, failure, watchdog) = (None, None, None, Watchdog::start());
-        Self { settings, seeds, run, has_replayed: false, original, failure, watchdog }
+        Ok(Self { settings, seeds, run, has_replayed: false, original, failure, watchdog })
     }
 
     /// The run in progress.

@@ -22,6 +22,8 @@ const FOREVER = 2 ** 43;
 class Run {
   /** The virtual time in milliseconds. */
   now = 0;
+  /** When the latest chaos began. */
+  chaosBegan = NaN;
   /** Work for the real world. @type {(() => Promise<void>)[]} */
   outside = [];
   /** The library's current host. The empty name stands for the real world. */
@@ -49,6 +51,7 @@ class Run {
     try {
       this.#start(SCENARIO, 0, async () => {
         await scenario();
+        if (this.chaosBegan === this.now) this.fail('the scenario must await `sim.chaos`');
         this.#isOver = true;
       });
       while (!this.#isOver) await this.#step();
