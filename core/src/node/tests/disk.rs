@@ -72,6 +72,26 @@ fn a_member_without_room_learns_of_deletions_from_a_small_snapshot() {
 }
 
 #[test]
+fn a_compaction_copies_an_uncommitted_entry_only_if_it_has_room() {
+    for (free, is_copied) in [(500 * MIB, true), (MIB, false)] {
+        let mut cluster = Cluster::with_free([500; 3]);
+        let leader = cluster.leaders(shard_of(b"p", 4))[0];
+        cluster.call(leader, put("k", "opens a session")).unwrap();
+        cluster.net.loses = Some(|message| matches!(message, Message::Raft(_)));
+        let value = Bytes::from(alloc::vec![0; 1 << 20]);
+        cluster.submit(leader, "p", Action::Put { key: Bytes::from("large"), value });
+        cluster.settle();
+
+        let member = &mut cluster.members[leader];
+        member.disk_stalls = true;
+        member.node.set_disk_space(DiskSpace::new(free, TOTAL));
+        member.node.compact_wal(0);
+        cluster.settle();
+        assert_eq!(cluster.members[leader].node.unstored_bytes > MIB, is_copied, "{free}");
+    }
+}
+
+#[test]
 fn a_resent_command_that_was_applied_reports_its_outcome() {
     let mut cluster = Cluster::with_free([500; 3]);
     let caller = (0..3).find(|&it| cluster.leaders(shard_of(b"p", 4)) != [it]).unwrap();
