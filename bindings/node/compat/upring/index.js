@@ -150,7 +150,7 @@ class Instance extends EventEmitter {
    * @param {{ replica?: boolean } | ((error: Error | null, peer?: Peer | null) => void)} [how]
    */
   track(key, how) {
-    if (this.#closed || !this.allocatedToMe(key)) {
+    if (!this.allocatedToMe(key)) {
       const error = failure('RING_INVALID', 'not allocated to me');
       if (typeof how !== 'function') throw error;
       process.nextTick(how, error);

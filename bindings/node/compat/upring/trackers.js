@@ -23,6 +23,7 @@ class Trackers {
   #tracked = new Set();
   /** @type {Set<{ key: Key, callback: () => void }>} */
   #awaited = new Set();
+  #isClosed = false;
 
   /** @param {import('./ring.js').Ring} ring */
   constructor(ring) {
@@ -34,7 +35,8 @@ class Trackers {
    * @returns {() => void} cancels
    */
   track(tracked) {
-    this.#tracked.add(tracked);
+    // Plugins track a key again when it moves, so a `move` after `close` would repeat for ever.
+    if (!this.#isClosed) this.#tracked.add(tracked);
     if (tracked.onNext) process.nextTick(() => this.#checkOne(tracked));
     return () => void this.#tracked.delete(tracked);
   }
@@ -71,6 +73,7 @@ class Trackers {
   }
 
   close() {
+    this.#isClosed = true;
     this.#awaited.clear();
     for (const tracked of [...this.#tracked]) {
       if (this.#tracked.delete(tracked)) tracked.onMove(null);

@@ -5,7 +5,7 @@
 const assert = require('node:assert/strict');
 const { once } = require('node:events');
 const { describe, test } = require('node:test');
-const { setTimeout: delay } = require('node:timers/promises');
+const { setImmediate: nextTurn, setTimeout: delay } = require('node:timers/promises');
 const { promisify } = require('node:util');
 const { boot, bootTwo, close, create, keyOf, outcome } = require('./upring-nodes.js');
 
@@ -245,6 +245,29 @@ describe('the ring of upring', { concurrency: 4 }, () => {
     await Promise.all([close(second), once(first, 'steal')]);
     await boot(t, first);
     assert.deepEqual(owned, [true]);
+  });
+
+  test('a plugin may use the ring during and after close, and no new tracker fires', async (t) => {
+    const [node, peer] = await bootTwo(t);
+    const key = keyOf(node);
+    /** @type {unknown[]} */
+    const fired = [];
+    const record = (/** @type {unknown} */ value) => void fired.push(value);
+    const use = () => {
+      if (node.allocatedToMe(key)) {
+        node.track(key, { replica: true }).on('move', record).on('replica', record);
+        node.track(key, record);
+      } else node.replica(key, () => record('arrived'));
+      for (const one of node.peers(true)) node.peerConn(one).fire({}, () => {});
+      node._hashring.next(key);
+    };
+    let isClosed = false;
+    node.on('close', use).track(key).on('move', use);
+    const closed = close(node).then(() => (isClosed = true));
+    while (!(await nextTurn(isClosed))) use();
+    await closed;
+    const [error] = await outcome((done) => node.peerConn(peer.mymeta()).request({}, done));
+    assert.deepEqual([error.code, fired], ['RING_CLOSED', []]);
   });
 
   test('a tracker names the replica, and the previous one when it changes', async (t) => {
