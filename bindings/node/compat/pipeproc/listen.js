@@ -2,6 +2,7 @@
 'use strict';
 // Opens the member at its endpoint: a Unix socket for this user only, TCP, or TLS.
 
+const { randomUUID } = require('node:crypto');
 const { once } = require('node:events');
 const fs = require('node:fs/promises');
 const net = require('node:net');
@@ -23,6 +24,9 @@ const { warn } = require('./errors.js');
  * @property {Endpoint} endpoint with the assigned port
  * @property {string} join where workers reach the member
  */
+
+/** The longest socket path that both Linux and macOS accept. */
+const PATH_BYTES_MAX = 103;
 
 /**
  * @param {Endpoint} endpoint
@@ -63,9 +67,8 @@ async function openMember(options, defer) {
  */
 async function listenIpc(endpoint, options, defer) {
   const join = nativeAddress(endpoint);
-  const directory = await fs.mkdtemp(path.join(path.dirname(endpoint.path), '.pp'));
+  const { socket, remove } = await privateSocket(path.dirname(endpoint.path), '.pp');
   try {
-    const socket = path.join(directory, 's');
     const node = await openMember({ advertise: join, ...options, listen: `unix:${socket}` }, defer);
     await fs.chmod(socket, 0o600);
     if (await isStale(endpoint)) await fs.rm(endpoint.path, { force: true });
@@ -77,8 +80,24 @@ async function listenIpc(endpoint, options, defer) {
     defer(() => fs.rm(endpoint.path, { force: true }));
     return { node, endpoint, join };
   } finally {
-    await fs.rm(directory, { recursive: true, force: true });
+    await remove();
   }
+}
+
+/**
+ * Creates a directory that only this user can enter, and returns a socket path in it. A path that
+ * would be too long for a socket leads through a symbolic link in `/tmp`.
+ * @param {string} parent
+ * @param {string} prefix of the directory's name
+ */
+async function privateSocket(parent, prefix) {
+  const paths = [await fs.mkdtemp(path.resolve(parent, prefix))];
+  if (Buffer.byteLength(`${paths[0]}/s`) > PATH_BYTES_MAX) {
+    paths.unshift(`/tmp/pipeproc-${randomUUID()}`);
+    await fs.symlink(paths[1], paths[0]);
+  }
+  const remove = () => Promise.all(paths.map((at) => fs.rm(at, { recursive: true, force: true })));
+  return { socket: `${paths[0]}/s`, remove };
 }
 
 /** Whether a killed process has left its socket behind. @param {{ path: string }} endpoint */
@@ -102,9 +121,8 @@ async function isStale(endpoint) {
 async function listenTls(endpoint, pems, options, defer) {
   const mutual = { requestCert: true, rejectUnauthorized: true, handshakeTimeout: 10_000 };
   const server = tls.createServer({ ...pems, ...mutual, noDelay: true });
-  const directory = await fs.mkdtemp(path.join(os.tmpdir(), 'pipeproc-'));
-  defer(() => fs.rm(directory, { recursive: true, force: true }));
-  const socket = path.join(directory, 's');
+  const { socket, remove } = await privateSocket(os.tmpdir(), 'pipeproc-');
+  defer(remove);
   const node = await openMember({ ...options, listen: `unix:${socket}` }, defer);
 
   /** @type {Set<import('node:stream').Duplex>} */

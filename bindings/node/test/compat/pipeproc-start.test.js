@@ -99,6 +99,27 @@ describe('starting and stopping', { concurrency: 4 }, () => {
     await fails(spawned(t, options), /is in use/);
   });
 
+  test('the longest socket path of the system works, also for workers', async (t) => {
+    const directory = `${freshPath()}-`.padEnd(process.platform === 'darwin' ? 101 : 105, 'd');
+    fs.mkdirSync(directory);
+    const spawner = await spawned(t, { socket: `ipc://${directory}/s`, workers: 1 });
+    assert.deepEqual(fs.readdirSync(directory), ['s']);
+    assert.equal(fs.statSync(`${directory}/s`).mode & 0o777, 0o600);
+    await fill(await connected(t, spawner), 't', [0]);
+  });
+
+  test('TLS works under a long TMPDIR, and leaves nothing there', async () => {
+    const TMPDIR = `${freshPath()}-`.padEnd(150, 'd');
+    fs.mkdirSync(TMPDIR);
+    const files = await certificates();
+    const options = { socket: ANY_PORT, memory: true, tls: { server: files, client: files } };
+    const program = `
+      const client = require('libring/pipeproc').PipeProc();
+      client.spawn(${JSON.stringify(options)}).then(client.shutdown);`;
+    await run(process.execPath, ['-e', program], { cwd: PACKAGE, env: { ...process.env, TMPDIR } });
+    assert.deepEqual(fs.readdirSync(TMPDIR), []);
+  });
+
   test('socket overrides tcp, which overrides namespace', async (t) => {
     const tcp = { host: '127.0.0.1', port: 0 };
     const spawner = await spawned(t, { socket: ANY_PORT, tcp, namespace: 'unused' });
