@@ -5,7 +5,8 @@
 // The methods are replaced on the store, below levelup. So every version of levelup keeps its own
 // signatures, encodings, promises and events, and no wrapper or sublevel can bypass replication.
 
-const { failure, toError } = require('../shared/callbacks.js');
+const { promisify } = require('node:util');
+const { failure, settle, toError } = require('../shared/callbacks.js');
 const { keepCodes, passCodes } = require('./codes.js');
 const { Store, bytesOf, read } = require('./store.js');
 
@@ -19,7 +20,7 @@ const { Store, bytesOf, read } = require('./store.js');
  * @property {(changes: Change[], done: Done) => void} write
  * @property {(done: Done) => void} read calls back when the store has every acknowledged write
  * @property {(store: Store) => void} onOpen
- * @property {() => Promise<void>} onClose resolves when the store is no longer used
+ * @property {(closeStore: () => Promise<void>) => Promise<void>} onClose
  * @property {() => Promise<unknown>} close
  * @property {boolean} isClosed
  */
@@ -110,8 +111,8 @@ function followStores(db, take) {
 
 /** @param {Down} down @param {Store} store @param {Binding} binding */
 function replaceMethods(down, store, binding) {
-  const close = down._close?.bind(down) ?? process.nextTick;
-  down._close = (done) => void binding.owner.onClose().then(() => process.nextTick(close, done));
+  const close = promisify(down._close?.bind(down) ?? process.nextTick);
+  down._close = (done) => settle(binding.owner.onClose(close), done);
   down._batch = (operations, _, done) => {
     let changes;
     try {
@@ -134,12 +135,7 @@ function replaceMethods(down, store, binding) {
   };
   down._iterator = (options) => deferredCursor(down, store, { ...options }, binding.owner);
   down._chainedBatch = genericChainedBatch(down);
-  if (down._clear)
-    down._clear = (options, done) =>
-      void clear(down, options).then(
-        () => process.nextTick(done),
-        (error) => process.nextTick(passCodes(done), error),
-      );
+  if (down._clear) down._clear = (options, done) => settle(clear(down, options), passCodes(done));
 }
 
 /** @param {import('./store.js').Operation} operation @returns {Change} */

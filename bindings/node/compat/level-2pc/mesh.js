@@ -38,8 +38,8 @@ class Mesh {
    * @type {WeakMap<object, number>}
    */
   #seen = new WeakMap();
-  /** The peers that `addPeer` added after the start. @type {WeakSet<Dialer>} */
-  #added = new WeakSet();
+  /** When `addPeer` added each peer after the start. @type {WeakMap<Dialer, number>} */
+  #added = new WeakMap();
   #settings;
   #changed;
   #emit;
@@ -77,7 +77,7 @@ class Mesh {
     const dialer = this.#dialers.get(address) ?? this.#startDialer(address, peer);
     dialer.promote(peer);
     this.own.peers.push(address);
-    if (this.#isStarted) this.#added.add(dialer);
+    if (this.#isStarted) this.#added.set(dialer, performance.now());
     else this.own.listed.push(address);
     this.#update();
   }
@@ -117,10 +117,11 @@ class Mesh {
     let isMeeting = false;
     for (const dialer of this.#dialers.values()) {
       const cluster = dialer.status?.cluster;
-      const isNew = cluster
-        ? cluster !== this.own.cluster
-        : !dialer.wasTried && this.#added.has(dialer);
-      if (isNew && this.#isRecent(dialer)) isMeeting = true;
+      if (cluster && cluster !== this.own.cluster && this.#isRecent(dialer)) isMeeting = true;
+      // A peer that responds without a cluster is still starting, and may bring keys of its own.
+      const isStarting = !cluster && (dialer.status || !dialer.wasTried);
+      if (isStarting && performance.now() - Number(this.#added.get(dialer)) < GRACE)
+        isMeeting = true;
     }
     return isMeeting;
   }

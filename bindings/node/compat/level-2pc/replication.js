@@ -24,8 +24,10 @@ class Replication {
   #isReady = false;
   /** Set while the database is open. @type {Run | undefined} */
   #run;
-  /** Resolves when no earlier node uses the database. @type {Promise<unknown>} */
+  /** Resolves when all earlier nodes have closed. @type {Promise<unknown>} */
   #stopped;
+  /** Resolves when no earlier node uses the database. @type {Promise<unknown> | undefined} */
+  #released;
   /** The last failure that was reported. @type {Error | undefined} */
   #problem;
 
@@ -37,7 +39,7 @@ class Replication {
   constructor(settings, emitter, earlier) {
     this.#settings = settings;
     this.#emitter = emitter;
-    this.#stopped = earlier ?? Promise.resolve();
+    this.#stopped = this.#released = earlier ?? Promise.resolve();
     this.mesh = new Mesh(settings, this.#changed, (event, ...args) => this.#emit(event, ...args));
     const gate = {
       forWrites: () => (this.#isReady ? this.#serving() : undefined),
@@ -92,6 +94,8 @@ class Replication {
     // Start after the constructor's tick, in which the program may still add peers.
     const ended = earlier.then(() => new Promise(setImmediate)).then(() => membership.run());
     const stop = () => {
+      // Once a session serves, only its follower uses the database.
+      this.#released = membership.session?.isServing ? membership.session.following : ended;
       life.abort(closed());
       this.#changed.notify();
       if (directory.root) markClosing(directory.root, ended);
@@ -101,13 +105,17 @@ class Replication {
   }
 
   /**
-   * Closes the node when the database closes, because the program may then delete the directory.
+   * Closes the database and the node. The database closes first if it can, because programs reopen
+   * it without waiting. The result waits for the node, because they may then delete the directory.
+   * @param {() => Promise<void>} closeStore
    */
-  async onClose() {
+  async onClose(closeStore) {
     const canEnd = () => this.#calls.isIdle || this.isClosed || !this.#isReady || !this.#serving();
     await this.#changed.until(canEnd);
     this.#calls.endAll(failure('RING_CLOSED', 'the database has closed'), true);
-    await this.#stop();
+    const stopped = this.#stop();
+    await this.#released;
+    await closeStore().finally(() => stopped);
   }
 
   /** @returns {Promise<unknown>} */

@@ -29,6 +29,8 @@ class Session {
   busy = 0;
   /** Why `start` cannot complete: a key breaks a limit. @type {Error | undefined} */
   refusal;
+  /** Resolves when the follower has stopped. @type {Promise<void> | undefined} */
+  following;
   #context;
   #partition;
   /**
@@ -38,8 +40,6 @@ class Session {
   #head;
   #follower;
   #life;
-  /** @type {Promise<void> | undefined} */
-  #following;
 
   /**
    * @param {import('../../index.js').RingNode} node
@@ -71,7 +71,7 @@ class Session {
     }
     await this.#retry(() => this.#addOwnKeys());
     if (member) await this.#retry(() => markStarted(node, member.name, member.initial, signal));
-    this.#following = this.#follower.run(signal);
+    this.following = this.#follower.run(signal);
     for (let seen = -1; ;) {
       await this.#context.changed.until(() => this.#follower.applied > seen, signal);
       seen = this.#follower.applied;
@@ -122,7 +122,7 @@ class Session {
     this.isServing = false;
     this.#life.abort(failure('RING_CLOSED', 'the node has closed'));
     this.#context.changed.notify();
-    await Promise.all([this.#following, this.node.close({ timeout: 1000 })]);
+    await Promise.all([this.following, this.node.close({ timeout: 1000 })]);
   }
 
   async #addOwnKeys() {

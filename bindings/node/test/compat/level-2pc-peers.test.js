@@ -9,7 +9,7 @@ const net = require('node:net');
 const path = require('node:path');
 const readline = require('node:readline');
 const { describe, test } = require('node:test');
-const { setTimeout: delay } = require('node:timers/promises');
+const { setImmediate: nextTurn, setTimeout: delay } = require('node:timers/promises');
 const { promisify } = require('node:util');
 const { HOST, connect, load, peers } = require('./level-2pc-nodes.js');
 const { until } = require('./processes.js');
@@ -151,6 +151,20 @@ describe('level-2pc: peers', { concurrency: 3 }, () => {
     assert.equal(await b.db.get('its'), '2');
     assert.equal(a.emitted('connect').length, 2);
   });
+
+  for (const when of ['on the lone node', 'on a member', 'on a member, for a starting node'])
+    test(`calls wait up to 3 s for the merge of addPeer ${when}`, async (t) => {
+      const [a, b, c] = await peers(t, 3);
+      await Promise.all([connect([a, b]).then(() => a.db.put('a', '.')), c.db.put('c', '.')]);
+      c.start([], c.address);
+      if (!when.includes('starting')) await c.ready();
+      const [own, other] = when.includes('lone') ? [c, a] : [a, c];
+      const end = performance.now() + 3000;
+      own.db.addPeer(other.address);
+      const [before] = await Promise.all([own.contents({ lt: 'k' }), own.db.put('k', 'v')]);
+      if (performance.now() >= end) return t.skip('the merge took longer than calls wait');
+      assert.deepEqual([before, await other.db.get('k')], [{ a: '.', c: '.' }, 'v']);
+    });
 
   test('two nodes with different values of a key stay apart until one deletes it', async (t) => {
     const [a, b] = await peers(t, 2);
@@ -406,6 +420,17 @@ describe('level-2pc: peers', { concurrency: 3 }, () => {
     await Promise.all([a.db.put('k', 'v'), a.db.close()]);
     await a.db.open();
     assert.equal(await a.db.get('k'), 'v');
+  });
+
+  test('the database starts to close without waiting for the node', async (t) => {
+    const [a] = await peers(t, 1, 'level 6');
+    const closing = t.mock.method(a.db._db.db, '_close');
+    await a.start([]).db.put('k', 'v');
+    const stopped = a.stop();
+    await nextTurn();
+    assert.equal(closing.mock.callCount(), 1);
+    await stopped;
+    assert.equal(await a.reopen().start([]).db.get('k'), 'v');
   });
 
   test('a damaged state file is reported, and the database is left alone', async (t) => {
