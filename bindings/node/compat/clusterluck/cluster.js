@@ -3,7 +3,7 @@
 
 const { EventEmitter } = require('node:events');
 const { settle } = require('../shared/callbacks.js');
-const { hostOf, startKernel } = require('./kernel.js');
+const { START, hostOf } = require('./kernel.js');
 
 /** @typedef {import('./gossip.js').GossipRing} GossipRing */
 /** @typedef {import('./kernel.js').NetKernel} NetKernel */
@@ -49,7 +49,7 @@ class ClusterNode extends EventEmitter {
   start(cookie, ringID, callback, options) {
     const host = hostOf(this.#kernel);
     this.#gossip.start(ringID);
-    startKernel(this.#kernel, { ring: options?.ring, cookie }, (error) => {
+    this.#kernel[START]({ ...options, cookie }, (error) => {
       if (!error) {
         this.emit('ready');
         callback?.();

@@ -23,23 +23,24 @@ const TRACK = Symbol('track');
 
 /** A named mailbox. Each message is an event with the arguments `data` and `from`. */
 class GenServer extends EventEmitter {
+  /** Subclasses use `_id`, `_kernel` and `_safeReply`, and may assign to them. @type {string} */
+  _id = randomUUID();
   #kernel;
   #host;
-  /** @type {string} */
-  #id = randomUUID();
-  #isStarted = false;
+  /** The name under which the server runs. @type {string | undefined} */
+  #name;
   #isPaused = false;
   #calls = 0;
 
   /** @param {NetKernel} kernel */
   constructor(kernel) {
     super();
-    this.#kernel = kernel;
+    this.#kernel = this._kernel = kernel;
     this.#host = hostOf(kernel);
   }
 
   id() {
-    return this.#id;
+    return this._id;
   }
 
   kernel() {
@@ -53,18 +54,17 @@ class GenServer extends EventEmitter {
 
   /** @param {string} [name] */
   start(name) {
-    const id = name ?? this.#id;
+    const id = name ?? this._id;
     this.#host.mail.add(id, this.#receive);
-    if (this.#isStarted) this.#host.mail.remove(this.#id);
-    this.#id = id;
-    this.#isStarted = true;
+    if (this.#name !== undefined) this.#host.mail.remove(this.#name);
+    this._id = this.#name = id;
     this.#isPaused = false;
     return this;
   }
 
   stop() {
-    if (this.#isStarted) this.#host.mail.remove(this.#id);
-    this.#isStarted = false;
+    if (this.#name !== undefined) this.#host.mail.remove(this.#name);
+    this.#name = undefined;
     announce(this, 'stop');
     return this;
   }
@@ -137,6 +137,12 @@ class GenServer extends EventEmitter {
   reply(from, data) {
     this.#host.mail.reply(from, data);
     return this;
+  }
+
+  /** Like `reply`, but returns false for a cast. @param {From} from @param {unknown} [data] */
+  _safeReply(from, data) {
+    if (from.tag) this.reply(from, data);
+    return Boolean(from.tag);
   }
 
   /**

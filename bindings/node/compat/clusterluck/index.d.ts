@@ -6,16 +6,18 @@ export interface CallError extends Error {
   code?: ErrorCode;
   /** Whether the call may have taken effect. */
   outcomeUnknown?: boolean;
-  /** For a malformed job, the names of the invalid fields. */
-  fails?: string[];
+  /** For a malformed job, what each invalid field must be. */
+  fails?: { [field: string]: string };
 }
 /** `result` is set only if `error` is null. */
 export type Callback<T = void> = (error: CallError | null, result: T) => void;
 
-/** Other clusterluck options are ignored, here and in the types below. */
+/** The migration guide lists the other options of clusterluck, here and in the types below. */
 export interface KernelOptions {
   /** Passed on to libring's `open`. */
   ring?: OpenOptions | undefined;
+  networkHost?: string | undefined;
+  networkPort?: number | undefined;
   [ignored: string]: unknown;
 }
 export interface StartOptions extends KernelOptions {
@@ -74,6 +76,10 @@ export class NetKernel extends EventEmitter<{ _ready: []; _stop: []; error: [Cal
   /** The node's port. If 0 was requested, it is the assigned port after `_ready`. */
   port(): number;
   isConnected(node: Node): boolean;
+  /** Always empty. */
+  sinks(): Map<string, Node>;
+  /** Does nothing. */
+  disconnect(node: Node, force?: boolean): this;
   start(options?: StartOptions): this;
   stop(): this;
 }
@@ -158,7 +164,10 @@ export interface Job {
  * `stop`. Times are in milliseconds.
  */
 export class GenServer extends EventEmitter {
+  protected _id: string;
+  protected _kernel: NetKernel;
   constructor(kernel: NetKernel, options?: object);
+  protected _safeReply(from: From, data?: unknown): boolean;
   on(event: string | symbol, listener: (data: any, from: From) => void): this;
   id(): string;
   kernel(): NetKernel;

@@ -26,6 +26,9 @@ const consts = {
  * @param {import('./index.js').KernelOptions} [options]
  */
 function createKernel(id, host, port, options) {
+  // As in clusterluck, these options replace only an argument that is given and empty.
+  if (host === null || host === '') host = options?.networkHost;
+  if (port === null) port = options?.networkPort;
   return new NetKernel(undefined, id, host, port, options);
 }
 
@@ -44,7 +47,8 @@ function createGossip(kernel, options) {
  * @param {import('./index.js').ClusterOptions} [options]
  */
 function createCluster(id, host, port, options) {
-  const kernel = createKernel(id, host, port, { ring: options?.ring ?? options?.kernelOpts?.ring });
+  const ring = options?.ring ?? options?.kernelOpts?.ring;
+  const kernel = createKernel(id, host, port, { ...options?.kernelOpts, ring });
   return new ClusterNode(kernel, createGossip(kernel, options?.gossipOpts));
 }
 

@@ -38,17 +38,15 @@ function parseJob(commands, job, command) {
     const name = typeof command === 'object' ? JSON.stringify(command) : String(command);
     return failure('RING_INVALID', `Malformed job; unrecognized command '${name}'`);
   }
-  const { id, holder, n, timeout } = /** @type {{ [field: string]: unknown }} */ (job);
-  const valid = {
-    id: typeof id === 'string',
-    holder: typeof holder === 'string',
-    n: typeof n === 'number' && n > 0,
-    timeout: typeof timeout === 'number' && timeout > 0,
-  };
-  const fails = fields.filter((field) => !valid[field]);
+  const fails = fields.flatMap((field) => {
+    const value = Reflect.get(job, field);
+    if (field === 'id' || field === 'holder')
+      return typeof value === 'string' ? [] : [[field, 'must be a string']];
+    return typeof value === 'number' && value > 0 ? [] : [[field, 'must be a positive number']];
+  });
   if (fails.length === 0) return job;
   const error = failure('RING_INVALID', `Malformed job for command '${command}'.`);
-  return Object.assign(error, { fails });
+  return Object.assign(error, { fails: Object.fromEntries(fails) });
 }
 
 module.exports = { LOCK_COMMANDS, SEMAPHORE_COMMANDS, parseJob };

@@ -11,6 +11,9 @@ const { refuse } = require('./omitted.js');
 /** @typedef {import('./index.js').StartOptions} StartOptions */
 /** @typedef {import('./node.js').Node} Node */
 
+/** The key of a method that only `ClusterNode` uses. */
+const START = Symbol('start');
+
 const kernelDefaults = () => ({ host: os.hostname(), port: 7022 });
 
 /** @type {WeakMap<NetKernel, Host>} */
@@ -29,19 +32,21 @@ function hostOf(kernel) {
 /** The network endpoint of a node. Events: `_ready`, `_stop` and `error`. */
 class NetKernel extends EventEmitter {
   #host;
+  #tls;
 
   /**
-   * @param {unknown} _ipc
+   * @param {unknown} ipc
    * @param {string} id
    * @param {string} [host]
    * @param {number} [port]
    * @param {KernelOptions} [options]
    */
-  constructor(_ipc, id, host, port, options) {
+  constructor(ipc, id, host, port, options) {
     super();
     if (typeof id !== 'string') throw failure('RING_INVALID', "a node's id must be a string");
     this.#host = new Host(id, host || undefined, port ?? kernelDefaults().port, options?.ring);
     this.#host.on('halt', (error) => process.nextTick(() => this.emit('error', error)));
+    this.#tls = options?.tls || Object(ipc).config?.tls;
     hosts.set(this, this.#host);
   }
 
@@ -69,9 +74,18 @@ class NetKernel extends EventEmitter {
     return members.some(({ id, connected }) => id === peer?.member && connected);
   }
 
+  /** libring owns the connections, so a program has none to close before `stop`. */
+  sinks() {
+    return new Map();
+  }
+
+  disconnect() {
+    return this;
+  }
+
   /** @param {StartOptions} [options] */
   start(options) {
-    startKernel(this, options, (error) => {
+    this[START](options, (error) => {
       if (error && !this.#host.isStopped) this.emit('error', error);
     });
     return this;
@@ -81,30 +95,30 @@ class NetKernel extends EventEmitter {
     settle(this.#host.stop(), () => this.emit('_stop'));
     return this;
   }
+
+  /**
+   * @param {StartOptions | undefined} options
+   * @param {(error: Error | null) => void} callback
+   */
+  [START](options, callback) {
+    settle(this.#host.start(options?.cookie || undefined, options?.ring), (error) => {
+      if (!error) this.emit('_ready');
+      callback(error);
+    });
+    if (this.#tls || options?.tls)
+      this.#host.warn('the option tls is ignored: use a cookie or ring.keys to encrypt traffic');
+  }
 }
 
-refuse(NetKernel, 'connect disconnect', 'gossip.meet or gossip.remove');
-refuse(NetKernel, 'connection sinks sources ipc ping', 'kernel.isConnected or gossip.ring()');
+refuse(NetKernel, 'connect', 'gossip.meet');
+refuse(NetKernel, 'connection sources ipc ping', 'kernel.isConnected or gossip.ring()');
 refuse(
   NetKernel,
   'call callSingleton multicall multicallSingleton cast abcast reply',
   'the calls of a GenServer',
 );
 
-/**
- * @param {NetKernel} kernel
- * @param {StartOptions | undefined} options
- * @param {(error: Error | null) => void} callback
- */
-function startKernel(kernel, options, callback) {
-  const host = hostOf(kernel);
-  settle(host.start(options?.cookie || undefined, options?.ring), (error) => {
-    if (!error) kernel.emit('_ready');
-    callback(error);
-  });
-}
-
 exports.NetKernel = NetKernel;
+exports.START = START;
 exports.hostOf = hostOf;
 exports.kernelDefaults = kernelDefaults;
-exports.startKernel = startKernel;

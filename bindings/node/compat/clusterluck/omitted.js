@@ -31,7 +31,15 @@ function refuse({ name, prototype }, methods, replacement) {
 
 /** A placeholder for an argument of `GossipRing`, which ignores it. */
 class CHash {
+  #inserts = 0;
+
   insert() {
+    // The first node is the program's own. Further nodes would be members of its ring.
+    if (++this.#inserts === 2)
+      process.emitWarning(
+        "clusterluck: a CHash's nodes are ignored: use gossip.meet",
+        'RingWarning',
+      );
     return this;
   }
 }

@@ -119,6 +119,9 @@ class HoldServer extends GenServer {
     const parsed = parseJob(this.#commands, job, command);
     const done = parsed instanceof Error ? Promise.reject(parsed) : work(this.#host.holds);
     this[TRACK](done, callback, command);
+    // clusterluck emitted each job on the node that owned the key. Here no node has that role.
+    if (parsed === job && this.listenerCount(command) > 0)
+      process.nextTick(() => this.emit(command, job, { tag: null, node: this.#host.self }));
     return this;
   }
 
@@ -273,6 +276,9 @@ class DLMServer extends HoldServer {
     super('dlm', kernel, options);
     this.#gossip = gossip;
     this.#rfactor = options?.rfactor ?? 3;
+    // 0.51 is clusterluck's default.
+    for (const name of ['rquorum', 'wquorum'].filter((name) => (options?.[name] ?? 0.51) !== 0.51))
+      hostOf(kernel).warn(`the option ${name} is ignored: a lock always needs a majority`);
   }
 
   /**

@@ -51,7 +51,7 @@ describe('jobs', () => {
       const error = type.parseJob({ id: 1, n: 0, timeout: -1 }, command);
       assert.ok(error instanceof Error);
       assert.deepEqual(
-        [error.message, error.fails],
+        [error.message, Object.keys(error.fails ?? {})],
         [`Malformed job for command '${command}'.`, fails],
       );
     }
@@ -157,15 +157,33 @@ describe('semaphores and locks', { concurrency: 4 }, () => {
 
   test('bad input gets an error, and closeAsync on a missing semaphore is logged', async (t) => {
     const a = await start(t, 'a');
-    await assert.rejects(a.create('jobs', 0), { code: 'RING_INVALID', fails: ['n'] });
+    const positive = 'must be a positive number';
+    await assert.rejects(a.create('jobs', 0), { code: 'RING_INVALID', fails: { n: positive } });
     await assert.rejects(a.create('jobs', 1.5), { code: 'RING_INVALID' });
-    await assert.rejects(a.post('jobs', 'me', 0, 0), { fails: ['timeout'] });
-    await assert.rejects(a.wlock('door', 'me', 0, NaN), { fails: ['timeout'] });
+    await assert.rejects(a.post('jobs', 'me', 0, 0), { fails: { timeout: positive } });
+    await assert.rejects(a.wlock('door', 'me', 0, NaN), { fails: { timeout: positive } });
     a.dsm.closeAsync('jobs', 'me');
     assert.match(
       await until('the warning', () => a.warnings[0]),
       /close failed: .* does not exist/,
     );
+  });
+
+  test('a server emits the valid jobs of its own calls', async (t) => {
+    const a = await start(t, 'a');
+    /** @type {unknown[]} */
+    const seen = [];
+    for (const event of ['create', 'close'])
+      a.dsm.on(event, (...args) => seen.push([event, ...args]));
+    a.dlm.on('wlock', (...args) => seen.push(['wlock', ...args]));
+    await assert.rejects(a.create('jobs', 0));
+    await Promise.all([a.create('jobs', 1), a.close('jobs', 'me'), a.wlock('door', 'me', 0, 500)]);
+    const from = { tag: null, node: a.self };
+    assert.deepEqual(seen, [
+      ['create', { id: 'jobs', n: 1 }, from],
+      ['close', { id: 'jobs', holder: 'me' }, from],
+      ['wlock', { id: 'door', holder: 'me', timeout: 500 }, from],
+    ]);
   });
 
   test('ids and holders may be any strings, and are scoped by server name', async (t) => {

@@ -37,6 +37,36 @@ describe('values', () => {
     assert.deepEqual([cl.consts.gossipOpts.rfactor, cl.consts.gossipOpts.pfactor], [3, 2]);
   });
 
+  test('networkHost and networkPort replace empty arguments', () => {
+    const kernelOpts = { networkHost: 'there', networkPort: 2 };
+    /** @type {(host: any, port: any) => cl.Node} */
+    const self = (host, port) => cl.createCluster('a', host, port, { kernelOpts }).kernel().self();
+    assert.deepEqual(self(null, null), new cl.Node('a', 'there', 2));
+    assert.deepEqual(self('here', 1), new cl.Node('a', 'here', 1));
+  });
+
+  test('an ignored option that protects data or membership is reported once', async () => {
+    const program = `
+      const cl = require('libring/clusterluck');
+      process.on('warning', ({ message }) => console.log(message.split(' ignored')[0]));
+      const [host, tls] = ['127.0.0.1', {}];
+      const nodes = [
+        cl.createCluster('a', host, 0, { kernelOpts: { tls } }).start('', 'r', null, { tls }),
+        cl.createCluster('b', host, 0).start('', 'r', null, { tls }),
+        new cl.NetKernel({ config: { tls } }, 'c', host, 0).start(),
+        cl.createCluster('d', host, 0, { kernelOpts: { tls: null, retry: 1 } }).start(),
+      ];
+      cl.createDLM(nodes[3], { rquorum: 0.51, wquorum: 1 });
+      const chash = new cl.CHash();
+      for (const id of 'abc') chash.insert(new cl.Node(id, host, 1));
+      for (const node of nodes) node.stop();`;
+    assert.deepEqual((await runNode('-e', program)).stdout.trim().split('\n'), [
+      ...[...'abc'].map((id) => `clusterluck node ${id}: the option tls is`),
+      'clusterluck node d: the option wquorum is',
+      "clusterluck: a CHash's nodes are",
+    ]);
+  });
+
   test('import gives every export by name and as the default', async () => {
     const { default: whole, ...named } = await import('../../compat/clusterluck/index.mjs');
     assert.equal(whole, cl);
@@ -141,6 +171,7 @@ describe('rings', { concurrency: 4 }, () => {
     assert.deepEqual(await b.read('jobs'), { n: 2, active: 0 });
     await once(gossip.stop(), 'stop');
     await formed(b);
+    assert.deepEqual([kernel.sinks(), kernel.disconnect(b.self, true)], [new Map(), kernel]);
     const other = cl.createKernel('c', 'here', 1);
     assert.equal(cl.createGossip(other, { interval: 1 }).kernel(), other);
   });
@@ -208,6 +239,23 @@ describe('GenServer', { concurrency: 3 }, () => {
     assert.equal(first.stop(), first);
     assert.equal(second.start('__proto__'), second);
     assert.deepEqual(events, ['pause', 'resume', 'stop']);
+  });
+
+  test('a subclass has _id, _kernel and _safeReply', async (t) => {
+    class Echo extends cl.GenServer {
+      /** @param {cl.NetKernel} kernel */
+      constructor(kernel) {
+        super(kernel);
+        this.on('echo', (data, from) => this.emit('replied', this._safeReply(from, data)));
+      }
+
+      address() {
+        return { id: this._id, node: this._kernel.self() };
+      }
+    }
+    const server = new Echo((await start(t, 'a')).kernel).start('echo');
+    assert.equal(await outcome((done) => server.call(server.address(), 'echo', 1, done)), 1);
+    assert.deepEqual(await once(server.cast(server.address(), 'echo'), 'replied'), [false]);
   });
 
   test('calls and casts carry JSON and Buffers in order, here and on other nodes', async (t) => {
