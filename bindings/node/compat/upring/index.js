@@ -46,6 +46,9 @@ class Instance extends EventEmitter {
     super();
     const options = given ?? {};
     this.log = options.logger?.child({}) ?? createLogger(options.logLevel ?? 'info');
+    for (const [name, replacement] of Object.entries(IGNORED))
+      if (options.hashring?.[name])
+        this.log.warn(`hashring.${name} is ignored: use ${replacement}`);
     this.#isClient = Boolean(options.hashring?.client ?? options.client);
     this.#meta = JSON.stringify(options.hashring?.meta ?? {});
     const member = (this.#member = this.#createMember(options));
@@ -333,6 +336,12 @@ class Instance extends EventEmitter {
 
 /** The maximum number of cached `peerConn` objects. They hold no socket. */
 const CONNECTIONS_MAX = 4096;
+/** The options of `hashring` that must not be ignored silently, each with its replacement. */
+const IGNORED = {
+  hashFunc: 'numbers as keys, which are taken as hashes',
+  local: 'host, port and hashring.meta',
+  http: 'peers() and join()',
+};
 
 function closedError() {
   return failure('RING_CLOSED', 'the node is closed');

@@ -127,6 +127,16 @@ describe('upring', { concurrency: 4 }, () => {
     assert.equal((await logged)[0].message, 'in a handler');
   });
 
+  test('an ignored option that affects owners or addresses is logged', (t) => {
+    const child = { ...create(t).log, warn: t.mock.fn() };
+    const hashring = { hashFunc: () => 0, local: { host: 'a:1' }, http: 3000, replicaPoints: 10 };
+    create(t, { logger: { child: () => child }, hashring });
+    assert.deepEqual(
+      child.warn.mock.calls.map((call) => String(call.arguments).split(' ')[0]),
+      ['hashring.hashFunc', 'hashring.local', 'hashring.http'],
+    );
+  });
+
   test('close emits once, is safe to repeat or call early, and fails later calls', async (t) => {
     const [node, early] = [await boot(t), create(t).on('up', () => assert.fail('up'))];
     const waiting = early.requestp({ key: 'k' }).catch(({ code }) => code);
