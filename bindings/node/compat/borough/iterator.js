@@ -2,7 +2,7 @@
 'use strict';
 // An iterator over a partition, with the LevelDOWN interface.
 
-const { failure, settle, toError } = require('../shared/callbacks.js');
+const { failure, settle } = require('../shared/callbacks.js');
 const { decodeValue, encodeKey } = require('./values.js');
 
 /** @typedef {import('../../index.js').Item} Item */
@@ -50,25 +50,19 @@ class Iterator {
       return this;
     }
     this.#isReading = true;
-    const finish = (/** @type {Parameters<NextCallback>} */ ...args) => {
+    settle(this.#next(), (error, entry) => {
       this.#isReading = false;
-      callback(...args);
-    };
-    this.#next().then(
-      (entry) => process.nextTick(() => (entry ? finish(null, ...entry) : finish())),
-      (thrown) => process.nextTick(finish, toError(thrown)),
-    );
+      if (error) callback(error);
+      else if (entry) callback(null, ...entry);
+      else callback();
+    });
     return this;
   }
 
   /** @param {(error: Error | null) => void} [callback] */
   end(callback = () => {}) {
     this.#isEnded = true;
-    settle(this.#close(), (error) => callback(error));
-  }
-
-  async #close() {
-    await this.#scan?.return();
+    settle(Promise.resolve(this.#scan?.return()), (error) => callback(error));
   }
 
   /** @returns {Promise<[string | undefined, unknown] | undefined>} */
@@ -78,7 +72,7 @@ class Iterator {
     const { reverse, keys, values } = this.#options;
     if (reverse) this.#to = item.key;
     else this.#from = after(item.key);
-    if (--this.#left === 0) await this.#close();
+    if (--this.#left === 0) await this.#scan?.return();
     const key = keys === false ? undefined : item.key.toString();
     return [key, values === false ? undefined : decodeValue(item.value)];
   }

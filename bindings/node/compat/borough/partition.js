@@ -34,73 +34,53 @@ function createPartition(name, store) {
     close: nothing,
     /** @type {(key: unknown, ...rest: unknown[]) => void} */
     get(key, ...rest) {
-      const callback = callbackOf('get', rest);
-      settle(get(store, key), callback);
+      run('get', rest, async () => {
+        const encodedKey = encodeKey(key);
+        const found = await store.read((partition) => partition.get(encodedKey));
+        if (found) return decodeValue(found.value);
+        const error = failure('RING_NOT_FOUND', 'Key not found in database');
+        throw Object.assign(error, { notFound: true, status: 404 });
+      });
     },
     /** @type {(key: unknown, value: unknown, ...rest: unknown[]) => void} */
     put(key, value, ...rest) {
-      acknowledge(callbackOf('put', rest), () => {
+      run('put', rest, async () => {
         const [encodedKey, encoded] = [encodeKey(key), encodeValue(value)];
-        return store.write((partition) => partition.put(encodedKey, encoded));
+        await store.write((partition) => partition.put(encodedKey, encoded));
       });
     },
     /** @type {(key: unknown, ...rest: unknown[]) => void} */
     del(key, ...rest) {
-      acknowledge(callbackOf('del', rest), () => {
+      run('del', rest, async () => {
         const encodedKey = encodeKey(key);
-        return store.write((partition) => partition.delete(encodedKey));
+        await store.write((partition) => partition.delete(encodedKey));
       });
     },
-    /** @type {(...args: unknown[]) => ChainedBatch | undefined} */
+    /** @type {(...args: unknown[]) => ChainedBatch | void} */
     batch(...args) {
       if (args.length === 0) return new ChainedBatch(store);
-      const [operations] = args;
-      acknowledge(callbackOf('batch', args), () => {
-        if (Array.isArray(operations)) return commit(store, Array.from(operations, toChange));
+      run('batch', args, async () => {
+        if (Array.isArray(args[0])) return commit(store, Array.from(args[0], toChange));
         throw failure('RING_INVALID', 'batch(array) requires an array argument');
       });
-      return undefined;
     },
     /** @param {import('./types.js').IteratorOptions | null} [options] */
     iterator: (options) => new Iterator(store.read, { ...options }),
     /** @type {(from: unknown, to: unknown, ...rest: unknown[]) => void} */
     approximateSize(from, to, ...rest) {
-      const callback = callbackOf('approximateSize', rest);
-      settle(sizeOf(store, from, to), callback);
+      run('approximateSize', rest, async () => {
+        const range = { from: encodeKey(from), to: encodeKey(to) };
+        return store.read(async (partition) => {
+          let bytes = 0;
+          for await (const item of partition.scan(range))
+            bytes += item.key.length + item.value.length;
+          return bytes;
+        });
+      });
     },
     /** @type {(...args: unknown[]) => void} */
-    info(...args) {
-      const callback = callbackOf('info', args);
-      settle(store.info(), callback);
-    },
+    info: (...args) => run('info', args, () => store.info()),
   };
-}
-
-/**
- * @param {Store} store
- * @param {unknown} key
- */
-async function get(store, key) {
-  const encodedKey = encodeKey(key);
-  const found = await store.read((partition) => partition.get(encodedKey));
-  if (found) return decodeValue(found.value);
-  const error = failure('RING_NOT_FOUND', 'Key not found in database');
-  throw Object.assign(error, { notFound: true, status: 404 });
-}
-
-/**
- * @param {Store} store
- * @param {unknown} from
- * @param {unknown} to
- * @returns {Promise<number>} the total bytes of the keys and values in [`from`, `to`)
- */
-async function sizeOf(store, from, to) {
-  const range = { from: encodeKey(from), to: encodeKey(to) };
-  return store.read(async (partition) => {
-    let bytes = 0;
-    for await (const { key, value } of partition.scan(range)) bytes += key.length + value.length;
-    return bytes;
-  });
 }
 
 /**
@@ -156,9 +136,9 @@ class ChainedBatch {
 
   /** @param {unknown[]} args */
   write(...args) {
-    const [changes, callback] = [this.#open(), callbackOf('write', args)];
+    const changes = this.#open();
+    run('write', args, () => commit(this.#store, changes));
     this.#changes = undefined;
-    acknowledge(callback, () => commit(this.#store, changes));
   }
 
   #open() {
@@ -168,16 +148,17 @@ class ChainedBatch {
 }
 
 /**
- * Runs a write and calls back without a result.
- * @param {Callback} callback
- * @param {() => Promise<unknown>} write
+ * Runs a call, and passes its outcome to its callback. As in LevelDOWN, a write's callback gets
+ * only one argument.
+ * @param {string} call
+ * @param {unknown[]} args
+ * @param {() => Promise<unknown>} work
  */
-function acknowledge(callback, write) {
-  try {
-    settle(write(), (error) => callback(error));
-  } catch (error) {
-    process.nextTick(callback, error);
-  }
+function run(call, args, work) {
+  const callback = callbackOf(call, args);
+  settle(work(), (error, result) =>
+    result === undefined ? callback(error) : callback(error, result),
+  );
 }
 
 /**

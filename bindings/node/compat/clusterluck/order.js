@@ -36,7 +36,8 @@ class Order {
    * @returns {Promise<void> | undefined} undefined: the call may start at once
    */
   enter(place) {
-    const lane = this.#lanes.get(place.name) ?? this.#addLane(place);
+    let lane = this.#lanes.get(place.name);
+    if (!lane) this.#lanes.set(place.name, (lane = { kind: '', holders: new Set(), queue: [] }));
     if (lane.queue.length === 0 && fits(lane, place)) return void occupy(lane, place);
     if (this.#queued >= QUEUED_MAX) throw overloaded();
     this.#queued++;
@@ -53,14 +54,6 @@ class Order {
       this.#queued--;
     }
     if (lane.holders.size === 0 && this.#lanes.size > LANES_KEPT) this.#lanes.delete(name);
-  }
-
-  /** @param {Place} place */
-  #addLane({ name, kind }) {
-    /** @type {Lane} */
-    const lane = { kind, holders: new Set(), queue: [] };
-    this.#lanes.set(name, lane);
-    return lane;
   }
 }
 

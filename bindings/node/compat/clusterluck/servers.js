@@ -24,7 +24,6 @@ const serverDefaults = () => ({ minWaitTimeout: 10, maxWaitTimeout: 100, disk: f
 /** Keys of methods that both kinds of server use and that are hidden from programs. */
 const RUN = Symbol('run');
 const LIMITS = Symbol('limits');
-const NAME = Symbol('name');
 
 /** The base class of `DSMServer` and `DLMServer`. */
 class HoldServer extends GenServer {
@@ -111,23 +110,21 @@ class HoldServer extends GenServer {
    * Checks the arguments of an operation (`job`), and runs the operation.
    * @template T
    * @param {string} command
-   * @param {object} job
+   * @param {{ id: string, [field: string]: unknown }} job
    * @param {Callback<T> | undefined} callback
-   * @param {(holds: Holds) => Promise<T>} work
+   * @param {(holds: Holds, name: string) => Promise<T>} work gets the native name of `job.id`
    */
   [RUN](command, job, callback, work) {
     const parsed = parseJob(this.#commands, job, command);
-    const done = parsed instanceof Error ? Promise.reject(parsed) : work(this.#host.holds);
+    const done =
+      parsed instanceof Error
+        ? Promise.reject(parsed)
+        : work(this.#host.holds, this.#names(job.id));
     this[TRACK](done, callback, command);
     // clusterluck emitted each job on the node that owned the key. Here no node has that role.
     if (parsed === job && this.listenerCount(command) > 0)
       process.nextTick(() => this.emit(command, job, { tag: null, node: this.#host.self }));
     return this;
-  }
-
-  /** @param {string} id */
-  [NAME](id) {
-    return this.#names(id);
   }
 
   /**
@@ -177,9 +174,9 @@ class DSMServer extends HoldServer {
    * @param {number} [reqTimeout]
    */
   create(id, n, callback, reqTimeout) {
-    return this[RUN]('create', { id, n }, callback, async (holds) => {
+    return this[RUN]('create', { id, n }, callback, async (holds, name) => {
       try {
-        await holds.create(this[NAME](id), n, toTimeout(reqTimeout));
+        await holds.create(name, n, toTimeout(reqTimeout));
       } catch (error) {
         const { permits } = Object(error);
         if (permits === undefined) throw error;
@@ -195,8 +192,8 @@ class DSMServer extends HoldServer {
    * @param {number} [reqTimeout]
    */
   read(id, callback, reqTimeout) {
-    return this[RUN]('read', { id }, callback, async (holds) => {
-      const found = await holds.read(this[NAME](id), toTimeout(reqTimeout));
+    return this[RUN]('read', { id }, callback, async (holds, name) => {
+      const found = await holds.read(name, toTimeout(reqTimeout));
       if (!found) throw missing(id);
       return found;
     });
@@ -208,8 +205,8 @@ class DSMServer extends HoldServer {
    * @param {number} [reqTimeout]
    */
   destroy(id, callback, reqTimeout) {
-    return this[RUN]('destroy', { id }, callback, (holds) =>
-      holds.destroy(this[NAME](id), toTimeout(reqTimeout)),
+    return this[RUN]('destroy', { id }, callback, (holds, name) =>
+      holds.destroy(name, toTimeout(reqTimeout)),
     );
   }
 
@@ -222,10 +219,10 @@ class DSMServer extends HoldServer {
    * @param {number} [retries]
    */
   post(id, holder, timeout, callback, reqTimeout, retries) {
-    return this[RUN]('post', { id, holder, timeout }, callback, async (holds) => {
+    return this[RUN]('post', { id, holder, timeout }, callback, async (holds, name) => {
       const limits = this[LIMITS](timeout, reqTimeout, retries);
       try {
-        if (await holds.acquire(this.#hold(id, holder), limits)) return;
+        if (await holds.acquire({ name, holder: holderOf(PERMIT, holder) }, limits)) return;
       } catch (error) {
         throw codeOf(error) === 'RING_NOT_FOUND' ? missing(id, error) : error;
       }
@@ -240,8 +237,9 @@ class DSMServer extends HoldServer {
    * @param {number} [reqTimeout]
    */
   close(id, holder, callback, reqTimeout) {
-    return this[RUN]('close', { id, holder }, callback, async (holds) => {
-      if (!(await holds.release(this.#hold(id, holder), toTimeout(reqTimeout)))) throw missing(id);
+    return this[RUN]('close', { id, holder }, callback, async (holds, name) => {
+      const hold = { name, holder: holderOf(PERMIT, holder) };
+      if (!(await holds.release(hold, toTimeout(reqTimeout)))) throw missing(id);
     });
   }
 
@@ -251,14 +249,6 @@ class DSMServer extends HoldServer {
    */
   closeAsync(id, holder) {
     return this.close(id, holder);
-  }
-
-  /**
-   * @param {string} id
-   * @param {string} holder
-   */
-  #hold(id, holder) {
-    return { name: this[NAME](id), holder: holderOf(PERMIT, holder) };
   }
 }
 
@@ -332,9 +322,9 @@ class DLMServer extends HoldServer {
    * @param {LockArguments} args
    */
   #lock(command, mode, [id, holder, timeout, callback, reqTimeout, retries]) {
-    return this[RUN](command, { id, holder, timeout }, callback, async (holds) => {
+    return this[RUN](command, { id, holder, timeout }, callback, async (holds, name) => {
       const limits = this[LIMITS](timeout, reqTimeout, retries);
-      if (!(await holds.acquire(this.#hold(id, mode, holder), limits)))
+      if (!(await holds.acquire({ name, holder: holderOf(mode, holder) }, limits)))
         throw failure('RING_TAKEN', `Failed to acquire ${command}, retry count exhausted.`);
       return this.#gossip.range(id, this.#rfactor);
     });
@@ -346,18 +336,9 @@ class DLMServer extends HoldServer {
    * @param {UnlockArguments} args
    */
   #unlock(command, mode, [id, holder, callback, reqTimeout]) {
-    return this[RUN](command, { id, holder }, callback, async (holds) => {
-      await holds.release(this.#hold(id, mode, holder), toTimeout(reqTimeout));
+    return this[RUN](command, { id, holder }, callback, async (holds, name) => {
+      await holds.release({ name, holder: holderOf(mode, holder) }, toTimeout(reqTimeout));
     });
-  }
-
-  /**
-   * @param {string} id
-   * @param {string} mode
-   * @param {string} holder
-   */
-  #hold(id, mode, holder) {
-    return { name: this[NAME](id), holder: holderOf(mode, holder) };
   }
 }
 

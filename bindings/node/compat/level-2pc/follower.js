@@ -8,6 +8,7 @@
 const { failure, toError } = require('../shared/callbacks.js');
 const { pause } = require('./condition.js');
 const { DATA, HEAD } = require('./partition.js');
+const { chunks } = require('./store.js');
 
 /** @typedef {import('./store.js').Change} Change */
 
@@ -88,20 +89,13 @@ class Follower {
   async #repair(signal) {
     const { store } = this.#context;
     const scan = this.#partition.scan({ prefix: DATA, signal });
-    /** @type {Change[]} */
-    let changes = [];
-    let bytes = 0;
-    const flush = async () => {
+    const all = differences(scan, store.entries());
+    for await (const changes of chunks(all, REPAIR_CHANGES, REPAIR_BYTES)) {
+      signal.throwIfAborted();
       await this.#write(changes);
       store.announce(changes);
-      [changes, bytes] = [[], 0];
-    };
-    for await (const change of differences(scan, store.entries())) {
-      signal.throwIfAborted();
-      bytes += change.value?.length ?? 0;
-      if (changes.push(change) >= REPAIR_CHANGES || bytes >= REPAIR_BYTES) await flush();
     }
-    await flush();
+    this.error = undefined;
     return Number(scan.revision);
   }
 

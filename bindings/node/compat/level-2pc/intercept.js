@@ -8,7 +8,7 @@
 const { promisify } = require('node:util');
 const { failure, settle, toError } = require('../shared/callbacks.js');
 const { keepCodes, passCodes } = require('./codes.js');
-const { Store, bytesOf, read } = require('./store.js');
+const { Store, bytesOf, chunks, read } = require('./store.js');
 
 /** @typedef {import('./store.js').Change} Change */
 /** @typedef {import('./store.js').Codec} Codec */
@@ -171,15 +171,10 @@ function genericChainedBatch(down) {
 /** @param {Down} down @param {object} range */
 async function clear(down, range) {
   const options = { ...range, keys: true, values: false, keyAsBuffer: true };
-  /** @type {import('./store.js').Operation[]} */
-  const deletes = [];
-  const flush = () =>
-    new Promise((resolve, reject) =>
-      down._batch(deletes.splice(0), {}, (error) => (error ? reject(error) : resolve(undefined))),
-    );
-  for await (const { key } of read(down._iterator(options)))
-    if (deletes.push({ type: 'del', key }) === CLEAR_KEYS) await flush();
-  if (deletes.length > 0) await flush();
+  for await (const chunk of chunks(read(down._iterator(options)), CLEAR_KEYS, Infinity)) {
+    const deletes = chunk.map(({ key }) => ({ type: 'del', key }));
+    await promisify(down._batch)(deletes, {});
+  }
 }
 
 /**

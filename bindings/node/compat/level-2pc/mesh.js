@@ -135,34 +135,25 @@ class Mesh {
   }
 
   /**
-   * The transport of one native node.
+   * The transport of one native node. To connect to a member it waits for a link to that member, so
+   * that the program's backoff applies, and then dials the link's address.
    * @param {AbortSignal} life aborts the connection attempts, which would delay the node's close
    * @returns {Transport}
    */
   transport(life) {
-    return new Transport((name, { signal }) => this.#connect(name, signal, life));
-  }
-
-  /**
-   * Connects the native node to a member. It waits for a link to that member, so that the program's
-   * backoff applies, and then dials the link's address.
-   * @param {string} name
-   * @param {AbortSignal} signal
-   * @param {AbortSignal} life
-   * @returns {Promise<Duplex>}
-   */
-  async #connect(name, signal, life) {
-    if (!this.#sought.has(name) && this.#sought.size < ADDRESSES_MAX) {
-      this.#sought.add(name);
-      this.#update();
-    }
-    const find = () => {
-      life.throwIfAborted();
-      return this.#routes().find(({ status }) => status?.name === name);
-    };
-    const wire = this.#dial((await this.#changed.until(find, signal)).peer);
-    wire.write(`${NODE}\n`);
-    return wire;
+    return new Transport(async (name, { signal }) => {
+      if (!this.#sought.has(name) && this.#sought.size < ADDRESSES_MAX) {
+        this.#sought.add(name);
+        this.#update();
+      }
+      const find = () => {
+        life.throwIfAborted();
+        return this.#routes().find(({ status }) => status?.name === name);
+      };
+      const wire = this.#dial((await this.#changed.until(find, signal)).peer);
+      wire.write(`${NODE}\n`);
+      return wire;
+    });
   }
 
   /** @returns {Duplex} the program's end of a new incoming connection */

@@ -11,6 +11,7 @@
 // latest revision, and a watcher (`follower.js`) can tell where a batch ends.
 
 const { failure } = require('../shared/callbacks.js');
+const { chunks } = require('./store.js');
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
 /** @typedef {import('./store.js').Entry} Entry */
@@ -42,7 +43,7 @@ function toPartition({ key, value }) {
 async function addMissing(node, store, { signal, dryRun = false }) {
   /** @type {{ count: number, first?: Buffer }} */
   const conflicts = { count: 0 };
-  for await (const chunk of chunks(store.entries())) {
+  for await (const chunk of chunks(store.entries(), CHUNK_KEYS, CHUNK_BYTES)) {
     const keys = chunk.map(({ key }) => Buffer.concat([DATA, key]));
     /** @param {import('../../index.js').Transaction} transaction */
     const add = async (transaction) => {
@@ -104,21 +105,6 @@ async function haveAllStarted(node, signal) {
     started.set(key.toString('utf8', 1), JSON.parse(value.toString()));
   const isComplete = (/** @type {string[]} */ names) => names.every((name) => started.has(name));
   return [...started.values()].some((initial) => initial.length > 0 && isComplete(initial));
-}
-
-/** @param {AsyncIterable<Entry>} entries @returns {AsyncGenerator<Entry[]>} */
-async function* chunks(entries) {
-  /** @type {Entry[]} */
-  let chunk = [];
-  let bytes = 0;
-  for await (const entry of entries) {
-    chunk.push(entry);
-    bytes += entry.key.length + entry.value.length;
-    if (chunk.length < CHUNK_KEYS && bytes < CHUNK_BYTES) continue;
-    yield chunk;
-    [chunk, bytes] = [[], 0];
-  }
-  if (chunk.length > 0) yield chunk;
 }
 
 module.exports = { DATA, HEAD, PARTITION, addMissing, haveAllStarted, markStarted, toPartition };

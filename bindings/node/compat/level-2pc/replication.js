@@ -52,7 +52,9 @@ class Replication {
     };
     this.#calls = new Calls(gate, settings.timeout);
     this.#changed.watch(() => {
-      this.#setReady(this.#hasEnoughPeers());
+      const isReady = this.#hasEnoughPeers();
+      if (isReady !== this.#isReady) this.#emit(isReady ? 'ready' : 'notready');
+      this.#isReady = isReady;
       const refusal = this.#run?.membership.session?.refusal;
       if (refusal) this.#calls.endAll(refusal, true);
       this.#calls.drive();
@@ -156,13 +158,6 @@ class Replication {
       status?.id === mesh.own.id || session.replicas.isConnected(status?.name);
     if (minConsensus) return mesh.others(true).filter(isUp).length >= minConsensus;
     return mesh.own.listed.every((address) => isUp(mesh.at(address)));
-  }
-
-  /** @param {boolean} isReady */
-  #setReady(isReady) {
-    if (isReady === this.#isReady) return;
-    this.#isReady = isReady;
-    this.#emit(isReady ? 'ready' : 'notready');
   }
 
   #obstacle() {

@@ -6,6 +6,7 @@
 const { isUtf8 } = require('node:buffer');
 const fs = require('node:fs');
 const path = require('node:path');
+const { promisify } = require('node:util');
 
 /** @typedef {string | Buffer} Data */
 /** @typedef {(error?: Error | null) => void} Done */
@@ -56,7 +57,7 @@ class Store {
     this.db = db;
     this.#down = down;
     this.#codec = codec;
-    this.#batch = down._batch.bind(down);
+    this.#batch = promisify(down._batch.bind(down));
     this.get = down._get.bind(down);
     this.iterator = down._iterator.bind(down);
   }
@@ -82,16 +83,13 @@ class Store {
   }
 
   /** Writes all changes atomically. @param {Change[]} changes @returns {Promise<void>} */
-  write(changes) {
+  async write(changes) {
     const operations = changes.map(({ key, value }) =>
       value
         ? { type: 'put', key: this.keyOf(key), value: this.#valueOf(value) }
         : { type: 'del', key: this.keyOf(key) },
     );
-    return new Promise((resolve, reject) => {
-      if (operations.length === 0) resolve();
-      else this.#batch(operations, {}, (error) => (error ? reject(error) : resolve()));
-    });
+    if (operations.length > 0) await this.#batch(operations, {});
   }
 
   /** All entries of one snapshot, in the order of bytes. @returns {AsyncGenerator<Entry, void>} */
@@ -168,6 +166,27 @@ async function* read(cursor) {
   }
 }
 
+/**
+ * Groups changes or entries. A group ends when it reaches either limit.
+ * @template {Change} T
+ * @param {AsyncIterable<T>} items
+ * @param {number} countMax
+ * @param {number} bytesMax
+ * @returns {AsyncGenerator<T[]>}
+ */
+async function* chunks(items, countMax, bytesMax) {
+  /** @type {T[]} */
+  let chunk = [];
+  let bytes = 0;
+  for await (const item of items) {
+    bytes += item.key.length + (item.value?.length ?? 0);
+    if (chunk.push(item) < countMax && bytes < bytesMax) continue;
+    yield chunk;
+    [chunk, bytes] = [[], 0];
+  }
+  if (chunk.length > 0) yield chunk;
+}
+
 /** @param {Data} data */
 function bytesOf(data) {
   return Buffer.isBuffer(data) ? data : Buffer.from(String(data));
@@ -180,4 +199,5 @@ function textIfValid(bytes) {
 
 exports.Store = Store;
 exports.bytesOf = bytesOf;
+exports.chunks = chunks;
 exports.read = read;

@@ -5,7 +5,7 @@
 
 const { planConnect } = require('./connect.js');
 const { invalid, noActiveNode, translate } = require('./errors.js');
-const { liveProc } = require('./live.js');
+const { Live } = require('./live.js');
 const { encodeLogs, readRange, topicToRead } = require('./logs.js');
 const { storedName } = require('./procs.js');
 const { Session } = require('./session.js');
@@ -69,7 +69,7 @@ function PipeProc() {
     },
     ...logCalls(current),
     ...procCalls(current),
-    liveProc: (options) => liveProc(options, current),
+    liveProc: (options) => new Live(options, current),
   };
   return client;
 }
@@ -128,8 +128,19 @@ function procCalls(current) {
   const reclaim = (name) => onProc(name, (procs) => procs.reclaim(name));
   /** @satisfies {Partial<Client>} */
   const calls = {
-    proc: (topic, options) => call(current, (session) => claim(session, topic, { ...options })),
-    availableProc: (list) => call(current, (session) => claimAny(session, list)),
+    proc: (topic, given) =>
+      call(current, (session) => {
+        const options = { ...given };
+        const work = () => session.opened.procs.claim(topic, options);
+        if (session.mayCreateAtEnd(options)) return session.order.exclusive(work);
+        return session.order.onProc(options.name, work);
+      }),
+    availableProc: (given) =>
+      call(current, (session) => {
+        if (!Array.isArray(given)) throw invalid('availableProc needs an array of procs');
+        const list = given.map((options) => ({ ...options }));
+        return session.order.exclusive(() => session.opened.procs.available(list));
+      }),
     ack: (name) => onProc(name, (procs) => procs.ack(name)),
     ackCommit: (name, logs) =>
       call(current, (session) => {
@@ -148,42 +159,16 @@ function procCalls(current) {
         return call(current, (own) => own.order.exclusive(() => register(own.opened, options)));
       }
     ),
-    waitForProcs: (names) => call(current, (session) => waitForProcs(session, names)),
+    waitForProcs: (names) =>
+      call(current, (session) => {
+        const { signal } = session;
+        const stored = [names || []].flat().map(storedName);
+        return session.order
+          .read(() => session.opened.node.waitForProcs(stored, { signal }))
+          .catch((error) => Promise.reject(signal.aborted ? noActiveNode(error) : error));
+      }),
   };
   return calls;
-}
-
-/**
- * @param {Session} session
- * @param {string} topic
- * @param {import('./index.js').ProcOptions} options
- */
-function claim(session, topic, options) {
-  const work = () => session.opened.procs.claim(topic, options);
-  if (session.mayCreateAtEnd(options)) return session.order.exclusive(work);
-  return session.order.onProc(options.name, work);
-}
-
-/**
- * @param {Session} session
- * @param {Parameters<Client['availableProc']>[0]} given
- */
-function claimAny(session, given) {
-  if (!Array.isArray(given)) throw invalid('availableProc needs an array of procs');
-  const list = given.map((options) => ({ ...options }));
-  return session.order.exclusive(() => session.opened.procs.available(list));
-}
-
-/**
- * @param {Session} session
- * @param {string | readonly string[] | undefined} names
- */
-function waitForProcs(session, names) {
-  const { signal } = session;
-  const stored = [names || []].flat().map(storedName);
-  return session.order
-    .read(() => session.opened.node.waitForProcs(stored, { signal }))
-    .catch((error) => Promise.reject(signal.aborted ? noActiveNode(error) : error));
 }
 
 module.exports = { PipeProc };

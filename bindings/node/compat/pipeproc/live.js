@@ -7,7 +7,6 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { codeOf, invalid, noActiveNode, positive, translate, warn } = require('./errors.js');
 const { checkTopic, encodeLogs } = require('./logs.js');
 
-/** @typedef {import('./index.js').LiveProc} Api */
 /** @typedef {import('./index.js').Proc} ProcState */
 /** @typedef {import('./index.js').Listener} Listener */
 /** @typedef {import('./procs.js').Procs} Procs */
@@ -26,6 +25,7 @@ const RECLAIM_TIMEOUT = 10_000;
 
 const nothing = () => undefined;
 
+/** The methods of the API are arrow functions, so a program may detach them. */
 class Live {
   #name = `liveproc-${randomUUID()}`;
   #options;
@@ -53,12 +53,53 @@ class Live {
     this.#subscribe().catch(nothing);
   }
 
+  /** @param {Listener} listener */
+  changes = (listener) => {
+    if (typeof listener !== 'function') throw invalid('changes needs a function');
+    void this.#deliver(listener);
+    return this;
+  };
+
+  ack = () => this.#call((procs, name) => procs.ack(name));
+  reclaim = () => this.#call((procs, name) => procs.reclaim(name));
+  inspect = () => this.#call(async (procs, name) => this.#last ?? procs.inspect(name));
+  disable = () => this.#call((procs, name) => procs.setDisabled(name, true));
+  resume = () => this.#call((procs, name) => procs.setDisabled(name, false));
+
+  /** @param {unknown} logs */
+  ackCommit = async (logs) => {
+    const encoded = encodeLogs(logs);
+    return this.#call((procs, name) => procs.ackCommit(name, encoded), true);
+  };
+
+  destroy = () => {
+    this.#stop.abort();
+    return this.#call(async () => this.#last ?? this.#remove());
+  };
+
+  /** Stops the delivery. Logs that the listener holds can be acked until their claim times out. */
+  cancel = () => {
+    this.#stop.abort();
+    if (!this.#subscribed || this.#session?.signal.aborted) return Promise.resolve();
+    const remove = async () => void (this.#last ??= await this.#remove());
+    this.#cancelled ??= this.#call(async () => {
+      const { entry } = await this.#subscribe();
+      await entry.proc.disable();
+      if (!entry.own) return remove();
+      setTimeout(() => this.#call(remove).catch(nothing), RECLAIM_TIMEOUT).unref();
+    }).catch((error) => {
+      this.#cancelled = undefined;
+      if (codeOf(error) !== 'RING_NO_PROC') throw error;
+    });
+    return this.#cancelled;
+  };
+
   /**
    * @template T
    * @param {(procs: Procs, name: string) => Promise<T>} work
    * @param {boolean} [addsLogs] if true, later commits wait for this call
    */
-  async call(work, addsLogs = false) {
+  async #call(work, addsLogs = false) {
     try {
       const subscribed = this.#subscribe();
       subscribed.catch(nothing);
@@ -73,49 +114,22 @@ class Live {
     }
   }
 
-  inspect() {
-    return this.call(async (procs, name) => this.#last ?? procs.inspect(name));
-  }
-
-  destroy() {
-    this.#stop.abort();
-    return this.call(async () => this.#last ?? this.#remove());
-  }
-
-  /** Stops the delivery. Logs that the listener holds can be acked until their claim times out. */
-  cancel() {
-    this.#stop.abort();
-    if (!this.#subscribed || this.#session?.signal.aborted) return Promise.resolve();
-    const remove = async () => void (this.#last ??= await this.#remove());
-    this.#cancelled ??= this.call(async () => {
-      const { entry } = await this.#subscribe();
-      await entry.proc.disable();
-      if (!entry.own) return remove();
-      setTimeout(() => this.call(remove).catch(nothing), RECLAIM_TIMEOUT).unref();
-    }).catch((error) => {
-      this.#cancelled = undefined;
-      if (codeOf(error) !== 'RING_NO_PROC') throw error;
-    });
-    return this.#cancelled;
-  }
-
   /**
    * Calls the listener with each claim or error, one at a time.
-   * @param {Api} api
    * @param {Listener} listener
    */
-  async deliver(api, listener) {
+  async #deliver(listener) {
     const { signal } = this.#stop;
     while (!signal.aborted) {
       try {
         const { session, entry } = await this.#subscribe();
         const { node, procs } = session.opened;
-        const options = { count: this.#count(), wait: LONG_WAIT, signal };
-        const claim = await node.available([entry.proc], options);
-        if (claim) await this.#notify(api, listener, null, procs.take(entry, claim));
+        const count = positive('count', this.#options.count, 1);
+        const claim = await node.available([entry.proc], { count, wait: LONG_WAIT, signal });
+        if (claim) await this.#notify(listener, null, procs.take(entry, claim));
       } catch (error) {
         if (signal.aborted) return;
-        await this.#notify(api, listener, translate(error), undefined);
+        await this.#notify(listener, translate(error), undefined);
         if (codeOf(error) === 'RING_NO_PROC') return;
         await sleep(PAUSE, undefined, { ref: false });
       }
@@ -125,18 +139,17 @@ class Live {
   /**
    * Resolves when the listener asks for more. The listener runs outside the promise chain, so an
    * error that it throws is an uncaught exception.
-   * @param {Api} api
    * @param {Listener} listener
    * @param {Error | null} error
    * @param {Parameters<Listener>[1]} logs
    * @returns {Promise<void>}
    */
-  #notify(api, listener, error, logs) {
+  #notify(listener, error, logs) {
     return new Promise((resolve) => {
       const next = () => resolve();
       process.nextTick(() => {
         if (this.#stop.signal.aborted) return next();
-        const returned = listener.call(api, error, logs, next);
+        const returned = listener.call(this, error, logs, next);
         if (typeof Object(returned).then !== 'function') return;
         const onRejected = (/** @type {unknown} */ reason) =>
           warn(`the listener of a liveProc on ${this.#options.topic} failed`, reason);
@@ -162,10 +175,6 @@ class Live {
     return this.#subscribed;
   }
 
-  #count() {
-    return positive('count', this.#options.count, 1);
-  }
-
   async #remove() {
     const { session, subscription } = await this.#subscribe();
     const state = await session.opened.procs.destroy(this.#name);
@@ -175,33 +184,4 @@ class Live {
   }
 }
 
-/**
- * @param {import('./index.js').LiveProcOptions} options
- * @param {() => Session} current
- * @returns {Api}
- */
-function liveProc(options, current) {
-  const live = new Live(options, current);
-  /** @type {Api} */
-  const api = {
-    changes(listener) {
-      if (typeof listener !== 'function') throw invalid('changes needs a function');
-      live.deliver(api, listener);
-      return api;
-    },
-    ack: () => live.call((procs, name) => procs.ack(name)),
-    async ackCommit(logs) {
-      const encoded = encodeLogs(logs);
-      return live.call((procs, name) => procs.ackCommit(name, encoded), true);
-    },
-    reclaim: () => live.call((procs, name) => procs.reclaim(name)),
-    inspect: () => live.inspect(),
-    disable: () => live.call((procs, name) => procs.setDisabled(name, true)),
-    resume: () => live.call((procs, name) => procs.setDisabled(name, false)),
-    destroy: () => live.destroy(),
-    cancel: () => live.cancel(),
-  };
-  return api;
-}
-
-module.exports = { liveProc };
+exports.Live = Live;

@@ -45,17 +45,10 @@ function encodeBody(body) {
  * @returns {EncodedLog[]}
  */
 function encodeLogs(logs) {
-  return Array.isArray(logs) ? Array.from(logs, encodeLog) : [encodeLog(logs)];
-}
-
-/**
- * @param {unknown} log
- * @returns {EncodedLog}
- */
-function encodeLog(log) {
-  if (typeof log !== 'object' || log === null) throw invalid('invalid_log_format');
-  const { topic, body } = /** @type {{ topic?: unknown, body?: unknown }} */ (log);
-  return { topic: checkTopic(topic), body: encodeBody(body) };
+  return Array.from(Array.isArray(logs) ? logs : [logs], (log) => {
+    if (typeof log !== 'object' || log === null) throw invalid('invalid_log_format');
+    return { topic: checkTopic(log.topic), body: encodeBody(log.body) };
+  });
 }
 
 /**

@@ -9,8 +9,6 @@ const { failure } = require('../shared/callbacks.js');
 /** The maximum number of calls that wait for `#gate`. The same limit applies to running calls. */
 const CALLS_MAX = 65_536;
 
-const nothing = () => undefined;
-
 class Order {
   /**
    * Set while an exclusive call is pending. Every later call waits for it.
@@ -51,10 +49,10 @@ class Order {
     return this.#enter(() => {
       const last = this.#lanes.get(name);
       const before = last ? Promise.allSettled([last, this.#commit]) : this.#commit;
-      const result = this.#run(before, work, () => {
-        if (this.#lanes.get(name) === result) this.#lanes.delete(name);
-      });
+      const result = this.#run(before, work);
+      const free = () => this.#lanes.get(name) === result && this.#lanes.delete(name);
       this.#lanes.set(name, result);
+      result.then(free, free);
       return result;
     }, false);
   }
@@ -65,7 +63,7 @@ class Order {
    * @param {() => Promise<T>} work
    */
   read(work) {
-    return this.#enter(() => this.#run(this.#changes(), work, nothing), false);
+    return this.#enter(() => this.#run(this.#changes(), work), false);
   }
 
   /**
@@ -76,7 +74,7 @@ class Order {
    * @param {() => Promise<T>} work
    */
   exclusive(work) {
-    return this.#enter(() => this.#run(this.#changes(), work, nothing), true);
+    return this.#enter(() => this.#run(this.#changes(), work), true);
   }
 
   /** Resolves when all calls so far have ended. */
@@ -112,16 +110,12 @@ class Order {
    * @template T
    * @param {Promise<unknown>} before
    * @param {() => Promise<T>} work
-   * @param {() => void} onEnd
    * @returns {Promise<T>}
    */
-  #run(before, work, onEnd) {
+  #run(before, work) {
     if (this.#running.size >= CALLS_MAX) throw tooMany();
     const result = before.then(work, work);
-    const end = () => {
-      this.#running.delete(result);
-      onEnd();
-    };
+    const end = () => this.#running.delete(result);
     this.#running.add(result);
     result.then(end, end);
     return result;

@@ -4,7 +4,6 @@
 // (stored record handlers, also called processors).
 
 const { once } = require('node:events');
-const { deserialize } = require('node:v8');
 const { open } = require('../../index.js');
 const { toError } = require('../shared/callbacks.js');
 const { withWarnings } = require('./errors.js');
@@ -29,9 +28,8 @@ function notify(message) {
 
 async function main() {
   const watchdog = new Watchdog();
-  const [first] = await once(process, 'message');
-  /** @type {import('./workers.js').Settings} */
-  const settings = deserialize(Buffer.from(first, 'base64'));
+  /** @type {import('./workers.js').Settings[]} */
+  const [settings] = await once(process, 'message');
   const node = await open({ ...withWarnings(settings.client), openTimeout: OPEN_TIME });
   const runner = new Runner(node.ref(), settings, watchdog);
   process.on('message', () => runner.stop());

@@ -12,7 +12,6 @@
 const { fork } = require('node:child_process');
 const { closeSync } = require('node:fs');
 const { setTimeout: sleep } = require('node:timers/promises');
-const { serialize } = require('node:v8');
 const { failure } = require('../shared/callbacks.js');
 const { codeOf, ignoreEnded, warn } = require('./errors.js');
 const { createReport, readReport } = require('./reports.js');
@@ -126,6 +125,8 @@ class Workers {
       // gone.
       child = fork(require.resolve('./worker.js'), {
         execArgv: [],
+        // JSON would corrupt a binary secret and a timeout of Infinity.
+        serialization: 'advanced',
         stdio: ['ignore', 'inherit', 'inherit', 'ipc', 'pipe', report],
       });
     } catch (error) {
@@ -144,7 +145,7 @@ class Workers {
       onReady();
     });
     child.stdio?.[4]?.on('error', nothing);
-    if (child.connected) child.send(encodeSettings(this.#settings), nothing);
+    if (child.connected) child.send(this.#settings, nothing);
     this.#live.add(worker);
     return worker;
   }
@@ -208,14 +209,6 @@ class Workers {
   #pause(time) {
     return sleep(time, undefined, { signal: this.#stop.signal }).catch(nothing);
   }
-}
-
-/**
- * Encodes with V8, because JSON would corrupt a binary secret and a timeout of Infinity.
- * @param {Settings} settings
- */
-function encodeSettings(settings) {
-  return serialize(settings).toString('base64');
 }
 
 exports.Workers = Workers;

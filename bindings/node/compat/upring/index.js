@@ -113,8 +113,8 @@ class Instance extends EventEmitter {
    * @param {Handler} [handler]
    */
   add(pattern, schema, handler) {
-    if (typeof schema !== 'function') this.#receiver.add(pattern, schema, handler);
-    else this.#receiver.add(pattern, undefined, /** @type {Handler} */ (schema));
+    if (typeof schema !== 'function') this.#receiver.routes.add(pattern, schema, handler);
+    else this.#receiver.routes.add(pattern, undefined, /** @type {Handler} */ (schema));
     return this;
   }
 

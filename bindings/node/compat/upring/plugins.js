@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The life cycle of plugins: `use`, `after`, `ready` and `onClose`.
+// The life cycle of plugins: `use`, `after` and `onClose`.
 
 const { failure, toError } = require('../shared/callbacks.js');
 
@@ -35,27 +35,22 @@ class Plugins {
     this.#add(async (error) => error ?? call(run, [this.#instance, options]));
   }
 
-  /** @param {unknown} hook */
+  /**
+   * Adds a hook: `()`, `(error)`, `(error, done)` or `(error, instance, done)`. If the hook has an
+   * `error` parameter, the error of an earlier step counts as handled.
+   * @param {unknown} hook
+   */
   after(hook) {
     const run = callable('after', hook);
-    this.#add((error) => this.notify(run, error));
+    this.#add(async (error) => {
+      const own = await call(run, run.length < 3 ? [error] : [error, this.#instance]);
+      return run.length === 0 ? (error ?? own) : own;
+    });
   }
 
   /** @param {unknown} hook */
   onClose(hook) {
     this.#onClose.push(callable('onClose', hook));
-  }
-
-  /**
-   * Calls a hook of `after` or `ready`: `()`, `(error)`, `(error, done)` or
-   * `(error, instance, done)`. If the hook has an `error` parameter, the error counts as handled.
-   * @param {Function} hook
-   * @param {Error | null} error
-   * @returns {Promise<Error | null>} the error that remains
-   */
-  async notify(hook, error) {
-    const own = await call(hook, hook.length < 3 ? [error] : [error, this.#instance]);
-    return hook.length === 0 ? (error ?? own) : own;
   }
 
   /**

@@ -10,7 +10,6 @@ const { Routes } = require('./routes.js');
 const { FIRE, REQUEST } = require('./sender.js');
 
 /** @typedef {import('../shared/messages.js').Reply} Reply */
-/** @typedef {import('./types.js').Handler} Handler */
 /** @typedef {import('./types.js').Request} Request */
 
 /** The maximum number of messages that wait for the event `up`. */
@@ -18,7 +17,6 @@ const HELD_MAX = 65_536;
 
 class Receiver {
   #upring;
-  #routes = new Routes();
   /**
    * Messages that arrive before `up`, when the program may not have added its handlers yet.
    * @type {[message: unknown, reply: Reply | undefined][] | undefined}
@@ -29,6 +27,7 @@ class Receiver {
   /** @param {import('./types.js').Instance} upring */
   constructor(upring) {
     this.#upring = upring;
+    this.routes = new Routes(monitoringRoutes(upring));
   }
 
   /** @param {import('../../index.js').RingNode} node */
@@ -48,21 +47,6 @@ class Receiver {
   /** Leaves further requests unanswered: they go to the next owner when the node has closed. */
   close() {
     this.#isClosing = true;
-  }
-
-  /**
-   * @param {unknown} pattern
-   * @param {object | undefined} schema
-   * @param {Handler | undefined} handler
-   */
-  add(pattern, schema, handler) {
-    const routes = this.#routes;
-    const route = routes.compile(pattern, schema, handler);
-    if (routes.isEmpty) {
-      for (const [fields, answer] of monitoringRoutes(this.#upring))
-        routes.add(routes.compile(fields, undefined, answer));
-    }
-    routes.add(route);
   }
 
   /**
@@ -112,8 +96,8 @@ class Receiver {
   #handle(request, reply) {
     const upring = this.#upring;
     upring.emit('prerequest', request);
-    if (this.#routes.isEmpty && upring.emit('request', request, reply)) return undefined;
-    const route = this.#routes.find(request);
+    if (this.routes.isEmpty && upring.emit('request', request, reply)) return undefined;
+    const route = this.routes.find(request);
     if (!route) return reply(failure('RING_NO_HANDLER', 'message does not match any pattern'));
     if (route.isValid?.(request) === false) return reply(failure('RING_INVALID', '400'));
     return route.handler.call(upring, request, reply);

@@ -163,7 +163,9 @@ class Ring {
    * @returns {number}
    */
   slot(key) {
-    return typeof key === 'number' ? key >>> 16 : this.#opened().slot(key);
+    if (typeof key === 'number') return key >>> 16;
+    if (this.#node) return this.#node.slot(key);
+    throw new Error('hashring not up yet');
   }
 
   /**
@@ -234,11 +236,6 @@ class Ring {
     if (node !== this.#member.node || this.#former || (isPeer && !isKnown))
       throw new Error('the ring is changing');
     return ring;
-  }
-
-  #opened() {
-    if (this.#node) return this.#node;
-    throw new Error('hashring not up yet');
   }
 
   #read() {

@@ -7,37 +7,38 @@ const { failure } = require('../shared/callbacks.js');
 
 /** @typedef {import('./types.js').Handler} Handler */
 /** @typedef {(value: unknown) => boolean} Test */
-/** @typedef {{ matches: Test, isValid: Test | undefined, handler: Handler }} Route */
+/** @typedef {{ matches: Test, isValid?: Test | undefined, handler: Handler }} Route */
 
 class Routes {
   /** The routes, in the order in which they were added. @type {Route[]} */
   #routes = [];
   /** @type {{ compile(schema: object): Test } | undefined} */
   #ajv;
+  #builtIn;
+
+  /** @param {[pattern: object, handler: Handler][]} builtIn routes that the first `add` enables */
+  constructor(builtIn) {
+    this.#builtIn = builtIn.map(([fields, handler]) => ({ matches: toTest(fields), handler }));
+  }
 
   get isEmpty() {
     return this.#routes.length === 0;
   }
 
   /**
-   * Checks the arguments of `add`.
    * @param {unknown} pattern
    * @param {object | undefined} schema
    * @param {Handler | undefined} handler
-   * @returns {Route}
    */
-  compile(pattern, schema, handler) {
+  add(pattern, schema, handler) {
     const fields = typeof pattern === 'string' ? parse(pattern) : pattern;
     if (typeof fields !== 'object' || fields === null)
       throw failure('RING_INVALID', 'add: the pattern must be an object or a string');
     if (typeof handler !== 'function')
       throw failure('RING_INVALID', 'add: the handler must be a function');
     const isValid = schema ? (this.#ajv ??= loadAjv()).compile(schema) : undefined;
-    return { matches: toTest(fields), isValid, handler };
-  }
-
-  /** @param {Route} route */
-  add(route) {
+    const route = { matches: toTest(fields), isValid, handler };
+    if (this.isEmpty) this.#routes.push(...this.#builtIn);
     this.#routes.push(route);
   }
 

@@ -4,7 +4,7 @@
 
 const { inspect } = require('node:util');
 const { isUint8Array } = require('node:util/types');
-const { failure } = require('../shared/callbacks.js');
+const { failure, toError } = require('../shared/callbacks.js');
 const { Courier, refuse } = require('../shared/courier.js');
 const { handlerError } = require('../shared/messages.js');
 
@@ -57,8 +57,11 @@ class Sender {
   send(outgoing) {
     const { message, callback, peer } = outgoing;
     if (this.#closed) return refuse(message, this.#closed, callback);
-    if (peer === undefined && !isKey(Object(message).key))
-      return refuse(message, invalidKey(Object(message).key), callback);
+    try {
+      if (peer === undefined) checkKey(Object(message).key);
+    } catch (error) {
+      return refuse(message, toError(error), callback);
+    }
     // Plugins may send requests to peers while they load.
     if (!this.#waiting || (peer !== undefined && !this.#isOpen)) return this.#route(outgoing);
     if (this.#waiting.length < WAITING_MAX) return void this.#waiting.push(outgoing);
@@ -130,8 +133,10 @@ class Sender {
     const native = this.#ring.nativeKey(key);
     return {
       name: 'the owner of the key',
-      locate: anyMember,
-      isReachable: hasConnection,
+      // Any member can take over any key, so the courier tracks all keys as one location.
+      locate: () => 'any',
+      isReachable: (node) =>
+        node.members().some((one) => one.connected && one.standing === 'Active'),
       request: (node, body, options) => node.request(native, routeOf(isOneWay), body, options),
       fire: isOneWay ? (node, body) => node.fire(native, FIRE, body) : undefined,
     };
@@ -155,17 +160,6 @@ class Sender {
   }
 }
 
-/**
- * Any member can take over any key, so the courier tracks the reachability of all keys as one
- * location.
- */
-const anyMember = () => 'any';
-
-/** @param {RingNode} node */
-function hasConnection(node) {
-  return node.members().some(({ connected, standing }) => connected && standing === 'Active');
-}
-
 /** @param {boolean} isOneWay */
 function routeOf(isOneWay) {
   return isOneWay ? FIRE : REQUEST;
@@ -187,25 +181,13 @@ function localReply(callback) {
 
 /**
  * @param {unknown} key
- * @returns {key is Key}
- */
-function isKey(key) {
-  return typeof key === 'string' || Number.isFinite(key) || isUint8Array(key);
-}
-
-/** @param {unknown} key */
-function invalidKey(key) {
-  const text = `the key must be a string, a Buffer or a number, not ${inspect(key)}`;
-  return failure('RING_INVALID', text);
-}
-
-/**
- * @param {unknown} key
  * @returns {Key}
  */
 function checkKey(key) {
-  if (isKey(key)) return key;
-  throw invalidKey(key);
+  if (typeof key === 'string' || isUint8Array(key)) return key;
+  if (typeof key === 'number' && Number.isFinite(key)) return key;
+  const text = `the key must be a string, a Buffer or a number, not ${inspect(key)}`;
+  throw failure('RING_INVALID', text);
 }
 
 module.exports = { FIRE, REQUEST, Sender, checkKey };
