@@ -135,6 +135,43 @@ for (const [name, output] of Object.entries({
   });
 }
 
+test('the recipe of the migration guide switches the require lines of a dependency', async (t) => {
+  const page = fs.readFileSync(path.join(ROOT, 'docs/guide/migrating.md'), 'utf8');
+  const section = page.slice(page.indexOf('## Switching a dependency'));
+  const [files, entries] = [...section.matchAll(/^```text\n(.*?)^```/gms)].map(([, text]) => text);
+  const names = ['upring', 'borough', 'level-2pc', 'pipeproc', 'clusterluck'];
+  const cwd = makeFolder(t);
+  /** @type {(file: string, content: string) => void} */
+  const write = (file, content) => {
+    fs.mkdirSync(path.dirname(path.join(cwd, file)), { recursive: true });
+    fs.writeFileSync(path.join(cwd, file), content);
+  };
+  /** @type {(program: string, ...args: string[]) => Promise<unknown>} */
+  const exec = (program, ...args) => promisify(execFile)(program, args, { cwd, timeout: 120_000 });
+  const npm = ['--offline', '--ignore-scripts', '--no-audit', `--cache=${cwd}/cache`];
+
+  // The plugin is a tarball, so that npm resolves its dependencies as those of a published package.
+  const dependencies = Object.fromEntries(names.map((name) => [name, '^9.0.0']));
+  write('plugin/package.json', JSON.stringify({ name: 'plugin', version: '1.0.0', dependencies }));
+  write('plugin/index.js', 'module.exports = (name) => require(name);');
+  await exec('npm', 'pack', './plugin', ...npm);
+  const own = { dependencies: { plugin: 'file:plugin-1.0.0.tgz' }, overrides: {} };
+  for (const name of names) {
+    for (const [, file, content] of files.replaceAll('upring', name).matchAll(/^(\S+): +(.*)$/gm))
+      write(file, content);
+    const added = JSON.parse(`{${entries.replaceAll('upring', name)}}`);
+    Object.assign(own.dependencies, added.dependencies);
+    Object.assign(own.overrides, added.overrides);
+  }
+  write('package.json', JSON.stringify(own));
+  await exec('npm', 'install', ...npm);
+  // npm would run the package's build script if it made this link.
+  fs.symlinkSync(path.resolve(__dirname, '..'), path.join(cwd, 'node_modules/libring'));
+  const program = `for (const name of ${JSON.stringify(names)})
+    assert.equal(require('plugin')(name), require('libring/' + name));`;
+  await exec(process.execPath, '-e', program);
+});
+
 test('the backup of the manual is restored', async (t) => {
   assert.equal(await run(t, PROGRAMS[4]), 'countess\n');
 });
