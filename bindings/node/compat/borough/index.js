@@ -76,9 +76,8 @@ class Node extends EventEmitter {
    * @param {Done} [callback]
    */
   join(addresses, callback = this.#report) {
-    const joined = this.#start()
-      .then(() => this.#member.meet(addresses))
-      .then(() => replicated(this.#member, this.#shards));
+    const met = Promise.all([this.#start(), this.#member.meet(addresses)]);
+    const joined = met.then(() => replicated(this.#member, this.#shards));
     settle(joined, (error) => callback(error));
     return this;
   }
@@ -104,9 +103,9 @@ class Node extends EventEmitter {
     const name = checkName(given);
     void this.#start();
     return createPartition(name, {
-      read: (work) => this.#call('use', (node) => work(node.partition(name))),
+      read: (work) => this.#call('read', (node) => work(node.partition(name))),
       write: (work) => this.#call('write', (node) => work(node.partition(name))),
-      info: () => this.#call('use', (node) => replicasOf(node, name)).then(toInfo),
+      info: () => this.#call('read', (node) => replicasOf(node, name)).then(toInfo),
     });
   }
 
@@ -117,7 +116,7 @@ class Node extends EventEmitter {
   partitionPeers(name, callback) {
     callbackOf('partitionPeers', [callback]);
     void this.#start();
-    const replicas = this.#call('use', (node) => replicasOf(node, checkName(name)));
+    const replicas = this.#call('read', (node) => replicasOf(node, checkName(name)));
     const peers = replicas.then((all) => all.map(({ address, skiff }) => ({ address, skiff })));
     settle(peers, callback);
     return this;
@@ -132,6 +131,12 @@ class Node extends EventEmitter {
   #createMember({ base, address, cluster = {}, subnode, ring }) {
     const { hashring = {}, ...upring } = cluster.upring ?? {};
     const { location, db } = subnode?.skiff ?? {};
+    const warn = (/** @type {string} */ text) =>
+      process.nextTick(() => this.emit('warning', failure('RING_UNSUPPORTED', text)));
+    if (db && !/^memdown$/i.test(Object(db).name))
+      warn('subnode.skiff.db is ignored, and the data is in memory: set only location for a disk');
+    for (const name of ['base', 'ringname', 'local'].filter((name) => name in hashring))
+      warn(`cluster.upring.hashring.${name} is ignored: use base, cluster.name or address.host`);
     return new Member({
       host: address?.host ?? upring.host,
       port: hashring.port ?? upring.port,
@@ -174,7 +179,7 @@ class Node extends EventEmitter {
    * Runs a call, and repeats it after an interruption or after the node has moved to another
    * cluster (`shared/meeting.js`). A write with an unknown outcome is not repeated.
    * @template T
-   * @param {'use' | 'write'} access
+   * @param {'read' | 'write'} access
    * @param {(node: RingNode) => Promise<T>} call
    * @returns {Promise<T>}
    */
@@ -184,7 +189,7 @@ class Node extends EventEmitter {
     const result = this.#member[access]((node) => call((used = node)));
     return result.catch((error) => {
       const isReplaced = used !== undefined && used !== this.#member.node;
-      const isRepeatable = access === 'use' || !error.outcomeUnknown;
+      const isRepeatable = access === 'read' || !error.outcomeUnknown;
       if (isRepeatable && (isReplaced || error.code === 'RING_INTERRUPTED'))
         return this.#call(access, call);
       throw error;

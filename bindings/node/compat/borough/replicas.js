@@ -53,8 +53,7 @@ async function replicated(member, shards = 16) {
     const wanted = Math.min(await node.replication(limit()), live.length);
     const names = namesOfShards(node, shards);
     const infos = await Promise.all(names.map((name) => node.partition(name).info(limit())));
-    // `info` lists the assigned replicas. A new node is ready only once its own replicas can vote.
-    return infos.every(({ replicas }) => replicas.length >= wanted) && node.readiness().ok;
+    return infos.every(({ voters }) => voters.length >= wanted) && node.readiness().ok;
   };
   // An error means that the node has closed, is being replaced, or has no majority.
   while (performance.now() < end && !(await member.use(isDone).catch(() => true))) await delay(20);

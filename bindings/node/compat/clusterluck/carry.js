@@ -2,7 +2,6 @@
 'use strict';
 // Saves and restores semaphores, locks and their holders when a node moves to another cluster.
 
-const os = require('node:os');
 const { codeOf } = require('./limits.js');
 const { HOLDERS, LONG, storeOf } = require('./store.js');
 
@@ -11,11 +10,11 @@ const { HOLDERS, LONG, storeOf } = require('./store.js');
 /** @typedef {import('./store.js').Store} Store */
 /** @typedef {(text: string) => void} Warn */
 /**
- * An `Item` is a semaphore, or a lock if `permits` is 0. `ends` and `at` are Unix times in
- * milliseconds.
+ * An `Item` is a semaphore, or a lock if `permits` is 0. A holder had `ends - at` milliseconds left
+ * when it was saved.
  * @typedef {{ name: string, permits: number, holders: Holder[] }} Item
  * @typedef {{ holder: string, ends: number }} Holder
- * @typedef {{ machine: string, at: number, items: Item[] }} Saved
+ * @typedef {{ at: number, items: Item[] }} Saved
  */
 
 const CONCURRENCY = 32;
@@ -49,32 +48,35 @@ async function save(node, warn) {
   const names = new Map(semaphores.map((name) => [name, new Map()]));
   for (const entry of entries.flat())
     names.set(entry.name, (names.get(entry.name) ?? new Map()).set(entry.token, entry));
-  const items = await inBatches([...names], ([name, known]) => saveItem(store, name, known, warn));
-  return { machine: os.hostname(), at, items: items.flat() };
+  const items = await inBatches([...names], ([name, known]) =>
+    saveItem(store, name, known, at, warn),
+  );
+  return { at, items: items.flat() };
 }
 
 /**
  * @param {Store} store
  * @param {string} name
  * @param {Map<number, Entry>} entries by token
+ * @param {number} at
  * @param {Warn} warn
  * @returns {Promise<Item[]>} empty if the semaphore or lock does not exist
  */
-async function saveItem(store, name, entries, warn) {
+async function saveItem(store, name, entries, at, warn) {
   const found = await store.node.semaphore(name).read();
   if (!found?.permits) return [];
   const holders = found.holders.map(({ holder, token, left }) => {
     const entry = entries.get(token);
     const isLong = entry?.key.toString().startsWith(LONG);
-    return { holder, ends: entry && isLong ? entry.ends : Date.now() + left };
+    return { holder, ends: entry && isLong ? entry.ends : at + left };
   });
   if (found.active > holders.length) {
     const last = found.holders[holders.length - 1].token;
     const unlisted = [...entries.values()].filter(({ token }) => token > last);
     // `read` did not list these holders. Only a renewal shows whether they still hold a lease.
     const held = await inBatches(unlisted, (entry) => store.renew(entry));
-    for (const [at, { holder, ends }] of unlisted.entries())
-      if (held[at]) holders.push({ holder, ends });
+    for (const [index, { holder, ends }] of unlisted.entries())
+      if (held[index]) holders.push({ holder, ends });
     if (found.active > holders.length)
       warn(`${found.active - holders.length} holders of ${name} are not carried over`);
   }
@@ -86,15 +88,13 @@ async function saveItem(store, name, entries, warn) {
  * @param {Saved} saved
  * @param {Warn} warn
  */
-async function restore(node, { machine, at, items }, warn) {
+async function restore(node, { at, items }, warn) {
   const store = storeOf(node);
   const semaphores = items.filter(({ permits }) => permits > 0);
   await inBatches(semaphores, (item) => restoreSemaphore(store, item, warn));
-  // Another machine's clock must not shorten a lease. If another machine saved the data, each
-  // lease's remaining time counts from now.
-  const shift = machine === os.hostname() ? 0 : Date.now() - at;
+  // The remaining time counts from now, so that no clock can shorten a lease.
   const holds = items.flatMap(({ name, holders }) =>
-    holders.map(({ holder, ends }) => ({ name, holder, ends: ends + shift })),
+    holders.flatMap(({ holder, ends }) => (ends > at ? { name, holder, time: ends - at } : [])),
   );
   await inBatches(holds, (hold) => restoreHolder(store, hold, warn));
 }
@@ -115,17 +115,12 @@ async function restoreSemaphore(store, { name, permits }, warn) {
 
 /**
  * @param {Store} store
- * @param {Holder & { name: string }} hold
+ * @param {{ name: string, holder: string, time: number }} hold
  * @param {Warn} warn
  */
 async function restoreHolder(store, hold, warn) {
-  const time = hold.ends - Date.now();
-  if (time <= 0) return;
-  const fits = await store.acquire(hold, time).catch((error) => {
-    // A holder whose time has run out meanwhile must not prevent the restore of the other holders.
-    const isOver = codeOf(error) === 'RING_TIMEOUT' && hold.ends - Date.now() < time / 10;
-    if (!isOver && codeOf(error) !== 'RING_NOT_FOUND') throw error;
-    return isOver;
+  const fits = await store.acquire(hold, hold.time).catch((error) => {
+    if (codeOf(error) !== 'RING_NOT_FOUND') throw error;
   });
   if (!fits) warn(`holder ${hold.holder} of ${hold.name} does not fit in this ring: dropped`);
 }

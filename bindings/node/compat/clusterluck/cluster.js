@@ -34,7 +34,7 @@ class ClusterNode extends EventEmitter {
     return this.#gossip;
   }
 
-  /** @param {(error: null) => void} [callback] */
+  /** @param {(error: Error | null) => void} [callback] */
   load(callback) {
     this.#gossip.load(callback);
     return this;

@@ -2,7 +2,9 @@
 'use strict';
 
 const { EventEmitter } = require('node:events');
+const fs = require('node:fs');
 const { failure, settle } = require('../shared/callbacks.js');
+const { othersOf } = require('../shared/probe.js');
 const { announce } = require('./events.js');
 const { hostOf } = require('./kernel.js');
 const { Node } = require('./node.js');
@@ -26,6 +28,8 @@ class GossipRing extends EventEmitter {
   #kernel;
   #host;
   #factors;
+  #flushPath;
+  #flushed = '';
   /** @type {string | undefined} */
   #ringID;
   #ring;
@@ -48,8 +52,15 @@ class GossipRing extends EventEmitter {
     this.#kernel = kernel;
     this.#host = hostOf(kernel);
     this.#factors = { rfactor: options?.rfactor ?? rfactor, pfactor: options?.pfactor ?? pfactor };
+    this.#flushPath = String(options?.flushPath ?? '');
     this.#ring = this.#ringOf([]);
-    this.#host.on('view', () => this.#update(this.#host.peers.ready()));
+    this.#host.on('view', () => {
+      const { node, peers } = this.#host;
+      const addresses = node ? othersOf(node).map(({ address }) => address) : [];
+      // A node that has not found its peers yet must not forget them.
+      if (addresses.length > 0) this.#flush(addresses);
+      this.#update(peers.ready());
+    });
     this.#host.on('left', () => {
       if (this.#isLeaving) return;
       this.#ringID = undefined;
@@ -90,11 +101,18 @@ class GossipRing extends EventEmitter {
   }
 
   /**
-   * There is nothing to load: a member on disk finds its peers by itself.
-   * @param {(error: null) => void} [callback]
+   * Meets the peers that `flushPath` lists. A member on disk finds its peers by itself.
+   * @param {(error: Error | null) => void} [callback]
    */
-  load(callback) {
-    if (callback) process.nextTick(callback, null);
+  load(callback = (error) => error && this.#host.warn('load failed', error)) {
+    const file = this.#flushPath;
+    const read = async () => {
+      if (!file || !fs.existsSync(file)) return;
+      const stored = JSON.parse(fs.readFileSync(file, 'utf8'));
+      if (Array.isArray(stored)) this.#host.rejoin(stored);
+      else this.#host.warn(`${file} is a file of the old package: meet the peers again`);
+    };
+    settle(read(), (error) => callback(error));
     return this;
   }
 
@@ -188,7 +206,21 @@ class GossipRing extends EventEmitter {
     });
   }
 
+  /** @param {string[]} addresses */
+  #flush(addresses) {
+    const [file, text] = [this.#flushPath, JSON.stringify(addresses)];
+    if (!file || text === this.#flushed) return;
+    this.#flushed = text;
+    try {
+      fs.writeFileSync(`${file}.new`, text, { flush: true });
+      fs.renameSync(`${file}.new`, file);
+    } catch (error) {
+      this.#host.warn(`cannot store the ring in ${file}`, error);
+    }
+  }
+
   #onLeft() {
+    this.#flush([]);
     this.#update([]);
     this.emit('leave', this.ring());
   }

@@ -7,7 +7,7 @@ const { setTimeout: delay } = require('node:timers/promises');
 const { failure } = require('../shared/callbacks.js');
 const { codeOf, timedOut } = require('./limits.js');
 const { Order } = require('./order.js');
-const { isLock, leaseOf, queueOf, storeOf } = require('./store.js');
+const { LEASE_MIN, isLock, leaseOf, queueOf, storeOf } = require('./store.js');
 
 /** @typedef {import('./host.js').Host} Host */
 /** @typedef {import('./order.js').Place} Place */
@@ -22,7 +22,9 @@ const { isLock, leaseOf, queueOf, storeOf } = require('./store.js');
  * `timeout` the longest wait for a response from the cluster.
  * @typedef {{ time: number, wait: number, timeout: number }} Limits
  */
-/** @typedef {{ deadline: number, signal: AbortSignal | undefined, maybeDone: boolean }} Progress */
+/**
+ * @typedef {{ deadline: number, signal?: AbortSignal, maybeDone: boolean, lease: number }} Progress
+ */
 
 /** The error codes of a call that got no response, or whose node was replaced. */
 const UNANSWERED = new Set([
@@ -85,10 +87,8 @@ class Holds {
   }
 
   /**
-   * Acquires a permit or a lock. The wait happens outside `member.write`, because running writes
-   * delay the node's move to another cluster (`shared/meeting.js`). A grant during that wait may
-   * come too late to be copied to the new cluster, so a second acquire inside `member.write`
-   * confirms the grant.
+   * Acquires a permit or a lock. The wait happens outside `member.write`, so a second acquire
+   * confirms its grant, which may have come after the cluster's fence (`shared/rank.js`).
    * @param {Hold} hold
    * @param {Limits} limits
    * @returns {Promise<boolean>} false if there was no grant within `wait`
@@ -104,7 +104,9 @@ class Holds {
    */
   #try(hold, { time, timeout }) {
     const place = { name: hold.name, kind: 'hold', holder: hold.holder };
-    return this.#run(place, timeout, (store, signal) => store.acquire(hold, time, signal));
+    /** @type {Work<boolean>} */
+    const work = (store, signal) => store.acquire(hold, time, signal);
+    return this.#run(place, timeout, work, Math.max(time, LEASE_MIN));
   }
 
   /**
@@ -159,12 +161,13 @@ class Holds {
    * @param {Place} place
    * @param {number} timeout Infinity: the node's timeout applies
    * @param {Work<T>} work
+   * @param {number} [lease] the milliseconds for which a result of true is valid
    * @returns {Promise<T>}
    */
-  #run(place, timeout, work) {
+  #run(place, timeout, work, lease = Infinity) {
     const expiry = timeout === Infinity ? undefined : new AbortController();
     const deadline = performance.now() + (expiry ? timeout : this.#host.timeout);
-    const progress = { deadline, signal: expiry?.signal, maybeDone: false };
+    const progress = { deadline, signal: expiry?.signal, maybeDone: false, lease };
     const done = this.#attempt(place, progress, work);
     if (!expiry) return done;
     return new Promise((resolve, reject) => {
@@ -188,8 +191,10 @@ class Holds {
   async #attempt(place, progress, work) {
     const host = this.#host;
     const isRead = place.kind === 'read';
+    let began = 0;
     /** @param {import('../../index.js').RingNode} node */
     const begin = (node) => {
+      began = performance.now();
       progress.signal?.throwIfAborted();
       progress.maybeDone = !isRead;
       return work(storeOf(node), progress.signal);
@@ -204,7 +209,9 @@ class Holds {
       let cause;
       for (let isDue = mayStart; isDue || performance.now() < progress.deadline; isDue = false) {
         try {
-          return await (isRead ? host.use(begin) : host.write(begin));
+          const result = await (isRead ? host.read(begin) : host.write(begin));
+          // After a grant that has outlasted its lease, another holder may have the permit.
+          if (result !== true || performance.now() - began < progress.lease) return result;
         } catch (error) {
           if (host.isStopped || !UNANSWERED.has(codeOf(error) ?? '')) throw error;
           cause = error;

@@ -58,8 +58,6 @@ class Host extends EventEmitter {
   #started;
   #stopped = Promise.resolve();
   #stopLongHolds = () => {};
-  /** Resolves when the latest `leave` call or ring id change has ended. @type {Promise<unknown>} */
-  #left = Promise.resolve();
   #meetings = 0;
   #settledAt = 0;
 
@@ -78,6 +76,10 @@ class Host extends EventEmitter {
 
   get node() {
     return this.#member?.node;
+  }
+
+  get isSettled() {
+    return this.#member?.isSettled === true;
   }
 
   get isOnDisk() {
@@ -127,22 +129,19 @@ class Host extends EventEmitter {
     return (this.#stopped = closed);
   }
 
-  /**
-   * @template T
-   * @param {(node: RingNode) => T | Promise<T>} work
-   * @returns {Promise<T>}
-   */
+  /** @type {Member['use']} */
   use(work) {
-    return this.#member?.use(work) ?? this.#withMember((member) => member.use(work));
+    return this.#withMember((member) => member.use(work));
   }
 
-  /**
-   * @template T
-   * @param {(node: RingNode) => T | Promise<T>} work
-   * @returns {Promise<T>}
-   */
+  /** @type {Member['read']} */
+  read(work) {
+    return this.#withMember((member) => member.read(work));
+  }
+
+  /** @type {Member['write']} */
   write(work) {
-    return this.#member?.write(work) ?? this.#withMember((member) => member.write(work));
+    return this.#withMember((member) => member.write(work));
   }
 
   /** @param {Node} node */
@@ -153,9 +152,6 @@ class Host extends EventEmitter {
     this.#meetings++;
     this.peers.remember(node.id());
     try {
-      // Leaving aborts all `meet` calls in progress, so a later call must wait until the node has
-      // left.
-      await this.#left;
       await this.#withMember((member) => member.meet([address()]));
     } finally {
       this.#meetings--;
@@ -163,7 +159,7 @@ class Host extends EventEmitter {
   }
 
   leave() {
-    return this.#leaving(this.#withMember((member) => member.leave()));
+    return this.#withMember((member) => member.leave());
   }
 
   /** @param {string} ringID */
@@ -171,22 +167,25 @@ class Host extends EventEmitter {
     const cluster = shorten(String(ringID)) || DEFAULT_CLUSTER;
     if (cluster === this.#cluster || this.#ring?.cluster !== undefined) return;
     this.#cluster = cluster;
-    if (this.#member) await this.#leaving(this.#member.reopen({ cluster }));
+    await this.#member?.reopen({ cluster });
   }
 
-  /** @param {Promise<void>} left */
-  #leaving(left) {
-    this.#left = left.catch(() => {});
-    return left;
+  /**
+   * Meets the peers of an earlier process. The node's own address makes their absence a warning.
+   * @param {string[]} addresses
+   */
+  rejoin(addresses) {
+    const met = this.#withMember((member) => member.meet([member.address, ...addresses]));
+    met.catch((error) => this.isStopped || this.warn('cannot meet the stored ring', error));
   }
 
   /**
    * Keeps the data below a directory. Only the first call's directory is used.
    * @param {string} parent
-   * @returns {Promise<void>} resolves when the node has opened there
+   * @returns {Promise<void>} resolves when the node has opened there, or at once before its start
    */
   useDisk(parent) {
-    if (this.#disk) return this.#disk.opened;
+    if (this.#disk) return this.#started ? this.#disk.opened : Promise.resolve();
     const name = shorten(querystring.escape(this.self.id()), 'libring-');
     const directory = path.resolve(parent, name);
     const reopened = this.#member?.reopen({ directory }) ?? this.use(() => {});
@@ -194,7 +193,7 @@ class Host extends EventEmitter {
     const opened = reopened.then(() => this.peers.gathered());
     opened.catch((error) => this.warn(`cannot keep the data in ${directory}`, error));
     this.#disk = { directory, opened };
-    return opened;
+    return this.useDisk(parent);
   }
 
   /**

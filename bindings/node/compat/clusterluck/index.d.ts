@@ -117,7 +117,7 @@ export class GossipRing extends EventEmitter<GossipEvents> {
   find(key: string | Buffer, count?: number): Node[];
   range(key: string | Buffer, count?: number): Node[];
   idle(): boolean;
-  load(callback?: (error: null) => void): this;
+  load(callback?: Callback): this;
   start(ringID?: string): this;
   /** Returns an error if the node already has a ring id. `leave` clears the ring id. */
   join(ringID: string): this | CallError;
@@ -136,7 +136,7 @@ export class ClusterNode extends EventEmitter<{ ready: []; stop: []; error: [Cal
   constructor(kernel: NetKernel, gossip: GossipRing);
   kernel(): NetKernel;
   gossip(): GossipRing;
-  load(callback?: (error: null) => void): this;
+  load(callback?: Callback): this;
   start(
     cookie?: string,
     ringID?: string,

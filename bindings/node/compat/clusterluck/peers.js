@@ -75,7 +75,10 @@ class Peers {
   setUp(node) {
     this.#byMember = new Map();
     this.#byId = new Map();
-    node.handle(ROUTE, () => this.#host.use(() => {}));
+    node.handle(ROUTE, async () => {
+      if (!(await this.#host.use(() => this.#host.isSettled)))
+        throw new Error('the node is moving');
+    });
     for (const event of CHANGES) node.on(event, () => this.schedule());
   }
 

@@ -13,7 +13,7 @@
 // An entry is written before the call is acknowledged. The entry may outlive its holder, so only
 // the lease shows whether the holder still exists.
 
-const { codeOf, shorten, timedOut } = require('./limits.js');
+const { codeOf, shorten } = require('./limits.js');
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
 /** @typedef {{ name: string, holder: string }} Hold */
@@ -87,9 +87,9 @@ function queueOf(node, hold) {
   return hold.holder.startsWith(READER) ? node.lock(hold.name).shared : node.lock(hold.name);
 }
 
-/** @param {number} time */
+/** A lease on which a holder can rely for this time. @param {number} time */
 function leaseOf(time) {
-  return Math.min(Math.max(time, LEASE_MIN), LEASE_MAX);
+  return Math.min(Math.max(time, LEASE_MIN) / (1 - DRIFT), LEASE_MAX);
 }
 
 /** Whether an error means that a token is no longer held. @param {unknown} error */
@@ -164,15 +164,10 @@ class Store {
     const lease = Math.max(options.lease, left / (1 - DRIFT));
     if (lease > LEASE_MAX / 2 && (await this.#recordLong(hold, token, time))) return true;
     const listing = isLock(hold) ? undefined : this.#listing(hold.name, token);
-    if (!(listing instanceof Promise) && isListed(listing, token)) return true;
-    const grantedAt = performance.now();
     if (!isListed(await listing, token)) {
       const value = JSON.stringify({ token, ends: Date.now() + lease });
       await this.catalog.put(keyOf(HOLDERS, hold), value, { ttl: Math.ceil(lease) });
     }
-    // The catalog write may have outlasted the lease, so another holder may have acquired the
-    // permit by now.
-    if (performance.now() - grantedAt >= left) throw timedOut(true);
     return true;
   }
 
@@ -187,7 +182,7 @@ class Store {
   async #recordLong(hold, token, time) {
     const key = keyOf(LONG, hold);
     const before = JSON.parse((await this.catalog.get(key))?.value.toString() ?? '{}');
-    if (time <= LEASE_MAX && before.token !== token) return false;
+    if (time <= LEASE_MAX * (1 - DRIFT) && before.token !== token) return false;
     const earlier = before.token === token ? before.ends : 0;
     const ends = Math.max(earlier, Date.now() + Math.min(time, TIME_MAX));
     await this.catalog.put(key, JSON.stringify({ token, ends }));
@@ -322,6 +317,7 @@ function storeOf(node) {
 }
 
 exports.HOLDERS = HOLDERS;
+exports.LEASE_MIN = LEASE_MIN;
 exports.LONG = LONG;
 exports.PERMIT = PERMIT;
 exports.READER = READER;

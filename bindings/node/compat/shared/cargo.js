@@ -1,37 +1,21 @@
 // @ts-check
 'use strict';
-// The cargo: the data that a member takes along when it moves to another cluster.
-//
-// Every member of the moving cluster keeps the cargo, on disk if it has a directory, until the
-// cargo is restored. A marker key in the destination ensures that the cargo is restored only once,
-// because a second restore would undo later changes.
-//
-// The destination may itself be moving, and may have saved its own cargo before the arriving cargo
-// was restored. A member therefore keeps a restored cargo for `KEEP_TIME`, and tries to restore it
-// again if the member moves once more. The repeated attempt is harmless, because a saved cargo
-// includes the markers of all cargos that were restored into its data.
+// The cargo: the data that a member takes along when it moves to another cluster. A marker key in
+// the destination prevents a second restore, which would undo later changes.
 
-const { setTimeout: delay } = require('node:timers/promises');
 const { failure, toError } = require('./callbacks.js');
-const { PARTITION, decideFate } = require('./rank.js');
+const { PARTITION, decideFate, readFence } = require('./rank.js');
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
 /** @typedef {{ id: string, contains: string[], state: unknown }} Cargo */
 
 const MARKER = 'restored/';
-/**
- * In milliseconds: the timeout of `save`, the wait for another member's restore, and the pause
- * between two attempts.
- */
-const [SAVE_TIMEOUT, RESTORE_TIMEOUT, RETRY_PAUSE] = [6000, 8000, 500];
-/** Milliseconds for which a restored cargo is kept. */
-const KEEP_TIME = 30_000;
+/** In milliseconds: the wait for another member's restore, and the pause between two attempts. */
+const [RESTORE_TIMEOUT, RETRY_PAUSE] = [8000, 500];
 
 class Carrier {
   #host;
   #carry;
-  /** @type {Set<Cargo>} */
-  #restored = new Set();
 
   /**
    * @param {import('./meeting.js').Host} host
@@ -43,73 +27,40 @@ class Carrier {
   }
 
   /**
-   * Saves the cluster's data. If that fails, a member on disk throws, because its cluster may
-   * regain a majority. An in-memory member reports the loss and returns undefined.
+   * Saves the data of a fenced cluster.
    * @param {RingNode} node
-   * @param {string} id
-   * @returns {Promise<Cargo | undefined>}
+   * @returns {Promise<Cargo>}
    */
-  async save(node, id) {
-    const read = async () => {
-      const contains = [];
-      for await (const { key } of node.partition(PARTITION).scan({ prefix: MARKER }))
-        contains.push(key.toString().slice(MARKER.length));
-      return { id, contains, state: await this.#carry.save(node) };
-    };
-    const late = delay(SAVE_TIMEOUT, undefined, { ref: false }).then(() => {
-      throw failure('RING_TIMEOUT', 'the cluster has no majority');
-    });
-    try {
-      return await Promise.race([read(), late]);
-    } catch (error) {
-      if (this.#host.opener.directory !== undefined) throw error;
-      this.reportLoss(toError(error).message);
-      return undefined;
-    }
-  }
-
-  /** @param {string} reason */
-  reportLoss(reason) {
-    const text = `this node moves to another cluster without its data (${reason}): create it again`;
-    this.#host.warn(failure('RING_CONFLICT', text));
-  }
-
-  /**
-   * Adds a cargo to the member's `Notes` (`opener.js`). Call this method before the node is
-   * replaced.
-   * @param {Cargo | undefined} cargo
-   * @param {boolean} isWithPeers whether the cluster moves, rather than this member alone
-   */
-  load(cargo, isWithPeers) {
-    const recent = isWithPeers ? [...this.#restored] : [];
-    this.#restored.clear();
-    const { notes } = this.#host.opener;
-    notes.cargo = [...(cargo ? [cargo] : []), ...notes.cargo, ...recent];
+  async save(node) {
+    const contains = [];
+    for await (const { key } of node.partition(PARTITION).scan({ prefix: MARKER }))
+      contains.push(key.toString().slice(MARKER.length));
+    return { id: cargoIdOf(node), contains, state: await this.#carry.save(node) };
   }
 
   /**
    * Restores the pending cargos. Resolves after the first attempt, and retries in the background if
-   * that failed.
+   * that failed or the member is stranded.
    * @param {RingNode} node
-   * @param {boolean} [isRetry]
+   * @param {boolean} [isReported]
    */
-  async unload(node, isRetry = false) {
+  async unload(node, isReported = false) {
     const { opener, signal } = this.#host;
     try {
-      for (const cargo of opener.notes.cargo) {
+      for (const cargo of opener.isStranded ? [] : opener.notes.cargo) {
         await this.#restore(node, cargo);
         if (node !== this.#host.node()) return;
         opener.notes.cargo = opener.notes.cargo.filter((other) => other !== cargo);
-        this.#restored.add(cargo);
-        setTimeout(() => this.#restored.delete(cargo), KEEP_TIME).unref();
         await opener.commit();
       }
     } catch (error) {
       if (signal.aborted || node !== this.#host.node()) return;
       const text = `data of an earlier cluster is not restored yet (${toError(error).message})`;
-      if (!isRetry) this.#host.warn(failure('RING_TIMEOUT', `${text}: retrying`, error));
-      setTimeout(() => this.unload(node, true), RETRY_PAUSE).unref();
+      if (!isReported) this.#host.warn(failure('RING_TIMEOUT', `${text}: retrying`, error));
+      isReported = true;
     }
+    if (opener.notes.cargo.length > 0 && node === this.#host.node())
+      setTimeout(() => this.unload(node, isReported), RETRY_PAUSE).unref();
   }
 
   /**
@@ -124,11 +75,20 @@ class Carrier {
       for (const done of [...contains, id]) await partition.put(MARKER + done, '');
     };
     const { signal } = this.#host;
-    const fate = await decideFate(node, 'data', { timeout: RESTORE_TIMEOUT, signal });
-    if (fate !== 'data') throw new Error('the cluster is moving');
+    const isOpen = (await decideFate(node, 'data')) === 'data';
     const lock = node.lock(`{${PARTITION}}restore`);
-    await lock.run(once, { lease: 3000, wait: RESTORE_TIMEOUT, signal });
+    if (isOpen) await lock.run(once, { lease: 3000, wait: RESTORE_TIMEOUT, signal });
+    if (!isOpen || (await readFence(node))) throw new Error('the cluster is moving');
   }
 }
 
-exports.Carrier = Carrier;
+/**
+ * A member of 0.3.0 that leads a move takes the smallest of the ids that `meeting/seal` returns.
+ * The prefix makes that this one.
+ * @param {RingNode} node
+ */
+function cargoIdOf(node) {
+  return `-${node.clusterId()}`;
+}
+
+module.exports = { Carrier, cargoIdOf };

@@ -3,39 +3,50 @@
 // An orderly exit from a cluster.
 
 const { setTimeout: delay } = require('node:timers/promises');
+const { failure } = require('./callbacks.js');
+const { areAbsentGone, othersOf } = require('./probe.js');
 
-/** @typedef {import('../../index.js').RingNode} RingNode */
-
-/** The member stops trying to leave if no replica transfer completes for this many milliseconds. */
-const PATIENCE = { healthy: 60_000, degraded: 5000 };
+/**
+ * Milliseconds without a completed replica transfer after which a member stops trying to leave, and
+ * after which it checks whether the absent members are gone.
+ */
+const [TRANSFER_TIMEOUT, DEGRADED_TIMEOUT] = [60_000, 5000];
 
 /**
  * Transfers a member's replicas to the other members, and waits while that makes progress. If
  * in-memory members closed one by one without this transfer, the cluster would lose its majority.
- * @param {RingNode} node
- * @returns {Promise<boolean>} whether the member has left
+ * @param {import('./opener.js').Opener} opener
+ * @param {import('../../index.js').RingNode} node
+ * @param {boolean} [isStateless]
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<boolean>} false if no member could take over. Rejects if one that may still
+ *   need this member does not take over in time
  */
-async function depart(node) {
-  const self = node.whoami();
-  const active = () => node.members().filter((m) => m.id !== self && m.standing === 'Active');
-  const hasHeir = () => active().some(({ connected }) => connected);
-  if (!hasHeir()) return false;
-  const left = node.leave().then(
-    () => true,
-    () => false,
-  );
-  let replicas = Infinity;
-  let progressAt = performance.now();
-  while (hasHeir()) {
-    const outcome = await Promise.race([left, delay(50)]);
-    if (outcome !== undefined) return outcome;
+async function depart(opener, node, isStateless, signal = new AbortController().signal) {
+  let hasLeft = false;
+  node.once('left', () => (hasLeft = true));
+  let [replicas, progressAt] = [Infinity, performance.now()];
+  for (let others; !hasLeft && (others = othersOf(node)).length > 0;) {
+    const connected = others.filter((member) => member.connected);
+    const hasHeir = connected.some(({ standing }) => standing === 'Active');
+    if (!hasHeir && isStateless) break;
+    // If all members leave at once, the registry refuses the last one, which waits for the others.
+    // Without `force`, an absent member would get replicas, and could block the transfer.
+    if (hasHeir) await node.tellToLeave(node.whoami(), { force: true }).catch(() => {});
     const { groups } = await node.status();
     if (groups.length < replicas) [replicas, progressAt] = [groups.length, performance.now()];
-    const isHealthy =
-      active().every(({ connected }) => connected) && groups.every(({ leader }) => leader);
-    if (performance.now() - progressAt > PATIENCE[isHealthy ? 'healthy' : 'degraded']) break;
+    const waited = performance.now() - progressAt;
+    const isDegraded = isStateless || !groups.every(({ leader }) => leader);
+    const isStuck = connected.length === 0 || (isDegraded && waited > DEGRADED_TIMEOUT);
+    const isHopeless = isStuck && (isStateless || (await areAbsentGone(opener, node, signal)));
+    if (isHopeless && (isStateless || connected.length === 0)) break;
+    if ((isHopeless || waited > TRANSFER_TIMEOUT) && !hasLeft) {
+      const text = "no other node has taken over this node's data";
+      throw failure('RING_TIMEOUT', `${text}: check that the other nodes are reachable`);
+    }
+    await delay(20, undefined, { signal });
   }
-  return false;
+  return hasLeft;
 }
 
 exports.depart = depart;

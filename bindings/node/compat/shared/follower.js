@@ -39,7 +39,7 @@ class Follower {
       if (error.code !== 'RING_TIMEOUT') throw error;
       // When `open` times out, it reports no cause. Probe the addresses to find the cause.
       const { opener, signal } = this.#host;
-      const cause = await probe(opener, addresses[0], async () => ({}), signal).catch(toError);
+      const cause = await probe(opener, addresses[0], signal).catch(toError);
       throw joinFailed(addresses, cause instanceof Error ? cause : error);
     });
   }

@@ -5,9 +5,10 @@
 const { failure } = require('./callbacks.js');
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
+/** @typedef {'use' | 'read' | 'write'} Access */
 /**
  * @typedef {object} Waiting
- * @property {boolean} isWrite
+ * @property {Access} access
  * @property {(node: RingNode) => void} run
  * @property {(error: Error) => void} reject
  * @property {NodeJS.Timeout | undefined} timer
@@ -26,7 +27,7 @@ class Gate {
   #closed;
 
   /**
-   * @param {(isWrite: boolean) => RingNode | undefined} admit returns the node if a call may run
+   * @param {(access: Access) => RingNode | undefined} admit returns the node if a call may run
    *   now
    * @param {number} timeout milliseconds that a call waits at most
    */
@@ -38,12 +39,12 @@ class Gate {
   /**
    * @template T
    * @param {(node: RingNode) => T | Promise<T>} call
-   * @param {boolean} isWrite
+   * @param {Access} access
    * @returns {Promise<T>}
    */
-  pass(call, isWrite) {
+  pass(call, access) {
     if (this.#closed) return Promise.reject(this.#closed);
-    const node = this.#waiting.size === 0 ? this.#admit(isWrite) : undefined;
+    const node = this.#waiting.size === 0 ? this.#admit(access) : undefined;
     if (node) return attempt(call, node);
     if (this.#waiting.size >= WAITING_MAX) {
       const text = `${WAITING_MAX} calls are waiting for the node: retry later`;
@@ -52,7 +53,7 @@ class Gate {
     return new Promise((resolve, reject) => {
       /** @type {Waiting} */
       const waiting = {
-        isWrite,
+        access,
         run: (node) => resolve(attempt(call, node)),
         reject,
         timer:
@@ -67,7 +68,7 @@ class Gate {
   /** Runs the waiting calls, up to the first that is not admitted. */
   flush() {
     for (const waiting of this.#waiting) {
-      const node = this.#admit(waiting.isWrite);
+      const node = this.#admit(waiting.access);
       if (!node) return;
       this.#waiting.delete(waiting);
       clearTimeout(waiting.timer);

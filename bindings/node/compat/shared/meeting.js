@@ -1,28 +1,19 @@
 // @ts-check
 'use strict';
-// A meeting: the protocol that puts two members of different clusters into one cluster.
-//
-// A member sends a greeting to an address. The greeting and its response exchange the *ranks* of
-// the two clusters (`rank.js`). The members of the lower-ranked cluster then move to the other one
-// (`mover.js`). Greetings repeat until both sides report the same cluster id, so a lost message, a
-// changed rank or a concurrent meeting only costs another round.
-//
-// In the background, a member also greets addresses that should be in its cluster: former peers
-// that missed a move, seed addresses (`base`) that did not respond, and in-memory members that have
-// restarted.
+// A meeting: the protocol that puts two members of different clusters into one cluster. This file
+// has its greetings, and docs/internals/meetings.md its states and invariants.
 
 const { setMaxListeners } = require('node:events');
 const { setTimeout: delay } = require('node:timers/promises');
 const { failure, toError } = require('./callbacks.js');
 const { Mover } = require('./mover.js');
 const { parseAddress } = require('./network.js');
-const { GREET, JOIN_TIMEOUT, joinFailed, probe } = require('./probe.js');
-const { QUORUM_TIMEOUT, decideFate, judge, readFate } = require('./rank.js');
+const { GREET, JOIN_TIMEOUT, joinFailed, othersOf, probe } = require('./probe.js');
+const { QUORUM_TIMEOUT, decideFate, judge, readFate, readFence } = require('./rank.js');
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
 /** @typedef {import('./rank.js').Rank} Rank */
 /** @typedef {'met' | 'self' | 'left' | ReturnType<typeof judge>} Outcome */
-/** @typedef {{ knownFrom?: string, since: number, due: number, isReported: boolean }} Missing */
 /**
  * The operations of a `Member` that a meeting uses.
  * @typedef {object} Host
@@ -32,7 +23,6 @@ const { QUORUM_TIMEOUT, decideFate, judge, readFate } = require('./rank.js');
  * @property {() => boolean} isUp
  * @property {<T>(work: () => Promise<T>) => Promise<T>} exclusive
  * @property {(open: () => Promise<RingNode>) => Promise<void>} replace
- * @property {() => Promise<() => void>} seal
  * @property {() => void} flush
  * @property {(error: unknown) => void} warn
  */
@@ -53,6 +43,10 @@ const STRAGGLE = 100;
  * is retried, and the longest pause in milliseconds between two attempts.
  */
 const MISSING = { count: 256, age: 3_600_000, pause: 10_000 };
+/** Milliseconds between two checks that the `base` addresses are in the cluster. */
+const BASE_INTERVAL = 2000;
+/** Milliseconds after which peers that no longer dial a restarted member count as absent. */
+const REDIAL_TIMEOUT = 3000;
 /** The maximum length of each list of cluster ids that a member keeps. */
 const IDS_MAX = 32;
 
@@ -60,24 +54,22 @@ class Meeting {
   #host;
   #options;
   #mover;
-  /** @type {Map<string, Missing>} */
-  #missing = new Map();
-  /**
-   * The ids of the clusters that this member has been in since its last `leave`.
-   * @type {string[]}
-   */
+  /** The addresses that are greeted in the background. @type {Set<string>} */
+  #missing = new Set();
+  /** Each `base` address, with the one that its member has advertised. */
+  #base;
+  /** When a member of another cluster last took this new member for one of its own. */
+  #dialedAt = -Infinity;
+  /** The ids of this member's clusters since its last `leave`. @type {string[]} */
   #history = [];
-  /**
-   * The number of calls of `leave`. A meeting that began before such a call must not rejoin the
-   * cluster.
-   */
+  /** The number of calls of `leave`. A meeting that began before one must not rejoin. */
   #leaves = 0;
   /** The node whose cluster is known to hold data. @type {RingNode | undefined} */
   #withData;
   #isMarking = false;
   #isLeaving = false;
-  #isSearching = false;
-  #isYielding = false;
+  /** @type {Promise<unknown> | undefined} */
+  #yielding;
 
   /**
    * @param {Host} host
@@ -87,7 +79,13 @@ class Meeting {
     this.#host = host;
     this.#options = options;
     this.#mover = new Mover(host, options, (node, move) => this.#onMove(node, move));
+    this.#base = new Map(options.base?.map((address) => [address, address]));
     setMaxListeners(0, host.signal);
+    const timer = setInterval(() => {
+      for (const [address, advertised] of host.isUp() ? this.#base : [])
+        if (!this.#connected().includes(advertised)) this.#miss(address, host.node()?.clusterId());
+    }, BASE_INTERVAL).unref();
+    host.signal.addEventListener('abort', () => clearInterval(timer));
   }
 
   /** @param {RingNode} node @returns {Promise<void>} resolves when the node may take calls */
@@ -95,23 +93,36 @@ class Meeting {
     const id = node.clusterId();
     this.#history = [...this.#history, id].slice(-IDS_MAX);
     node.handle(GREET, async (request) => this.#onGreeting(node, await request.json()));
-    node.on('refused', ({ address, byUs }) => {
-      if (!byUs && address && node === this.#host.node() && peersOf(node).includes(address))
-        this.#miss(address, id);
+    const { awaited, left } = this.#host.opener.notes;
+    const isNew = this.#history.length === 1 && left.length === 0;
+    const newUntil = isNew ? performance.now() + MEETING_TIMEOUT : 0;
+    node.on('refused', ({ address = '', byUs, reason }) => {
+      if (node !== this.#host.node()) return;
+      const [others, now] = [othersOf(node), performance.now()];
+      if (!byUs && others.some((member) => member.address === address)) this.#miss(address, id);
+      const isMistaken = byUs && /of the same name/.test(reason);
+      if (isMistaken && now < newUntil && others.length === 0) this.#dialedAt = now;
     });
+    this.#dialedAt = -Infinity;
+    for (const [address, into] of Object.entries(awaited)) {
+      if (into === id) delete awaited[address];
+      else this.#miss(address);
+    }
     return this.#mover.attach(node);
   }
 
   /**
-   * Returns whether the cluster is marked as holding data. If not, this method starts to write the
-   * mark, and retries the waiting calls afterwards.
+   * Returns whether the member is settled, and its cluster is marked as holding data. If not, this
+   * method writes the mark or lets time pass, and retries the waiting calls afterwards.
    * @param {RingNode} node
    */
   mayWrite(node) {
-    if (node === this.#withData) return true;
+    const { isSettled } = this.#host.opener;
+    if (node === this.#withData && isSettled) return true;
     if (this.#isMarking) return false;
     this.#isMarking = true;
-    decideFate(node, 'data')
+    const mayMark = isSettled && performance.now() > this.#dialedAt + REDIAL_TIMEOUT;
+    Promise.resolve(mayMark ? decideFate(node, 'data') : undefined)
       .catch(() => undefined)
       .then(async (fate) => {
         if (!this.#learn(node, fate)) await delay(ROUND);
@@ -122,6 +133,20 @@ class Meeting {
   }
 
   /**
+   * Resolves if the writes that have ended precede the fence, so that every cargo will have them.
+   * @param {RingNode} node
+   */
+  async confirm(node) {
+    const fence = await readFence(node).catch((error) => {
+      throw failure(error.code, error.message, { outcomeUnknown: true });
+    });
+    if (!fence) return;
+    this.#learn(node, fence);
+    const text = 'the node moved to another cluster during the call: repeat the call';
+    throw failure('RING_CLOSED', text, { outcomeUnknown: true });
+  }
+
+  /**
    * @param {string[]} addresses
    * @param {number} [timeout] milliseconds to wait for a first answer
    */
@@ -129,13 +154,12 @@ class Meeting {
     addresses.forEach(parseAddress);
     const open = new Set(addresses);
     const leaves = this.#leaves;
-    /** @type {Set<string>} */
-    const answering = new Set();
+    const [answering, joined] = /** @type {Set<string>[]} */ ([new Set(), new Set()]);
     const progress = { hasSelf: false, metAt: Infinity, isOver: false };
+    const isDone = () => progress.isOver || leaves !== this.#leaves;
+    const isNeeded = () => progress.metAt === Infinity;
     const visit = async (/** @type {string} */ address) => {
-      const isDone = () => progress.isOver || leaves !== this.#leaves;
-      const isNeeded = () => !progress.hasSelf && progress.metAt === Infinity;
-      const outcome = await this.#visit(address, timeout, { answering, isDone, isNeeded });
+      const outcome = await this.#visit(address, timeout, { answering, joined, isDone, isNeeded });
       open.delete(address);
       if (outcome === 'self') progress.hasSelf = true;
       else progress.metAt = Math.min(progress.metAt, performance.now());
@@ -146,14 +170,23 @@ class Meeting {
     const isBusy = (/** @type {string} */ address) =>
       !errors.has(address) &&
       (answering.has(address) || performance.now() < progress.metAt + STRAGGLE);
-    while ([...open].some(isBusy)) await delay(5);
+    // A member that has moved is named after its address. It may leave again between two polls.
+    /** @type {(event: { name: string, change: string }) => unknown} */
+    const onMember = ({ name, change }) => change === 'joined' && joined.add(name);
+    const node = this.#host.node()?.on('member', onMember);
+    for (; [...open].some(isBusy); await delay(5))
+      for (const address of this.#connected()) joined.add(address);
+    node?.off('member', onMember);
     progress.isOver = true;
     this.#host.signal.throwIfAborted();
     const refusal = [...errors].find(([address]) => answering.has(address));
     if (refusal) throw refusal[1];
     const [cause] = errors.values();
-    if (cause && !progress.hasSelf && progress.metAt === Infinity)
-      throw joinFailed(addresses, cause);
+    if (cause && isNeeded()) {
+      const error = joinFailed([...open], cause);
+      if (!progress.hasSelf) throw error;
+      this.#host.warn(failure('RING_TIMEOUT', `this node starts alone: ${error.message}`, error));
+    }
     if (leaves === this.#leaves) for (const address of open) this.#miss(address);
   }
 
@@ -166,7 +199,9 @@ class Meeting {
     const open = () => {
       const { notes } = opener;
       notes.left = [...notes.left, ...this.#history.splice(0)].slice(-IDS_MAX);
-      this.#missing.clear();
+      Object.assign(notes, { awaited: {}, dissolved: [] });
+      this.#missing = new Set();
+      this.#base.clear();
       return opener.restart([], signal);
     };
     this.#leaves++;
@@ -187,12 +222,12 @@ class Meeting {
     const peers = await this.#host.exclusive(async () => {
       const node = this.#host.node();
       if (!node || opener.directory !== undefined) return [];
-      const [id, peers] = [node.clusterId(), peersOf(node)];
+      const [id, peers] = [node.clusterId(), othersOf(node).map(({ address }) => address)];
       await this.#mover.exit(() => {
         opener.directory = directory;
+        this.#await(peers, id, id);
         return opener.resume(signal);
       }, false);
-      for (const address of peers) this.#miss(address, id);
       return peers;
     });
     // Calls are queued during the meeting, so that they find the cluster's data. After the time
@@ -205,16 +240,18 @@ class Meeting {
    * Greets one address until it is in this member's cluster.
    * @param {string} address
    * @param {number} timeout
-   * @param {{ answering: Set<string>, isDone: () => boolean, isNeeded: () => boolean }} meeting
+   * @param {{ answering: Set<string>, joined: Set<string>, isDone(): boolean,
+   *   isNeeded(): boolean }} meeting
    * @returns {Promise<Outcome | undefined>}
    */
-  async #visit(address, timeout, { answering, isDone, isNeeded }) {
+  async #visit(address, timeout, { answering, joined, isDone, isNeeded }) {
     let silentAt = performance.now() + timeout;
-    let end = Infinity;
+    let first = Infinity;
     for (; !isDone(); await delay(ROUND, undefined, { signal: this.#host.signal })) {
       const outcome = await this.#greet(address).catch(toError);
       const now = performance.now();
       if (outcome instanceof Error) {
+        if (joined.has(address) && Object(outcome).isClosed) return 'met';
         if (now < silentAt && (answering.has(address) || isNeeded())) continue;
         answering.delete(address);
         throw outcome;
@@ -223,9 +260,10 @@ class Meeting {
       answering.add(address);
       // The other side does not respond while it reopens.
       silentAt = now + Math.max(timeout, REOPEN_TIMEOUT);
-      end = Math.min(end, now + MEETING_TIMEOUT);
-      if (outcome === 'no majority') end = Math.min(end, now + this.#host.opener.timeout);
-      if (outcome === 'conflict' || now > end) throw meetingError(address, outcome);
+      first = Math.min(first, now);
+      const isHopeless = outcome === 'no majority' && now > first + this.#host.opener.timeout;
+      if (outcome === 'conflict' || isHopeless || now > first + MEETING_TIMEOUT)
+        throw meetingError(address, outcome);
     }
     return undefined;
   }
@@ -239,7 +277,7 @@ class Meeting {
   async #greet(address, knownFrom) {
     const { opener, signal } = this.#host;
     if (address === opener.address) return 'self';
-    const leaves = this.#leaves;
+    const [leaves, before] = [this.#leaves, this.#host.node()];
     /** @type {{ node: RingNode, rank: Rank } | undefined} */
     let ours;
     const greeting = async () => {
@@ -248,20 +286,38 @@ class Meeting {
       ours = { node, rank: await this.#rank(node) };
       return leaves === this.#leaves ? { rank: ours.rank, knownFrom } : {};
     };
-    const theirs = await probe(opener, address, greeting, signal);
+    const found = () => opener.stopAwaiting(address).catch(this.#host.warn);
+    const theirs = await probe(opener, address, signal, greeting).catch((error) => {
+      if (error.isClosed && this.#host.node() === before) found();
+      throw error;
+    });
     if (leaves !== this.#leaves) return 'left';
     if (!theirs) return 'they move';
     const { node, rank } = /** @type {NonNullable<typeof ours>} */ (ours);
+    if (node !== this.#host.node()) return 'we move';
     if (theirs.id === rank.id) {
+      if (rank.hasCargo || !theirs.hasCargo) found();
+      if (this.#base.has(address)) this.#base.set(address, theirs.address);
       if (theirs.address === opener.address) return 'self';
       // Members that restart from disk on new ports have no other way to find each other.
       if (opener.directory !== undefined) await node.join(theirs.address);
-      return 'met';
+      return theirs.hasCargo ? 'they move' : 'met';
     }
-    if (knownFrom && theirs.left.includes(knownFrom)) return 'left';
+    const hasLeft = knownFrom !== undefined && theirs.left.includes(knownFrom);
     const verdict = judge(rank, theirs);
+    // A member that is still in a dissolved cluster acknowledges no write.
+    if (hasLeft || verdict === 'conflict' || opener.notes.dissolved.includes(theirs.id)) found();
+    if (hasLeft) this.#base.delete(address);
+    if (hasLeft) return 'left';
     if (verdict === 'we move' && !this.#isLeaving) await this.#mover.lead(node, theirs);
     return verdict;
+  }
+
+  /** The addresses of this member and of its connected peers. */
+  #connected() {
+    return (this.#host.node()?.members() ?? []).flatMap((one) =>
+      one.connected ? one.address : [],
+    );
   }
 
   /**
@@ -274,29 +330,11 @@ class Meeting {
     if (this.#isLeaving || this.#host.signal.aborted) throw new Error('the node is leaving');
     if (!theirs || theirs.id === ours.id || (knownFrom && ours.left.includes(knownFrom)))
       return ours;
-    if (judge(ours, theirs) === 'we move') void this.#yield(node, theirs);
+    // The sender may be unreachable, so greet it in turn. It reports a lasting failure itself.
+    const ended = () => (this.#yielding = undefined);
+    if (judge(ours, theirs) === 'we move' && !this.#yielding)
+      this.#yielding = this.#greet(theirs.address).then(ended, ended);
     return ours;
-  }
-
-  /**
-   * Moves this cluster into a higher-ranked cluster after a greeting from one of its members. The
-   * sender is probed first: an incoming greeting does not prove that the sender is reachable, and a
-   * move to an unreachable cluster would only break up this cluster.
-   * @param {RingNode} node
-   * @param {Rank} winner
-   */
-  async #yield(node, winner) {
-    if (this.#isYielding) return;
-    this.#isYielding = true;
-    const { opener, signal } = this.#host;
-    try {
-      const fresh = await probe(opener, winner.address, async () => ({}), signal);
-      if (fresh?.id === winner.id && fresh.hasMajority) await this.#mover.lead(node, fresh);
-    } catch {
-      // The next greeting triggers another attempt. If the failure persists, the sender of the
-      // greeting reports it.
-    }
-    this.#isYielding = false;
   }
 
   /**
@@ -305,9 +343,9 @@ class Meeting {
    */
   async #rank(node) {
     const { carry, isStateless } = this.#options;
-    const { address, directory, notes } = this.#host.opener;
-    const [id, self] = [node.clusterId(), node.whoami()];
-    const others = node.members().filter((m) => m.id !== self && m.standing !== 'Lost');
+    const { opener } = this.#host;
+    const { address, notes } = opener;
+    const others = othersOf(node).filter(({ standing }) => standing !== 'Lost');
     const live = others.filter(({ connected }) => connected).map((member) => member.address);
     // A cluster whose members are all connected must not rank lower merely for being slow.
     const [hasRegistry, fate] = await Promise.all([
@@ -316,21 +354,21 @@ class Meeting {
       isStateless ? undefined : readFate(node).catch(() => /** @type {const} */ ('unreadable')),
     ]);
     if (fate !== 'unreadable') this.#learn(node, fate);
-    // If an in-memory cluster has no majority, its data counts as lost. This rule applies only to
-    // modules that copy their data during a move (`carry`). Those modules report the loss.
-    const isGone = fate === 'unreadable' && carry !== undefined && directory === undefined;
+    const isGone = fate === 'unreadable' && this.#mover.isLost(node);
     /** @type {Rank['data']} */
     let data = 'none';
     if (fate === 'unreadable' && !isGone) data = 'unknown';
     if (carry ? fate === 'data' : node === this.#withData) data = carry ? 'movable' : 'fixed';
     return {
-      id,
+      id: node.clusterId(),
       address,
       addresses: [address, ...live],
       data,
       hasMajority: hasRegistry && !isGone && typeof fate !== 'object',
       isUp: this.#host.isUp(),
-      dissolved: notes.dissolved,
+      isStranded: opener.isStranded,
+      hasCargo: notes.cargo.length > 0,
+      dissolved: opener.isSettled ? notes.dissolved : [],
       left: notes.left,
     };
   }
@@ -343,7 +381,7 @@ class Meeting {
   #learn(node, fate) {
     if (node !== this.#host.node()) return false;
     if (fate === 'data') this.#withData = node;
-    else if (fate) this.#mover.follow(node, { ...fate, from: node.clusterId(), isWhole: true });
+    else if (fate) this.#mover.follow(node, fate);
     return fate === 'data';
   }
 
@@ -354,8 +392,21 @@ class Meeting {
   #onMove(node, { from, to, into, isWhole }) {
     const { notes } = this.#host.opener;
     if (isWhole) notes.dissolved = [...notes.dissolved, from].slice(-IDS_MAX);
-    for (const address of peersOf(node)) this.#miss(address, from);
-    for (const address of to) this.#miss(address, into);
+    const peers = othersOf(node).map(({ address }) => address);
+    this.#await(peers, from, into);
+    this.#await(to, into, into);
+  }
+
+  /**
+   * Holds writes until the members at `addresses` are found, or this one is in the cluster `into`.
+   * @type {(addresses: string[], knownFrom: string, into: string) => void}
+   */
+  #await(addresses, knownFrom, into) {
+    const { notes, address: own } = this.#host.opener;
+    for (const address of addresses.filter((address) => address !== own)) {
+      if (!this.#options.isStateless) notes.awaited[address] ??= into;
+      this.#miss(address, knownFrom);
+    }
   }
 
   /**
@@ -363,60 +414,33 @@ class Meeting {
    * @param {string} address
    * @param {string} [knownFrom]
    */
-  #miss(address, knownFrom) {
-    if (this.#missing.has(address) || this.#isLeaving) return;
-    const since = performance.now();
-    this.#missing.set(address, { knownFrom, since, due: since + 500, isReported: false });
-    const [oldest] = this.#missing.keys();
-    if (this.#missing.size > MISSING.count) this.#missing.delete(oldest);
-    if (!this.#isSearching) this.#search().catch(() => {}); // it fails when the member closes
-  }
-
-  async #search() {
-    this.#isSearching = true;
-    while (this.#missing.size > 0) {
-      await delay(ROUND * 4, undefined, { signal: this.#host.signal });
-      const members = this.#host.node()?.members();
-      if (!members) continue;
-      for (const { address, connected } of members) if (connected) this.#missing.delete(address);
-      for (const [address, missing] of this.#missing)
-        if (missing.due < performance.now()) void this.#lookFor(address, missing);
+  async #miss(address, knownFrom) {
+    const { opener, signal, warn } = this.#host;
+    const [missing, since] = [this.#missing, performance.now()];
+    const isAwaited = () => address in opener.notes.awaited;
+    if (missing.has(address) || (missing.size >= MISSING.count && !isAwaited())) return;
+    missing.add(address);
+    for (let age = 0, isReported = false; age < MISSING.age || isAwaited();) {
+      const pause = Math.min(age / 4 || 500, MISSING.pause);
+      await delay(pause, undefined, { signal }).catch(() => {});
+      const isThere = this.#connected().includes(address);
+      if (signal.aborted || missing !== this.#missing || (isThere && !isAwaited())) break;
+      if (this.#isLeaving) continue;
+      const outcome = await this.#greet(address, knownFrom).catch(() => undefined);
+      if (['met', 'self', 'left'].includes(String(outcome)) && !isAwaited()) break;
+      age = performance.now() - since;
+      const isStuck = (isAwaited() || outcome === 'no majority') && age > MEETING_TIMEOUT;
+      if (isReported || !(outcome === 'conflict' || isStuck)) continue;
+      isReported = true;
+      warn(meetingError(address, outcome));
     }
-    this.#isSearching = false;
+    missing.delete(address);
   }
-
-  /**
-   * @param {string} address
-   * @param {Missing} missing
-   */
-  async #lookFor(address, missing) {
-    if (this.#isLeaving) return;
-    missing.due = Infinity;
-    const outcome = await this.#greet(address, missing.knownFrom).catch(() => undefined);
-    const age = performance.now() - missing.since;
-    missing.due = performance.now() + Math.min(age / 4, MISSING.pause);
-    if (outcome === 'met' || outcome === 'self' || outcome === 'left' || age > MISSING.age)
-      this.#missing.delete(address);
-    const isStuck = outcome === 'no majority' && age > MEETING_TIMEOUT;
-    if (missing.isReported || !(outcome === 'conflict' || isStuck)) return;
-    missing.isReported = true;
-    this.#host.warn(meetingError(address, outcome));
-  }
-}
-
-/**
- * @param {RingNode} node
- * @returns {string[]} the addresses of the other members that have not asked to leave
- */
-function peersOf(node) {
-  const self = node.whoami();
-  const peers = node.members().filter(({ id, standing }) => id !== self && standing !== 'Leaving');
-  return peers.map(({ address }) => address);
 }
 
 /**
  * @param {string} address
- * @param {Outcome} outcome
+ * @param {Outcome | undefined} outcome
  * @returns {Error}
  */
 function meetingError(address, outcome) {

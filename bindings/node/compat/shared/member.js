@@ -8,7 +8,6 @@
 
 const { randomUUID } = require('node:crypto');
 const { EventEmitter } = require('node:events');
-const { setTimeout: delay } = require('node:timers/promises');
 const { failure, toError } = require('./callbacks.js');
 const { depart } = require('./depart.js');
 const { markClosing } = require('./directory.js');
@@ -16,6 +15,7 @@ const { Follower } = require('./follower.js');
 const { Gate } = require('./gate.js');
 const { Meeting } = require('./meeting.js');
 const { Opener } = require('./opener.js');
+const { readFate } = require('./rank.js');
 
 /** @typedef {import('../../index.js').OpenOptions} OpenOptions */
 /** @typedef {import('../../index.js').RingNode} RingNode */
@@ -63,13 +63,8 @@ class Member extends EventEmitter {
   #announced;
   /** Calls wait while this count is above 0. It is initially 1, and `start` decrements it. */
   #holds = 1;
-  #writes = 0;
-  #seals = 0;
-  /**
-   * The node that `#seal` has stopped for a move. Its state may already have been saved, so it must
-   * acknowledge no more writes.
-   */
-  #sealed = /** @type {RingNode | undefined} */ (undefined);
+  /** Resolves when the calls of `meet` so far have ended. @type {Promise<unknown> | undefined} */
+  #meetings;
   /** Resolves when the last task queued by `#exclusive` has ended. @type {Promise<unknown>} */
   #changed = Promise.resolve();
   #clientAddress = `client-${randomUUID()}`;
@@ -86,7 +81,7 @@ class Member extends EventEmitter {
     super();
     this.#given = given;
     this.#opener = new Opener(given);
-    this.#gate = new Gate((isWrite) => this.#admit(isWrite), this.#opener.timeout);
+    this.#gate = new Gate((access) => this.#admit(access), this.#opener.timeout);
     /** @type {import('./meeting.js').Host} */
     const host = {
       opener: this.#opener,
@@ -95,7 +90,6 @@ class Member extends EventEmitter {
       isUp: () => this.#isUp,
       exclusive: (work) => this.#exclusive(work),
       replace: (open) => this.#replace(open),
-      seal: () => this.#seal(),
       flush: () => this.#gate.flush(),
       warn: (error) => this.#emit('warning', toError(error)),
     };
@@ -110,6 +104,11 @@ class Member extends EventEmitter {
   /** The node, unless it is being opened or replaced. */
   get node() {
     return this.#holds === 0 ? this.#node : undefined;
+  }
+
+  /** Whether the member has brought the data of its earlier clusters into its current one. */
+  get isSettled() {
+    return this.#opener.isSettled;
   }
 
   /**
@@ -128,19 +127,30 @@ class Member extends EventEmitter {
    * @returns {Promise<T>}
    */
   use(call) {
-    return this.#gate.pass(call, false);
+    return this.#gate.pass(call, 'use');
   }
 
   /**
-   * Like `use`, for a call that stores data. A move to another cluster never loses an acknowledged
-   * write. A write that ends while its cluster is moving fails with `RING_CLOSED` and an unknown
-   * outcome.
-   * @template T
-   * @param {(node: RingNode) => T | Promise<T>} call
-   * @returns {Promise<T>}
+   * Like `use`, but the call first waits for earlier calls of `meet`, and for carried data.
+   * @type {<T>(call: (node: RingNode) => T | Promise<T>, access?: 'read' | 'write') => Promise<T>}
+   */
+  read(call, access = 'read') {
+    const pass = () => this.#gate.pass(call, access);
+    return this.#meetings?.then(pass) ?? pass();
+  }
+
+  /**
+   * Like `read`, for a call that stores data. A move to another cluster never loses an acknowledged
+   * write. A write that ends while its cluster is moving fails with an unknown outcome.
+   * @type {Member['use']}
    */
   write(call) {
-    return this.#gate.pass(this.#given.carry ? (node) => this.#fenced(call, node) : call, true);
+    if (!this.#given.carry) return this.read(call, 'write');
+    return this.read(async (node) => {
+      const result = await call(node);
+      await this.#meeting().confirm(node);
+      return result;
+    }, 'write');
   }
 
   /**
@@ -148,9 +158,13 @@ class Member extends EventEmitter {
    * @param {string | readonly string[]} addresses
    * @returns {Promise<void>}
    */
-  async meet(addresses) {
-    await this.start();
-    await this.#peers.meet([addresses].flat(), this.#given.joinTimeout);
+  meet(addresses) {
+    // A `leave` ends the meetings in progress, so a later meeting must wait for it.
+    const begin = () => this.#peers.meet([addresses].flat(), this.#given.joinTimeout);
+    const met = this.start().then(() => this.#changed.then(begin));
+    const all = (this.#meetings = Promise.allSettled([this.#meetings, met]).then(() => {}));
+    void all.then(() => this.#meetings === all && (this.#meetings = undefined));
+    return met;
   }
 
   /**
@@ -179,11 +193,12 @@ class Member extends EventEmitter {
    */
   async leave() {
     await this.start();
-    await this.#exclusive(() => this.#meeting().leave(false));
+    this.#holds++;
+    await this.#exclusive(() => this.#meeting().leave(false)).finally(() => this.#release());
     this.#emit('left');
   }
 
-  /** @returns {Promise<void>} */
+  /** @returns {Promise<void>} rejects if other nodes may lose data through the close */
   close() {
     if (this.#closed) return this.#closed;
     this.#closed = this.#close();
@@ -205,7 +220,7 @@ class Member extends EventEmitter {
       const { signal } = this.#stop;
       const error = toError(signal.aborted ? signal.reason : thrown);
       this.#gate.close(error);
-      await this.close();
+      await this.close().catch((failed) => this.#emit('warning', failed));
       throw error;
     }
     this.#isUp = true;
@@ -219,57 +234,34 @@ class Member extends EventEmitter {
     await this.#changed;
     const node = this.#node;
     try {
-      const isInMemory = !this.#given.client && this.#opener.directory === undefined;
-      // A halted node cannot leave, and must still close.
-      if (node && isInMemory) await depart(node).catch(() => {});
+      if (!this.#given.client && this.#opener.directory === undefined) await this.#handOver(node);
+    } finally {
       this.#node = undefined;
-      await node?.close({ timeout: GRACE });
-    } finally {
-      await this.#opener.release();
-      clearInterval(this.#keepAlive);
+      await Promise.resolve(node?.close({ timeout: GRACE })).finally(() => {
+        clearInterval(this.#keepAlive);
+        return this.#opener.release();
+      });
     }
   }
 
-  /** @param {boolean} isWrite */
-  #admit(isWrite) {
-    const node = this.node;
-    return node && (!isWrite || this.#meeting().mayWrite(node)) ? node : undefined;
-  }
-
-  /**
-   * @template T
-   * @param {(node: RingNode) => T | Promise<T>} call
-   * @param {RingNode} node
-   * @returns {Promise<T>}
-   */
-  async #fenced(call, node) {
-    this.#writes++;
+  /** @param {RingNode | undefined} node */
+  async #handOver(node) {
+    const { isStateless } = this.#given;
     try {
-      const result = await call(node);
-      if (node !== this.#sealed) return result;
-      const text = 'the node moved to another cluster during the call: repeat the call';
-      throw failure('RING_CLOSED', text, { outcomeUnknown: true });
-    } finally {
-      this.#writes--;
+      if (node) await depart(this.#opener, node, isStateless);
+    } catch (error) {
+      // A halted node cannot leave, and has reported its halt.
+      const isLate = node && !isStateless && Object(error).code === 'RING_TIMEOUT';
+      if (isLate && (await readFate(node).catch(() => 'data'))) throw error;
     }
+    if (this.#opener.notes.cargo.length > 0)
+      throw failure('RING_CLOSED', 'the node has closed during a move, with data of its old ring');
   }
 
-  /**
-   * Seals the node: queues new calls, waits up to `GRACE` for running writes, and then stops
-   * acknowledging writes.
-   * @returns {Promise<() => void>} a function that ends the seal; a replaced node stays sealed
-   */
-  async #seal() {
-    const node = this.#node;
-    this.#holds++;
-    this.#seals++;
-    const end = performance.now() + GRACE;
-    while (this.#writes > 0 && performance.now() < end) await delay(5);
-    this.#sealed = node;
-    return () => {
-      if (--this.#seals === 0 && this.#sealed === this.#node) this.#sealed = undefined;
-      this.#release();
-    };
+  /** @param {import('./gate.js').Access} access */
+  #admit(access) {
+    const [node, isFree] = [this.node, access === 'use' || (access === 'read' && this.isSettled)];
+    return node && (isFree || this.#meeting().mayWrite(node)) ? node : undefined;
   }
 
   #release() {

@@ -1,42 +1,27 @@
 // @ts-check
 'use strict';
-// Merges two clusters (`meeting.js`) by moving the members of one cluster into the other.
-//
-// 1. One member leads the move. It records the destination in the cluster (see `rank.js`). If the
-//    cluster holds data, the leading member instead seals all connected members, which stops their
-//    writes, and saves the data.
-// 2. The leading member sends the destination and the saved data to the connected members.
-// 3. Each member closes its node and joins the destination. If the join fails, it starts a cluster
-//    of one.
-// 4. The first member to arrive restores the data (`cargo.js`). No member accepts calls before
-//    that.
-//
-// A member that misses step 2 is found later: `meeting.js` keeps greeting former peers.
+// Moves the members of one cluster into another. docs/internals/meetings.md has the steps.
 
-const { randomUUID } = require('node:crypto');
 const { setTimeout: delay } = require('node:timers/promises');
 const { failure } = require('./callbacks.js');
-const { Carrier } = require('./cargo.js');
+const { Carrier, cargoIdOf } = require('./cargo.js');
 const { depart } = require('./depart.js');
-const { probe } = require('./probe.js');
-const { decideFate, readFate } = require('./rank.js');
+const { areAbsentGone, othersOf, probe } = require('./probe.js');
+const { decideFate, raiseFence, readFate, readFence } = require('./rank.js');
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
+/** @typedef {import('./cargo.js').Cargo} Cargo */
+/** @typedef {import('./rank.js').Destination} Destination */
+/** @typedef {import('./rank.js').Rank} Rank */
 /**
- * @typedef {object} Move
- * @property {string} from the id of the cluster that moves
- * @property {string[]} to addresses in the destination
- * @property {string} into the id of the destination
- * @property {boolean} isWhole whether the move leaves no data behind
- * @property {import('./cargo.js').Cargo} [cargo]
+ * `from` is the id of the cluster that moves. `isWhole` is whether it leaves no data behind.
+ * @typedef {Destination & { from: string, isWhole: boolean, cargo?: Cargo }} Move
  */
 
+/** Members of 0.3.0 know no fence, and stop their writes when they receive `SEAL`. */
 const [SEAL, MOVE] = ['meeting/seal', 'meeting/move'];
-/**
- * In milliseconds: the timeout of a request to a member, and the lifetime of a seal. A seal must
- * outlast two requests and a save.
- */
-const [ANSWER_TIMEOUT, SEAL_TTL] = [2000, 12_000];
+/** Timeouts in milliseconds: a request to a member, and the last read before data is lost. */
+const [ANSWER_TIMEOUT, LOSS_TIMEOUT] = [2000, 5000];
 /** Milliseconds after which a join is abandoned even if the destination still responds. */
 const JOIN_LIMIT = 20_000;
 
@@ -45,10 +30,14 @@ class Mover {
   #carrier;
   #isStateless;
   #onMove;
-  /** The functions that end the seals of the current node. @type {Set<() => void>} */
-  #seals = new Set();
-  /** A random id of the current uninterrupted period in which this member is sealed. */
-  #sealId = '';
+  /** Resolves when another member sends a move to the current node. @type {Promise<Move>} */
+  #received = new Promise(() => {});
+  /** The node whose absent peers were gone at the latest check. @type {RingNode | undefined} */
+  #lost;
+  /** @type {Promise<unknown> | undefined} */
+  #lossCheck;
+  /** @type {RingNode | undefined} */
+  #following;
   /**
    * The number of failed joins. Each failure raises the number of unanswered probes that a join
    * tolerates, in case the machine is busy.
@@ -65,107 +54,146 @@ class Mover {
     this.#carrier = carry && new Carrier(host, carry);
     this.#isStateless = isStateless;
     this.#onMove = onMove;
-    host.signal.addEventListener('abort', () => this.#unseal());
   }
 
   /** @param {RingNode} node @returns {Promise<void>} resolves when the node may take calls */
   async attach(node) {
-    node.handle(SEAL, () => this.#seal());
-    node.handle(MOVE, async (request) => {
-      const move = await request.json();
-      setImmediate(() => this.follow(node, move)); // the answer goes out first
+    node.handle(SEAL, () => raiseFence(node).then(() => cargoIdOf(node)));
+    this.#received = new Promise((resolve) => {
+      // The response goes out first.
+      node.handle(MOVE, async (request) => void setImmediate(resolve, await request.json()));
     });
+    // `replace` reports its own failure.
+    this.#received.then((move) => this.#with(node, () => this.#move(node, move))).catch(() => {});
     await this.#carrier?.unload(node);
   }
 
   /**
-   * Moves the whole cluster of `node`, unless it turns out to hold data that cannot move.
+   * Moves the whole cluster of `node`, unless it holds data that cannot move or cannot be read.
    * @param {RingNode} node
-   * @param {import('./rank.js').Rank} winner
-   * @returns {Promise<void>}
+   * @param {Rank} winner
    */
   lead(node, winner) {
-    return this.#host.exclusive(async () => {
-      if (node !== this.#host.node()) return;
-      let peers = node.members().flatMap(({ id, connected }) => {
-        return connected && id !== node.whoami() ? [id] : [];
-      });
-      const goal = { to: winner.addresses, into: winner.id };
-      /** @type {Move} */
-      const move = { ...goal, from: node.clusterId(), isWhole: true };
-      const fate = this.#isStateless ? goal : await decideFate(node, goal).catch(() => {});
-      if (!fate && winner.dissolved.includes(move.from)) {
-        this.#carrier?.reportLoss('only changes since its peers moved are lost');
-      } else if (!fate || fate === 'data') {
-        if (!this.#carrier) return;
-        const [sealed, own] = await Promise.all([broadcast(node, peers, SEAL), this.#seal()]);
-        peers = [...sealed.keys()];
-        // If several members lead the move at once, they save the same state and agree on its id.
-        const [id] = [own, ...sealed.values()].sort();
-        move.cargo = await this.#carrier.save(node, id).catch((error) => {
-          this.#unseal();
-          throw error;
-        });
-        move.isWhole = move.cargo !== undefined;
-      }
-      await broadcast(node, peers, MOVE, move);
-      await this.#move(node, move);
+    return this.#with(node, async () => {
+      const goal = /** @type {Destination} */ ({ to: winner.addresses, into: winner.id });
+      let fate = this.#isStateless ? goal : await decideFate(node, goal).catch(() => {});
+      if (fate === 'data' && this.#carrier) fate = await raiseFence(node, goal).catch(() => {});
+      if (fate === 'data') return;
+      if (winner.dissolved.includes(node.clusterId())) await this.#announce(node, goal);
+      else if (fate) await this.#announce(node, fate);
+      else if (await this.#hasLostData(node)) await this.#announce(node, goal, false);
     });
   }
 
   /**
-   * Moves this member alone.
+   * Moves a cluster whose destination is decided. After a failure, the next write or greeting calls
+   * this again.
    * @param {RingNode} node
-   * @param {Move} move
+   * @param {Destination} destination
    */
-  follow(node, move) {
-    const work = async () => (node === this.#host.node() ? this.#move(node, move) : undefined);
-    this.#host.exclusive(work).catch(() => {}); // `replace` reports its own failure
+  follow(node, destination) {
+    if (this.#following === node) return;
+    this.#following = node;
+    const ended = () => (this.#following = undefined);
+    this.#with(node, () => this.#announce(node, destination)).then(ended, ended);
   }
 
   /**
    * Removes this member from its cluster, and replaces its node with the one that `open` returns.
-   * If no other member takes over its replicas, this member copies the data to the new node. Call
-   * this method within `exclusive`.
+   * The last member takes the data along. Call this method within `exclusive`.
    * @param {() => Promise<RingNode>} open
    * @param {boolean} hasLeft
    */
   async exit(open, hasLeft) {
+    const { opener, signal } = this.#host;
     const node = this.#host.node();
     if (!node) throw failure('RING_HALTED', 'this node has halted');
-    const unseal = await this.#host.seal();
-    try {
-      const isAlone = !hasLeft && !(await depart(node)) && !this.#isStateless;
-      const hasData = isAlone && (await readFate(node).catch(() => 'data')) === 'data';
-      if (hasData && !this.#carrier)
+    const isLast = !hasLeft && !(await depart(opener, node, this.#isStateless, signal));
+    if (isLast && !this.#isStateless && (await readFate(node).catch(() => 'data'))) {
+      if (!this.#carrier)
         throw failure('RING_CONFLICT', 'no other member can take over the data: add one first');
-      const cargo = hasData ? await this.#carrier?.save(node, randomUUID()) : undefined;
-      this.#carrier?.load(cargo, false);
-      await this.#host.replace(open);
-    } finally {
-      unseal();
+      const cargo = await this.#save(node);
+      if (cargo) opener.notes.cargo.unshift(cargo);
     }
+    await this.#host.replace(open);
   }
 
   /**
+   * Whether a cluster whose fate cannot be read seems to have lost its data. The check runs in the
+   * background, because the probed members may be checking this one.
    * @param {RingNode} node
-   * @param {Move} move
    */
-  async #move(node, move) {
-    this.#onMove(node, move);
+  isLost(node) {
+    const note = (/** @type {boolean} */ areGone) => {
+      [this.#lost, this.#lossCheck] = [areGone ? node : undefined, undefined];
+    };
+    if (!this.#lossCheck) this.#lossCheck = this.#areGone(node).then(note);
+    return this.#lost === node;
+  }
+
+  /** @param {RingNode} node */
+  async #areGone(node) {
     const { opener, signal } = this.#host;
-    const open = () => this.#join(move.to, move.into).catch(() => opener.restart([], signal));
-    // The destination may seal this member's new node before this move ends. That new seal must
-    // stay in force after the move. It also needs a new id: saved data is labelled with a seal's
-    // id, and data with a given id is restored only once.
-    const seals = this.#seals;
-    this.#seals = new Set();
-    try {
-      this.#carrier?.load(move.cargo, true);
-      await this.#host.replace(open);
-    } finally {
-      for (const end of seals) end();
+    // A member that has moved with the data is not gone.
+    const isGone = (/** @type {Rank} */ { isStranded, hasCargo, dissolved }) =>
+      !isStranded && !hasCargo && !dissolved.includes(node.clusterId());
+    if (!this.#carrier || opener.directory !== undefined) return false;
+    return areAbsentGone(opener, node, signal, isGone).catch(() => false);
+  }
+
+  /** Checks whether the data is lost for good, and reports that. @param {RingNode} node */
+  async #hasLostData(node) {
+    const read = () => Promise.all([readFence(node, LOSS_TIMEOUT), this.#carrier?.save(node)]);
+    if (
+      !(await this.#areGone(node)) ||
+      (await read().catch(() => false)) ||
+      !(await this.#areGone(node))
+    )
+      return false;
+    const text = 'this node moves to another cluster without its data, because a majority is gone';
+    this.#host.warn(failure('RING_CONFLICT', `${text}: create the data again`));
+    return true;
+  }
+
+  /** @param {RingNode} node @returns {Promise<Cargo | undefined>} nothing if the data is lost */
+  async #save(node) {
+    const saved = raiseFence(node).then(() => this.#carrier?.save(node));
+    return saved.catch(async () => ((await this.#hasLostData(node)) ? undefined : saved));
+  }
+
+  /**
+   * Saves the data, sends the move to the connected members, and moves this one.
+   * @param {RingNode} node
+   * @param {Destination} destination
+   */
+  async #announce(node, { to, into, isFenced }, isWhole = true) {
+    /** @type {Move} */
+    const move = { to, into, from: node.clusterId(), isWhole };
+    if (isFenced) {
+      const saved = broadcast(node, SEAL).then(async () => ({ cargo: await this.#save(node) }));
+      const first = await Promise.race([saved, this.#received]);
+      if ('from' in first) return this.#move(node, first);
+      Object.assign(move, first, { isWhole: first.cargo !== undefined });
     }
+    await broadcast(node, MOVE, move);
+    await this.#move(node, move);
+  }
+
+  /**
+   * Runs work that may replace `node`, unless that has happened.
+   * @type {(node: RingNode, work: () => Promise<void>) => Promise<void>}
+   */
+  #with(node, work) {
+    return this.#host.exclusive(async () => (node === this.#host.node() ? work() : undefined));
+  }
+
+  /** @type {(node: RingNode, move: Move) => Promise<void>} */
+  async #move(node, move) {
+    const { opener, signal } = this.#host;
+    this.#onMove(node, move);
+    if (move.cargo) opener.notes.cargo.unshift(move.cargo);
+    const open = () => this.#join(move.to, move.into).catch(() => opener.restart([], signal));
+    await this.#host.replace(open);
   }
 
   /**
@@ -180,9 +208,9 @@ class Mover {
     const stop = new AbortController();
     const { signal } = stop;
     const abort = () => stop.abort();
-    /** @type {import('./rank.js').Rank | undefined} */
+    /** @type {Rank | undefined} */
     let successor;
-    const ask = (/** @type {string} */ address) => probe(opener, address, async () => ({}), signal);
+    const ask = (/** @type {string} */ address) => probe(opener, address, signal);
     const watch = async () => {
       const end = performance.now() + JOIN_LIMIT;
       for (let silences = 0; silences <= this.#failedJoins && performance.now() < end;) {
@@ -212,46 +240,13 @@ class Mover {
     }
     return this.#join(successor.addresses, successor.id);
   }
-
-  /**
-   * Seals this member, and returns the seal's id. The seal expires, because the member that leads
-   * the move may die.
-   * @returns {Promise<string>}
-   */
-  async #seal() {
-    const release = await this.#host.seal();
-    const seals = this.#seals;
-    if (seals.size === 0) this.#sealId = randomUUID();
-    const end = () => {
-      clearTimeout(timer);
-      if (seals.delete(end)) release();
-    };
-    const timer = setTimeout(end, SEAL_TTL).unref();
-    seals.add(end);
-    return this.#sealId;
-  }
-
-  #unseal() {
-    for (const end of this.#seals) end();
-  }
 }
 
-/**
- * @param {RingNode} node
- * @param {bigint[]} peers
- * @param {string} route
- * @param {Move} [body]
- * @returns {Promise<Map<bigint, string>>} the responses of the peers that responded
- */
-async function broadcast(node, peers, route, body) {
+/** @type {(node: RingNode, route: string, body?: Move) => Promise<unknown>} */
+function broadcast(node, route, body) {
+  const peers = othersOf(node).filter(({ connected }) => connected);
   const options = { timeout: ANSWER_TIMEOUT, once: true };
-  const answers = new Map();
-  await Promise.allSettled(
-    peers.map(async (peer) => {
-      answers.set(peer, await (await node.requestTo(peer, route, body, options)).text());
-    }),
-  );
-  return answers;
+  return Promise.allSettled(peers.map(({ id }) => node.requestTo(id, route, body, options)));
 }
 
 exports.Mover = Mover;

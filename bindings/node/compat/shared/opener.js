@@ -19,6 +19,8 @@ const { Seat } = require('./seat.js');
  * State that a member keeps when its node is replaced, and across restarts if it is on disk.
  * @typedef {object} Notes
  * @property {import('./cargo.js').Cargo[]} cargo data that is not restored yet
+ * @property {{ [address: string]: string }} awaited the members that a stranded member must find,
+ *   each with the id of the cluster in which it need not
  * @property {string[]} dissolved clusters that merged into another and left no data behind
  * @property {string[]} left clusters that the member has left on purpose
  */
@@ -34,7 +36,7 @@ class Opener {
   /** @type {string | undefined} */
   directory;
   /** @type {Notes} */
-  notes = { cargo: [], dissolved: [], left: [] };
+  notes = { cargo: [], awaited: {}, dissolved: [], left: [] };
   /** @type {Seat | undefined} */
   #seat;
   #options;
@@ -66,6 +68,15 @@ class Opener {
     this.#options.cluster = name;
   }
 
+  get isStranded() {
+    return Object.keys(this.notes.awaited).length > 0;
+  }
+
+  /** Whether the member has completed its last move. */
+  get isSettled() {
+    return this.notes.cargo.length === 0 && !this.isStranded;
+  }
+
   /** Milliseconds that a call may take. */
   get timeout() {
     return this.#options.timeout ?? 10_000;
@@ -83,6 +94,7 @@ class Opener {
     const seat = (this.#seat = await Seat.take(this.directory));
     const { name = this.#newName(), port = this.#port, notes } = seat.saved ?? {};
     this.notes.cargo.push(...(notes?.cargo ?? []));
+    Object.assign(this.notes.awaited, notes?.awaited);
     this.notes.dissolved.push(...(notes?.dissolved ?? []));
     this.notes.left.push(...(notes?.left ?? []));
     await seat.commit({ name, port, notes: this.notes });
@@ -118,6 +130,11 @@ class Opener {
         if (isLast || !isPortTaken(error)) throw error;
       }
     }
+  }
+
+  /** @param {string} address */
+  async stopAwaiting(address) {
+    if (address in this.notes.awaited && delete this.notes.awaited[address]) await this.commit();
   }
 
   /** Stores the port and the notes, if the member is on disk. */

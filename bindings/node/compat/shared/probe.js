@@ -7,6 +7,7 @@ const { once } = require('node:events');
 const { failure } = require('./callbacks.js');
 const { QUORUM_TIMEOUT } = require('./rank.js');
 
+/** @typedef {import('../../index.js').RingNode} RingNode */
 /** @typedef {import('./rank.js').Rank} Rank */
 /**
  * @typedef {object} Greeting
@@ -19,19 +20,28 @@ const GREET = 'meeting/greet';
 const JOIN_TIMEOUT = 5000;
 /** Milliseconds to wait for a connection. */
 const PROBE_TIMEOUT = 1500;
+/** An address counts as closed after this many refused connections, which span 0.7 s. */
+const REFUSALS = 5;
 
 /**
  * @param {import('./opener.js').Opener} opener
  * @param {string} address
- * @param {() => Promise<Greeting>} greeting called once connected, so that the rank is current
  * @param {AbortSignal} signal
+ * @param {() => Promise<Greeting>} [greeting] called once connected, so that the rank is current
  * @returns {Promise<Rank | undefined>} the member's rank; undefined if it is changing clusters or
- *   leaving
+ *   leaving. An error has `isClosed` if no member of a cluster of this name listens there
  */
-async function probe(opener, address, greeting, signal) {
-  const quiet = { metrics: undefined, log: () => {}, logLevel: /** @type {const} */ ('error') };
+async function probe(opener, address, signal, greeting) {
+  let refusals = 0;
+  /** @type {(level: string, line: string) => void} */
+  const log = (_, line) => void (refusals += Number(/cannot connect.*refused/i.test(line)));
+  const quiet = { metrics: undefined, log, logLevel: /** @type {const} */ ('debug') };
   const options = { ...quiet, timeout: PROBE_TIMEOUT, openTimeout: undefined, signal };
-  const client = await opener.openClient([address], options);
+  const client = await opener.openClient([address], options).catch((error) => {
+    throw Object.assign(error, {
+      isClosed: refusals >= REFUSALS || /is called/.test(error.message),
+    });
+  });
   // The member disconnects when it moves to another cluster. Abort the request at that point, or
   // the request would wait until its timeout.
   const stop = new AbortController();
@@ -42,7 +52,7 @@ async function probe(opener, address, greeting, signal) {
     signal.throwIfAborted();
     const [{ member }] = await once(client, 'connect', { signal: stop.signal });
     const call = { timeout: 3 * QUORUM_TIMEOUT, once: true, signal: stop.signal };
-    return await (await client.requestTo(member, GREET, await greeting(), call)).json();
+    return await (await client.requestTo(member, GREET, (await greeting?.()) ?? {}, call)).json();
   } catch (error) {
     signal.throwIfAborted();
     const { code } = Object(error);
@@ -56,6 +66,36 @@ async function probe(opener, address, greeting, signal) {
 }
 
 /**
+ * The other members, without those whose address a later member has taken.
+ * @param {RingNode} node
+ */
+function othersOf(node) {
+  const [self, members] = [node.whoami(), node.members()];
+  const taken = new Set(members.flatMap((one) => (one.standing === 'Lost' ? [] : one.address)));
+  return members.filter(
+    ({ id, standing, address }) => id !== self && !(standing === 'Lost' && taken.has(address)),
+  );
+}
+
+/**
+ * Whether some members are not connected, and all of those are gone. A silent member is not gone.
+ * @param {import('./opener.js').Opener} opener
+ * @param {RingNode} node
+ * @param {AbortSignal} signal
+ * @param {(rank: Rank) => boolean} [isGone] decides for an address in another cluster
+ */
+async function areAbsentGone(opener, node, signal, isGone = () => true) {
+  const absent = () => othersOf(node).flatMap((one) => (one.connected ? [] : one.address));
+  const check = async (/** @type {string} */ address) => {
+    const rank = await probe(opener, address, signal).catch((error) => error);
+    return rank?.isClosed || (rank?.id && rank.id !== node.clusterId() && isGone(rank));
+  };
+  const before = absent();
+  const areGone = before.length > 0 && (await Promise.all(before.map(check))).every(Boolean);
+  return areGone && String(absent()) === String(before);
+}
+
+/**
  * @param {string[]} addresses
  * @param {Error} cause
  * @returns {Error}
@@ -65,4 +105,4 @@ function joinFailed(addresses, cause) {
   return Object.assign(failure('RING_TIMEOUT', text, cause), { name: 'JoinFailedError' });
 }
 
-module.exports = { GREET, JOIN_TIMEOUT, PROBE_TIMEOUT, joinFailed, probe };
+module.exports = { GREET, JOIN_TIMEOUT, PROBE_TIMEOUT, areAbsentGone, joinFailed, othersOf, probe };

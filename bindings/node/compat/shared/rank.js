@@ -1,14 +1,11 @@
 // @ts-check
 'use strict';
-// Ranks two clusters that meet, to decide which one moves into the other.
-//
-// One replicated key, the *fate* of a cluster, resolves the race between a first write and a move.
-// The write sets the key to `data`, the move sets it to the destination, and only one of the two
-// updates can succeed. A cluster whose data cannot be carried over therefore never moves after it
-// has acknowledged a write.
+// The replicated state of a cluster that meetings use, and the ranking that decides which of two
+// clusters moves into the other. docs/internals/meetings.md defines the terms.
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
-/** @typedef {'data' | { to: string[], into: string }} Fate */
+/** @typedef {{ to: string[], into: string, isFenced?: boolean }} Destination */
+/** @typedef {'data' | Destination} Fate */
 /**
  * @typedef {object} Rank
  * @property {string} id the cluster's id
@@ -18,7 +15,9 @@
  *   whether the data can be carried over; `unknown` may turn out to be `fixed`
  * @property {boolean} hasMajority whether the cluster can admit members
  * @property {boolean} isUp whether the member has finished starting
- * @property {string[]} dissolved clusters that merged into another and left no data behind
+ * @property {boolean} [isStranded] whether the member awaits former peers
+ * @property {boolean} [hasCargo] whether the member has data that is not restored yet
+ * @property {string[]} dissolved clusters that merged into this one and left no data behind
  * @property {string[]} left clusters that the member has left on purpose
  */
 
@@ -26,28 +25,41 @@ const PARTITION = 'libring.meeting';
 /** Milliseconds after which a cluster that does not answer counts as having no majority. */
 const QUORUM_TIMEOUT = 1500;
 
-/**
- * @param {RingNode} node
- * @returns {Promise<Fate | undefined>}
- */
-async function readFate(node) {
-  const found = await node.partition(PARTITION).get('fate', { timeout: QUORUM_TIMEOUT });
+/** @type {(node: RingNode, key: string, timeout?: number) => Promise<any>} */
+async function read(node, key, timeout) {
+  const found = await node.partition(PARTITION).get(key, { timeout });
   return found && JSON.parse(found.value.toString());
 }
 
 /**
- * Sets the fate unless it is already set.
- * @param {RingNode} node
- * @param {Fate} fate
- * @param {import('../../index.js').CallOptions} [options]
- * @returns {Promise<Fate>} the fate that is in force
+ * Sets a key unless it is already set, and returns the value that is in force.
+ * @type {(node: RingNode, key: string, value: Fate, timeout: number) => Promise<any>}
  */
-async function decideFate(node, fate, options = { timeout: QUORUM_TIMEOUT }) {
-  const { swapped } = await node
-    .partition(PARTITION)
-    .compareAndSet('fate', { absent: true }, JSON.stringify(fate), options);
-  return swapped ? fate : /** @type {Fate} */ (await readFate(node));
+async function decide(node, key, value, timeout) {
+  const partition = node.partition(PARTITION);
+  const set = partition.compareAndSet(key, { absent: true }, JSON.stringify(value), { timeout });
+  return (await set).swapped ? value : read(node, key, timeout);
 }
+
+/** @type {(node: RingNode) => Promise<Fate | undefined>} */
+async function readFate(node) {
+  const keys = ['fate', 'fence'];
+  const [fate, fence] = await Promise.all(keys.map((key) => read(node, key, QUORUM_TIMEOUT)));
+  return typeof fate === 'object' ? fate : (fence ?? fate);
+}
+
+/** @type {(node: RingNode, fate: Fate) => Promise<Fate>} */
+const decideFate = (node, fate) => decide(node, 'fate', fate, QUORUM_TIMEOUT);
+
+/** @type {(node: RingNode, timeout?: number) => Promise<Destination | undefined>} */
+const readFence = (node, timeout) => read(node, 'fence', timeout);
+
+/**
+ * The fence has a key of its own, because members of 0.3.0 would follow a fate without the data.
+ * @type {(node: RingNode, destination?: Destination) => Promise<Destination>}
+ */
+const raiseFence = (node, destination = { to: [], into: '' }) =>
+  decide(node, 'fence', { ...destination, isFenced: true }, QUORUM_TIMEOUT);
 
 /**
  * Decides which of two clusters moves. Both sides reach the same decision from the same ranks.
@@ -85,4 +97,4 @@ function isPinned({ id, data }, other) {
   return data === 'fixed' || (data === 'unknown' && !other.dissolved.includes(id));
 }
 
-module.exports = { PARTITION, QUORUM_TIMEOUT, decideFate, judge, readFate };
+module.exports = { PARTITION, QUORUM_TIMEOUT, decideFate, judge, raiseFence, readFate, readFence };

@@ -356,6 +356,19 @@ describe('borough', { concurrency: 4 }, () => {
     assert.match(error.message, /no majority/);
   });
 
+  test('an ignored option that protects data or membership is reported', async (t) => {
+    const cluster = { upring: { hashring: { ringname: 'other', replicaPoints: 1 } } };
+    /** @type {string[]} */
+    const warned = [];
+    for (const db of [function MemDOWN() {}, function LevelDOWN() {}]) {
+      const node = create(t, { cluster, subnode: { skiff: { db } } });
+      node.on('warning', ({ message }) => warned.push(message.split(' ')[0]));
+    }
+    await new Promise(setImmediate);
+    const ringname = 'cluster.upring.hashring.ringname';
+    assert.deepEqual(warned, [ringname, 'subnode.skiff.db', ringname]);
+  });
+
   test("the node's warnings are emitted as `warning` events", async (t) => {
     const [node] = await boot(t, 1);
     const warned = once(node, 'warning');

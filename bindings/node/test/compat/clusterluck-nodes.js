@@ -86,7 +86,7 @@ async function start(t, id, { cookie, ringID = 'ring', port = 0, ...options } = 
 const stops = new WeakMap();
 
 /**
- * Nodes that stop simultaneously do not hand their data to each other, which is faster.
+ * Stops the nodes of a test simultaneously, which is faster.
  * @param {TestContext} t
  * @param {() => Promise<unknown>} stop
  */

@@ -9,6 +9,7 @@ const os = require('node:os');
 const path = require('node:path');
 const { describe, test } = require('node:test');
 const cl = require('../../compat/clusterluck/index.js');
+const { Holds } = require('../../compat/clusterluck/holds.js');
 const { keepLongHolds } = require('../../compat/clusterluck/long-holds.js');
 const { LONG, storeOf } = require('../../compat/clusterluck/store.js');
 const { open } = require('../../index.js');
@@ -358,11 +359,40 @@ test('a holder of more than 24 hours is renewed, and released at its end', async
 });
 
 test('a lock whose lease ends while the catalog is written is not reported as held', async (t) => {
-  const store = storeOf(await openOne(t, { shards: 1 }));
+  const node = await openOne(t, { shards: 1 });
   const [slow, next] = ['slow', 'next'].map((holder) => ({ name: 'dlm door', holder }));
-  t.mock.method(store.catalog, 'put', async () => {
-    await store.node.lock(next.name).acquireAs(next.holder, { wait: 30_000 });
+  t.mock.method(storeOf(node).catalog, 'put', async () => {
+    await node.lock(next.name).acquireAs(next.holder, { wait: 30_000 });
     return 1;
   });
-  await assert.rejects(store.acquire(slow, 1000), { code: 'RING_TIMEOUT' });
+  const host = { timeout: 30_000, write: (/** @type {Function} */ work) => work(node) };
+  const holds = new Holds(/** @type {any} */ (host));
+  assert.equal(await holds.acquire(slow, { time: 1000, wait: 0, timeout: Infinity }), false);
+});
+
+test('a lock call waits for an earlier insert', async (t) => {
+  const [a, b] = await Promise.all(['a', 'b'].map((id) => start(t, id, { ringID: t.name })));
+  await a.wlock('door', 'ada');
+  b.gossip.insert(a.self);
+  await assert.rejects(b.wlock('door', 'bob', 0), { code: 'RING_TAKEN' });
+});
+
+test('a node loads before its start, and meets the ring in its flushPath', async (t) => {
+  const folder = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
+  const peer = await start(t, 'a', { ringID: t.name });
+  await peer.wlock('door', 'ada');
+  for (const life of ['first', 'second']) {
+    const gossipOpts = { flushPath: path.join(folder, 'ring.json') };
+    const node = cl.createCluster(life, '127.0.0.1', 0, { gossipOpts, ring: { shards: 1 } });
+    const disk = life === 'second' ? { disk: true, path: folder } : {};
+    const dlm = cl.createDLM(node, disk).start('dlm');
+    await Promise.all([outcome((done) => node.load(done)), outcome((done) => dlm.load(done))]);
+    await once(node.start(undefined, t.name), 'ready');
+    if (life === 'first') node.gossip().meet(peer.self);
+    const locked = outcome((done) => dlm.wlock('door', 'bob', HOUR, done, undefined, 0));
+    await assert.rejects(locked, { code: 'RING_TAKEN' });
+    await until('the file', () => fs.existsSync(gossipOpts.flushPath));
+    await once(node.stop(), 'stop');
+  }
+  fs.rmSync(folder, { recursive: true });
 });

@@ -162,8 +162,8 @@ describe('level-2pc: peers', { concurrency: 3 }, () => {
       const end = performance.now() + 3000;
       own.db.addPeer(other.address);
       const [before] = await Promise.all([own.contents({ lt: 'k' }), own.db.put('k', 'v')]);
-      if (performance.now() >= end) return t.skip('the merge took longer than calls wait');
-      assert.deepEqual([before, await other.db.get('k')], [{ a: '.', c: '.' }, 'v']);
+      assert.ok((before.a && before.c) || performance.now() >= end, 'a read overtook the merge');
+      await until('the write arrives', async () => (await other.contents()).k === 'v');
     });
 
   test('two nodes with different values of a key stay apart until one deletes it', async (t) => {

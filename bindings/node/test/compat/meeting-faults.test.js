@@ -195,3 +195,14 @@ describe('meetings under faults', { concurrency: 3 }, () => {
     await united([a, b, await start({ port: c.port })]);
   });
 });
+
+test('a ring whose majority has died moves to a newcomer, and reports its loss', async (t) => {
+  const start = cluster(t, 'carried');
+  const a = await start();
+  await a.call('add', 'lost');
+  const [b, c] = await Promise.all([1, 2].map(() => start({ base: [a.address] })));
+  await united([a, b, c]);
+  await Promise.all([a.kill(), b.kill()]);
+  await united([c, await start({ base: [c.address] })]);
+  assert.match(String((await c.call('view')).warnings), /without its data/);
+});

@@ -43,7 +43,7 @@ class Keys extends Member {
   }
 
   keys() {
-    return this.use(readKeys);
+    return this.read(readKeys);
   }
 
   /** The cluster's id and its connected members, if the node is open. */

@@ -88,6 +88,20 @@ describe('meeting', { concurrency: 6, timeout: 120_000 }, () => {
     assert.equal(a.view().id, id);
   });
 
+  test('a member whose other addresses are silent goes on alone, with a warning', async (t) => {
+    const a = await members(t, 'fixed').start({ joinTimeout: 1 });
+    const warned = once(a, 'warning');
+    await a.meet([a.address, await silent(t)]);
+    assert.match((await warned)[0].message, /starts alone: cannot join/);
+  });
+
+  test('a meeting has succeeded even if the peer closes as soon as it has joined', async (t) => {
+    const { start } = members(t, 'fixed');
+    const [a, b] = [await start(), await start()];
+    await a.add('kept');
+    await Promise.all([a.meet(b.address), once(b, 'open').then(() => b.close())]);
+  });
+
   test('eight members that all meet in one tick form one cluster', async (t) => {
     const { start } = members(t, 'stateless');
     const all = await Promise.all(Array.from({ length: 8 }, () => start()));

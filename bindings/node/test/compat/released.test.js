@@ -1,0 +1,92 @@
+// @ts-check
+'use strict';
+// Meetings between today's modules and those of 0.3.0, which come from the repository's history.
+
+const assert = require('node:assert/strict');
+const { spawnSync } = require('node:child_process');
+const { once } = require('node:events');
+const fs = require('node:fs');
+const os = require('node:os');
+const path = require('node:path');
+const { after, describe, test } = require('node:test');
+const { promisify } = require('node:util');
+const { until } = require('./processes.js');
+
+const PACKAGE = path.resolve(__dirname, '../..');
+const root = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
+after(() => fs.rmSync(root, { recursive: true }));
+
+const archive = spawnSync('git', ['archive', 'a838192', 'compat'], { cwd: PACKAGE });
+const skip = archive.status !== 0 && 'the checkout lacks the commit of 0.3.0';
+if (skip && process.env.RING_SKIPS)
+  fs.appendFileSync(process.env.RING_SKIPS, `meetings with 0.3.0: ${skip}\n`);
+spawnSync('tar', ['-x'], { cwd: root, input: archive.stdout });
+const index = JSON.stringify(path.join(PACKAGE, 'index.js'));
+fs.writeFileSync(path.join(root, 'index.js'), `module.exports = require(${index});`);
+
+/** @type {(release: string, name: string) => any} */
+const load = (release, name) =>
+  require(path.join(release === 'old' ? root : PACKAGE, 'compat', name));
+/** @type {(target: any, method: string, ...args: unknown[]) => Promise<any>} */
+const call = (target, method, ...args) => promisify(target[method]).apply(target, args);
+
+/** @type {(t: import('node:test').TestContext, release: string, id: string) => Promise<any>} */
+async function startLocks(t, release, id) {
+  const cl = load(release, 'clusterluck');
+  const node = cl.createCluster(id, '127.0.0.1', 0, { ring: { shards: 2, logLevel: 'error' } });
+  t.after(() => once(node.stop(), 'stop'));
+  await once(node.start(undefined, t.name), 'ready');
+  const server = cl.createDLM(node).start('locks');
+  return {
+    meet: (/** @type {any} */ other) => once(node.gossip().meet(other.self), 'idle'),
+    self: node.kernel().self().toJSON(),
+    size: () => node.gossip().ring().numberNodes(),
+    lock: (/** @type {string} */ name, holder = id) =>
+      new Promise((resolve) => server.wlock(name, holder, 600_000, resolve, undefined, 0)),
+  };
+}
+
+describe('meetings with 0.3.0', { concurrency: 2, timeout: 120_000, skip }, () => {
+  for (const [first, second] of [
+    ['old', 'new'],
+    ['new', 'old'],
+  ]) {
+    test(`an upring node joins: ${second} to ${first}`, async (t) => {
+      const options = { name: t.name, logLevel: 'silent', hashring: { joinTimeout: 30_000 } };
+      const a = load(first, 'upring')(options);
+      await once(a, 'up');
+      const b = load(second, 'upring')({ ...options, base: [a.whoami()] });
+      t.after(() => Promise.all([a, b].map((node) => call(node, 'close'))));
+      await once(b, 'up');
+      await until('both are peers', () => a.peers().length + b.peers().length === 2);
+    });
+
+    test(`a borough node hands its data over: ${first} to ${second}`, async (t) => {
+      const upring = { hashring: { joinTimeout: 30_000 } };
+      const options = { cluster: { name: t.name, upring }, ring: { shards: 2 } };
+      const [a, b] = [first, second].map((release) => load(release, 'borough')(options));
+      t.after(() => Promise.all([a, b].map((node) => call(node, 'stop'))));
+      await Promise.all([call(a.partition('p'), 'put', 'key', 'kept'), call(b, 'start')]);
+      await call(a, 'join', b.whoami());
+      await call(a, 'stop');
+      assert.equal(await call(b.partition('p'), 'get', 'key'), 'kept');
+    });
+
+    test(`a mixed ring moves with its locks, led by ${first}`, async (t) => {
+      const releases = [first, second, first, second, second];
+      const all = await Promise.all(releases.map((it, at) => startLocks(t, it, `n${at}`)));
+      const [leader, follower, ...larger] = all;
+      assert.deepEqual([await leader.lock('a'), await larger[0].lock('b')], [null, null]);
+      await follower.meet(leader);
+      for (const node of larger) await node.meet(larger[0]);
+      await until('two rings', () => all.map((node) => node.size()).join() === '2,2,3,3,3');
+      await leader.meet(larger[0]);
+      await until('one ring', () => all.every((node) => node.size() === 5));
+      for (const [node, name] of [
+        [follower, 'b'],
+        [larger[1], 'a'],
+      ])
+        assert.equal((await node.lock(name, 'late'))?.code, 'RING_TAKEN');
+    });
+  }
+});
