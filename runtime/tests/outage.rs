@@ -142,7 +142,8 @@ fn a_watch_turns_to_a_replica_that_still_has_the_history() {
         let options = members(3, Some(dir.path()));
         let mut nodes = open_all(&options).await;
         let revision = nodes[2].partition("p").put("k", "").await.unwrap();
-        nodes[2].partition("p").get("k").await.unwrap().unwrap(); // Its replica has applied the put.
+        // After this read, the member's replica has applied the put.
+        nodes[2].partition("p").get("k").await.unwrap().unwrap();
         nodes.pop().unwrap().close().await.unwrap();
 
         let restarted = open_all(&options[2..]).await;
@@ -165,7 +166,7 @@ fn streams_wait_while_the_table_of_calls_is_full() {
         p.put("k", "").await.unwrap();
         t.commit("log").await.unwrap();
 
-        // This member does not exist, so each call occupies one of `limits.calls` until its deadline.
+        // This member does not exist, so each call counts in `limits.calls` until its deadline.
         let absent = Action::Status { member: libring::MemberId(77) };
         let hold = || node.submit("", absent.clone(), Some(Duration::from_secs(1)), |_, _| ());
         let full = std::iter::repeat_with(hold).find_map(Result::err).unwrap();
