@@ -324,7 +324,12 @@ fn flushes_go_on_while_the_disk_has_no_room_for_a_merge() {
         bench.flush(writes([0, number], Some(10)));
     }
     // Only pairs of small runs are merged, which keeps their number bounded.
-    assert!((16..20).contains(&bench.tables().present().unmerged()));
+    let deadline = std::time::Instant::now() + Duration::from_secs(60);
+    while bench.tables().present().unmerged() >= 2 * L0_RUNS {
+        assert!(std::time::Instant::now() < deadline, "the runs are not merged");
+        std::thread::yield_now();
+    }
+    assert_eq!(bench.tables().present().unmerged(), 2 * L0_RUNS - 1);
     assert_eq!(bench.tables().present().pairs().unwrap().len(), 30);
 }
 
