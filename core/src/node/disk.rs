@@ -41,7 +41,8 @@ use crate::wire::message::Message;
 /// The disks of this member and its peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Disks {
-    /// The last measurement, less the WAL batches sealed since, and the level as of the last turn.
+    /// The last measurement, less the WAL batches sealed and the snapshot chunks synced since, and
+    /// the level as of the last turn.
     own: Option<(DiskSpace, DiskLevel)>,
     /// The bytes of snapshot chunks that the store may not have written yet, and the part of them
     /// that the store sync in progress covers.
@@ -77,7 +78,7 @@ impl Disks {
         self.own.map_or(DiskLevel::Normal, |(_, level)| level)
     }
 
-    /// Accounts for bytes that were appended to the WAL.
+    /// Accounts for written bytes that the last measurement may not include.
     pub(super) fn spend(&mut self, bytes: u64) {
         if let Some((disk, _)) = &mut self.own {
             disk.free_bytes = disk.free_bytes.saturating_sub(bytes);
@@ -89,7 +90,9 @@ impl Disks {
     }
 
     pub(super) fn on_synced(&mut self) {
-        self.chunk_bytes -= core::mem::take(&mut self.syncing_chunk_bytes);
+        let bytes = core::mem::take(&mut self.syncing_chunk_bytes);
+        self.chunk_bytes -= bytes;
+        self.spend(bytes);
     }
 
     /// The maximum bytes of proposals in flight. They are stored before a follower's report of a
@@ -102,6 +105,11 @@ impl Disks {
 
     fn reserve(&self) -> u64 {
         self.own.map_or(0, |(disk, _)| disk.reserve_bytes())
+    }
+
+    /// The space that entries of this size need in the WAL and then in the store, with a margin.
+    fn room_needed(&self, entry_bytes: u64) -> u64 {
+        self.reserve() / 32 + 2 * entry_bytes
     }
 
     fn are_normal(&self) -> bool {
@@ -129,9 +137,9 @@ impl Node {
         free.saturating_sub(self.owed_bytes())
     }
 
-    /// Rule 6: whether entries of this size fit into the WAL and then into the store.
+    /// Rule 6: whether entries of this size may be stored.
     fn has_room_for_entries(&self, bytes: u64) -> bool {
-        self.headroom() >= self.disks.reserve() / 32 + 2 * bytes
+        self.headroom() >= self.disks.room_needed(bytes)
     }
 
     /// The bytes of applied entries that a compaction may keep for replicas that are behind.
@@ -265,7 +273,7 @@ impl Node {
     }
 
     /// Rules 2 and 6, for a group that this member leads.
-    pub(super) fn admit_to_disk(&self, id: GroupId, command: &[u8]) -> Admission {
+    pub(super) fn admit_to_disk(&mut self, id: GroupId, command: &[u8]) -> Admission {
         let staged = len_u64(command.len() + self.groups[&id].staged().1);
         let is_plentiful = self.headroom() >= self.disks.reserve() + 2 * staged;
         if id == GroupId::DIRECTORY || (is_plentiful && self.disks.are_normal()) {
@@ -290,11 +298,17 @@ impl Node {
                     None => Admission::Refuse(self.disk_full(self.me, disk)),
                 }
             }
-            (None, Some((disk, _))) if !self.has_room_for_entries(len_u64(command.len())) => {
+            // The headroom is no reason to refuse: a compaction raises it to the free space.
+            (None, Some((disk, _)))
+                if disk.free_bytes < self.disks.room_needed(len_u64(command.len())) =>
+            {
                 Admission::Refuse(self.disk_full(self.me, disk))
             }
             (None, _) if fits => Admission::Accept,
-            (None, _) => Admission::Delay,
+            (None, _) => {
+                self.compact_wal((self.disks.reserve() / 256).max(1));
+                Admission::Delay
+            }
         }
     }
 

@@ -199,7 +199,9 @@ impl Node {
             self.deadlines.insert((after, id));
         }
         self.dirty.insert(id);
-        self.absorb(now, id, &mut fx);
+        if !fx.is_empty() {
+            self.absorb(now, id, &mut fx);
+        }
         self.spare.0 = Some(fx);
     }
 

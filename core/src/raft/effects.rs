@@ -34,6 +34,27 @@ pub struct Effects {
     pub losses: Vec<Loss>,
 }
 
+impl Effects {
+    /// Whether the step had no effect, as most steps of an idle group have.
+    pub(crate) fn is_empty(&self) -> bool {
+        let Self {
+            records,
+            sends,
+            promises,
+            reads,
+            loads,
+            unloads,
+            installs,
+            leader_changed,
+            faults,
+            losses,
+        } = self;
+        let messages = sends.len() + promises.len() + reads.len();
+        let snapshots = loads.len() + unloads.len() + installs.len();
+        records.len() + messages + snapshots + faults.len() + losses.len() == 0 && !leader_changed
+    }
+}
+
 /// A chunk of a snapshot for the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Install {

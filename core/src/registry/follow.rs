@@ -98,7 +98,10 @@ impl Table {
     /// the copy was made (mutation test R22).
     #[must_use]
     pub fn is_void(&self, group: GroupId, replica: Replica) -> bool {
-        let names = |assignment: &Assignment| assignment.replicas().any(|named| named == replica);
+        // This runs for every heartbeat, and nearly every sender is a voter.
+        let names = |assignment: &Assignment| {
+            assignment.voters.contains(&replica) || assignment.replicas().any(|it| it == replica)
+        };
         replica.id < self.next_replica && !self.group(group).is_some_and(names)
     }
 

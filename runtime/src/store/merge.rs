@@ -8,7 +8,7 @@ use lsm_tree::merge::Merger;
 use lsm_tree::{InternalValue, Table, UserKey};
 
 use super::manifest::LAST_LEVEL;
-use super::output::{Output, file_bytes, weight};
+use super::output::{Output, file_bytes};
 use super::tables::Tables;
 use super::version::{Run, Version};
 
@@ -101,27 +101,13 @@ impl Merge {
         self.inputs.len()
     }
 
-    /// Writes the newest entry of each key. Fails with `StorageFull` if [`Tables::room`] falls
-    /// below `room_min`.
-    pub(super) fn write(
-        &self,
-        tables: &Tables,
-        room_min: u64,
-        output: &mut Output<'_>,
-    ) -> lsm_tree::Result<()> {
+    /// Writes the newest entry of each key.
+    pub(super) fn write(&self, tables: &Tables, output: &mut Output<'_>) -> lsm_tree::Result<()> {
         let runs = self.inputs.iter().map(|run| run.iter().flat_map(read_through));
         let mut last: Option<UserKey> = None;
-        let mut unchecked_bytes = 0;
         for entry in Merger::new(runs.collect()) {
             tables.check_running()?;
             let entry = entry?;
-            unchecked_bytes += weight(&entry);
-            if unchecked_bytes >= CHECK_BYTES {
-                unchecked_bytes = 0;
-                if tables.room() < room_min {
-                    return Err(std::io::Error::from(std::io::ErrorKind::StorageFull).into());
-                }
-            }
             if last.as_ref() == Some(&entry.key.user_key) {
                 continue;
             }
@@ -154,8 +140,6 @@ fn bytes(tables: &[Table]) -> u64 {
     tables.iter().map(file_bytes).sum()
 }
 
-/// A merge checks the free space after this many bytes.
-const CHECK_BYTES: u64 = 1 << 20;
 /// Level 0 is merged when it has this many runs.
 pub(super) const L0_RUNS: usize = 8;
 /// The ratio of a level's size to the size of the level above it.

@@ -125,6 +125,8 @@ pub(super) struct Output<'a> {
     separates: bool,
     /// Bytes that may still be written.
     room: u64,
+    /// Whether the disk still has room, and the bytes written since that was checked.
+    check: Option<(&'a dyn Fn() -> bool, u64)>,
     keys: Option<Unfinished>,
     /// The last entry. Whether this entry ends its block is decided when the next entry arrives.
     last: Option<InternalValue>,
@@ -136,7 +138,12 @@ impl<'a> Output<'a> {
     /// Fails with [`ErrorKind::StorageFull`] rather than write more than about `room` bytes.
     pub(super) fn new(files: &'a Files, separates: bool, room: u64) -> Self {
         let written = Written::default();
-        Self { files, separates, room, keys: None, last: None, values: None, written }
+        Self { files, separates, room, check: None, keys: None, last: None, values: None, written }
+    }
+
+    /// Also fails once `has_room` returns false, because other writers may use up the room.
+    pub(super) fn checking(self, has_room: &'a dyn Fn() -> bool) -> Self {
+        Self { check: Some((has_room, 0)), ..self }
     }
 
     /// Adds the entry of the next key.
@@ -211,6 +218,13 @@ impl<'a> Output<'a> {
 
     fn take_room(&mut self, entry: &InternalValue) -> io::Result<()> {
         self.room = self.room.checked_sub(weight(entry)).ok_or(ErrorKind::StorageFull)?;
+        if let Some((has_room, unchecked_bytes)) = &mut self.check {
+            *unchecked_bytes += weight(entry);
+            if *unchecked_bytes >= CHECK_BYTES {
+                *unchecked_bytes = 0;
+                return has_room().then_some(()).ok_or(ErrorKind::StorageFull.into());
+            }
+        }
         Ok(())
     }
 }
@@ -310,4 +324,6 @@ const BLOCK_BYTES: u32 = 4096;
 /// The overhead of an entry in a table, including its share of the filter.
 pub(super) const ENTRY_BYTES: usize = 8;
 const TABLE_BYTES: u64 = 16 << 20;
+/// The free space is checked after this many bytes.
+const CHECK_BYTES: u64 = 512 << 10;
 const CACHE_BYTES: u64 = 4 << 20;

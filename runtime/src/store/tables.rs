@@ -211,7 +211,7 @@ impl Tables {
     fn write(&self, run: &Recent) -> lsm_tree::Result<Written> {
         let point = self.files.seqnos.next();
         let mut run = Run { before: self.present(), pairs: run.iter().peekable(), point };
-        self.output(u64::MAX, |output| run.try_for_each(|entry| output.push(entry?)))
+        self.output(u64::MAX, 0, |output| run.try_for_each(|entry| output.push(entry?)))
     }
 
     /// Lists new tables as the newest run.
@@ -263,9 +263,8 @@ impl Tables {
         let written = if merge.runs() == 1 {
             Written { keys: merge.tables().cloned().collect(), values: Vec::new() }
         } else {
-            // Writes go on during a merge, and may use up its room.
             let room_min = if fits { self.reserve_bytes() } else { u64::from(!is_forced) };
-            let write = || self.output(u64::MAX, |output| merge.write(self, room_min, output));
+            let write = || self.output(u64::MAX, room_min, |output| merge.write(self, output));
             match self.attempt(merge.runs(), write) {
                 Err(error) if is_full(&error) && !is_forced => return Ok(false),
                 written => written.map_err(|e| self.why_not_merged(&e))?,
@@ -292,7 +291,7 @@ impl Tables {
             if !placed.needs_sweep(self)? {
                 return Ok(None);
             }
-            self.output(room, |output| placed.write(self, output)).map(Some)
+            self.output(room, 1, |output| placed.write(self, output)).map(Some)
         };
         let written = match self.attempt(1, write) {
             Ok(Some(written)) => written,
@@ -308,12 +307,15 @@ impl Tables {
         Ok(Swept::Done)
     }
 
+    /// Writes at most `room` bytes of tables. Gives up if other writes leave less than `room_min`.
     fn output(
         &self,
         room: u64,
+        room_min: u64,
         write: impl FnOnce(&mut Output<'_>) -> lsm_tree::Result<()>,
     ) -> lsm_tree::Result<Written> {
-        let mut output = Output::new(&self.files, self.separates(), room);
+        let has_room = || room_min == 0 || self.room() >= room_min;
+        let mut output = Output::new(&self.files, self.separates(), room).checking(&has_room);
         write(&mut output)?;
         output.finish()
     }

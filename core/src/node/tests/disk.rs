@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::disk::DiskSpace;
+use crate::ids::{LogIndex, SnapshotId, Term};
+use crate::raft::message::Body;
 use crate::ring::shard_of;
 
 const MIB: u64 = 1 << 20;
@@ -88,6 +90,46 @@ fn a_compaction_copies_an_uncommitted_entry_only_if_it_has_room() {
         member.node.compact_wal(0);
         cluster.settle();
         assert_eq!(cluster.members[leader].node.unstored_bytes > MIB, is_copied, "{free}");
+    }
+}
+
+/// A measurement may precede the store's writes, and the next one may come a second later.
+#[test]
+fn snapshot_chunks_use_up_the_room_between_two_measurements() {
+    let mut cluster = Cluster::with_free([500, 500, 40]);
+    let chunk = Body::Snapshot {
+        id: SnapshotId(1),
+        index: LogIndex(1),
+        last_term: Term(1),
+        chunk: 1,
+        data: Bytes::from(alloc::vec![0; 4 << 20]),
+        last: false,
+    };
+    let admit = |_: &u32| {
+        let is_admitted = cluster.members[2].node.admit_message(&chunk);
+        cluster.members[2].node.compact_wal(0);
+        cluster.settle();
+        is_admitted
+    };
+    // The disk is exhausted below 25 MiB.
+    assert_eq!((0..10).take_while(admit).count(), 4);
+}
+
+/// The headroom is understated from the store's sync until the WAL has shrunk.
+#[test]
+fn a_leader_whose_wal_takes_its_headroom_compacts_and_refuses_nothing() {
+    for (value_bytes, free) in [(1, 4 * MIB), (2 << 20, 6 * MIB)] {
+        let mut cluster = Cluster::with_free([500; 3]);
+        let leader = cluster.leaders(shard_of(b"p", 4))[0];
+        let put = |len| Action::Put { key: "k".into(), value: Bytes::from(alloc::vec![0; len]) };
+        cluster.call(leader, put(4 << 20)).unwrap();
+        cluster.members[leader].node.set_disk_space(DiskSpace::new(free, 6 * MIB));
+        let request = cluster.submit(leader, "p", put(value_bytes));
+        cluster.settle();
+        cluster.members[leader].node.set_disk_space(DiskSpace::new(free, 6 * MIB));
+        cluster.run(Duration::from_secs(2));
+        let reply = &cluster.members[leader].replies[&request];
+        assert!(matches!(reply, Ok(Reply::Written { .. })), "{value_bytes}: {reply:?}");
     }
 }
 
