@@ -104,15 +104,17 @@ class GossipRing extends EventEmitter {
    * Meets the peers that `flushPath` lists. A member on disk finds its peers by itself.
    * @param {(error: Error | null) => void} [callback]
    */
-  load(callback = (error) => error && this.#host.warn('load failed', error)) {
-    const file = this.#flushPath;
+  load(callback) {
+    const [file, host] = [this.#flushPath, this.#host];
     const read = async () => {
       if (!file || !fs.existsSync(file)) return;
       const stored = JSON.parse(fs.readFileSync(file, 'utf8'));
-      if (Array.isArray(stored)) this.#host.rejoin(stored);
-      else this.#host.warn(`${file} is a file of the old package: meet the peers again`);
+      if (Array.isArray(stored)) host.rejoin(stored);
+      else host.warn(`${file} is a file of the old package: meet the peers again`);
     };
-    settle(read(), (error) => callback(error));
+    settle(read(), (error) =>
+      callback ? callback(error) : error && host.warn('cannot load', error),
+    );
     return this;
   }
 

@@ -48,8 +48,8 @@ function toNode({ state, standing, tags, address }) {
 
 /**
  * The other nodes of the ring. A node enters the program's view only after it has restored the data
- * that it carried from its previous cluster. A program that waits for the ring's `process` event
- * therefore finds that node's semaphores.
+ * that it carried from its previous cluster, and this node has too. After the ring's `process`
+ * event, the semaphores and holders of both therefore apply to both.
  */
 class Peers {
   #host;
@@ -75,10 +75,7 @@ class Peers {
   setUp(node) {
     this.#byMember = new Map();
     this.#byId = new Map();
-    node.handle(ROUTE, async () => {
-      if (!(await this.#host.use(() => this.#host.isSettled)))
-        throw new Error('the node is moving');
-    });
+    node.handle(ROUTE, () => this.#expectSettled());
     for (const event of CHANGES) node.on(event, () => this.schedule());
   }
 
@@ -170,26 +167,23 @@ class Peers {
     this.#onChange();
   }
 
-  /**
-   * @param {RingNode} node
-   * @param {Peer} peer
-   */
-  #ask(node, peer) {
+  async #expectSettled() {
+    if (!(await this.#host.use(() => this.#host.isSettled))) throw new Error('the node is moving');
+  }
+
+  /** @type {(node: RingNode, peer: Peer) => Promise<void>} */
+  async #ask(node, peer) {
     peer.stage = 'asked';
-    const options = { timeout: ASK_TIMEOUT, signal: peer.gone };
-    node.requestTo(peer.member, ROUTE, undefined, options).then(
-      () => {
-        peer.stage = 'ready';
-        this.schedule();
-      },
-      () => {
-        const again = () => {
-          peer.stage = 'new';
-          this.schedule();
-        };
-        setTimeout(again, ASK_AGAIN).unref();
-      },
-    );
+    try {
+      const options = { timeout: ASK_TIMEOUT, signal: peer.gone };
+      await node.requestTo(peer.member, ROUTE, undefined, options);
+      await this.#expectSettled();
+      peer.stage = 'ready';
+    } catch {
+      await delay(ASK_AGAIN, undefined, { ref: false });
+      peer.stage = 'new';
+    }
+    this.schedule();
   }
 }
 

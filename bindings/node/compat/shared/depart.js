@@ -5,12 +5,28 @@
 const { setTimeout: delay } = require('node:timers/promises');
 const { failure } = require('./callbacks.js');
 const { areAbsentGone, othersOf } = require('./probe.js');
+const { PARTITION } = require('./rank.js');
 
 /**
  * Milliseconds without a completed replica transfer after which a member stops trying to leave, and
  * after which it checks whether the absent members are gone.
  */
 const [TRANSFER_TIMEOUT, DEGRADED_TIMEOUT] = [60_000, 5000];
+/** The prefix of the keys that record silent members, and their lifetime in milliseconds. */
+const [SILENT, SILENCE_TTL] = ['silent/', 600_000];
+
+/**
+ * The registry forgets a silent member once its replicas have moved, but that member may return.
+ * @param {import('../../index.js').RingNode} node
+ */
+function recordSilences(node) {
+  const [partition, options] = [node.partition(PARTITION), { ttl: SILENCE_TTL, timeout: 60_000 }];
+  const record = async (/** @type {bigint} */ member) => {
+    const { address, standing } = node.members().find(({ id }) => id === member) ?? {};
+    if (address && standing !== 'Leaving') await partition.put(SILENT + address, '', options);
+  };
+  node.on('disconnect', ({ member }) => record(member).catch(() => {}));
+}
 
 /**
  * Transfers a member's replicas to the other members, and waits while that makes progress. If
@@ -26,8 +42,16 @@ async function depart(opener, node, isStateless, signal = new AbortController().
   let hasLeft = false;
   node.once('left', () => (hasLeft = true));
   let [replicas, progressAt] = [Infinity, performance.now()];
-  for (let others; !hasLeft && (others = othersOf(node)).length > 0;) {
-    const connected = others.filter((member) => member.connected);
+  const isLast = async () => {
+    const entries = isStateless ? [] : node.partition(PARTITION).scan({ prefix: SILENT });
+    const former = [];
+    for await (const { key } of entries)
+      if (String(key) !== SILENT + opener.address) former.push(String(key).slice(SILENT.length));
+    return former.length === 0 || areAbsentGone(opener, node, signal, { former });
+  };
+  const isAlone = () => othersOf(node).length === 0;
+  while (!hasLeft && !(isAlone() && (await isLast()) && isAlone())) {
+    const connected = othersOf(node).filter((member) => member.connected);
     const hasHeir = connected.some(({ standing }) => standing === 'Active');
     if (!hasHeir && isStateless) break;
     // If all members leave at once, the registry refuses the last one, which waits for the others.
@@ -49,4 +73,4 @@ async function depart(opener, node, isStateless, signal = new AbortController().
   return hasLeft;
 }
 
-exports.depart = depart;
+module.exports = { depart, recordSilences };

@@ -11,7 +11,7 @@ const { failure } = require('./callbacks.js');
  * @property {Access} access
  * @property {(node: RingNode) => void} run
  * @property {(error: Error) => void} reject
- * @property {NodeJS.Timeout | undefined} timer
+ * @property {NodeJS.Timeout} timer
  */
 
 const WAITING_MAX = 65_536;
@@ -27,13 +27,12 @@ class Gate {
   #closed;
 
   /**
-   * @param {(access: Access) => RingNode | undefined} admit returns the node if a call may run
-   *   now
+   * @param {(access: Access) => RingNode | undefined} admit returns the node if a call may run now
    * @param {number} timeout milliseconds that a call waits at most
    */
   constructor(admit, timeout) {
     this.#admit = admit;
-    this.#timeout = timeout;
+    this.#timeout = Math.min(timeout, TIMER_MAX);
   }
 
   /**
@@ -56,10 +55,7 @@ class Gate {
         access,
         run: (node) => resolve(attempt(call, node)),
         reject,
-        timer:
-          this.#timeout > TIMER_MAX
-            ? undefined
-            : setTimeout(() => this.#expire(waiting), this.#timeout),
+        timer: setTimeout(() => this.#expire(waiting), this.#timeout),
       };
       this.#waiting.add(waiting);
     });

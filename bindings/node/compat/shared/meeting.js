@@ -50,6 +50,9 @@ const REDIAL_TIMEOUT = 3000;
 /** The maximum length of each list of cluster ids that a member keeps. */
 const IDS_MAX = 32;
 
+const isConnected = (/** @type {{ connected: boolean }} */ member) => member.connected;
+const addressesOf = (/** @type {{ address: string }[]} */ all) => all.map((one) => one.address);
+
 class Meeting {
   #host;
   #options;
@@ -64,6 +67,8 @@ class Meeting {
   #history = [];
   /** The number of calls of `leave`. A meeting that began before one must not rejoin. */
   #leaves = 0;
+  /** Fence reads that have not begun. @type {Map<RingNode, ReturnType<typeof readFence>>} */
+  #fenceReads = new Map();
   /** The node whose cluster is known to hold data. @type {RingNode | undefined} */
   #withData;
   #isMarking = false;
@@ -98,8 +103,8 @@ class Meeting {
     const newUntil = isNew ? performance.now() + MEETING_TIMEOUT : 0;
     node.on('refused', ({ address = '', byUs, reason }) => {
       if (node !== this.#host.node()) return;
-      const [others, now] = [othersOf(node), performance.now()];
-      if (!byUs && others.some((member) => member.address === address)) this.#miss(address, id);
+      const [others, now] = [addressesOf(othersOf(node)), performance.now()];
+      if (!byUs && others.includes(address)) this.#miss(address, id);
       const isMistaken = byUs && /of the same name/.test(reason);
       if (isMistaken && now < newUntil && others.length === 0) this.#dialedAt = now;
     });
@@ -137,7 +142,11 @@ class Meeting {
    * @param {RingNode} node
    */
   async confirm(node) {
-    const fence = await readFence(node).catch((error) => {
+    // The writes that end in one turn of the event loop share a read, which begins after them all.
+    const begin = () => (this.#fenceReads.delete(node), readFence(node));
+    const read = this.#fenceReads.get(node) ?? new Promise((go) => setImmediate(go)).then(begin);
+    this.#fenceReads.set(node, read);
+    const fence = await read.catch((error) => {
       throw failure(error.code, error.message, { outcomeUnknown: true });
     });
     if (!fence) return;
@@ -206,11 +215,7 @@ class Meeting {
     };
     this.#leaves++;
     this.#isLeaving = true;
-    try {
-      await this.#mover.exit(open, hasLeft);
-    } finally {
-      this.#isLeaving = false;
-    }
+    await this.#mover.exit(open, hasLeft).finally(() => (this.#isLeaving = false));
   }
 
   /**
@@ -222,7 +227,7 @@ class Meeting {
     const peers = await this.#host.exclusive(async () => {
       const node = this.#host.node();
       if (!node || opener.directory !== undefined) return [];
-      const [id, peers] = [node.clusterId(), othersOf(node).map(({ address }) => address)];
+      const [id, peers] = [node.clusterId(), addressesOf(othersOf(node))];
       await this.#mover.exit(() => {
         opener.directory = directory;
         this.#await(peers, id, id);
@@ -315,16 +320,10 @@ class Meeting {
 
   /** The addresses of this member and of its connected peers. */
   #connected() {
-    return (this.#host.node()?.members() ?? []).flatMap((one) =>
-      one.connected ? one.address : [],
-    );
+    return addressesOf(this.#host.node()?.members().filter(isConnected) ?? []);
   }
 
-  /**
-   * @param {RingNode} node
-   * @param {import('./probe.js').Greeting} greeting
-   * @returns {Promise<Rank>}
-   */
+  /** @type {(node: RingNode, greeting: import('./probe.js').Greeting) => Promise<Rank>} */
   async #onGreeting(node, { rank: theirs, knownFrom }) {
     const ours = await this.#rank(node);
     if (this.#isLeaving || this.#host.signal.aborted) throw new Error('the node is leaving');
@@ -337,16 +336,13 @@ class Meeting {
     return ours;
   }
 
-  /**
-   * @param {RingNode} node
-   * @returns {Promise<Rank>}
-   */
+  /** @type {(node: RingNode) => Promise<Rank>} */
   async #rank(node) {
     const { carry, isStateless } = this.#options;
     const { opener } = this.#host;
     const { address, notes } = opener;
     const others = othersOf(node).filter(({ standing }) => standing !== 'Lost');
-    const live = others.filter(({ connected }) => connected).map((member) => member.address);
+    const live = addressesOf(others.filter(isConnected));
     // A cluster whose members are all connected must not rank lower merely for being slow.
     const [hasRegistry, fate] = await Promise.all([
       live.length === others.length ||
@@ -385,15 +381,11 @@ class Meeting {
     return fate === 'data';
   }
 
-  /**
-   * @param {RingNode} node
-   * @param {import('./mover.js').Move} move
-   */
+  /** @type {(node: RingNode, move: import('./mover.js').Move) => void} */
   #onMove(node, { from, to, into, isWhole }) {
     const { notes } = this.#host.opener;
     if (isWhole) notes.dissolved = [...notes.dissolved, from].slice(-IDS_MAX);
-    const peers = othersOf(node).map(({ address }) => address);
-    this.#await(peers, from, into);
+    this.#await(addressesOf(othersOf(node)), from, into);
     this.#await(to, into, into);
   }
 
@@ -438,11 +430,7 @@ class Meeting {
   }
 }
 
-/**
- * @param {string} address
- * @param {Outcome | undefined} outcome
- * @returns {Error}
- */
+/** @type {(address: string, outcome: Outcome | undefined) => Error} */
 function meetingError(address, outcome) {
   const subject = `cannot form one cluster with ${address}`;
   if (outcome === 'conflict') {

@@ -5,7 +5,7 @@
 const { setTimeout: delay } = require('node:timers/promises');
 const { failure } = require('./callbacks.js');
 const { Carrier, cargoIdOf } = require('./cargo.js');
-const { depart } = require('./depart.js');
+const { depart, recordSilences } = require('./depart.js');
 const { areAbsentGone, othersOf, probe } = require('./probe.js');
 const { decideFate, raiseFence, readFate, readFence } = require('./rank.js');
 
@@ -58,6 +58,7 @@ class Mover {
 
   /** @param {RingNode} node @returns {Promise<void>} resolves when the node may take calls */
   async attach(node) {
+    if (!this.#isStateless) recordSilences(node);
     node.handle(SEAL, () => raiseFence(node).then(() => cargoIdOf(node)));
     this.#received = new Promise((resolve) => {
       // The response goes out first.
@@ -138,18 +139,14 @@ class Mover {
     const isGone = (/** @type {Rank} */ { isStranded, hasCargo, dissolved }) =>
       !isStranded && !hasCargo && !dissolved.includes(node.clusterId());
     if (!this.#carrier || opener.directory !== undefined) return false;
-    return areAbsentGone(opener, node, signal, isGone).catch(() => false);
+    return areAbsentGone(opener, node, signal, { isGone }).catch(() => false);
   }
 
   /** Checks whether the data is lost for good, and reports that. @param {RingNode} node */
   async #hasLostData(node) {
     const read = () => Promise.all([readFence(node, LOSS_TIMEOUT), this.#carrier?.save(node)]);
-    if (
-      !(await this.#areGone(node)) ||
-      (await read().catch(() => false)) ||
-      !(await this.#areGone(node))
-    )
-      return false;
+    const areGone = () => this.#areGone(node);
+    if (!(await areGone()) || (await read().catch(() => false)) || !(await areGone())) return false;
     const text = 'this node moves to another cluster without its data, because a majority is gone';
     this.#host.warn(failure('RING_CONFLICT', `${text}: create the data again`));
     return true;

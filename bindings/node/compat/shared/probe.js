@@ -82,10 +82,11 @@ function othersOf(node) {
  * @param {import('./opener.js').Opener} opener
  * @param {RingNode} node
  * @param {AbortSignal} signal
- * @param {(rank: Rank) => boolean} [isGone] decides for an address in another cluster
+ * @param {{ isGone?: (rank: Rank) => boolean, former?: string[] }} [more] `isGone` decides for an
+ *   address in another cluster, and `former` replaces the absent members' addresses
  */
-async function areAbsentGone(opener, node, signal, isGone = () => true) {
-  const absent = () => othersOf(node).flatMap((one) => (one.connected ? [] : one.address));
+async function areAbsentGone(opener, node, signal, { isGone = () => true, former } = {}) {
+  const absent = () => former ?? othersOf(node).flatMap((it) => (it.connected ? [] : it.address));
   const check = async (/** @type {string} */ address) => {
     const rank = await probe(opener, address, signal).catch((error) => error);
     return rank?.isClosed || (rank?.id && rank.id !== node.clusterId() && isGone(rank));
@@ -95,11 +96,7 @@ async function areAbsentGone(opener, node, signal, isGone = () => true) {
   return areGone && String(absent()) === String(before);
 }
 
-/**
- * @param {string[]} addresses
- * @param {Error} cause
- * @returns {Error}
- */
+/** @type {(addresses: string[], cause: Error) => Error} */
 function joinFailed(addresses, cause) {
   const text = `cannot join ${addresses.join(', ')}: ${cause.message}`;
   return Object.assign(failure('RING_TIMEOUT', text, cause), { name: 'JoinFailedError' });

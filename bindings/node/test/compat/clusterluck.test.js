@@ -119,6 +119,7 @@ describe('rings', { concurrency: 4 }, () => {
     const node = cl.createCluster('a', 'localhost', 0, { ring: { shards: 1 }, obsolete: true });
     stopAtEnd(t, () => once(node.stop(), 'stop'));
     await outcome((done) => node.load(done));
+    node.gossip().load(/** @type {any} */ (null));
     const ready = once(node, 'ready');
     await outcome((done) => node.start(undefined, 'ring', (error) => done(error ?? null)));
     await ready;

@@ -5,6 +5,9 @@
 
 const assert = require('node:assert/strict');
 const { randomUUID } = require('node:crypto');
+const fs = require('node:fs');
+const os = require('node:os');
+const path = require('node:path');
 const { describe, test } = require('node:test');
 const { setTimeout: delay } = require('node:timers/promises');
 const { Program, ROUNDS, seeded, settled, split, until } = require('./processes.js');
@@ -143,6 +146,45 @@ describe('meetings under faults', { concurrency: 3 }, () => {
       const missing = await lost(peers, added);
       t.diagnostic(`${missing.length} of ${added.length} lost, ${warnings.length} warnings`);
       if (!warnings.some((text) => /without its data/.test(text))) assert.deepEqual(missing, []);
+    });
+
+    test('members on disk keep their data through kills and pauses during moves', async (t) => {
+      const { below, pick } = seeded(t, round);
+      const start = cluster(t, 'carried');
+      const root = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
+      process.on('exit', () => fs.rmSync(root, { recursive: true, force: true }));
+      const open = (/** @type {number} */ k, port = 0) =>
+        start({ directory: path.join(root, String(k)), port });
+      const peers = await Promise.all([0, 1, 2, 3].map((k) => open(k)));
+      /** @type {string[]} */
+      const added = [];
+      /** @param {{ code?: string, message: string }} error */
+      const allowKill = (error) => (error.code === 'GONE' ? undefined : expectClear(error));
+      const add = (/** @type {Peer} */ peer, key = randomUUID()) =>
+        peer.call('add', key).then(() => added.push(key), allowKill);
+      await Promise.all(peers.map((peer) => add(peer)));
+      // Two pairs form, and then one pair moves into the other.
+      for (const [a, b] of [
+        [0, 1],
+        [2, 3],
+        [0, 2],
+      ]) {
+        const met = peers[a].call('meet', peers[b].address).catch(allowKill);
+        await delay(below(400));
+        const calls = peers.map((peer) => add(peer));
+        const [killed, paused] = [pick([a, b]), pick(peers)];
+        paused.pause();
+        await peers[killed].kill();
+        peers[killed] = await open(killed, peers[killed].port).finally(async () => {
+          await delay(below(3000));
+          paused.resume();
+        });
+        await Promise.all([met, ...calls]);
+        const meet = () => peers[a].call('meet', peers[b].address).then(() => true, expectClear);
+        await until('the meeting succeeds', meet);
+      }
+      await united(peers);
+      for (const peer of peers) assert.deepEqual(await lost([peer], added), []);
     });
   }
 

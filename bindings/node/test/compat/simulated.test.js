@@ -189,3 +189,25 @@ test('a ring of clusterluck never grants a lock twice', () =>
     const shared = new Locks();
     return new World(sim, (life) => clusterluck(life, shared), false).run();
   }));
+
+test('the last member waits for a silent one that the registry has forgotten', () =>
+  simulate({ seeds: 1 }, async (sim) => {
+    const { Keys } = require('./meeting-program.js');
+    const start = (/** @type {string} */ host) =>
+      sim.on(host, async () => {
+        const keys = new Keys('carried', { host, port: PORT, base: [addressOf('a')], ring: RING });
+        return keys.start().then(() => keys);
+      });
+    for (const host of ['a', 'b', 'c']) sim.host(host, () => new Promise(() => {}));
+    const [a, b, c] = [await start('a'), await start('b'), await start('c')];
+    await sim.on('a', () => a.add('kept'));
+    await sleep(5000);
+    sim.pause('c', 30_000);
+    await sleep(10_000);
+    await sim.on('a', () => a.close());
+    await sim.on('b', async () => {
+      await until('c is still registered', async () => b.node?.members().length === 1);
+      await b.close();
+    });
+    assert.deepEqual(await sim.on('c', () => c.keys()), ['kept']);
+  }));
