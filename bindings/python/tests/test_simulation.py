@@ -12,6 +12,7 @@ import subprocess
 import sys
 import threading
 import time
+import weakref
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -329,3 +330,16 @@ def test_runs_leave_no_descriptor_and_no_thread() -> None:
     before = count()
     simulate(scenario, seeds=20)
     assert count() <= before
+
+
+def test_a_run_that_has_ended_is_freed_with_its_nodes() -> None:
+    nodes: list[weakref.ref[libring.Node]] = []
+
+    async def scenario(sim: Sim) -> None:
+        node = await libring.open(client=True, join=sim.cluster(1))
+        nodes.append(weakref.ref(node))
+        asyncio.get_running_loop().set_exception_handler(lambda *_: node)
+
+    simulate(scenario, seeds=2)
+    gc.collect()
+    assert [node() for node in nodes] == [None] * 3

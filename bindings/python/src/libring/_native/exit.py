@@ -7,6 +7,7 @@ import multiprocessing.util  # noqa: F401  # so that its exit hook runs after th
 import os
 import warnings
 import weakref
+from collections.abc import Callable
 from typing import Final
 
 from libring._native.core import Core
@@ -14,14 +15,18 @@ from libring._native.core import Core
 
 def watch(node: object, core: Core, name: str) -> None:
     """Stops `core` when `node` is collected or the process exits, unless `unwatch` comes first."""
-    unclosed[core] = name, os.getpid()
+    finalizer = weakref.finalize(node, stop, core)
+    unclosed[core] = name, os.getpid(), finalizer.detach
     # Do not finalize at exit: the exit hook of `weakref` is registered at its first use, so it
     # could stop the node before the program's own exit hooks have run.
-    weakref.finalize(node, stop, core).atexit = False
+    finalizer.atexit = False
 
 
 def unwatch(core: Core) -> None:
-    unclosed.pop(core, None)
+    # The finalizer holds `core`, whose event loop may hold the node and so keep both alive.
+    if core in unclosed:
+        *_, detach = unclosed.pop(core)
+        detach()
 
 
 def stop_abandoned(is_exiting: bool = False) -> None:
@@ -33,7 +38,7 @@ def stop_abandoned(is_exiting: bool = False) -> None:
 
 
 def stop(core: Core) -> None:
-    name, pid = unclosed.pop(core, ("", 0))
+    name, pid, _ = unclosed.pop(core, ("", 0, None))
     # Compare process ids, because a child of fork() garbage-collects the objects of its parent's
     # threads before any fork hook has run.
     if pid == os.getpid():
@@ -50,4 +55,4 @@ def stop_all() -> None:
 
 
 opening: Final[set[Core]] = set()
-unclosed: Final[dict[Core, tuple[str, int]]] = {}
+unclosed: Final[dict[Core, tuple[str, int, Callable[[], object]]]] = {}
