@@ -11,7 +11,7 @@ const { failure } = require('./callbacks.js');
  * @property {Access} access
  * @property {(node: RingNode) => void} run
  * @property {(error: Error) => void} reject
- * @property {NodeJS.Timeout} timer
+ * @property {NodeJS.Timeout | undefined} timer
  */
 
 const WAITING_MAX = 65_536;
@@ -32,7 +32,7 @@ class Gate {
    */
   constructor(admit, timeout) {
     this.#admit = admit;
-    this.#timeout = Math.min(timeout, TIMER_MAX);
+    this.#timeout = timeout;
   }
 
   /**
@@ -50,12 +50,13 @@ class Gate {
       return Promise.reject(failure('RING_AGAIN', text));
     }
     return new Promise((resolve, reject) => {
+      const expire = () => this.#expire(waiting);
       /** @type {Waiting} */
       const waiting = {
         access,
         run: (node) => resolve(attempt(call, node)),
         reject,
-        timer: setTimeout(() => this.#expire(waiting), this.#timeout),
+        timer: this.#timeout > TIMER_MAX ? undefined : setTimeout(expire, this.#timeout),
       };
       this.#waiting.add(waiting);
     });
