@@ -99,6 +99,7 @@ impl Stop {
             | Error::Leave(_)
             | Error::Track(_)
             | Error::Key(_)
+            | Error::Input(_)
             | Error::Failed(Failure::Malformed | Failure::DiskFull(_)) => Code::Refused,
             Error::Failed(Failure::OutcomeUnknown | Failure::Closed { maybe: true })
             | Error::Incomplete(_) => Code::Unknown,

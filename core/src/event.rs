@@ -198,6 +198,16 @@ pub enum Event {
         /// A description of the violation.
         what: &'static str,
     },
+    /// This member leads a queue's shard, and cannot compute the next occurrence of a schedule. The
+    /// schedule adds no job until it can. Emitted once a minute for each shard.
+    ScheduleStalled {
+        /// The queue.
+        queue: String,
+        /// The schedule.
+        name: String,
+        /// The cause.
+        problem: String,
+    },
 }
 
 /// A registered member, as another node sees it.

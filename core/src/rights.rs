@@ -149,6 +149,7 @@ impl Right {
                 | TopicAction::Proc { .. }
                 | TopicAction::Fail { .. }
                 | TopicAction::Extend { .. }
+                | TopicAction::Job { .. }
                 | TopicAction::Claim(_)
                 | TopicAction::ClaimWith { .. },
             ) => Self::Write,

@@ -66,6 +66,7 @@ pub(crate) fn code_of(error: &Error) -> ring_status_t {
         Error::Denied(_) => status::RING_DENIED,
         Error::Conflict(conflict) => conflict.increment.map_or(status::RING_CONFLICT, code_of_key),
         Error::Incomplete(_) => status::RING_OUTCOME_UNKNOWN,
+        Error::Input(_) => status::RING_INVALID,
     }
 }
 
@@ -105,6 +106,7 @@ fn code_of_topic(error: TopicError) -> ring_status_t {
         TopicError::Deleted => status::RING_DELETED,
         TopicError::InUse => status::RING_IN_USE,
         TopicError::WrongKind => status::RING_WRONG_KIND,
+        TopicError::Running | TopicError::HasWorkers => status::RING_IN_USE,
     }
 }
 

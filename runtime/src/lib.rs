@@ -85,7 +85,7 @@
 //! | 6 | `partition` | key-value partitions, scans and watches |
 //! | 6 | `semaphore` | semaphores, locks and elections |
 //! | 6 | `transaction` | transactions |
-//! | 6 | `topic` | topics, procs (durable consumers) and processors |
+//! | 6 | `topic` | topics, procs (durable consumers), processors and job queues |
 //! | 6 | `request` | requests, handlers and streams |
 //! | 6 | `ring` | the hash ring: key ownership and its changes |
 //! | 7 | [`backup`] | backup, restore and recovery |
@@ -117,6 +117,7 @@ mod transaction;
 mod wal;
 
 pub use crate::error::incomplete::Incomplete;
+pub use crate::error::input::InvalidInput;
 pub use crate::partition::keys::expires_at;
 pub use bytes::Bytes;
 pub use error::operation::Operation;
@@ -182,6 +183,13 @@ pub use ring_core::shard::topic::command::{
 };
 pub use ring_core::shard::topic::headers::Headers;
 pub use ring_core::shard::topic::id::{ClaimId, ClaimToken, LogId, Offset, Position, ScheduleId};
+pub use ring_core::shard::topic::job::cron::{CronSpec, Recurrence};
+pub use ring_core::shard::topic::job::options::{
+    KeyLimits, KeySettings, QueueOptions, QueueSettings, Rate,
+};
+pub use ring_core::shard::topic::job::query::{
+    JobCounts, JobCursor, JobState, JobTotals, KeyStatus, QueueStatus, ScheduleStatus,
+};
 pub use ring_core::shard::topic::options::Backoff;
 pub use ring_core::shard::topic::query::{
     LastFailure, Log, ProcInfo, ProcStatus, RecordPage, ScheduleInfo, Timeouts, TopicAnswer,
@@ -197,6 +205,14 @@ pub use shared::events::Events;
 pub use shared::meters::Histogram;
 pub use store::{DirectoryProblem, DirectoryReport, TableReport, inspect_directory};
 pub use sys::fd_limit::raise_descriptor_limit;
+#[cfg(feature = "json")]
+pub use topic::job::Json;
+#[doc(hidden)]
+pub use topic::job::calendar::BUNDLED_CALENDAR;
+pub use topic::job::{
+    Added, Job, JobError, JobFilter, JobInfo, JobOptions, JobPage, Jobs, KeyPage, Payload, Queue,
+    QueueKey, Schedule, Worker, WorkerOptions,
+};
 pub use topic::{
     Appends, Claim, CommitOptions, Committed, Logs, Proc, ProcOptions, ProcSettings, Processor,
     ProcessorOptions, ProcessorSettings, Prune, Record, RecordId, Records, Subscription, Topic,

@@ -25,6 +25,7 @@ use crate::semaphore::Lease;
 use crate::shared::calls::wrong;
 use crate::sys::coop::on_any_executor;
 use crate::sys::locks::Mutex;
+use crate::topic::job::{JobOptions, Payload, Queue};
 use crate::topic::{Appends, CommitOptions, accepted};
 
 /// An optimistic transaction over any partitions. [`Transaction::commit`] applies all writes
@@ -346,6 +347,27 @@ impl Transaction {
         Ok(())
     }
 
+    /// Adds a job to a queue as part of the commit. A transaction adds up to 1,000 to each queue.
+    ///
+    /// # Errors
+    /// [`Error::Input`] if the payload cannot be encoded. The job is then not added.
+    pub fn add<T: Payload>(&self, queue: &Queue<T>, data: T) -> Result<(), Error> {
+        self.add_with(queue, data, JobOptions::new())
+    }
+
+    /// Like [`Transaction::add`], with options.
+    ///
+    /// # Errors
+    /// The same as [`Transaction::add`] and [`Transaction::append_with`].
+    pub fn add_with<T: Payload>(
+        &self,
+        queue: &Queue<T>,
+        data: T,
+        options: JobOptions,
+    ) -> Result<(), Error> {
+        self.gathered.lock().logs.push_job(queue, data, options)
+    }
+
     /// Acks a claim (topic records held for processing) as part of the commit. If the claim has
     /// ended, the commit fails with [`Error::Topic`], unless another condition fails first. The
     /// transaction's writes therefore apply exactly once for the claimed records.
@@ -365,8 +387,8 @@ impl Transaction {
         self.commit_with_ids().await.map(|_| ())
     }
 
-    /// Like [`Transaction::commit`], but returns the ids of the appended records, in `append`
-    /// order.
+    /// Like [`Transaction::commit`], but returns the ids of the appended records and the added
+    /// jobs, in the order of those calls.
     ///
     /// # Errors
     /// The same as [`Transaction::commit`].

@@ -385,6 +385,7 @@ fn error_kind(error: &Error) -> &'static str {
         | Error::Track(_)
         | Error::Key(_)
         | Error::Semaphore(_)
+        | Error::Input(_)
         | Error::Topic(_) => "refused",
         Error::Denied(_) => "denied by the certificate",
         Error::Request(failure) if failure.is_outcome_unknown() => "outcome unknown",

@@ -213,6 +213,7 @@ fn classify(event: &Event) -> (Level, &'static str) {
         Event::TopicAhead { .. } => (Level::WARN, "topic_ahead"),
         Event::ProcDisabled { .. } => (Level::WARN, "proc_disabled"),
         Event::OffsetIgnored { .. } => (Level::WARN, "offset_ignored"),
+        Event::ScheduleStalled { .. } => (Level::WARN, "schedule_stalled"),
         Event::PromiseLost { .. } => (Level::ERROR, "promise_lost"),
     }
 }
@@ -274,6 +275,9 @@ pub(crate) fn describe(node_name: &str, event: &Event, names: &Names) -> Option<
             ms / 1000
         )),
         Event::ProcDisabled { topic, name } => Some(libring::explain_disabled(topic, name)),
+        Event::ScheduleStalled { queue, name, problem } => {
+            Some(format!("the schedule {name:?} of the queue {queue:?} adds no jobs: {problem}"))
+        }
         Event::OffsetIgnored { name, offset } => {
             Some(libring::explain_ignored_offset(name, *offset))
         }

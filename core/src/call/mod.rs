@@ -612,6 +612,7 @@ impl Action {
                         | TopicAction::Proc { .. }
                         | TopicAction::Fail { .. }
                         | TopicAction::Extend { .. }
+                        | TopicAction::Job { .. }
                 )
             }
             Self::Semaphore(action) => match action {

@@ -1,5 +1,6 @@
 //! Calls on topics and procs (durable consumers).
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -10,6 +11,8 @@ use crate::ids::{GroupId, RequestId};
 use crate::shard::topic::command::{ProcOp, ProcRules, TopicCommand, name_since};
 use crate::shard::topic::headers::Headers;
 use crate::shard::topic::id::{ClaimId, ClaimToken, Offset};
+use crate::shard::topic::job::command::JobCommand;
+use crate::shard::topic::job::query::JobDetails;
 use crate::shard::topic::options::GivenOptions;
 use crate::shard::topic::query::{Log, TopicQuery};
 use crate::time::Instant;
@@ -87,6 +90,14 @@ pub enum TopicAction {
         /// The time for which the claim stays open: 100 ms to 10 years.
         time: Duration,
     },
+    /// Changes the queue whose topic is the call's partition. Returns `Reply::Topic`. Additions to
+    /// one queue keep their order.
+    Job {
+        /// The queue's proc.
+        name: Bytes,
+        /// Any command except `PlanCron` and `Fire`.
+        command: JobCommand<Bytes>,
+    },
 }
 
 /// A request to claim records.
@@ -145,6 +156,8 @@ pub struct Delivery {
     pub runs_alone: bool,
     /// The timeout with which the claim was granted.
     pub timeout: Option<Duration>,
+    /// The details of a queue's job, unless it is plain and has never failed.
+    pub job: Option<Box<JobDetails>>,
 }
 
 impl TopicAction {
@@ -158,7 +171,11 @@ impl TopicAction {
     pub(super) fn names_topic(&self) -> bool {
         match self {
             Self::Ask { query, .. } => *query != TopicQuery::Find,
-            Self::Write(_) | Self::Proc { .. } | Self::Fail { .. } | Self::Extend { .. } => true,
+            Self::Write(_)
+            | Self::Proc { .. }
+            | Self::Fail { .. }
+            | Self::Extend { .. }
+            | Self::Job { .. } => true,
             Self::Claim(_) | Self::ClaimWith { .. } | Self::Cancel(_) | Self::Close => false,
         }
     }
@@ -178,6 +195,7 @@ impl TopicAction {
             // Before version 4 a node holds no claims, so these actions have nothing to release.
             Self::Cancel(_) | Self::Close => 1,
             Self::Write(command) => command.since(),
+            Self::Job { .. } | Self::Ask { query: TopicQuery::Job { .. }, .. } => 7,
             Self::Proc { op, .. } => op.since(),
             Self::Claim(wish) => wish.procs.iter().map(source).fold(4, u8::max),
             Self::ClaimWith { wish, given, .. } => {
@@ -196,6 +214,7 @@ impl TopicAction {
                 bodies.iter().map(|body| body.len() + 1).sum()
             }
             Self::Write(TopicCommand::Publish { records, .. }) => records.weight(),
+            Self::Job { command, .. } => command.weight(),
             Self::Fail { error, .. } => error.as_ref().map_or(0, String::len),
             Self::Claim(wish) => size_of_val(&*wish.procs),
             Self::ClaimWith { wish, given, .. } => {

@@ -320,7 +320,7 @@ impl Node {
             if proposes {
                 group.propose_staged(clocks, append_bytes, version, fx);
             }
-            if group.wants_expiry_tick(clocks.wall_ms) {
+            if group.wants_expiry_tick(clocks.wall_ms) || group.wants_job_tick(now) {
                 group.tick(clocks, version, fx);
             }
             group.raft.flush(fx);
@@ -378,6 +378,7 @@ impl Node {
         let version = news.version;
         group.on_applied(now, id, index, outcomes, news, &mut answers);
         self.dirty.insert(id);
+        self.set_job_timer(id);
         if version > self.versions.cluster {
             self.learn_version(now, version);
         }

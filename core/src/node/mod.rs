@@ -46,6 +46,7 @@
 //! | `semaphore.rs` | calls on semaphores, locks, elections and ephemeral keys |
 //! | `transaction.rs` | runs the steps of transactions |
 //! | `topic.rs` | calls on topics and procs |
+//! | `jobs.rs` | calls on queues; a leader's timers and schedules for them |
 //! | `readiness.rs` | whether the node has a majority and has caught up |
 //! | `offers.rs` | transfers leadership, after asking whether the target is ready |
 //! | `stopping.rs` | moves requests and leaderships away before a clean shutdown |
@@ -59,6 +60,7 @@ mod disk;
 mod dispatch;
 mod group_set;
 mod groups;
+mod jobs;
 mod kv;
 mod link;
 mod membership;
@@ -118,6 +120,7 @@ use crate::shard::task::StoreDone;
 use crate::store::StoreState;
 use crate::time::{Instant, Now};
 use crate::topic::consumer::{self, Consumer};
+use crate::topic::scheduler::{self, Scheduler};
 use crate::topic::subscriptions::Subscriptions;
 use crate::transaction::coordinator::{self, Coordinator};
 use crate::transaction::resolver::{self, Resolver};
@@ -128,6 +131,7 @@ use bootstrap::DiscoveryState;
 use data_loss::Losses;
 use disk::Disks;
 use group_set::GroupSet;
+use jobs::JobTimers;
 use link::Links;
 use membership::Alive;
 use offers::Offers;
@@ -272,6 +276,8 @@ pub struct Node {
     resolver: Resolver,
     consumer: Consumer,
     subscriptions: Subscriptions,
+    scheduler: Scheduler,
+    job_timers: JobTimers,
     versions: Versions,
     /// The wall-clock time of the current or the last turn. It stamps Raft entries and reads.
     wall_ms: u64,
@@ -307,6 +313,8 @@ enum Purpose {
     Claim(consumer::CallPurpose),
     /// The renewal or the end of a subscription.
     Subscription,
+    /// A query or a command for the schedules of a shard that this member leads.
+    Schedule(scheduler::CallPurpose),
 }
 
 impl Purpose {
@@ -423,6 +431,7 @@ impl Node {
             self.consumer.deadline(),
             self.resolver.deadline(),
             self.subscriptions.deadline(),
+            self.job_timers.values().min().copied(),
         ];
         let call = calls.into_iter().flatten().min();
         let call = call.map(|at| (at, Timer::Call));

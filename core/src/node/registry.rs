@@ -25,7 +25,7 @@ use crate::registry::{
 use crate::ring::ShardPlacement;
 use crate::shard::command::{Command, Expect, Query};
 use crate::shard::task::StoreTask;
-use crate::time::Instant;
+use crate::time::{Instant, Now};
 use crate::transaction::coordinator::outcome_of;
 use crate::wal::Recovered;
 use crate::wal::record::Record;
@@ -172,6 +172,13 @@ impl Node {
                     self.resolver.on_answer(now, asked, &outcome_of(result));
                 }
                 Some(Purpose::Claim(asked)) => self.consumer.on_answer(now, asked, result),
+                Some(Purpose::Schedule(what)) => {
+                    self.scheduler.on_reply(
+                        Now { instant: now, wall_ms: self.wall_ms },
+                        what,
+                        result,
+                    );
+                }
                 Some(Purpose::Subscription) | None => {}
             }
         }

@@ -35,6 +35,7 @@ use crate::semaphore::Leases;
 use crate::store::StoreState;
 use crate::time::{Instant, Now};
 use crate::topic::consumer::Consumer;
+use crate::topic::scheduler::Scheduler;
 use crate::topic::subscriptions::Subscriptions;
 use crate::transaction::coordinator::Coordinator;
 use crate::transaction::resolver::Resolver;
@@ -164,6 +165,8 @@ impl Node {
             leases: Leases::default(),
             consumer: Consumer::new(rng.fork(8)),
             subscriptions: Subscriptions::default(),
+            scheduler: Scheduler::default(),
+            job_timers: BTreeMap::new(),
             wall_ms: now.wall_ms,
             coordinator: Coordinator::new(rng.fork(7)),
             resolver: Resolver::default(),

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::calls::within;
-use super::{Node, Purpose};
+use super::{Node, Purpose, jobs};
 use crate::call::{ClaimWish, GivenOptions, Reply, TopicAction};
 use crate::config::Limits;
 use crate::error::Refused;
@@ -73,6 +73,15 @@ impl Node {
                     deadline,
                     group,
                     &Command::Proc { topic, name, step },
+                );
+            }
+            TopicAction::Job { name, command } => {
+                self.router.write(
+                    now,
+                    request,
+                    deadline,
+                    group,
+                    &Command::Job { topic, name, command },
                 );
             }
             TopicAction::Claim(wish) => {
@@ -216,6 +225,10 @@ pub(super) fn check(topic: &[u8], action: &TopicAction, limits: &Limits) -> Resu
             return within("proc's name", query.proc().len(), limits.name_bytes).map(|_| ());
         }
         TopicAction::Cancel(_) | TopicAction::Close => return Ok(()),
+        TopicAction::Job { name, command } => return jobs::check((topic, name), command, limits),
+        TopicAction::Ask { query: TopicQuery::Job { name, query }, .. } => {
+            return jobs::check_query((topic, name), query);
+        }
         TopicAction::Write(TopicCommand::Commit { bodies }) => check_bodies(bodies, limits)?,
         TopicAction::Write(TopicCommand::Publish { records, dedupe }) => {
             check_records(records, limits)?;
@@ -265,6 +278,9 @@ pub(super) fn check(topic: &[u8], action: &TopicAction, limits: &Limits) -> Resu
 
 /// Checks an operation of an application's transaction.
 pub(super) fn check_op(topic: &[u8], op: &TopicOp<Bytes>, limits: &Limits) -> Result<(), Refused> {
+    if let TopicOp::Add { ms: None, name, jobs } = op {
+        return jobs::check_added((topic, name), jobs, limits);
+    }
     check_topic(topic)?;
     if let TopicOp::Append { ms: None, bodies } = op {
         return check_bodies(bodies, limits);
@@ -306,7 +322,11 @@ fn check_records(records: &Publish<Bytes>, limits: &Limits) -> Result<(), Refuse
         Headers::from_encoded(encoded.clone()).check()?;
     }
     within("commit", bodies.iter().chain(headers).map(Bytes::len).sum(), limits.batch_bytes)?;
-    match *due {
+    check_due(*due)
+}
+
+pub(super) fn check_due(due: Option<Due>) -> Result<(), Refused> {
+    match due {
         Some(Due::After(delay)) => demand(delay <= DELAY_MS_MAX, "a delay of more than 10 years"),
         Some(Due::At(at)) => demand(
             at < YEAR_3000_MS,

@@ -112,6 +112,7 @@ impl Node {
             }
             self.with_group(now, id, |group, fx| group.raft.on_wakeup(now, fx));
         }
+        self.on_job_timers(now);
         if now < self.next_heartbeat {
             return;
         }
@@ -129,9 +130,10 @@ impl Node {
         }
         self.next_heartbeat = now + self.config.timers.heartbeat;
         for id in self.group_ids() {
-            if self.groups.get(&id).is_some_and(|group| group.raft.is_leader()) {
-                let version = self.version_for(id);
+            if let Some(group) = self.groups.get(&id).filter(|group| group.raft.is_leader()) {
                 let clocks = Now { instant: now, wall_ms: self.wall_ms };
+                self.scheduler.on_heartbeat(clocks, (id, group.raft.term()), group.news.jobs);
+                let version = self.version_for(id);
                 self.with_group(now, id, |group, fx| {
                     group.raft.on_beat_due(now, fx);
                     if group.wants_tick(now, version) || group.wants_expiry_tick(clocks.wall_ms) {
@@ -187,6 +189,9 @@ impl Node {
             }
             self.on_own_answers(now);
             if self.drive_leases(now) | self.drive_topics(now) | self.drive_transactions(now) {
+                continue;
+            }
+            if self.drive_schedules(now) {
                 continue;
             }
             if self.registry_due {

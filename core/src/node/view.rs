@@ -203,6 +203,12 @@ impl<'a> View<'a> {
         led.map(|group| group.news.procs).fold(ProcCounts::default(), ProcCounts::plus)
     }
 
+    /// The shards that this member leads and that have queues.
+    pub fn led_queue_shards(&self) -> impl Iterator<Item = GroupId> {
+        let led = self.0.groups.iter().filter(|(_, group)| group.raft.is_leader());
+        led.filter(|(_, group)| group.news.jobs.queues > 0).map(|(id, _)| *id)
+    }
+
     /// The largest number of topics, and of procs, in any shard that this member leads.
     #[must_use]
     pub fn fullest_shards(&self) -> (u32, u32) {

@@ -41,7 +41,7 @@ impl Lane {
                 | Command::Transaction(_)
                 | Command::Backup { .. }
                 | Command::Proc { .. }
-        );
+        ) || matches!(command, Command::Job { command, .. } if !command.appends());
         Self { group, never_waits }
     }
 

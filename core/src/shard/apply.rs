@@ -76,7 +76,7 @@ pub(super) struct Applier<'a, V> {
     /// Whether expired keys remained when the current entry's commands began. A `get` reports such
     /// keys as absent, so commands must treat them as absent too.
     pub(super) has_hidden_keys: bool,
-    /// How many more scheduled records, and bytes, the current entry may append to topics.
+    /// How many more records, and bytes, the current entry may append from schedules or copy.
     pub(super) budget: Budget,
     /// The outcomes of the current entry.
     outcomes: Vec<ItemOutcome>,
@@ -162,7 +162,8 @@ impl<'a, V: View> Applier<'a, V> {
         self.has_hidden_keys = self.expire_keys() && self.state.hides_expired();
         self.expire_due_keys();
         self.expire_procs();
-        self.expire_claims();
+        self.expire_claims()?;
+        self.run_queues()?;
         self.expire_dedupe_keys()?;
         self.collect_due()?;
         self.outcomes.reserve(payload.items.len());
@@ -245,6 +246,7 @@ impl<'a, V: View> Applier<'a, V> {
             }
             Command::Key { partition, command } => self.apply_key(partition, &command),
             Command::Proc { topic, name, step } => self.apply_proc_step((topic, name), step),
+            Command::Job { topic, name, command } => self.apply_job((topic, name), &command),
             Command::Backup { id, step } => {
                 let (now, has_parts) = (self.state.meta.stamp, self.state.transactions.has_parts());
                 Ok(Outcome::Transaction(self.state.backups.apply((id, step), now, has_parts)))

@@ -18,6 +18,7 @@ use super::semaphore::command::{
 };
 use super::topic::command::{APPENDS_MAX, ProcStep, TopicCommand, TopicOutcome, name_since};
 use super::topic::id::LogId;
+use super::topic::job::command::JobCommand;
 use super::topic::query::{TopicAnswer, TopicQuery};
 use super::transaction::command::{Op, OpenTransactions, TransactionCommand, TransactionOutcome};
 use super::ttl::Life;
@@ -194,6 +195,15 @@ pub enum Command<B> {
         /// The step.
         step: ProcStep,
     },
+    /// A command on a queue. Since version 7.
+    Job {
+        /// The queue's topic.
+        topic: B,
+        /// The name of the queue's proc.
+        name: B,
+        /// The command.
+        command: JobCommand<B>,
+    },
 }
 
 impl<B: AsRef<[u8]>> Command<B> {
@@ -222,6 +232,7 @@ impl<B: AsRef<[u8]>> Command<B> {
             Self::Topic { topic, command } => command.since().max(name_since(topic.as_ref())),
             Self::Key { command, .. } => command.since(),
             Self::Proc { .. } => 6,
+            Self::Job { .. } => 7,
             Self::Backup { .. } => 5,
         }
     }

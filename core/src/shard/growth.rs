@@ -35,6 +35,7 @@ impl Growth {
                 writes.iter().any(|write| matches!(write, Write::Put { .. }))
             }
             Command::Key { .. } => true,
+            Command::Job { command, .. } => command.creates() || command.appends(),
             Command::Semaphore(command) => matches!(command, SemaphoreCommand::Create { .. }),
             Command::Topic { command, .. } => {
                 matches!(command, TopicCommand::Commit { .. } | TopicCommand::Publish { .. })
@@ -64,7 +65,10 @@ impl Growth {
             Op::Put { .. }
             | Op::PutWith { .. }
             | Op::Increment { .. }
-            | Op::Topic { op: TopicOp::Append { .. } | TopicOp::Publish { .. }, .. } => Self::Data,
+            | Op::Topic {
+                op: TopicOp::Append { .. } | TopicOp::Publish { .. } | TopicOp::Add { .. },
+                ..
+            } => Self::Data,
             Op::Expect { .. }
             | Op::ExpectRange { .. }
             | Op::ExpectHeld { .. }

@@ -23,6 +23,8 @@
 //! | `02 group:4 epoch:4 0d ms:8 len:1 name:len key` | empty: the key expires at this wall time |
 //! | `02 group:4 epoch:4 0e` | the group's [`LastChanges`](super::last_changes::LastChanges) |
 //! | `02 group:4 epoch:4 0f topic` | the head of a dormant topic |
+//! | `02 group:4 epoch:4 10 len:1 topic:len seq:8` | the attributes of a job that is not plain |
+//! | `02 group:4 epoch:4 11 len:1 topic:len space:8 round:8 …` | a row of a queue |
 //!
 //! An *epoch* numbers one copy of a group's state; each installed snapshot gets a new epoch. The
 //! keys of an epoch form one contiguous range, and so do the keys of each partition in that epoch.
@@ -42,7 +44,7 @@ pub(super) const REVISION: usize = 8;
 /// The maximum length of a partition name in bytes. The length is stored in one byte.
 pub(super) const NAME_MAX: usize = 255;
 
-/// The constants from here to `DORMANT` are the possible first bytes of a suffix.
+/// The constants from here to `JOB` are the possible first bytes of a suffix.
 pub(super) const META: u8 = 0;
 pub(super) const SESSION: u8 = 1;
 pub(super) const DATA: u8 = 2;
@@ -59,6 +61,8 @@ pub(super) const DEDUPE: u8 = 12;
 pub(super) const WALL_END: u8 = 13;
 pub(super) const LAST_CHANGES: u8 = 14;
 pub(super) const DORMANT: u8 = 15;
+pub(super) const ATTRIBUTES: u8 = 16;
+pub(super) const JOB: u8 = 17;
 
 /// The kinds of expiry rows.
 pub(super) const EXPIRIES: [u8; 3] = [END, BOUND, WALL_END];
@@ -214,6 +218,11 @@ pub(super) fn split_name(both: &[u8]) -> Option<(&[u8], &[u8])> {
 pub(super) fn block(prefix: &[u8; PREFIX], topic: &[u8], seq: u64) -> Vec<u8> {
     let len = u8::try_from(topic.len()).expect("the name was checked");
     [prefix, &[BLOCK, len][..], topic, &seq.to_be_bytes()].concat()
+}
+
+/// The suffix of a job's attribute row. The topic name must be valid.
+pub(super) fn attributes(topic: &[u8], seq: u64) -> Vec<u8> {
+    generation(ATTRIBUTES, topic, seq)
 }
 
 /// The common prefix of all suffixes with this kind, topic and generation. The topic name must be

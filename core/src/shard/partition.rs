@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::apply::{Applier, Stop};
 use super::command::{Change, Command, Expect, Outcome};
+use super::topic::job::command::problem_of_names;
 use super::{key, kv, semaphore, topic, transaction, ttl};
 use crate::ids::Revision;
 use crate::store::{StoreError, View};
@@ -167,6 +168,9 @@ pub(super) fn is_within_limits(command: &Command<&[u8]>) -> bool {
         Command::Semaphore(command) => semaphore::is_within_limits(command),
         Command::Topic { topic, command } => topic::is_within_limits(topic, command),
         Command::Proc { topic, name, step } => topic::is_step(topic, name, *step),
+        Command::Job { topic, name, command } => {
+            problem_of_names(topic, name).or(command.problem()).is_none()
+        }
         Command::Transaction(command) => transaction::is_within_limits(command),
     }
 }

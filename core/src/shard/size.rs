@@ -5,8 +5,7 @@ use bytes::Bytes;
 use super::command::Answer;
 use super::kv::query::KeyAnswer;
 use super::semaphore::command::{Holder, SemaphoreAnswer, SemaphoreInfo};
-use super::topic::headers::Headers;
-use super::topic::query::{Log, Offer, ProcInfo, RecordPage, TopicAnswer};
+use super::topic::query::{Offer, ProcInfo, RecordPage, TopicAnswer, size_of_records};
 
 impl Answer {
     /// Estimates the memory that the response holds, without reading keys or values.
@@ -66,11 +65,7 @@ fn keys(answer: &KeyAnswer) -> usize {
 }
 
 fn topic(answer: &TopicAnswer) -> usize {
-    let records = |logs: &[Log], headers: &[Headers]| {
-        let headers = headers.iter().map(|its| size_of_val(its) + its.encoded().len());
-        logs.iter().map(|log| size_of_val(log) + log.body.len()).chain(headers).sum()
-    };
-    let page = |page: &RecordPage| records(&page.logs, &page.headers);
+    let (records, page) = (size_of_records, RecordPage::size);
     let names = |proc: &ProcInfo| proc.topic.len() + proc.name.len();
     match answer {
         TopicAnswer::Logs { logs, .. } | TopicAnswer::Offer(Offer { logs, .. }) => {
@@ -92,6 +87,7 @@ fn topic(answer: &TopicAnswer) -> usize {
         TopicAnswer::Statuses(all) | TopicAnswer::Worst { procs: all, .. } => {
             all.iter().map(|p| size_of_val(p) + names(&p.info)).sum()
         }
+        TopicAnswer::Job(answer) => answer.size(),
         TopicAnswer::Topic(_)
         | TopicAnswer::Idle(_)
         | TopicAnswer::Proc(_)

@@ -263,10 +263,10 @@ impl State {
             .min()
     }
 
-    /// The wall-clock time at which the next scheduled record is due or the next key expires.
+    /// The wall-clock time at which the next record or job is due, or the next key expires.
     pub(super) fn wall_due(&self) -> Option<u64> {
         let key = self.due_keys(u64::MAX).next().map(|(at, _)| at);
-        self.schedule_due().into_iter().chain(key).min()
+        self.schedule_due().into_iter().chain(key).chain(self.topics.jobs.wall_due()).min()
     }
 
     /// Marks the state as changed. Returns true on the first call after the state was last written.
@@ -309,6 +309,7 @@ impl State {
         self.endings.check_derived(|token| self.semaphores.is_held(token));
         self.transactions.check_derived();
         self.topics.check_derived();
+        let _: Result<(), StoreError> = self.check_jobs(view);
         if !self.touched
             && let Ok(stored) = Self::load(view, self.meta.group, self.epoch)
         {

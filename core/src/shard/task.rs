@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::command::{Answer, ItemOutcome, Query};
 use super::topic::ProcCounts;
+use super::topic::job::JobNews;
 use super::transaction::TransactionNews;
 use crate::ids::{CursorId, GroupId, LogIndex, MemberId, ReadId, SnapshotId};
 use crate::raft::message::{Entry, Membership};
@@ -273,4 +274,6 @@ pub struct News {
     pub procs: ProcCounts,
     /// The number of topics that count towards the limit of the shard.
     pub topics: u32,
+    /// The work that the group's queues need.
+    pub jobs: JobNews,
 }

@@ -422,6 +422,9 @@ impl Checker {
                 let row = topic::moved_dedupe(suffix, value, |time| time);
                 row.map(|_| ()).ok_or("a damaged deduplication key")
             }
+            Some(&(key::ATTRIBUTES | key::JOB)) if self.meta.version >= 7 => {
+                topic::job::is_job_row(suffix, value).then_some(()).ok_or("a damaged job")
+            }
             Some(&key::BACKUP) if self.meta.version >= 5 => {
                 Backup::decode(suffix, value).map(|_| ()).ok_or("a damaged backup")
             }

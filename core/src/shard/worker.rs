@@ -412,6 +412,7 @@ impl<S: Store> Worker<S> {
                 transactions,
                 topic_ahead,
                 procs,
+                jobs: state.topics.jobs.news(),
                 topics,
             },
         };

@@ -3,7 +3,9 @@
 //! | module | what it is |
 //! |---|---|
 //! | [`consumer`] | claims records for procs (durable consumers) |
+//! | [`scheduler`] | adds the jobs of schedules, on a shard's leader |
 //! | [`subscriptions`] | renews and ends this node's subscriptions |
 
 pub(crate) mod consumer;
+pub(crate) mod scheduler;
 pub(crate) mod subscriptions;

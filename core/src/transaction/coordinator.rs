@@ -582,9 +582,8 @@ impl Part {
     fn ops_at(&self, time: Option<u64>) -> Vec<Op<Bytes>> {
         let mut ops = self.ops.clone();
         for op in &mut ops {
-            if let Op::Topic {
-                op: TopicOp::Append { ms, .. } | TopicOp::Publish { ms, .. }, ..
-            } = op
+            if let Op::Topic { op, .. } = op
+                && let Some(ms) = op.timestamp_mut()
             {
                 *ms = time;
             }

@@ -218,7 +218,7 @@ pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
         | NodeEvent::ReplicationChanged { .. }
         | NodeEvent::RingChanged { .. } => None,
         // This event appears only as a warning in the log output.
-        NodeEvent::OffsetIgnored { .. } => None,
+        NodeEvent::OffsetIgnored { .. } | NodeEvent::ScheduleStalled { .. } => None,
     }
 }
 

@@ -109,7 +109,8 @@ impl Machine {
         let made = Worker::new(MemoryStore::new(), &config.limits);
         let (worker, _) = made.map_err(|e| Fault::new(status::RING_IO, e.to_string()))?;
         let started = Node::new(config, Restored::default(), seed, clocks(now, wall));
-        let node = started.map_err(|e| Fault::invalid(e.to_string()))?;
+        let mut node = started.map_err(|e| Fault::invalid(e.to_string()))?;
+        node.set_calendar(libring::BUNDLED_CALENDAR);
         Ok(Self {
             node,
             worker: Some(worker).filter(|_| !client),

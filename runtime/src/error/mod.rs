@@ -2,6 +2,7 @@
 
 pub(crate) mod hint;
 pub(crate) mod incomplete;
+pub(crate) mod input;
 pub(crate) mod operation;
 pub(crate) mod proc_warnings;
 
@@ -29,6 +30,7 @@ use tracing::level_filters::LevelFilter;
 
 use self::hint::{hint, listen_hint};
 use self::incomplete::Incomplete;
+use self::input::InvalidInput;
 
 /// The error of a failed call.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,6 +58,8 @@ pub enum Error {
     /// A call of several steps, such as the deletion of a range, failed after some steps had taken
     /// effect. Its outcome counts as unknown.
     Incomplete(Box<Incomplete>),
+    /// A payload, a cron expression or a time zone is invalid. Nothing changed.
+    Input(Box<InvalidInput>),
 }
 
 /// Why a call on a semaphore, lock or election failed.
@@ -157,6 +161,7 @@ impl Error {
             | Self::Topic(_)
             | Self::Denied(_)
             | Self::Key(_)
+            | Self::Input(_)
             | Self::Conflict(_) => false,
             Self::Incomplete(_) => true,
             Self::Request(failure) => failure.is_outcome_unknown(),
@@ -238,6 +243,7 @@ impl fmt::Display for Error {
             Self::Denied(denied) => denied.fmt(f),
             Self::Key(error) => error.fmt(f),
             Self::Incomplete(incomplete) => incomplete.fmt(f),
+            Self::Input(error) => error.fmt(f),
         }
     }
 }

@@ -153,6 +153,8 @@ impl Operation {
                 TopicQuery::Proc { name, waits: false }
                 | TopicQuery::Inspect { name }
                 | TopicQuery::Diagnose { name } => Self::on("inspect of proc", name),
+                TopicQuery::Job { .. } if shard.is_some() => Self::new("list of queues"),
+                TopicQuery::Job { .. } => Self::on("read of queue", topic),
                 TopicQuery::Find => Self::on("lookup of proc", topic),
                 TopicQuery::Topics | TopicQuery::DescribeAll => Self::new("list of topics"),
                 TopicQuery::WorstProcs { .. } => Self::new("list of procs"),
@@ -165,6 +167,10 @@ impl Operation {
             },
             TopicAction::Proc { name, op } => Self::of_proc(name, op),
             TopicAction::Fail { name, .. } => Self::on("reclaim for proc", name),
+            TopicAction::Job { command, .. } if command.appends() => {
+                Self::on("add to queue", topic)
+            }
+            TopicAction::Job { .. } => Self::on("change of queue", topic),
             TopicAction::Extend { name, .. } => Self::on("extend for proc", name),
             TopicAction::Claim(wish) | TopicAction::ClaimWith { wish, .. } => {
                 Self::on_all("claim from proc", wish.procs.iter().map(|proc| &proc.name))

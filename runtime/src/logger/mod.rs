@@ -174,6 +174,9 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
             // for this event.
             tracing::warn!("{}", explain_ignored_offset(name, *offset));
         }
+        Event::ScheduleStalled { queue, name, problem } => {
+            tracing::warn!(queue, schedule = name, problem, "a schedule adds no jobs");
+        }
         Event::LeaseRenewed { .. } => {}
         Event::PromiseLost { loss, groups } => {
             let name = loss.member().map_or_else(String::new, name_of);

@@ -98,6 +98,7 @@ impl Shared {
                 format!("{operation}: {}", Operation::on("conflict in", &conflict.partition))
             }
             Error::Refused(_)
+            | Error::Input(_)
             | Error::Failed(_)
             | Error::Request(_)
             | Error::Leave(_)

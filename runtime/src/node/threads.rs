@@ -45,6 +45,7 @@ use crate::sys::node_thread::{is_node_thread, mark_node_thread};
 use crate::sys::panics::panic_text;
 use crate::sys::time::{self, block, disconnected};
 use crate::sys::world;
+use crate::topic::job::calendar::Zones;
 use crate::wal::{self, Files, WalTask, Writer};
 
 /// A node's threads and resources. Dropping it stops the node immediately.
@@ -188,6 +189,7 @@ fn new_core(config: Config, restored: Restored, shared: &Shared) -> Result<Node,
     // Make core (the protocol state machine) deliver every request to the runtime. The runtime
     // rejects those that have no handler.
     node.serve_requests();
+    node.set_calendar(Zones::of(shared).calendar());
     // The attempts of a custom transport may be slow and costly.
     if shared.options.transport.is_some() {
         node.dial_one_at_a_time();

@@ -158,6 +158,7 @@ impl Publisher {
             | Event::TopicAhead { .. }
             | Event::ProcDisabled { .. }
             | Event::OffsetIgnored { .. }
+            | Event::ScheduleStalled { .. }
             | Event::ChangeRefused { .. }
             | Event::Left
             | Event::Gathering { .. }

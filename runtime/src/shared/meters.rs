@@ -1,5 +1,7 @@
 //! Latency histograms, and the counters that a node's threads update for [`crate::Activity`].
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
@@ -13,6 +15,17 @@ pub(crate) struct Meters {
     pub(crate) leader_changes: AtomicU64,
     pub(crate) reads_served: AtomicU64,
     pub(crate) writes_served: AtomicU64,
+    /// The run times of this node's handlers, by queue. Each is updated once per job.
+    pub(crate) job_runs: Mutex<BTreeMap<String, Arc<Mutex<Histogram>>>>,
+}
+
+impl Meters {
+    /// The histogram of a queue's run times, unless too many queues have one.
+    pub(crate) fn job_runs_of(&self, queue: &str) -> Option<Arc<Mutex<Histogram>>> {
+        let mut all = self.job_runs.lock();
+        let has_room = all.len() < LABELLED_QUEUES_MAX || all.contains_key(queue);
+        has_room.then(|| Arc::clone(all.entry(queue.into()).or_default()))
+    }
 }
 
 /// Durations, counted in fixed buckets.
@@ -73,6 +86,8 @@ impl Histogram {
     }
 }
 
+/// The maximum number of queues that label a metric of one node.
+pub(crate) const LABELLED_QUEUES_MAX: usize = 1000;
 const BUCKETS: usize = 18;
 
 #[cfg(test)]

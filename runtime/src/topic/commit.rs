@@ -13,6 +13,7 @@ use ring_core::shard::topic::command::{
 };
 use ring_core::shard::topic::headers::Headers;
 use ring_core::shard::topic::id::{LogId, ScheduleId};
+use ring_core::shard::topic::job::command::NewJob;
 use ring_core::shard::topic::query::{ScheduleInfo, TopicAnswer, TopicQuery};
 use ring_core::shard::transaction::command::Op;
 use ring_core::time::nanos;
@@ -26,7 +27,7 @@ use crate::shared::calls::wrong;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct CommitOptions {
-    headers: Headers,
+    pub(super) headers: Headers,
     delay: Option<Duration>,
     at: Option<SystemTime>,
     dedupe: Option<Bytes>,
@@ -54,8 +55,19 @@ pub struct Committed {
 pub struct Appends {
     groups: Vec<(Bytes, Publish<Bytes>)>,
     places: HashMap<(Bytes, Option<Due>), usize>,
-    /// For each record, the index of its group and its index within that group.
-    order: Vec<(usize, u64)>,
+    /// The topic, the proc and the jobs of each queue.
+    queues: Vec<(Bytes, Bytes, Vec<NewJob<Bytes>>)>,
+    /// For each record, its group and its index within that group.
+    order: Vec<(Group, u64)>,
+    /// The number of operations that `take_ops` has made of `groups`.
+    taken: usize,
+}
+
+/// An index in `groups` or in `queues`.
+#[derive(Clone, Copy, Debug)]
+enum Group {
+    Records(usize),
+    Jobs(usize),
 }
 
 impl Topic {
@@ -197,14 +209,19 @@ impl CommitOptions {
 
     /// Returns the headers and the due time of a record in a transaction.
     pub(crate) fn in_transaction(self) -> Result<(Headers, Option<Due>), Refused> {
+        self.check_in_transaction()?;
+        self.due().map(|due| (self.headers, due))
+    }
+
+    pub(super) fn check_in_transaction(&self) -> Result<(), Refused> {
         if self.key()?.is_some() {
             let what = "dedupe in a transaction: expect a key to be absent, and put it with a TTL";
             return Err(Refused::Invalid { what });
         }
-        self.due().map(|due| (self.headers, due))
+        Ok(())
     }
 
-    fn due(&self) -> Result<Option<Due>, Refused> {
+    pub(super) fn due(&self) -> Result<Option<Due>, Refused> {
         let ms =
             |time: Duration| time.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u64::MAX);
         match (self.delay, self.at) {
@@ -215,7 +232,7 @@ impl CommitOptions {
         }
     }
 
-    fn key(&self) -> Result<Option<Dedupe<Bytes>>, Refused> {
+    pub(super) fn key(&self) -> Result<Option<Dedupe<Bytes>>, Refused> {
         if self.dedupe.is_none() && self.dedupe_window.is_some() {
             return Err(Refused::Invalid { what: "a deduplication window without a key" });
         }
@@ -250,7 +267,7 @@ impl Appends {
             groups.len() - 1
         });
         let (_, records) = &mut groups[place];
-        self.order.push((place, len_u64(records.bodies.len())));
+        self.order.push((Group::Records(place), len_u64(records.bodies.len())));
         if !headers.is_empty() || !records.headers.is_empty() {
             records.headers.resize(records.bodies.len(), Bytes::new());
             records.headers.push(headers.encoded().clone());
@@ -258,16 +275,32 @@ impl Appends {
         records.bodies.push(body);
     }
 
-    /// Takes the records as one operation per topic and due time.
+    pub(super) fn push_new_job(&mut self, topic: &[u8], proc: &Bytes, job: NewJob<Bytes>) {
+        let known = self.queues.iter().position(|queue| queue.0 == topic && queue.1 == proc);
+        let place = known.unwrap_or_else(|| {
+            self.queues.push((Bytes::copy_from_slice(topic), proc.clone(), Vec::new()));
+            self.queues.len() - 1
+        });
+        self.order.push((Group::Jobs(place), len_u64(self.queues[place].2.len())));
+        self.queues[place].2.push(job);
+    }
+
+    /// Takes the records as one operation per topic and due time, and one per queue.
     pub fn take_ops(&mut self) -> impl Iterator<Item = Op<Bytes>> {
         self.places.clear();
-        self.groups.drain(..).map(|(topic, records)| {
+        self.taken = self.groups.len();
+        let jobs = self.queues.drain(..).map(|(topic, name, jobs)| Op::Topic {
+            topic,
+            op: TopicOp::Add { ms: None, name, jobs },
+        });
+        let records = self.groups.drain(..).map(|(topic, records)| {
             let op = match records.is_plain() {
                 true => TopicOp::Append { ms: None, bodies: records.bodies },
                 false => TopicOp::Publish { ms: None, number: 0, records },
             };
             Op::Topic { topic, op }
-        })
+        });
+        records.chain(jobs)
     }
 
     /// Returns the id of each record in `push` order, given the first id of each operation from
@@ -277,7 +310,11 @@ impl Appends {
     /// [`Failure::OutcomeUnknown`] if the reply has too few ids, which is a bug in the member that
     /// sent it.
     pub fn ids(&self, firsts: &[LogId]) -> Result<Vec<LogId>, Error> {
-        let ids = self.order.iter().map(|&(group, place)| Some(firsts.get(group)?.plus(place)));
+        let first = |group| match group {
+            Group::Records(index) => firsts.get(index),
+            Group::Jobs(index) => firsts.get(self.taken + index),
+        };
+        let ids = self.order.iter().map(|&(group, place)| Some(first(group)?.plus(place)));
         ids.collect::<Option<_>>().ok_or(Failure::OutcomeUnknown.into())
     }
 }

@@ -277,7 +277,7 @@ impl Node {
     /// Queries all shards. `take` receives each page, and returns the topic and query for the next
     /// page. If `end` is set, the shards that have not finished by then are returned instead of
     /// causing an error.
-    async fn list(
+    pub(super) async fn list(
         &self,
         first: TopicQuery,
         end: Option<Instant>,

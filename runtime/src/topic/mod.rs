@@ -10,9 +10,11 @@
 //! | `replay.rs` | moving dead letters back to their source topics |
 //! | `lists.rs` | operations on all topics or all procs |
 //! | `processor.rs`, `work/` | handlers that process records automatically; their loop |
+//! | `job/` | queues of jobs, with keys, priorities and schedules |
 //! | `writes.rs` | warnings about writes |
 
 mod commit;
+pub(crate) mod job;
 mod lists;
 mod proc;
 mod processor;

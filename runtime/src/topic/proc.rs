@@ -15,7 +15,8 @@ use ring_core::shard::command::show_name;
 use ring_core::shard::semaphore::command::countable;
 use ring_core::shard::topic::command::{OnMaxReclaims, ProcOp, ProcRules, TopicError};
 use ring_core::shard::topic::headers::{ERROR_BYTES_MAX, Headers};
-use ring_core::shard::topic::id::{ClaimToken, LogId, Offset, is_subscription};
+use ring_core::shard::topic::id::{ClaimToken, LogId, Offset, is_subscription, is_topic};
+use ring_core::shard::topic::job::command::DEFAULT_PREFIX;
 use ring_core::shard::topic::query::{
     LastFailure, Log, ProcInfo, ProcStatus, TopicAnswer, TopicQuery,
 };
@@ -154,7 +155,14 @@ impl Node {
     /// # Errors
     /// [`TopicError::NoProc`] if the proc does not exist. See also [`Topic`].
     pub async fn find_proc(&self, name: &str) -> Result<Proc, Error> {
-        let answer = self.topic(name).ask(TopicQuery::Find).await?;
+        let answer = self.topic(name).ask(TopicQuery::Find).await;
+        // A queue creates its proc without registering the name.
+        let queue = name.strip_prefix(DEFAULT_PREFIX).filter(|topic| is_topic(topic.as_bytes()));
+        if let (Err(Error::Topic(TopicError::NoProc)), Some(topic)) = (&answer, queue) {
+            let proc = self.topic(topic).existing_proc(name);
+            return proc.inspect().await.map(|_| proc);
+        }
+        let answer = answer?;
         let TopicAnswer::Found(topic) = answer else { return wrong_answer(answer) };
         Ok(self.topic(&show_name(&topic)).existing_proc(name))
     }

@@ -20,7 +20,7 @@ use ring_core::shard::topic::command::TopicError;
 use ring_core::shard::topic::id::is_topic;
 use tokio::sync::oneshot;
 
-use super::work::{Cancellation, Outcome, Report, Run, SetupError, WorkLoop};
+use super::work::{Cancellation, Outcome, Prepared, Report, Run, SetupError, WorkLoop};
 use super::{Claim, Proc, ProcOptions, ProcSettings};
 use crate::error::Error;
 use crate::node::Node;
@@ -54,7 +54,7 @@ pub struct ProcessorSettings {
     pub(super) to: Vec<String>,
     pub(super) count: u32,
     pub(super) concurrency: Option<usize>,
-    max_run_time: Option<Duration>,
+    pub(super) max_run_time: Option<Duration>,
     pub(super) proc: ProcSettings,
 }
 
@@ -149,13 +149,21 @@ impl Node {
             // A program that does not know shared procs expects this error.
             if is_plain { TopicError::NameTaken.into() } else { error }
         })?;
+        let (node, handler) = (self.clone(), Arc::new(handler));
+        self.spawn_runs(prepared, move |run| process(node.clone(), run, Arc::clone(&handler)))
+    }
+
+    /// Starts a loop that runs each claim as a task.
+    pub(super) fn spawn_runs<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        prepared: Prepared,
+        process: impl Fn(Run) -> F + Send + Sync + 'static,
+    ) -> Result<Processor, Error> {
         let executor = self.inner.executor().ok_or(Failure::Closed { maybe: false })?;
-        let (procs, handler) = (prepared.procs(), Arc::new(handler));
-        let end = Arc::new(Watched::new(None));
-        let (node, current, ended) = (self.clone(), Arc::clone(&end), Ending(Arc::clone(&end)));
+        let (procs, end) = (prepared.procs(), Arc::new(Watched::new(None)));
+        let (current, ended) = (Arc::clone(&end), Ending(Arc::clone(&end)));
         let on_run = move |run| {
-            let task = process(node.clone(), run, Arc::clone(&handler));
-            executor.spawn(CURRENT.scope(Arc::clone(&current), task));
+            executor.spawn(CURRENT.scope(Arc::clone(&current), process(run)));
         };
         let (node, proc) = (self.clone(), procs[0].name().to_owned());
         let work = prepared.start(on_run, move |error| {
@@ -242,15 +250,25 @@ impl ProcessorSettings {
         self.max_run_time.or(self.is_shared().then_some(RUN_TIME_DEFAULT))
     }
 
+    pub(super) fn check_runs(&self) -> Result<(), Refused> {
+        let what = if self.slots() == 0 {
+            "a concurrency of 0"
+        } else if self.is_shared() && self.slots() > CONCURRENCY_MAX {
+            "a concurrency above 4,096"
+        } else if self.max_run_time == Some(Duration::ZERO) {
+            "a max_run_time of 0"
+        } else {
+            return Ok(());
+        };
+        Err(Refused::Invalid { what })
+    }
+
     pub(super) fn check(&self) -> Result<(), Refused> {
+        self.check_runs()?;
         let what = if self.from.is_empty() {
             "a processor without a topic to read from"
-        } else if self.count == 0 || self.slots() == 0 {
-            "a processor with a count or a concurrency of 0"
-        } else if self.is_shared() && self.slots() > CONCURRENCY_MAX {
-            "a shared processor with a concurrency above 4,096"
-        } else if self.max_run_time == Some(Duration::ZERO) {
-            "a processor with a max_run_time of 0"
+        } else if self.count == 0 {
+            "a processor with a count of 0"
         } else if !self.from.iter().chain(&self.to).all(|topic| is_topic(topic.as_bytes())) {
             "a topic of a processor: use letters, digits and _-.:, perhaps after {partition}"
         } else if [&self.from, &self.to]
@@ -309,10 +327,6 @@ async fn process<F>(node: Node, run: Run, handler: Arc<impl Fn(Claim) -> F>)
 where
     F: Future<Output = Result<Vec<Bytes>, HandlerError>>,
 {
-    let (cancel, cancelled) = oneshot::channel();
-    if !run.begin(move |cause| drop(cancel.send(cause))) {
-        return;
-    }
     let claim = run.claim();
     let (token, first) = (claim.token.clone(), claim.logs[0].id);
     let is_reclaimed = Arc::clone(&claim.is_reclaimed);
@@ -320,29 +334,18 @@ where
         let logger = &node.inner.shared.logger;
         logger.run(|| tracing::warn!(claim = %token, log = %first, problem, "{text}"));
     };
-    let mut handled = pin!(async { handler(claim).await.map_err(|error| error.text) });
-    let handled = poll_fn(|context| {
-        let polled = catch_unwind(AssertUnwindSafe(|| handled.as_mut().poll(context)));
-        polled.unwrap_or_else(|panic| Poll::Ready(Err(describe_panic(&*panic))))
-    });
-    let outcome = tokio::select! {
-        biased;
-        Ok(cause) = cancelled => {
-            if cause != Cancellation::Aborted {
-                warn(FAILED, &cause.to_string());
-            }
-            return;
+    let handled = run_handler(&run, async { handler(claim).await.map_err(|error| error.text) });
+    let outcome = match handled.await.map(Result::flatten) {
+        Err(None | Some(Cancellation::Aborted)) => return,
+        Err(Some(cause)) => return warn(FAILED, &cause.to_string()),
+        Ok(Ok(bodies)) if bodies.is_empty() && is_reclaimed.load(Ordering::Relaxed) => {
+            Outcome::Released
         }
-        result = handled => match result {
-            Ok(bodies) if bodies.is_empty() && is_reclaimed.load(Ordering::Relaxed) => {
-                Outcome::Released
-            }
-            Ok(bodies) => Outcome::Succeeded(bodies),
-            Err(error) => {
-                warn(FAILED, &error);
-                Outcome::Failed { error, delay: None }
-            }
-        },
+        Ok(Ok(bodies)) => Outcome::Succeeded(bodies),
+        Ok(Err(error)) => {
+            warn(FAILED, &error);
+            Outcome::Failed { error, delay: None }
+        }
     };
     run.finish(outcome, move |report| match report {
         Report::Done | Report::Ignored => {}
@@ -356,6 +359,28 @@ where
             &error.to_string(),
         ),
     });
+}
+
+/// Begins a run, and returns the result of its handler or the text of a panic. Fails with the cause
+/// if the run is cancelled, and without one if it was withdrawn.
+pub(super) async fn run_handler<T>(
+    run: &Run,
+    handler: impl Future<Output = T>,
+) -> Result<Result<T, String>, Option<Cancellation>> {
+    let (cancel, cancelled) = oneshot::channel();
+    if !run.begin(move |cause| drop(cancel.send(cause))) {
+        return Err(None);
+    }
+    let mut handler = pin!(handler);
+    let handled = poll_fn(|context| {
+        let polled = catch_unwind(AssertUnwindSafe(|| handler.as_mut().poll(context).map(Ok)));
+        polled.unwrap_or_else(|panic| Poll::Ready(Err(describe_panic(&*panic))))
+    });
+    tokio::select! {
+        biased;
+        Ok(cause) = cancelled => Err(Some(cause)),
+        result = handled => Ok(result),
+    }
 }
 
 fn describe_panic(panic: &(dyn Any + Send)) -> String {

@@ -555,6 +555,7 @@ impl CoverageTracker {
             | Event::TopicAhead { .. }
             | Event::ProcDisabled { .. }
             | Event::OffsetIgnored { .. }
+            | Event::ScheduleStalled { .. }
             | Event::PeerDisconnected { .. } => {}
         }
     }

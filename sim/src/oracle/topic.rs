@@ -587,6 +587,7 @@ fn must_show((asked, query): (&Bytes, &TopicQuery), op: &Op<Bytes>, state: &Stat
         TopicQuery::Tail { .. }
         | TopicQuery::Follow { .. }
         | TopicQuery::Find
+        | TopicQuery::Job { .. }
         | TopicQuery::Topics
         | TopicQuery::Procs { .. }
         | TopicQuery::InspectAll { .. }

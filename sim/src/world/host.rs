@@ -450,6 +450,7 @@ impl World for SimWorld {
             | Event::TopicAhead { .. }
             | Event::ProcDisabled { .. }
             | Event::OffsetIgnored { .. }
+            | Event::ScheduleStalled { .. }
             | Event::PeerFault { .. } => {}
         }
         self.sim.trace(|trace| trace.line(me, self.now, What::Event(Box::new(event))));

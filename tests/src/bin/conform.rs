@@ -157,6 +157,7 @@ impl From<Error> for Failed {
             Error::Refused(Refused::Full { .. }) | Error::Track(TrackError::Full) => "again",
             Error::Refused(Refused::TooLarge { .. } | Refused::Invalid { .. })
             | Error::Leave(_)
+            | Error::Input(_)
             | Error::Failed(Failure::Malformed)
             | Error::Request(RequestFailure::TooLarge { .. }) => "invalid",
             Error::Key(KeyError::NotAnInteger) => "not_integer",

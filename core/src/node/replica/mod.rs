@@ -291,6 +291,17 @@ impl Group {
             && self.proposed.iter().all(|proposed| !proposed.waiters.is_empty())
     }
 
+    /// When a queue next needs an entry from this replica as leader.
+    pub(crate) fn jobs_due(&self) -> Option<Instant> {
+        let due = self.news.jobs.due.filter(|_| self.raft.is_leader())?;
+        Some(self.clock.1 + Duration::from_nanos(due.saturating_sub(self.clock.0)))
+    }
+
+    /// Whether to write an entry without commands now, because a queue's timer has ended.
+    pub(crate) fn wants_job_tick(&self, now: Instant) -> bool {
+        self.jobs_due().is_some_and(|due| due <= now) && !self.is_busy()
+    }
+
     /// Writes an entry without commands, with a format version of at least `version`.
     pub(crate) fn tick(&mut self, now: Now, version: u8, fx: &mut Effects) {
         self.version = self.version.max(version);

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | keys, and the rows that say when they expire | the shard of their partition |
 //! | semaphores, topics, names of procs | the shard of their name |
-//! | records, schedules, deduplication keys, procs and their claims | the shard of their topic |
+//! | records, schedules, deduplication keys, procs, claims and jobs | the shard of their topic |
 //! | the last revision and the last token | all shards get the maximum over the old shards |
 //! | shard time | all shards begin at [`STAMP`]; stored times shift by the same amount |
 //! | sessions, holders, decisions, backups in progress | none: every restore drops them |
@@ -171,7 +171,7 @@ impl Placer {
                 let block = topic::moved_block(value, |time| moved_or_nearest(time, stamp))?;
                 put(home_shard(key::split_name(both)?.0, self.shards), suffix, &block);
             }
-            [key::SCHEDULE, ..] => {
+            [key::SCHEDULE | key::ATTRIBUTES | key::JOB, ..] => {
                 put(home_shard(key::split_generation(suffix)?.0, self.shards), suffix, value);
             }
             [key::DEDUPE, ..] => {

@@ -117,6 +117,9 @@ impl<'a, S: Store> Shard<'a, S> {
 
     fn begin_anew(&mut self, wall_ms: u64) -> Result<(), StoreError> {
         let raise = |counter: &mut u64| raise(counter, wall_ms);
+        let mut applier = Applier::new(&mut self.state, self.store, &mut self.pending);
+        applier.wall_ms = wall_ms;
+        applier.return_jobs().map_err(|Stop(problem)| StoreError(problem))?;
         let State { meta, semaphores, topics, last_changes, .. } = &mut self.state;
         semaphores.raise_tokens(raise);
         topics.end_claims(raise, meta.stamp);

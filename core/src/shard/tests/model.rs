@@ -79,6 +79,7 @@ impl Twin {
             | Command::Topic { .. }
             | Command::Key { .. }
             | Command::Proc { .. }
+            | Command::Job { .. }
             | Command::PutLiving { .. } => {
                 panic!("these commands have their own tests")
             }

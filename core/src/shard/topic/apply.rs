@@ -6,13 +6,13 @@ use bytes::Bytes;
 
 use super::blocks::{Blocks, Mark};
 use super::command::{
-    DEDUPE_KEY_BYTES_MAX, DEDUPE_WINDOW_MAX, DELAY_MS_MAX, Dedupe, Due, Excess, PERIOD_MIN,
-    Publish, Receipt, Retention, TopicCommand, TopicError, TopicOutcome,
+    DEDUPE_KEY_BYTES_MAX, DEDUPE_WINDOW_MAX, DELAY_MS_MAX, Dedupe, Due, PERIOD_MIN, Publish,
+    Receipt, Retention, TopicCommand, TopicError, TopicOutcome,
 };
 use super::headers::are_headers;
 use super::id::{LogId, is_subscription, is_topic};
 use super::shared::names;
-use super::{Extras, Head, Topics};
+use super::{Extras, Head, JobExtras, Topics};
 use crate::caps::Cap;
 use crate::ids::len_u64;
 use crate::shard::apply::{Applier, Stop, note};
@@ -68,7 +68,7 @@ impl<V: View> Applier<'_, V> {
                 if !before.exists() {
                     return Ok(TopicOutcome::Refused(TopicError::NoTopic));
                 }
-                self.collect(topic, excess)?;
+                self.collect(topic, Retention { excess, interval: 0 })?;
                 TopicOutcome::Collected(self.state.topics.head(topic).first - before.first)
             }
             TopicCommand::Commit { .. }
@@ -95,14 +95,14 @@ impl<V: View> Applier<'_, V> {
         })
     }
 
-    fn retain(
+    pub(super) fn retain(
         &mut self,
         topic: &[u8],
         retention: Option<Retention>,
         removes_only_finished: bool,
     ) -> TopicOutcome {
         let mut head = Head { retention, ..self.state.topics.head(topic) };
-        head.extras.removes_only_finished = removes_only_finished;
+        head.extras.jobs.removes_only_finished = removes_only_finished;
         head.due = head.due.filter(|_| retention.is_some());
         head.arm(self.state.meta.stamp);
         self.state.topics.set_head(topic, head);
@@ -195,8 +195,7 @@ impl<V: View> Applier<'_, V> {
             }
             let mut due = None;
             if let Some(retention) = self.state.topics.effective_retention(&topic) {
-                let aged = self.collect(&topic, retention.excess)?;
-                due = aged.map(|at| at.max(now.saturating_add(retention.interval)));
+                due = self.collect(&topic, retention)?;
             }
             let head = Head { due, ..self.state.topics.head(&topic) };
             note(&mut self.trail, &head);
@@ -206,8 +205,9 @@ impl<V: View> Applier<'_, V> {
     }
 
     /// Removes excess records. If the oldest remaining record is kept only because it is not old
-    /// enough, returns the time at which it can be removed.
-    fn collect(&mut self, topic: &[u8], excess: Excess) -> Result<Option<u64>, Stop> {
+    /// enough, or because a queue must copy it first, returns the time of the next run.
+    fn collect(&mut self, topic: &[u8], retention: Retention) -> Result<Option<u64>, Stop> {
+        let Retention { excess, interval } = retention;
         let (head, now) = (self.state.topics.head(topic), self.state.meta.stamp);
         let topics = &self.state.topics;
         let needed = topics.procs_of(topic).map(|(both, proc)| topics.oldest(both, proc)).min();
@@ -221,15 +221,25 @@ impl<V: View> Applier<'_, V> {
                 || excess.count.is_some_and(|count| head.next - mark.id.seq > count)
         };
         let stays = |mark: &Mark| is_needed(mark) || !is_excess(mark);
-        let oldest = self.blocks(topic).search(head.kept(), stays)?;
+        let mut oldest = self.blocks(topic).search(head.kept(), stays)?;
+        let barrier =
+            self.pass_jobs(topic, head.first..oldest.map_or(head.next, |it| it.id.seq))?;
+        if let Some(barrier) = barrier {
+            oldest = Some(self.blocks(topic).mark(barrier.seq)?);
+        }
         let (first, removed_bytes) = oldest
             .map_or((head.next, head.bytes), |mark| (mark.id.seq, mark.before.min(head.bytes)));
         if first > head.first {
             self.state.topics.garbage.push((Bytes::copy_from_slice(topic), head.first..first));
+            self.state.topics.drop_attributes(topic, &head, first);
             self.state.topics.set_head(topic, Head { first, removed_bytes, ..head });
         }
+        if let Some(barrier) = barrier {
+            return Ok(barrier.ends);
+        }
         let free = oldest.filter(|mark| !is_needed(mark));
-        Ok(free.zip(excess.age).map(|(mark, age)| mark.stamp.saturating_add(age)))
+        let aged = free.zip(excess.age).map(|(mark, age)| mark.stamp.saturating_add(age));
+        Ok(aged.map(|at| at.max(now.saturating_add(interval))))
     }
 
     pub(super) fn blocks<'a>(&'a mut self, topic: &'a [u8]) -> Blocks<'a, V> {
@@ -243,7 +253,7 @@ impl Topics {
     fn effective_retention(&self, topic: &[u8]) -> Option<Retention> {
         let head = self.head(topic);
         let has_proc = || self.procs_of(topic).any(|(both, _)| !is_subscription(names(both).1));
-        head.retention.filter(|_| !head.extras.removes_only_finished || has_proc())
+        head.retention.filter(|_| !head.extras.jobs.removes_only_finished || has_proc())
     }
 
     /// Deletes a topic. Its head is kept: see `dormant.rs`.
@@ -260,17 +270,28 @@ impl Topics {
             generation: head.extras.generation + 1,
             born: head.next,
             schedule_numbers: head.extras.schedule_numbers,
+            jobs: JobExtras { serial: head.extras.jobs.serial, ..JobExtras::default() },
             ..Extras::default()
         };
         let name = Bytes::copy_from_slice(topic);
         self.garbage.push((name.clone(), head.kept()));
         self.deleted.push((name, extras.generation));
+        self.drop_attributes(topic, &head, head.next);
         let (first, removed_bytes) = (head.next, head.bytes);
         self.set_head(
             topic,
             Head { first, removed_bytes, retention: None, due: None, extras, ..head },
         );
         TopicOutcome::Done
+    }
+
+    /// Marks the attribute rows of the records from `head.first` up to `end` as garbage.
+    fn drop_attributes(&mut self, topic: &[u8], head: &Head, end: u64) {
+        if head.first < head.extras.jobs.attributed_end {
+            self.jobs
+                .garbage
+                .push((key::attributes(topic, head.first), key::attributes(topic, end)));
+        }
     }
 
     /// Advances the procs (durable consumers) whose starting offset lay beyond the end of the topic

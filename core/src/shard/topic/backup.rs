@@ -43,7 +43,8 @@ impl TopicRecord {
             Self::Head(topic, _) => (topic, Some("topics")),
             Self::Proc(both, _) => (names(both).0, Some("procs")),
             Self::Name(name, _) => (name, Some("names of procs")),
-            Self::Queue((both, _), _) => (names(both).0, None),
+            Self::Queue((both, _), _) | Self::Summary(both, _) => (names(both).0, None),
+            Self::Cron((both, _), _) => (names(both).0, Some("schedules")),
         }
     }
 
@@ -63,6 +64,8 @@ impl TopicRecord {
             Self::Queue(_, Row::Retry(retry)) => encode(&Retry { due: moved(retry.due), ..*retry }),
             Self::Queue(_, Row::Claim(claim)) => encode(claim),
             Self::Queue(_, Row::Unacked(order)) => encode(order),
+            Self::Summary(_, queue) => encode(&queue.moved(moved)),
+            Self::Cron(_, cron) => encode(cron),
             Self::Proc(_, proc) => encode(proc),
             Self::Name(_, topic) => encode(topic),
         }
@@ -84,7 +87,11 @@ impl TopicRecord {
                 let (topic, name) = key::split_name(&both).filter(|n| !is_subscription(n.1))?;
                 Some(Found::Proc { name: both.slice_ref(name), topic: both.slice_ref(topic) })
             }
-            Self::Head(..) | Self::Name(..) | Self::Queue(..) => None,
+            Self::Head(..)
+            | Self::Name(..)
+            | Self::Queue(..)
+            | Self::Summary(..)
+            | Self::Cron(..) => None,
         }
     }
 }

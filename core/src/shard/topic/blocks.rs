@@ -193,6 +193,22 @@ impl<V: View> Blocks<'_, V> {
         if page.logs.is_empty() { Err(self.damaged(wanted.start)) } else { Ok(page) }
     }
 
+    /// Reads one retained record, which may be among the pending writes.
+    pub(super) fn record(&mut self, seq: u64) -> Result<(Log, Headers), StoreError> {
+        let (from, to, mut found) = (self.key(seq), self.key(u64::MAX), None);
+        self.pending.visit_in_order(self.view, &from, &to, |_, stored| {
+            found = Header::decode(stored).and_then(|(header, records)| {
+                let (at, (mark, place)) =
+                    header.logs().enumerate().find(|it| it.1.0.id.seq == seq)?;
+                let mut body = Bytes::copy_from_slice(&records[place]);
+                let headers = body.split_to(header.header_lengths.get(at).copied().unwrap_or(0));
+                Some((Log { id: mark.id, body }, Headers::from_encoded(headers)))
+            });
+            false
+        })?;
+        found.ok_or_else(|| self.damaged(seq))
+    }
+
     /// Returns the header of the block that holds a record.
     fn header_at(&mut self, seq: u64) -> Result<Header, StoreError> {
         let (from, to) = (self.key(seq), self.key(u64::MAX));

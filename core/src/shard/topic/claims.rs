@@ -2,13 +2,15 @@
 //! processing.
 
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use bytes::Bytes;
 
 use super::Topics;
 use super::blocks::Blocks;
-use super::command::{CLAIMS_MAX, OnMaxReclaims};
+use super::command::CLAIMS_MAX;
 use super::id::ClaimId;
+use super::job::read_copy;
 use super::proc::Proc;
 use super::query::{OpenClaim, RecordPage, Timeouts, TopicAnswer};
 use super::queue::Open;
@@ -36,13 +38,21 @@ impl Topics {
         let mut claims = Vec::new();
         // Consecutive claims mostly hold consecutive records, so one scan of the store usually
         // reads the records of many claims.
-        for run in open.chunk_by(|(_, before), (_, after)| before.seqs().end == after.first) {
+        let retained = self.head(blocks.topic).first;
+        let follows = |before: &Open, after: &Open| {
+            before.first >= retained && before.seqs().end == after.first
+        };
+        for run in open.chunk_by(|(_, before), (_, after)| follows(before, after)) {
             let (own, all) = (run[0].1.seqs(), run[run.len() - 1].1.seqs().end);
             if !claims.is_empty() && (logs_max == 0 || bytes_max == 0) {
                 return Ok((claims, run[0].0));
             }
-            let mut page =
-                blocks.read(own.start..all.min(own.start + logs_max), false, bytes_max)?;
+            let mut page = self.read_claimed(
+                blocks,
+                both,
+                own.start..all.min(own.start + logs_max),
+                bytes_max,
+            )?;
             if claims.is_empty() && page.logs.len() < len_usize(own.end - own.start) {
                 page = blocks.read(own, false, usize::MAX)?;
             }
@@ -58,7 +68,7 @@ impl Topics {
                     page.push(log, headers);
                 }
                 (left, logs_max) = (rest, logs_max.saturating_sub(claim.count.into()));
-                let dead_letter = dead_letter_topic(proc).filter(|_| claim.is_dead);
+                let dead_letter = proc.dead_letter_topic().cloned().filter(|_| claim.is_dead);
                 let open = OpenClaim { number, attempts: claim.attempts, dead_letter, page };
                 claims.push((open, timeouts_of(claim, proc)));
             }
@@ -83,11 +93,29 @@ impl Topics {
         };
         let (mut claims, attempts) = (Vec::new(), failures.saturating_add(1));
         if count == 1 && is_dead(proc, attempts) {
-            let page = blocks.read(first..first + 1, false, usize::MAX)?;
-            let dead_letter = dead_letter_topic(proc);
+            let page = self.read_claimed(blocks, both, first..first + 1, usize::MAX)?;
+            let dead_letter = proc.dead_letter_topic().cloned();
             claims.push(OpenClaim { number: id.number, attempts, dead_letter, page });
         }
         Ok(TopicAnswer::Claims { claims, next: id.number + 1 })
+    }
+
+    /// Reads records from the log, or the copy of a job that retention has passed.
+    fn read_claimed(
+        &self,
+        blocks: &mut Blocks<'_, impl View>,
+        both: &[u8],
+        seqs: Range<u64>,
+        bytes_max: usize,
+    ) -> Result<RecordPage, StoreError> {
+        let is_copied = seqs.start < self.head(blocks.topic).first;
+        let Some(queue) = self.jobs.queue(both).filter(|_| is_copied) else {
+            return blocks.read(seqs, false, bytes_max);
+        };
+        let (mut page, (log, headers)) =
+            (RecordPage::default(), read_copy(blocks, queue, seqs.start)?);
+        page.push(log, headers);
+        Ok(page)
     }
 }
 
@@ -95,10 +123,6 @@ impl Topics {
 /// attempt, which a neighbour's crash must not take from them.
 fn timeouts_of(claim: Open, proc: &Proc) -> Timeouts {
     let is_last = is_dead(proc, claim.attempts.saturating_add(1));
-    Timeouts { count: claim.timeouts, runs_alone: claim.timeouts >= if is_last { 1 } else { 2 } }
-}
-
-fn dead_letter_topic(proc: &Proc) -> Option<Bytes> {
-    let OnMaxReclaims::DeadLetter(topic) = &proc.rules.on_max_reclaims else { return None };
-    Some(topic.clone())
+    let count = claim.trailer.timeouts;
+    Timeouts { count, runs_alone: count >= if is_last { 1 } else { 2 } }
 }

@@ -14,6 +14,7 @@ use core::{fmt, iter};
 use serde::{Deserialize, Serialize};
 
 use super::id::{ClaimId, LogId, Offset, ScheduleId, needs_version_6};
+use super::job::command::{JOBS_MAX, NewJob};
 use super::options::GivenOptions;
 use crate::bounded;
 
@@ -221,6 +222,16 @@ pub enum TopicOp<B> {
         /// The records.
         records: Publish<B>,
     },
+    /// Adds jobs to a queue, which is created if necessary. Since version 7.
+    Add {
+        /// As in `Append`. A delay counts from this time.
+        ms: Option<u64>,
+        /// The name of the queue's proc.
+        name: B,
+        /// The jobs; at least one.
+        #[serde(deserialize_with = "bounded::list::<JOBS_MAX, _, _>")]
+        jobs: Vec<NewJob<B>>,
+    },
 }
 
 /// A change to a proc. Every variant except `Create` and `Configure` requires the proc to exist.
@@ -335,6 +346,8 @@ pub enum TopicOutcome {
     Cancelled(bool),
     /// The result of a `Take`.
     Granted(Grant),
+    /// Whether a command of a queue found what it names, and changed it. Since version 7.
+    Changed(bool),
 }
 
 /// Why an operation on a topic or a proc was refused. Nothing changed.
@@ -358,7 +371,8 @@ pub enum TopicError {
     NoClaim,
     /// The shard has reached its limit of topics or procs.
     Full,
-    /// Records were removed before the reader reached them.
+    /// Records were removed before the reader reached them. For a seek of a queue: the log no
+    /// longer has the record of an unfinished job.
     Collected,
     /// The topic was deleted while the reader was following it.
     Deleted,
@@ -366,6 +380,10 @@ pub enum TopicError {
     InUse,
     /// The request needs a shared proc but the proc is serial, or vice versa.
     WrongKind,
+    /// The job cannot be removed, because it is running. Since version 7.
+    Running,
+    /// The queue cannot be created, because its topic has another shared proc. Since version 7.
+    HasWorkers,
 }
 
 impl<B> Publish<B> {
@@ -402,6 +420,16 @@ impl<B> TopicCommand<B> {
     }
 }
 
+impl<B> TopicOp<B> {
+    /// The timestamp of the records, if the operation appends or schedules any.
+    pub fn timestamp_mut(&mut self) -> Option<&mut Option<u64>> {
+        match self {
+            Self::Append { ms, .. } | Self::Publish { ms, .. } | Self::Add { ms, .. } => Some(ms),
+            Self::ReadEnd | Self::Proc { .. } | Self::Register(_) | Self::Unregister(_) => None,
+        }
+    }
+}
+
 impl<B: AsRef<[u8]>> TopicOp<B> {
     /// Returns the entry version that introduced this operation.
     #[must_use]
@@ -410,6 +438,7 @@ impl<B: AsRef<[u8]>> TopicOp<B> {
             Self::Append { .. } | Self::ReadEnd | Self::Register(_) | Self::Unregister(_) => 4,
             Self::Proc { op, .. } => op.since(),
             Self::Publish { .. } => 6,
+            Self::Add { .. } => 7,
         }
     }
 }
@@ -477,9 +506,10 @@ impl fmt::Display for TopicError {
             Self::Fenced => "the claim has ended, and this call changed nothing: claim again",
             Self::Acked => "the claim was acked before, and this call changed nothing",
             Self::NoClaim => "the proc has issued no such claim: pass the token of a claim",
-            Self::Full => "the shard has 65,536 topics or procs: use fewer",
+            Self::Full => "the shard has 65,536 topics, procs or schedules: use fewer",
             Self::Collected => {
-                "records were removed before they were read: read with a proc, which prevents that"
+                "records were removed before they were read: read with a proc, which prevents that. \
+                 A queue with a long-delayed or revived job can seek only to its end"
             }
             Self::Deleted => "the topic was deleted: start a new tail to read its new records",
             Self::InUse => "the topic has procs or subscriptions: destroy them, or use force",
@@ -487,6 +517,11 @@ impl fmt::Display for TopicError {
                 "the options do not suit this proc: shared is fixed when a proc is created, only a \
                  shared proc has max_pending, and only a serial proc can have no reclaim timeout \
                  or be disabled by failures. Change the options, or destroy the proc"
+            }
+            Self::Running => "the job is running: remove it when its attempt has ended",
+            Self::HasWorkers => {
+                "the topic has another shared proc, so every job would run twice: name that proc \
+                 in the option proc to adopt it, or name a new proc to run both"
             }
         })
     }

@@ -168,7 +168,8 @@ impl Topics {
                     retries: load.retrying,
                     oldest_ms: None,
                 };
-                (all.plus(counts), behind + u32::from(lag > 0), oldest.min(self.oldest(both, proc)))
+                let own = if self.is_paused(both) { end } else { self.oldest(both, proc) };
+                (all.plus(counts), behind + u32::from(lag > 0), oldest.min(own))
             },
         )
     }

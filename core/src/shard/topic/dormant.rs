@@ -45,9 +45,9 @@ impl State {
         decode(&row).filter(Head::is_sound).ok_or_else(|| damaged(&key))
     }
 
-    /// Finds the removed records, schedules or deduplication keys of the topic that the store key
-    /// `found` belongs to. Returns the end of those keys, and the end of all of the topic's keys of
-    /// that kind. The group must have no pending writes.
+    /// Finds the obsolete rows of the topic that the store key `found` belongs to. Returns the end
+    /// of those rows, and the end of all of the topic's rows of that kind, or of that round of a
+    /// queue. The group must have no pending writes.
     pub(in crate::shard) fn find_leftovers(
         &self,
         view: &impl View,
@@ -56,9 +56,16 @@ impl State {
         let named = found[key::PREFIX..].split_first();
         let named = named.and_then(|(&kind, rest)| Some((kind, key::split_name(rest)?.0)));
         let (kind, topic) = named.ok_or_else(|| damaged(found))?;
+        if kind == key::JOB {
+            let round = self.topics.jobs.round_of(&found[key::PREFIX..]);
+            let (is_live, begin) = round.ok_or_else(|| damaged(found))?;
+            let end = key::after(&key::join(&self.prefix, &begin));
+            return Ok((if is_live { found.to_vec() } else { end.clone() }, end));
+        }
         let head = self.find_head(view, &mut Pending::default(), topic)?;
         let first_live = match kind {
             key::BLOCK => key::block(&self.prefix, topic, head.first),
+            key::ATTRIBUTES => key::join(&self.prefix, &key::attributes(topic, head.first)),
             _ => key::join(&self.prefix, &key::generation(kind, topic, head.extras.generation)),
         };
         Ok((first_live, key::after(&found[..key::PREFIX + 2 + topic.len()])))

@@ -17,6 +17,7 @@
 //! |---|---|
 //! | [`id`], [`command`], [`query`] | identifiers, commands, queries and their results |
 //! | [`headers`], [`options`] | the headers of a record; the options of a proc |
+//! | [`job`] | queues: shared procs with keys, priorities, delays and schedules |
 //! | `blocks` | the storage of records, in blocks |
 //! | `proc` | the state of one proc (durable consumer), and its transitions |
 //! | `queue`, `shared` | the claims and retries of shared procs: their storage; their transitions |
@@ -31,6 +32,7 @@
 pub mod command;
 pub mod headers;
 pub mod id;
+pub mod job;
 pub mod options;
 pub mod query;
 
@@ -53,12 +55,13 @@ pub(super) use blocks::{is_block, moved_block};
 pub use counts::ProcCounts;
 pub(super) use dedupe::moved_dedupe;
 pub(super) use dormant::is_dormant_head;
-pub(super) use ops::{claims_lock, end_lock, fits, is_claims_lock, lock_of, proc_locks};
+pub(super) use ops::{claims_lock, end_lock, fits, is_claims_lock, lock_of, proc_lock, proc_locks};
 pub(super) use read::{answer, locks_of};
 pub(super) use schedule::{Budget, is_scheduled};
 pub(super) use shared::is_step;
 
 use crate::caps::Caps;
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::{Bound, Range};
@@ -69,6 +72,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use self::command::{PERIOD_MIN, Retention};
 use self::counts::Tally;
 use self::id::{ScheduleId, is_proc, is_topic};
+use self::job::{Cron, CronKey, Jobs, Queue};
 use self::proc::Proc;
 use self::queue::{Queues, Row, RowKey};
 use super::key::{self, TOPIC};
@@ -97,6 +101,7 @@ pub(super) struct Topics {
     dedupes_due: BTreeSet<(u64, Bytes)>,
     schedules_due: BTreeSet<(u64, Bytes)>,
     queues: Queues,
+    pub(super) jobs: Jobs,
     /// The procs whose starting offset is a timestamp or id that their topic has not reached.
     early: BTreeSet<Bytes>,
     /// The topics whose records or procs changed since they were last counted.
@@ -161,10 +166,19 @@ struct Extras {
     /// A lower bound on the shard time at which the topic's next deduplication key expires; `None`
     /// if the topic has no such keys.
     first_dedupe: Option<u64>,
-    /// Whether the retention policy removes nothing while the topic has no named proc. Since
-    /// version 7.
     #[serde(skip_serializing_if = "is_default", deserialize_with = "or_default")]
+    jobs: JobExtras,
+}
+
+/// The fields of a [`Head`] that version 7 added. They are stored only if one of them is set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct JobExtras {
+    /// Whether the retention policy removes nothing while the topic has no named proc.
     removes_only_finished: bool,
+    /// One more than the last `seq` with an attribute row.
+    attributed_end: u64,
+    /// The last number that was given to a queue, or to a revision of a schedule.
+    serial: u64,
 }
 
 /// A metadata record of any kind, decoded from the store or from a snapshot.
@@ -173,6 +187,8 @@ pub(super) enum TopicRecord {
     Proc(Bytes, Proc),
     Name(Bytes, Bytes),
     Queue(RowKey, Row),
+    Summary(Bytes, Box<Queue>),
+    Cron(CronKey, Cron),
 }
 
 impl Topics {
@@ -189,6 +205,8 @@ impl Topics {
             }
             TopicRecord::Name(name, topic) => self.names.restore(name, topic),
             TopicRecord::Queue(key, row) => self.queues.restore(key, row),
+            TopicRecord::Summary(both, queue) => self.jobs.restore_queue(both, queue),
+            TopicRecord::Cron(key, cron) => self.jobs.restore_cron(key, cron),
         }
     }
 
@@ -199,6 +217,7 @@ impl Topics {
         self.procs.write(&mut put);
         self.names.write(&mut put);
         self.queues.write(&mut put);
+        self.jobs.write(&mut put);
     }
 
     /// The shard time of the next retention run, timeout, retry or removal of deduplication keys.
@@ -206,16 +225,17 @@ impl Topics {
         let all = [&self.heads_due, &self.procs_due, &self.dedupes_due];
         let firsts = all.into_iter().filter_map(|due| due.first()).map(|&(at, _)| at);
         let recount = self.tally.as_ref().and_then(Tally::due);
-        firsts.chain(self.queues.due(now)).chain(recount).min()
+        firsts.chain(self.queues.due(now)).chain(recount).chain(self.jobs.due()).min()
     }
 
-    /// Whether any claims, retention policies or deduplication keys are overdue at `now`. One
-    /// entry handles only a bounded number of them, so another entry is then needed.
+    /// Whether any claims, retention policies, deduplication keys or queues are overdue at `now`.
+    /// One entry handles only a bounded number of them, so another entry is then needed.
     pub(super) fn is_behind(&self, now: u64) -> bool {
         let is_overdue = |due: &BTreeSet<(u64, Bytes)>| due.first().is_some_and(|it| it.0 <= now);
         self.queues.first_overdue(now).is_some()
             || is_overdue(&self.dedupes_due)
             || is_overdue(&self.heads_due)
+            || self.jobs.due().is_some_and(|due| due <= now)
     }
 
     /// Asserts that the indexes match the heads, procs, claims and retries.
@@ -231,6 +251,7 @@ impl Topics {
         assert_eq!(self.schedules_due, rebuilt.schedules_due, "the order of schedules");
         assert_eq!(self.early, rebuilt.early, "the procs that wait for their offset");
         self.queues.check_derived();
+        self.jobs.check_derived();
     }
 
     /// Asserts that the records equal those loaded from the store.
@@ -239,6 +260,7 @@ impl Topics {
         assert!(self.procs.encodes_like(&stored.procs), "the stored procs");
         assert_eq!(*self.names, *stored.names, "the stored names of procs");
         self.queues.check_stored(&stored.queues);
+        self.jobs.check_stored(&stored.jobs);
     }
 
     /// The number of topics that count towards [`RECORDS_MAX`].
@@ -302,14 +324,16 @@ impl Topics {
         from.take_while(move |(both, _)| both.starts_with(&begin))
     }
 
-    /// The `seq` of a proc's first unfinished record.
+    /// The `seq` of a proc's first unfinished record. It ignores the jobs that have rows.
     fn oldest(&self, both: &[u8], proc: &Proc) -> u64 {
-        self.queues.oldest(both).unwrap_or(proc.next)
+        let ranged = self.jobs.queue(both).and_then(Queue::first_ranged);
+        self.queues.oldest(both).into_iter().chain(ranged).min().unwrap_or(proc.next)
     }
 
     /// The number of a proc's unfinished records. `end` is the topic's next `seq`.
     fn lag(&self, both: &[u8], proc: &Proc, end: u64) -> u64 {
-        end.saturating_sub(proc.next) + self.queues.load(both).total()
+        let backlog = self.jobs.queue(both).map_or(0, Queue::backlog);
+        end.saturating_sub(proc.next) + self.queues.load(both).total() + backlog
     }
 
     /// Removes a proc from all tables. `put_proc` reinserts it.
@@ -359,6 +383,8 @@ impl Head {
             && self.removed_bytes <= self.bytes
             && self.next.max(self.bytes).max(self.procs_made) < COUNTER_MAX
             && self.extras.born <= self.first
+            && self.extras.jobs.attributed_end <= self.next
+            && self.extras.jobs.serial < COUNTER_MAX
             && self.extras.generation.max(self.extras.scheduled) < COUNTER_MAX
             && self.retention.is_none_or(|retention| retention.interval >= PERIOD_MIN)
     }
@@ -381,10 +407,17 @@ impl TopicRecord {
             let key: RowKey = decode(name)?;
             return (is_both(&key.0) && row.is_sound(key.1)).then_some(Self::Queue(key, row));
         }
+        if *kind == CRON {
+            let (key, cron): (CronKey, Cron) = (decode(name)?, decode(value)?);
+            return (is_both(&key.0) && cron.is_sound(&key.1)).then_some(Self::Cron(key, cron));
+        }
         let name: Bytes = decode(name)?;
         Some(match *kind {
             HEAD if is_topic(&name) => Self::Head(name, decode(value).filter(Head::is_sound)?),
             PROC if is_both(&name) => Self::Proc(name, decode(value).filter(Proc::is_sound)?),
+            QUEUE if is_both(&name) => {
+                Self::Summary(name, decode(value).filter(Queue::is_sound)?.into())
+            }
             NAME if is_proc(&name) => Self::Name(name, decode(value)?),
             _ => return None,
         })
@@ -411,6 +444,8 @@ const NAME: u8 = 2;
 const CLAIM: u8 = 3;
 const RETRY: u8 = 4;
 const UNACKED: u8 = 5;
-/// The maximum number of topics in a group. The same limit applies to procs and to proc names. All
-/// three are kept in memory.
+const QUEUE: u8 = 6;
+const CRON: u8 = 7;
+/// The maximum number of topics in a group. The same limit applies to procs, to proc names and to
+/// the schedules of queues. All are kept in memory.
 pub(super) const RECORDS_MAX: usize = 65_536;

@@ -10,6 +10,8 @@ use super::apply::{are_bodies, are_records};
 use super::command::{Ending, OnMaxReclaims, ProcOp, TopicError, TopicOp};
 use super::headers::ERROR_BYTES_MAX;
 use super::id::{ClaimId, LogId, Offset, Position, is_proc, is_subscription, is_topic};
+use super::job::Queue;
+use super::job::command::{problem_of_jobs, problem_of_names};
 use super::proc::{Clocks, Proc, owned};
 use super::{Head, RECORDS_MAX, Topics};
 use crate::ids::{Revision, len_u64};
@@ -26,7 +28,10 @@ use crate::store::View;
 /// of a lease: its second byte is a letter, where a lease has the top byte of its token.
 pub(in crate::shard) fn lock_of(topic: &[u8], op: &TopicOp<&[u8]>) -> Vec<u8> {
     match op {
-        TopicOp::Append { .. } | TopicOp::Publish { .. } | TopicOp::ReadEnd => end_lock(topic),
+        TopicOp::Append { .. }
+        | TopicOp::Publish { .. }
+        | TopicOp::Add { .. }
+        | TopicOp::ReadEnd => end_lock(topic),
         TopicOp::Proc { name, op: ProcOp::End { id, .. } } if id.is_shared() => {
             claim_lock(topic, name, *id)
         }
@@ -39,7 +44,7 @@ pub(in crate::shard) fn end_lock(topic: &[u8]) -> Vec<u8> {
     [b"\0e", topic].concat()
 }
 
-pub(super) fn proc_lock(topic: &[u8], name: &[u8]) -> Vec<u8> {
+pub(in crate::shard) fn proc_lock(topic: &[u8], name: &[u8]) -> Vec<u8> {
     [b"\0p", name, b"@", topic].concat()
 }
 
@@ -77,6 +82,9 @@ pub(in crate::shard) fn fits(topic: &[u8], op: &TopicOp<&[u8]>) -> bool {
         && match op {
             TopicOp::Append { bodies, .. } => are_bodies(bodies),
             TopicOp::Publish { records, .. } => are_records(records),
+            TopicOp::Add { name, jobs, .. } => {
+                problem_of_names(topic, name).or(problem_of_jobs(jobs)).is_none()
+            }
             TopicOp::ReadEnd => true,
             TopicOp::Proc { name, op: ProcOp::Configure { options, .. } } => {
                 is_proc(name) && options.problem(topic, name).is_none()
@@ -108,7 +116,7 @@ impl Topics {
         })
     }
 
-    /// Gives each `Append` and `Publish` the timestamp `wall_ms` if it has none, and numbers the
+    /// Gives each operation that appends the timestamp `wall_ms` if it has none, and numbers the
     /// scheduled records. Returns the id that each such operation will give its first record.
     /// `revision` is the shard's current revision.
     pub(in crate::shard) fn place(
@@ -121,7 +129,7 @@ impl Topics {
         for op in ops {
             let count = len_u64(op.logs());
             let Op::Topic { topic, op } = op else { continue };
-            let (TopicOp::Append { ms, .. } | TopicOp::Publish { ms, .. }) = op else { continue };
+            let Some(ms) = op.timestamp_mut() else { continue };
             let (head, ms) = (self.head(topic), *ms.get_or_insert(wall_ms));
             let first = (LogId { ms: head.ms, seq: head.next }, head.next_scheduled(revision));
             let (end, scheduled) = ends.entry(*topic).or_insert(first);
@@ -143,6 +151,7 @@ impl Topics {
     fn allows(&self, topic: &[u8], op: &TopicOp<&[u8]>) -> Result<(), TopicError> {
         let has_room = match op {
             TopicOp::Append { .. } | TopicOp::Publish { .. } => self.has_room_for(topic),
+            TopicOp::Add { name, .. } => return self.check_queue(topic, name, true),
             TopicOp::Proc { name, op } => {
                 if let Some((both, proc)) = self.procs.get_key_value(&key::name(topic, name)[..]) {
                     return self.allows_change(both, proc, op, self.head(topic).next);
@@ -169,6 +178,11 @@ impl Topics {
     ) -> Result<(), TopicError> {
         if let ProcOp::End { id, .. } = *op {
             return self.check_claim(both, proc, id);
+        }
+        if matches!(op, ProcOp::Seek(offset) if *offset != Offset::Live)
+            && self.jobs.queue(both).is_some_and(Queue::has_unfinished_copy)
+        {
+            return Err(TopicError::Collected);
         }
         proc.allows(op, end)
     }
@@ -197,6 +211,9 @@ impl<V: View> Applier<'_, V> {
             }
             TopicOp::Publish { ms, number, records } => {
                 self.publish(topic, (ms.unwrap_or(self.wall_ms), *number), records, None);
+            }
+            TopicOp::Add { ms, name, jobs } => {
+                self.add_jobs((topic, name), ms.unwrap_or(self.wall_ms), jobs)?
             }
             TopicOp::Proc { name, op } => self.change_proc(topic, name, op)?,
             TopicOp::Register(name) => names.insert(copy(name), copy(topic)),
@@ -235,7 +252,12 @@ impl<V: View> Applier<'_, V> {
         }
     }
 
-    fn change_proc(&mut self, topic: &[u8], name: &[u8], op: &ProcOp<&[u8]>) -> Result<(), Stop> {
+    pub(super) fn change_proc(
+        &mut self,
+        topic: &[u8],
+        name: &[u8],
+        op: &ProcOp<&[u8]>,
+    ) -> Result<(), Stop> {
         let both = Bytes::from(key::name(topic, name));
         let mut head = self.state.topics.head(topic);
         let proc = match self.state.topics.take_proc(&both) {
@@ -266,10 +288,11 @@ impl<V: View> Applier<'_, V> {
             && id.is_shared()
         {
             note(&mut self.trail, &(id, ending));
-            topics.end_claim((both.clone(), id.number), &proc, ending, now.stamp);
+            self.end_shared_claim((both.clone(), id.number), &mut proc, ending, false)?;
         } else if *op == ProcOp::Destroy {
             topics.drop_work(both);
             topics.queues.drop_unacked(both);
+            topics.jobs.destroy(topic, both);
         } else if let ProcOp::Seek(offset) = *op {
             topics.drop_work(both);
             proc.next = match offset {
@@ -277,6 +300,7 @@ impl<V: View> Applier<'_, V> {
                 Offset::Live => head.next,
                 Offset::After(position) => self.blocks(topic).seek(head.kept(), position, true)?,
             };
+            self.reset_queue(both, &mut proc)?;
         }
         Ok(proc.change(op, now))
     }
@@ -337,7 +361,7 @@ impl<V: View> Applier<'_, V> {
         self.state.topics.set_head(topic, head);
     }
 
-    fn clocks(&self) -> Clocks {
+    pub(super) fn clocks(&self) -> Clocks {
         Clocks { stamp: self.state.meta.stamp, wall_ms: self.wall_ms }
     }
 }

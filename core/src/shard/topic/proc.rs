@@ -110,6 +110,15 @@ impl Proc {
         self
     }
 
+    /// The jitter, in thousandths of the backoff.
+    pub(super) fn jitter(&self) -> u16 {
+        self.extras.failures.jitter
+    }
+
+    pub(super) fn set_jitter(&mut self, jitter: u16) {
+        self.extras.failures.jitter = jitter;
+    }
+
     pub(super) fn is_shared(&self) -> bool {
         self.extras.max_pending.is_some()
     }
@@ -172,8 +181,16 @@ impl Proc {
 
     /// Returns the dead-letter topic if the next record must move there.
     pub(super) fn dead_letter(&self) -> Option<&Bytes> {
-        let OnMaxReclaims::DeadLetter(topic) = &self.rules.on_max_reclaims else { return None };
-        (self.is_suspect() && self.reclaims >= self.rules.max_reclaims).then_some(topic)
+        self.dead_letter_topic()
+            .filter(|_| self.is_suspect() && self.reclaims >= self.rules.max_reclaims)
+    }
+
+    pub(super) fn dead_letter_topic(&self) -> Option<&Bytes> {
+        if let OnMaxReclaims::DeadLetter(topic) = &self.rules.on_max_reclaims {
+            Some(topic)
+        } else {
+            None
+        }
     }
 
     /// Checks that a change is allowed. `end` is the topic's next `seq`. `Topics::check_claim`

@@ -4,6 +4,7 @@
 //! A *proc* is a durable consumer of a topic. A caller *claims* a proc's records to process them. A
 //! *serial* proc has one open claim at a time, and a *shared* proc can have many.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::{Bound, Range};
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::command::{LOGS_MAX, ProcRules, Retention, TopicError};
 use super::headers::Headers;
 use super::id::{ClaimId, LogId, Offset, Position};
+use super::job::query::{JobAnswer, JobQuery};
 use super::options::Backoff;
 use crate::bounded;
 
@@ -163,6 +165,13 @@ pub enum TopicQuery {
         /// The maximum number of disabled or stalled procs, and also of other lagging procs.
         limit: u32,
     },
+    /// A query about a queue. Answered with `Job`.
+    Job {
+        /// The name of the queue's proc.
+        name: Bytes,
+        /// The query.
+        query: JobQuery,
+    },
 }
 
 /// The response to a query about a topic or a proc.
@@ -253,6 +262,8 @@ pub enum TopicAnswer {
         /// The number of procs in the shard that have unfinished records.
         behind: u32,
     },
+    /// The response to a query about a queue, and a queue's response to `Granted`.
+    Job(Box<JobAnswer>),
 }
 
 /// How the earlier claims of a shared proc's records timed out.
@@ -435,7 +446,7 @@ impl TopicQuery {
                 | Self::Claims { .. }
                 | Self::LastAttempt { .. }
                 | Self::Granted { .. }
-        )
+        ) || matches!(self, Self::Job { query, .. } if query.reads_payloads())
     }
 
     /// Whether this is a long poll, whose response may wait for a future change.
@@ -464,6 +475,7 @@ impl TopicQuery {
             | Self::Claims { name, .. }
             | Self::LastAttempt { name, .. }
             | Self::Granted { name, .. }
+            | Self::Job { name, .. }
             | Self::Diagnose { name } => name,
             Self::Range { .. }
             | Self::Tail { .. }
@@ -505,7 +517,9 @@ impl TopicQuery {
             Self::Poll { name, count, known } => Self::Next { name, count, known },
             Self::Inspect { name } => Self::Proc { name, waits: false },
             Self::InspectAll { after } => Self::Procs { after },
-            Self::Claims { .. } | Self::LastAttempt { .. } | Self::Schedule => return None,
+            Self::Claims { .. } | Self::LastAttempt { .. } | Self::Schedule | Self::Job { .. } => {
+                return None;
+            }
             newer @ (Self::Granted { .. }
             | Self::Diagnose { .. }
             | Self::Describe
@@ -555,6 +569,7 @@ impl TopicAnswer {
             | Self::Diagnosis(..)
             | Self::Described(_)
             | Self::Worst { .. }
+            | Self::Job(_)
             | Self::WasCancelled(_) => self,
         }
     }
@@ -585,6 +600,11 @@ impl RecordPage {
             self.headers.push(headers);
         }
         self.logs.push(log);
+    }
+
+    /// Estimates the memory that the page holds.
+    pub(crate) fn size(&self) -> usize {
+        size_of_records(&self.logs, &self.headers)
     }
 
     /// Iterates over the records, each with its headers.
@@ -642,6 +662,11 @@ impl ProcInfo {
     pub fn is_done(&self) -> bool {
         self.lag == 0 || self.is_disabled
     }
+}
+
+pub(crate) fn size_of_records(logs: &[Log], headers: &[Headers]) -> usize {
+    let headers = headers.iter().map(|its| size_of_val(its) + its.encoded().len());
+    logs.iter().map(|log| size_of_val(log) + log.body.len()).chain(headers).sum()
 }
 
 /// The maximum number of topics or procs in one response.

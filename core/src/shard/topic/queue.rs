@@ -60,9 +60,26 @@ pub(in crate::shard) struct Open {
     pub(super) holder: u64,
     /// The *shard time* (the shard's replicated clock) at which the claim times out.
     pub(super) ends: u64,
-    /// The number of consecutive earlier claims of the records that timed out. Since version 7.
     #[serde(skip_serializing_if = "is_default", deserialize_with = "or_default")]
+    pub(super) trailer: Trailer,
+}
+
+/// The fields of an [`Open`] that version 7 added. They are stored only if one of them is set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Trailer {
+    /// The number of consecutive earlier claims of the records that timed out.
     pub(super) timeouts: u32,
+    /// Whether the record is a job with a row.
+    pub(super) has_row: bool,
+}
+
+/// The records of a claim or a retry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Held {
+    pub(super) first: u64,
+    count: u32,
+    pub(super) attempts: u32,
+    pub(super) is_claimed: bool,
 }
 
 /// Consecutive records that wait to be delivered again.
@@ -74,7 +91,7 @@ pub(in crate::shard) struct Retry {
     pub(super) is_split: bool,
     /// The shard time from which the records can be claimed.
     pub(super) due: u64,
-    /// As in [`Open`].
+    /// As in [`Trailer`].
     #[serde(skip_serializing_if = "is_default", deserialize_with = "or_default")]
     pub(super) timeouts: u32,
 }
@@ -96,8 +113,8 @@ pub(super) struct Load {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Index {
-    /// The first `seq` of each claim and retry.
-    firsts: BTreeSet<u64>,
+    /// The claims and retries, by their first `seq`.
+    firsts: BTreeMap<u64, Held>,
     /// The due time and first `seq` of each retry.
     retries: BTreeSet<(u64, u64)>,
     load: Load,
@@ -158,7 +175,20 @@ impl Queues {
 
     /// The least `seq` in a proc's claims and retries.
     pub(super) fn oldest(&self, both: &[u8]) -> Option<u64> {
-        self.indexes.get(both)?.firsts.first().copied()
+        self.indexes.get(both)?.firsts.keys().next().copied()
+    }
+
+    /// The proc's claim or retry that contains a record.
+    pub(super) fn held(&self, both: &[u8], seq: u64) -> Option<Held> {
+        self.held_from(both, seq).next().filter(|held| held.first <= seq)
+    }
+
+    /// Iterates over a proc's claims and retries that contain `seq` or later records.
+    pub(super) fn held_from(&self, both: &[u8], seq: u64) -> impl Iterator<Item = Held> + use<'_> {
+        self.indexes.get(both).into_iter().flat_map(move |Index { firsts, .. }| {
+            let before = firsts.range(..seq).next_back().filter(|(_, it)| it.seqs().contains(&seq));
+            before.into_iter().chain(firsts.range(seq..)).map(|(_, held)| *held)
+        })
     }
 
     /// The first `seq` of the proc's earliest retry, if that retry is due at `now`.
@@ -272,7 +302,8 @@ impl Queues {
     fn index_claim(&mut self, key: &RowKey, claim: Open) {
         self.claims_due.insert((claim.ends, key.clone()));
         let index = self.indexes.entry(key.0.clone()).or_default();
-        index.firsts.insert(claim.first);
+        let Open { first, count, attempts, .. } = claim;
+        index.firsts.insert(first, Held { first, count, attempts, is_claimed: true });
         index.load.pending += u64::from(claim.count);
         self.records += u64::from(claim.count);
     }
@@ -280,7 +311,8 @@ impl Queues {
     fn index_retry(&mut self, key: &RowKey, retry: Retry) {
         self.retries_due.insert((retry.due, key.clone()));
         let index = self.indexes.entry(key.0.clone()).or_default();
-        index.firsts.insert(key.1);
+        let Retry { count, attempts, .. } = retry;
+        index.firsts.insert(key.1, Held { first: key.1, count, attempts, is_claimed: false });
         index.retries.insert((retry.due, key.1));
         index.load.retrying += u64::from(retry.count);
         self.records += u64::from(retry.count);
@@ -304,8 +336,14 @@ impl Open {
     /// Returns a retry that delivers the claim's records again at `due`, without counting a failed
     /// attempt.
     pub(super) fn returned(self, due: u64) -> Retry {
-        let Self { count, attempts, timeouts, .. } = self;
+        let Self { count, attempts, trailer: Trailer { timeouts, .. }, .. } = self;
         Retry { count, attempts, is_split: false, due, timeouts }
+    }
+}
+
+impl Held {
+    pub(super) fn seqs(self) -> Range<u64> {
+        self.first..self.first + u64::from(self.count)
     }
 }
 

@@ -9,6 +9,7 @@ use super::blocks::Blocks;
 use super::command::TopicError;
 use super::dedupe::was_cancelled;
 use super::id::{LogId, Position};
+use super::job::{self, Queue};
 use super::ops::{claims_lock, end_lock, name_lock, proc_lock};
 use super::proc::Proc;
 use super::query::{
@@ -86,10 +87,10 @@ pub(in crate::shard) fn answer(
             let procs = worst.into_iter().map(|(both, proc)| status(state, view, both, proc));
             TopicAnswer::Worst { procs: procs.collect::<Result<_, _>>()?, disabled, behind }
         }
-        TopicQuery::Find => match topics.names.get(topic) {
-            Some(its) => TopicAnswer::Found(its.clone()),
-            None => TopicAnswer::Refused(TopicError::NoProc),
-        },
+        TopicQuery::Job { ref name, ref query } => {
+            job::answer(state, view, (topic, name), query, bytes_max)?
+        }
+        TopicQuery::Find => topics.find(topic),
         TopicQuery::Topics => {
             let later = topics.heads.range::<Bytes, _>((Bound::Excluded(topic), Bound::Unbounded));
             let born = later.filter(|(_, head)| head.exists());
@@ -134,7 +135,12 @@ fn answer_proc(
     {
         let (claims, next) = topics.read_claims(blocks, (both, proc), (first, claims), limits)?;
         if matches!(query, TopicQuery::Granted { .. }) {
-            return Ok(TopicAnswer::Granted { claims, next });
+            return match topics.jobs.queue(both) {
+                Some(queue) => {
+                    job::granted(state, blocks.view, (both, proc, queue), (claims, next))
+                }
+                None => Ok(TopicAnswer::Granted { claims, next }),
+            };
         }
         let claims = claims.into_iter().map(|(claim, _)| claim).collect();
         return Ok(TopicAnswer::Claims { claims, next });
@@ -163,9 +169,11 @@ fn answer_proc(
 pub(in crate::shard) fn locks_of(state: &State, topic: &[u8], query: &TopicQuery) -> Vec<Vec<u8>> {
     let (topics, end) = (&state.topics, state.topics.head(topic).next);
     let proc = topics.asked_proc(topic, query);
-    let has_logs = proc.is_some_and(|(_, proc)| proc.next < end);
+    let has_jobs = |both| topics.jobs.queue(both).map_or(0, Queue::backlog) > 0;
+    let has_logs = proc.is_some_and(|(both, proc)| proc.next < end || has_jobs(both));
     let shared = proc.filter(|(_, proc)| proc.is_shared());
     match query {
+        TopicQuery::Job { query, .. } if query.is_of_shard() => Vec::new(),
         TopicQuery::Tail { .. }
         | TopicQuery::Follow { .. }
         | TopicQuery::Next { known: Some(_), .. }
@@ -200,7 +208,8 @@ pub(in crate::shard) fn locks_of(state: &State, topic: &[u8], query: &TopicQuery
                 _ if state.transactions.locks.writer(&claims).is_some() => Vec::from([claims]),
                 None => Vec::new(),
                 Some(_) if has_logs || topics.room(both, proc) == 0 => {
-                    Vec::from([claims, proc_lock(topic, name)])
+                    let adds = topics.jobs.queue(both).map(|_| end_lock(topic));
+                    [claims, proc_lock(topic, name)].into_iter().chain(adds).collect()
                 }
                 Some(_) => Vec::from([end_lock(topic)]),
             }
@@ -212,6 +221,7 @@ pub(in crate::shard) fn locks_of(state: &State, topic: &[u8], query: &TopicQuery
         | TopicQuery::Poll { name, .. }
         | TopicQuery::Proc { name, .. }
         | TopicQuery::Inspect { name }
+        | TopicQuery::Job { name, .. }
         | TopicQuery::Diagnose { name } => {
             Vec::from([proc_lock(topic, name), end_lock(topic), claims_lock(topic, name)])
         }
@@ -250,6 +260,15 @@ impl Topics {
         if proc.is_shared() { self.shared_idle(both, proc, end, now) } else { proc.idle(end) }
     }
 
+    fn find(&self, name: &[u8]) -> TopicAnswer {
+        let topic = self.names.get(name).cloned();
+        topic.map_or(TopicAnswer::Refused(TopicError::NoProc), TopicAnswer::Found)
+    }
+
+    pub(super) fn is_paused(&self, both: &[u8]) -> bool {
+        self.jobs.queue(both).is_some_and(|queue| queue.is_paused)
+    }
+
     /// Looks up the queried proc. The names come from a peer and may have any length.
     fn asked_proc(&self, topic: &[u8], query: &TopicQuery) -> Option<(&Bytes, &Proc)> {
         self.heads.get(topic)?;
@@ -280,7 +299,7 @@ impl Head {
         TopicStatus {
             info: if self.exists() { info } else { TopicInfo { last: LogId::default(), ..info } },
             scheduled: self.extras.scheduled,
-            removes_only_finished: self.extras.removes_only_finished,
+            removes_only_finished: self.extras.jobs.removes_only_finished,
         }
     }
 
@@ -303,7 +322,9 @@ fn status(
 ) -> Result<ProcStatus, StoreError> {
     let (info, load) = (state.topics.info(both, proc), state.topics.queues.load(both));
     let (topic, pending) = (&info.topic, &mut Pending::default());
-    let oldest = match state.topics.head(topic).kept().contains(&info.next) {
+    let oldest = match state.topics.head(topic).kept().contains(&info.next)
+        && !state.topics.is_paused(both)
+    {
         true => Some(Blocks { prefix: &state.prefix, topic, view, pending }.mark(info.next)?.id),
         false => None,
     };

@@ -29,8 +29,8 @@ use crate::store::View;
 /// The number of rows and bytes that the current entry may still process.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::shard) struct Budget {
-    rows: usize,
-    bytes: usize,
+    pub(super) rows: usize,
+    pub(super) bytes: usize,
 }
 
 /// The first rows of a schedule.

@@ -18,7 +18,7 @@ use super::ops::{POSTPONED, claim_lock, claims_lock};
 use super::options::UNFINISHED_MAX;
 use super::proc::Proc;
 use super::query::Idle;
-use super::queue::{Open, Retry, RowKey};
+use super::queue::{Open, Retry, RowKey, Trailer};
 use crate::caps::Cap;
 use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::command::Outcome;
@@ -66,6 +66,9 @@ impl Topics {
         if proc.is_disabled {
             return Some(Idle::Disabled);
         }
+        if let Some(queue) = self.jobs.queue(both) {
+            return (!self.has_job((both, queue), proc, now)).then_some(Idle::Nothing);
+        }
         let has_retry = self.queues.due_retry(both, now).is_some();
         let has_new = proc.next < end && self.room_for_new(both) > 0;
         (self.room(both, proc) == 0 || !(has_retry || has_new)).then_some(Idle::Nothing)
@@ -99,13 +102,21 @@ impl Topics {
         }
     }
 
-    /// Ends an open claim. `proc` is the claim's proc.
-    pub(super) fn end_claim(&mut self, key: RowKey, proc: &Proc, ending: Ending, now: u64) {
-        self.end_claim_as(key, proc, ending, now, false);
+    /// Removes one record from the retry with this key.
+    pub(super) fn remove_from_retry(&mut self, key: RowKey, seq: u64) {
+        let was_full = self.is_full();
+        let Some(retry) = self.queues.take_retry(&key) else { return };
+        for part in [key.1..seq, seq + 1..key.1 + u64::from(retry.count)] {
+            if let Ok(count @ 1..) = u32::try_from(part.end - part.start) {
+                self.queues.put_retry((key.0.clone(), part.start), Retry { count, ..retry });
+            }
+        }
+        self.wake_if_freed(was_full);
     }
 
-    /// `is_timeout` is set if the failure counts as a timeout of the claim's records.
-    fn end_claim_as(
+    /// Ends an open claim of `proc`, without regard to job rows. `is_timeout` is set if the failure
+    /// counts as a timeout of the claim's records.
+    pub(super) fn end_claim(
         &mut self,
         key: RowKey,
         proc: &Proc,
@@ -120,8 +131,8 @@ impl Topics {
             Ending::Return => Some(claim.returned(now)),
             Ending::Fail { delay } => {
                 let timeouts = match is_timeout {
-                    _ if claim.is_dead => claim.timeouts, // No handler has run.
-                    true => claim.timeouts.saturating_add(1),
+                    _ if claim.is_dead => claim.trailer.timeouts, // No handler has run.
+                    true => claim.trailer.timeouts.saturating_add(1),
                     false => 0,
                 };
                 Some(Retry { timeouts, ..after_failure(claim, proc, delay, now) })
@@ -194,22 +205,26 @@ impl<V: View> Applier<'_, V> {
                 TopicOutcome::Refused(TopicError::Disabled)
             }
             ProcStep::Take { holder, claims, count } => {
-                TopicOutcome::Granted(self.take(&both, &mut proc, holder, claims, count)?)
+                TopicOutcome::Granted(self.take_jobs(&both, &mut proc, (holder, claims, count))?)
             }
-            ProcStep::Release { holder, from } => self.release_held(&both, &proc, holder, from),
+            ProcStep::Release { holder, from } => {
+                self.release_held(&both, &mut proc, holder, from)?
+            }
         };
         self.keep_proc(topic, self.state.topics.head(topic), both, Some(proc));
         Ok(Outcome::Topic(outcome))
     }
 
     /// Fails a bounded number of the claims that have timed out.
-    pub(in crate::shard) fn expire_claims(&mut self) {
+    pub(in crate::shard) fn expire_claims(&mut self) -> Result<(), Stop> {
         let now = self.state.meta.stamp;
         for _ in 0..self.state.caps.get(Cap::ClaimTimeouts, TIMEOUTS_MAX) {
-            let Some(key) = self.state.topics.queues.first_overdue(now).cloned() else { return };
+            let Some(key) = self.state.topics.queues.first_overdue(now).cloned() else {
+                return Ok(());
+            };
             let (topic, _) = names(&key.0);
             note(&mut self.trail, &key);
-            let Some(proc) = self.state.topics.take_proc(&key.0) else {
+            let Some(mut proc) = self.state.topics.take_proc(&key.0) else {
                 self.state.topics.queues.take_claim(&key); // Only a faulty snapshot has such a row.
                 continue;
             };
@@ -219,17 +234,18 @@ impl<V: View> Applier<'_, V> {
                 self.postpone(key.clone(), now.saturating_add(POSTPONED));
             } else {
                 let (ending, counts) = (Ending::Fail { delay: None }, self.state.meta.version >= 7);
-                self.state.topics.end_claim_as(key.clone(), &proc, ending, now, counts);
+                self.end_shared_claim(key.clone(), &mut proc, ending, counts)?;
             }
             self.keep_proc(topic, self.state.topics.head(topic), key.0.clone(), Some(proc));
         }
         let State { topics, caps, .. } = &*self.state;
         caps.note(Cap::ClaimTimeouts, topics.queues.first_overdue(now).is_some());
+        Ok(())
     }
 
     /// Grants up to `claims` claims of up to `count` records each. Retries that are due come first,
     /// then new records.
-    fn take(
+    pub(super) fn take(
         &mut self,
         both: &Bytes,
         proc: &mut Proc,
@@ -261,7 +277,7 @@ impl<V: View> Applier<'_, V> {
                 is_dead: is_dead(proc, attempts),
                 holder,
                 ends: now.saturating_add(timeout),
-                timeouts,
+                trailer: Trailer { timeouts, has_row: false },
             };
             note(&mut self.trail, &claim);
             self.state.topics.queues.put_claim((both.clone(), proc.issue(self.wall_ms)), claim);
@@ -307,16 +323,22 @@ impl<V: View> Applier<'_, V> {
 
     /// Releases a holder's open claims, starting at the claim number `from`. This does not count as
     /// a failed attempt.
-    fn release_held(&mut self, both: &Bytes, proc: &Proc, holder: u64, from: u64) -> TopicOutcome {
+    fn release_held(
+        &mut self,
+        both: &Bytes,
+        proc: &mut Proc,
+        holder: u64,
+        from: u64,
+    ) -> Result<TopicOutcome, Stop> {
         let held = self.state.topics.queues.claims_of(both, from);
         let held = held.filter(|(_, claim)| claim.holder == holder);
         for key in held.map(|(number, _)| (both.clone(), number)).collect::<Vec<RowKey>>() {
             if !self.is_claim_locked(&key, proc) {
                 note(&mut self.trail, &key.1);
-                self.state.topics.end_claim(key, proc, Ending::Return, self.state.meta.stamp);
+                self.end_shared_claim(key, proc, Ending::Return, false)?;
             }
         }
-        TopicOutcome::Done
+        Ok(TopicOutcome::Done)
     }
 
     fn extend(&mut self, both: &Bytes, proc: &mut Proc, id: ClaimId, time: u64) -> TopicOutcome {
@@ -337,14 +359,14 @@ impl<V: View> Applier<'_, V> {
         }
     }
 
-    fn is_claim_locked(&self, (both, number): &RowKey, proc: &Proc) -> bool {
+    pub(super) fn is_claim_locked(&self, (both, number): &RowKey, proc: &Proc) -> bool {
         let (topic, name) = names(both);
         self.has_writer(|| {
             claim_lock(topic, name, ClaimId { number: *number, ..proc.next_claim() })
         })
     }
 
-    fn has_writer(&self, lock: impl FnOnce() -> Vec<u8>) -> bool {
+    pub(super) fn has_writer(&self, lock: impl FnOnce() -> Vec<u8>) -> bool {
         let transactions = &self.state.transactions;
         transactions.has_parts() && transactions.locks.writer(&lock()).is_some()
     }

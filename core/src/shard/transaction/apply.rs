@@ -528,7 +528,11 @@ fn written_by(command: &Command<&[u8]>) -> Vec<Name> {
             command.writes().map(|(key, ..)| key::name(partition, key)).collect()
         }
         Command::Topic { topic, .. } => Vec::from([topic::end_lock(topic)]),
+        Command::Job { topic, command, .. } if command.appends() => {
+            Vec::from([topic::end_lock(topic)])
+        }
         Command::Skip
+        | Command::Job { .. }
         | Command::Semaphore(_)
         | Command::Transaction(_)
         | Command::Proc { .. }

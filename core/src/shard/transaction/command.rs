@@ -16,6 +16,7 @@ use crate::ids::{GroupId, Revision, SessionId, Token};
 use crate::shard::command::Expect;
 use crate::shard::kv::command::{Expiry, KeyError};
 use crate::shard::topic::command::{TopicError, TopicOp, name_since};
+use crate::shard::topic::job::command::NewJob;
 
 /// One operation of a transaction. All conditions are checked before any change is applied, and
 /// changes are applied in order. Add variants only at the end.
@@ -124,6 +125,8 @@ impl<B> Op<B> {
             bodies.len()
         } else if let Self::Topic { op: TopicOp::Publish { records, .. }, .. } = self {
             records.bodies.len()
+        } else if let Self::Topic { op: TopicOp::Add { jobs, .. }, .. } = self {
+            jobs.len()
         } else {
             0
         }
@@ -138,7 +141,13 @@ impl<B> Op<B> {
     /// Whether the operation appends or schedules records.
     #[must_use]
     pub fn is_append(&self) -> bool {
-        matches!(self, Self::Topic { op: TopicOp::Append { .. } | TopicOp::Publish { .. }, .. })
+        matches!(
+            self,
+            Self::Topic {
+                op: TopicOp::Append { .. } | TopicOp::Publish { .. } | TopicOp::Add { .. },
+                ..
+            }
+        )
     }
 }
 
@@ -191,6 +200,9 @@ impl<B: AsRef<[u8]>> Op<B> {
             }
             Self::Topic { topic, op: TopicOp::Publish { records, .. } } => {
                 return topic.as_ref().len() + records.weight();
+            }
+            Self::Topic { topic, op: TopicOp::Add { jobs, .. } } => {
+                return topic.as_ref().len() + jobs.iter().map(NewJob::weight).sum::<usize>();
             }
             Self::Topic { op: TopicOp::Proc { name, .. }, .. } => Some(name),
             Self::Expect { .. }

@@ -116,8 +116,11 @@ impl Claim {
     }
 
     /// Returns the lock on all records that a proc (a durable consumer of a topic) has handed out,
-    /// if the operation needs that lock.
+    /// if the operation needs that lock. Added jobs instead keep their queue's proc unchanged.
     fn on_claims(op: &Op<&[u8]>) -> Option<Self> {
+        if let Op::Topic { topic, op: TopicOp::Add { name, .. } } = op {
+            return Some(Self::Read(topic::proc_lock(topic, name)));
+        }
         let Op::Topic { topic, op: TopicOp::Proc { name, op } } = op else { return None };
         if matches!(op, ProcOp::End { id, .. } if id.is_shared()) {
             return Some(Self::Read(topic::claims_lock(topic, name)));

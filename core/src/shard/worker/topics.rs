@@ -43,6 +43,10 @@ impl<S: Store> Worker<S> {
             let block = |seq| key::block(&state.prefix, &topic, seq);
             self.garbage.push_back((block(seqs.start), block(seqs.end)));
         }
+        for (from, to) in state.topics.jobs.garbage.drain(..) {
+            self.garbage
+                .push_back((key::join(&state.prefix, &from), key::join(&state.prefix, &to)));
+        }
         for (topic, current) in state.topics.deleted.drain(..) {
             for kind in [key::SCHEDULE, key::DEDUPE] {
                 let begin = |at| key::join(&state.prefix, &key::generation(kind, &topic, at));
@@ -55,7 +59,9 @@ impl<S: Store> Worker<S> {
     /// sender of a snapshot, has left. The search visits only the topics that have keys.
     pub(super) fn begin_search(&mut self, group: GroupId) {
         let state = state_of(&mut self.groups, group);
-        for (first, last) in [(key::BLOCK, key::BLOCK), (key::SCHEDULE, key::DEDUPE)] {
+        let kinds =
+            [(key::BLOCK, key::BLOCK), (key::SCHEDULE, key::DEDUPE), (key::ATTRIBUTES, key::JOB)];
+        for (first, last) in kinds {
             let start = |kind| key::join(&state.prefix, &[kind]);
             self.searches.push_back((group, start(first), key::after(&start(last))));
         }

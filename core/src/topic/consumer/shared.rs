@@ -25,6 +25,7 @@ use crate::shard::topic::command::{
     CLAIMS_MAX, Ending, Grant, ProcOp, ProcStep, TopicError, TopicOutcome,
 };
 use crate::shard::topic::id::{ClaimId, ClaimToken};
+use crate::shard::topic::job::query::JobAnswer;
 use crate::shard::topic::query::{Idle, LastFailure, OpenClaim, TopicAnswer, TopicQuery};
 use crate::time::Instant;
 use crate::transaction::coordinator::STEP_TIME;
@@ -43,8 +44,8 @@ pub(super) struct Demand {
     /// Whether the latest call asked to read ahead. If it did not, spare claims are released at
     /// once.
     keeps_stock: bool,
-    /// Whether the latest claims were too large to read ahead.
-    is_large: bool,
+    /// Whether the latest claims were too large to read ahead, or were limited by a rate.
+    is_costly: bool,
     /// Why the proc last had nothing to grant; `None` if it may have records.
     idle: Option<Idle>,
     /// Whether the latest response showed that the proc is destroyed or is not shared.
@@ -228,7 +229,7 @@ impl Consumer {
         };
         let Some(idle) = demand.idle else {
             let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
-            let ahead = if demand.is_large { 0 } else { demand.ahead };
+            let ahead = if demand.is_costly { 0 } else { demand.ahead };
             let claims = count(demand.waiting.len())
                 .saturating_add(ahead)
                 .saturating_sub(count(demand.stock.len()).saturating_add(demand.reading))
@@ -377,26 +378,26 @@ impl Consumer {
         result: Result<Reply, Failure>,
     ) {
         let Unread { first, claims: count, holder, until, timeout } = unread;
-        let answer =
-            if let Ok(Reply::TopicAnswer(answer)) = result { Some(answer.since_7()) } else { None };
-        let (Some(TopicAnswer::Granted { claims, next }), true) = (answer, now < until) else {
+        let answer = result.ok().and_then(granted_in).filter(|_| now < until);
+        let Some(JobAnswer::Granted { claims, next, has_rate }) = answer else {
             let (from, ends_take) = (first.number, false);
             let purpose = Purpose::Release { holder, from, ends_take };
             return self.write(now, key, ProcStep::Release { holder, from }, purpose);
         };
         let expires = now + STOCK_TIME.min(until.since(now) / 4).max(Duration::from_nanos(1));
-        for (claim, timeouts) in claims.into_iter().filter(|it| !it.0.page.logs.is_empty()) {
+        for (claim, timeouts, job) in claims.into_iter().filter(|it| !it.0.page.logs.is_empty()) {
             let id = ClaimId { number: claim.number, ..first };
             if claim.dead_letter.is_some() {
                 let deadline = now + STEP_TIME;
                 let cause = (timeouts.count > 0).then_some(LastFailure::TimedOut);
+                let cause = cause.or(job.and_then(|job| job.last_error));
                 self.move_dead_letter((key.0.clone(), id), (claim, cause), deadline, None);
                 continue;
             }
             let OpenClaim { attempts: reclaims, page, .. } = claim;
             let demand = self.demands.entry(key.clone()).or_default();
-            demand.is_large =
-                page.logs.iter().map(|log| log.body.len()).sum::<usize>() > LARGE_BYTES;
+            demand.is_costly =
+                has_rate || page.logs.iter().map(|log| log.body.len()).sum::<usize>() > LARGE_BYTES;
             let token = ClaimToken { topic: key.0.0.clone(), name: key.0.1.clone(), id };
             let claimed = Claimed { token, logs: page.logs, reclaims, until: Some(until) };
             let delivery = Delivery {
@@ -404,6 +405,7 @@ impl Consumer {
                 headers: page.headers,
                 has_backoff: true,
                 runs_alone: timeouts.runs_alone,
+                job,
                 timeout: Some(Duration::from_nanos(timeout)),
             };
             demand.stock.push_back((expires, Box::new(delivery)));
@@ -439,6 +441,17 @@ impl Consumer {
         let (topic, what) = (key.0.0.clone(), CallPurpose::Shared(key, purpose));
         self.steps.push(Step::Ask { topic, query, deadline: now + STEP_TIME, what });
     }
+}
+
+/// Converts the response of any shared proc into that of a queue.
+fn granted_in(reply: Reply) -> Option<JobAnswer> {
+    let Reply::TopicAnswer(answer) = reply else { return None };
+    let answer = answer.since_7();
+    let TopicAnswer::Granted { claims, next } = answer else {
+        return if let TopicAnswer::Job(answer) = answer { Some(*answer) } else { None };
+    };
+    let claims = claims.into_iter().map(|(claim, timeouts)| (claim, timeouts, None)).collect();
+    Some(JobAnswer::Granted { claims, next, has_rate: false })
 }
 
 /// The maximum time for which an unused read-ahead claim is kept.

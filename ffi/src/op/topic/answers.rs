@@ -44,7 +44,9 @@ pub(crate) fn done(event: Event, outcome: TopicOutcome) -> Event {
             let ids = (0..receipt.count).map(|place| receipt.first.plus(place.into()));
             appended(event, &ids.collect::<Vec<LogId>>())
         }
-        TopicOutcome::Cancelled(is_removed) => Event { a: is_removed.into(), ..event },
+        TopicOutcome::Cancelled(is_done) | TopicOutcome::Changed(is_done) => {
+            Event { a: is_done.into(), ..event }
+        }
         TopicOutcome::Granted(_) => wrong_kind(&event),
         TopicOutcome::Refused(error) => failed(event.tag, event.id, &Error::from(error).into()),
     }

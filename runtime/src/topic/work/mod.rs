@@ -21,7 +21,9 @@ use ring_core::call::{Action, Delivery, Failure, Reply, TopicAction, Transaction
 use ring_core::ids::RequestId;
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::command::{ProcOp, TopicOp};
+use ring_core::shard::topic::headers::ERROR_BYTES_MAX;
 use ring_core::shard::topic::id::ClaimToken;
+use ring_core::shard::topic::job::command::{JobCommand, JobFailure};
 use ring_core::shard::transaction::command::Op;
 use ring_core::time::Instant;
 use tokio::sync::Notify;
@@ -31,6 +33,7 @@ use super::proc::{Claimer, LONG_WAIT, claim_action, delivery_in};
 use super::{Claim, Proc, accepted};
 use crate::error::Error;
 use crate::node::Node;
+use crate::shared::meters::Histogram;
 use crate::sys::locks::Mutex;
 use crate::sys::time::timeout;
 
@@ -65,6 +68,19 @@ pub enum Outcome {
     },
     /// Returns the records without counting an attempt.
     Released,
+    /// Makes a queue's job dead. For a processor, it is a failed attempt.
+    FailedPermanently {
+        /// The job's last error.
+        error: String,
+    },
+    /// Runs a queue's job again after this delay, without counting an attempt. For a processor, it
+    /// is a failed attempt.
+    Postponed(Duration),
+}
+
+impl Outcome {
+    /// The outcome of a job whose handler has failed because a disk is full.
+    pub const DISK_FULL: Self = Self::Postponed(Duration::from_secs(5));
 }
 
 /// What has become of an [`Outcome`].
@@ -104,6 +120,8 @@ struct Driver {
     lanes: Vec<Vec<Proc>>,
     count: u32,
     outputs: Vec<Bytes>,
+    is_queue: bool,
+    run_times: Option<Arc<Mutex<Histogram>>>,
     on_run: Box<dyn Fn(Run) + Send + Sync>,
     inner: Mutex<Inner>,
     /// Wakes the timer task.
@@ -134,7 +152,8 @@ impl Prepared {
         on_run: impl Fn(Run) + Send + Sync + 'static,
         on_end: impl FnOnce(Option<Error>) + Send + 'static,
     ) -> WorkLoop {
-        let Self { node, name, lanes, count, outputs, plan, .. } = self;
+        let Self { node, name, lanes, count, outputs, plan, is_queue } = self;
+        let run_times = is_queue.then(|| node.inner.shared.meters.job_runs_of(&name)).flatten();
         let inner = Mutex::new(Inner {
             state: State::new(plan, lanes.len()),
             is_performing: false,
@@ -143,7 +162,18 @@ impl Prepared {
             on_end: Some(Box::new(on_end)),
         });
         let (on_run, timer) = (Box::new(on_run), Notify::new());
-        let driver = Arc::new(Driver { node, name, lanes, count, outputs, on_run, inner, timer });
+        let driver = Arc::new(Driver {
+            node,
+            name,
+            lanes,
+            count,
+            outputs,
+            is_queue,
+            run_times,
+            on_run,
+            inner,
+            timer,
+        });
         driver.step(State::on_timer);
         driver.node.spawn(Timer(Arc::clone(&driver)).run());
         WorkLoop(driver)
@@ -201,7 +231,14 @@ impl Run {
         if let (Outcome::Succeeded(bodies), []) = (&mut outcome, &driver.outputs[..]) {
             bodies.clear();
         }
-        driver.step(|state, now| state.finish(now, self.id, outcome, Box::new(report)));
+        driver.step(|state, now| {
+            if let Some((times, time)) =
+                driver.run_times.as_ref().zip(state.running_for(now, self.id))
+            {
+                times.lock().record(time);
+            }
+            state.finish(now, self.id, outcome, Box::new(report));
+        });
     }
 }
 
@@ -262,9 +299,8 @@ impl Driver {
             Effect::Ack { id, token, output, timeout } => {
                 self.end(id, b"", self.ack(token, &output), timeout);
             }
-            Effect::Fail { id, token, error, delay, timeout } => {
-                let (name, error) = (token.name, Some(error));
-                let action = TopicAction::Fail { name, id: token.id, delay, error };
+            Effect::Fail { id, token, error, failure, timeout } => {
+                let action = self.failure(&token, error, failure);
                 self.end(id, &token.topic, Action::Topic(action), timeout);
             }
             Effect::Release { id, token, timeout } => {
@@ -275,8 +311,9 @@ impl Driver {
             Effect::ReleaseUnawaited(token) => self.node.give_back(&token),
             Effect::Report(receiver, report) => receiver(report),
             Effect::WarnOfStall(time) => self.node.warn_of_proc(&format!(
-                "the processor {:?} has started no handler for {time:?}, and claims nothing until \
-                 it does: is its event loop blocked? Run blocking work on a thread or in a process",
+                "the {} {:?} has started no handler for {time:?}, and claims nothing until it \
+                 does: is its event loop blocked? Run blocking work on a thread or in a process",
+                if self.is_queue { "worker of the queue" } else { "processor" },
                 self.name
             )),
             Effect::WarnOfAbandoned(token) => self.node.warn_of_proc(&format!(
@@ -321,6 +358,23 @@ impl Driver {
             Op::Topic { topic: topic.clone(), op }
         }));
         Action::Transaction(TransactionAction::Commit { ops })
+    }
+
+    fn failure(&self, token: &ClaimToken, mut error: String, failure: JobFailure) -> TopicAction {
+        let (name, id) = (token.name.clone(), token.id);
+        error.truncate(error.floor_char_boundary(ERROR_BYTES_MAX));
+        if self.is_queue {
+            return TopicAction::Job {
+                name,
+                command: JobCommand::Finish { id, failure, error: error.into() },
+            };
+        }
+        let delay = if let JobFailure::Retry(Some(delay)) | JobFailure::Postponed(delay) = failure {
+            Some(Duration::from_nanos(delay))
+        } else {
+            None
+        };
+        TopicAction::Fail { name, id, delay, error: Some(error) }
     }
 
     /// Makes a call that ends a claim.
@@ -400,7 +454,7 @@ impl fmt::Display for Cancellation {
             }
             Self::TimedOut => f.write_str("the handler took longer than reclaim_timeout"),
             Self::Lost(error) => write!(f, "the claim could not be extended: {error}"),
-            Self::Aborted => f.write_str("the processor or its node is stopping"),
+            Self::Aborted => f.write_str("the worker or its node is stopping"),
         }
     }
 }

@@ -23,6 +23,7 @@ pub struct Prepared {
     pub(super) count: u32,
     pub(super) outputs: Vec<Bytes>,
     pub(super) plan: Plan,
+    pub(super) is_queue: bool,
 }
 
 /// Why a worker loop cannot start.
@@ -74,16 +75,20 @@ impl Node {
             true => (vec![procs], slots),
             false => (procs.into_iter().map(|proc| vec![proc]).collect(), 1),
         };
-        let plan = Plan {
+        let plan = self.plan(&settings, slots);
+        let outputs = settings.to.into_iter().map(Bytes::from).collect();
+        let (node, name, count) = (self.clone(), name.to_owned(), settings.count);
+        Ok(Prepared { node, name, lanes, count, outputs, plan, is_queue: false })
+    }
+
+    fn plan(&self, settings: &ProcessorSettings, slots: usize) -> Plan {
+        Plan {
             slots,
-            is_shared,
+            is_shared: settings.is_shared(),
             max_run_time: settings.run_time(),
             outlasts_cancellation: false,
             timeout: self.inner.shared.options.deadline,
-        };
-        let outputs = settings.to.into_iter().map(Bytes::from).collect();
-        let (node, name, count) = (self.clone(), name.to_owned(), settings.count);
-        Ok(Prepared { node, name, lanes, count, outputs, plan })
+        }
     }
 
     /// A topic keeps its proc when other sources are added to the processor or removed from it.
@@ -118,6 +123,20 @@ impl Node {
 }
 
 impl Prepared {
+    pub(in crate::topic) fn of_queue(proc: Proc, settings: &ProcessorSettings) -> Self {
+        let (node, name) = (proc.topic.node.clone(), proc.topic.name().to_owned());
+        let plan = node.plan(settings, settings.slots());
+        Self {
+            node,
+            name,
+            lanes: vec![vec![proc]],
+            count: 1,
+            outputs: Vec::new(),
+            plan,
+            is_queue: true,
+        }
+    }
+
     /// The procs, in the order of the input topics.
     #[must_use]
     pub fn procs(&self) -> Vec<Proc> {

@@ -19,6 +19,7 @@ use std::time::Duration;
 use ring_core::call::{AHEAD_RUN_TIME, Failure};
 use ring_core::error::Refused;
 use ring_core::shard::topic::id::ClaimToken;
+use ring_core::shard::topic::job::command::JobFailure;
 use ring_core::time::Instant;
 
 use self::run::{Context, Gate, Run};
@@ -94,7 +95,7 @@ pub(super) enum Effect<C> {
     Cancel(OnCancel, Cancellation),
     Extend { id: RunId, token: ClaimToken, time: Duration },
     Ack { id: RunId, token: ClaimToken, output: Vec<bytes::Bytes>, timeout: Duration },
-    Fail { id: RunId, token: ClaimToken, error: String, delay: Option<Duration>, timeout: Duration },
+    Fail { id: RunId, token: ClaimToken, error: String, failure: JobFailure, timeout: Duration },
     Release { id: RunId, token: ClaimToken, timeout: Duration },
     ReleaseUnawaited(ClaimToken),
     Report(OnReport, Report),
@@ -214,6 +215,11 @@ impl<C> State<C> {
         run.begin(now, on_cancel);
         Self::set_timer(&mut self.timers, run, run.next_due(&self.plan));
         true
+    }
+
+    /// For how long a handler has been running, unless it was cancelled.
+    pub(super) fn running_for(&self, now: Instant, id: RunId) -> Option<Duration> {
+        self.runs.get(&id)?.running_for(now)
     }
 
     pub(super) fn finish(&mut self, now: Instant, id: RunId, outcome: Outcome, report: OnReport) {

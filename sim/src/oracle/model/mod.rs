@@ -576,6 +576,7 @@ impl Turn<'_> {
             Command::Key { partition, command } => {
                 return self.write_keys(content, &data.slice_ref(partition), command);
             }
+            Command::Job { .. } => unreachable!("only the suite `jobs` uses queues"),
             Command::Transaction(_) | Command::Topic { .. } => {
                 unreachable!("the caller applies it")
             }
@@ -616,6 +617,7 @@ impl Turn<'_> {
             | Command::Backup { .. }
             | Command::Key { .. }
             | Command::Proc { .. }
+            | Command::Job { .. }
             | Command::Topic { .. } => unreachable!("these commands write no keys"),
             Command::Put { key, value, .. } => self.put(keys, key, value)?,
             Command::PutLiving { key, value, life, .. } => {

@@ -133,6 +133,7 @@ impl Summary {
             is_expiring,
             transactions,
             topic_ahead: _,
+            jobs: _,
             procs,
             topics: _,
         } = news;

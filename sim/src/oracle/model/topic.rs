@@ -284,6 +284,7 @@ impl Topics {
                 self.state().names.retain(|one, its| one != name || its != topic)
             }
             TopicOp::ReadEnd => {}
+            TopicOp::Add { .. } => unreachable!("only the suite `jobs` uses queues"),
         }
     }
 

@@ -159,6 +159,7 @@ impl Parts {
                 }
             },
             Command::Topic { topic, .. } => (ENDS, vec![*topic]),
+            Command::Job { .. } => unreachable!("only the suite `jobs` uses queues"),
             Command::Skip
             | Command::Semaphore(_)
             | Command::Transaction(_)
@@ -573,7 +574,9 @@ fn as_keys(ops: &[Op<Bytes>]) -> Vec<Op<Bytes>> {
         let Op::Topic { topic, op } = op.clone() else { return vec![op.clone()] };
         match op {
             TopicOp::ReadEnd => vec![read(ENDS.into(), topic)],
-            TopicOp::Append { .. } | TopicOp::Publish { .. } => vec![write(ENDS.into(), topic)],
+            TopicOp::Append { .. } | TopicOp::Publish { .. } | TopicOp::Add { .. } => {
+                vec![write(ENDS.into(), topic)]
+            }
             TopicOp::Proc { name, op: ProcOp::End { id, .. } } if id.is_shared() => {
                 vec![write(procs_of(&topic), claim_key(&name, id)), read(claims_of(&topic), name)]
             }

@@ -268,6 +268,7 @@ fn of_topic(topic: Bytes, action: TopicAction) -> Addressed {
         TopicAction::Extend { name, id, time } => {
             write(Command::Proc { topic, name, step: ProcStep::Extend { id, time: nanos(time) } })
         }
+        TopicAction::Job { name, command } => write(Command::Job { topic, name, command }),
         TopicAction::Proc { name, op } => (None, Expected::ProcChange { topic, name, op }),
         TopicAction::Fail { name, id, delay, error: _ } => {
             let op = ProcOp::End { id, ending: Ending::Fail { delay: delay.map(nanos) } };

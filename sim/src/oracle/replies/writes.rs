@@ -116,6 +116,7 @@ pub(super) fn is_only_from_callers(command: &Command<Bytes>) -> bool {
         | Command::PutLiving { .. }
         | Command::Key { .. }
         | Command::Topic { .. }
+        | Command::Job { .. }
         | Command::Backup { .. } => true,
         Command::Semaphore(command) => matches!(
             command,

@@ -90,7 +90,7 @@ pub(crate) fn code_of(error: TopicError) -> &'static str {
         TopicError::Full => "again",
         TopicError::Collected => "collected",
         TopicError::Deleted => "deleted",
-        TopicError::InUse => "in_use",
+        TopicError::InUse | TopicError::Running | TopicError::HasWorkers => "in_use",
         TopicError::WrongKind => "wrong_kind",
     }
 }

@@ -8,8 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use ring_core::call::Failure;
 use ring_core::shard::topic::command::{PERIOD_MIN, TopicError};
+use ring_core::shard::topic::job::command::JobFailure;
 use ring_core::shard::ttl::LIFE_MAX;
-use ring_core::time::Instant;
+use ring_core::time::{Instant, nanos};
 
 use super::{
     ABANDON_TIME, Effect, Host, LAST_TRY, OnCancel, OnReport, Phase, Plan, RETRY_PAUSE, RunId,
@@ -103,7 +104,7 @@ enum Ending {
     },
     Fail {
         error: String,
-        delay: Option<Duration>,
+        failure: JobFailure,
     },
     Release,
 }
@@ -209,7 +210,19 @@ impl<C> Run<C> {
                 let releases_at = left(&self.terms, now).map(|left| now + left / 4 * 3);
                 self.end(context, Ending::Ack { output, is_repeated: false, releases_at });
             }
-            Outcome::Failed { error, delay } => self.end(context, Ending::Fail { error, delay }),
+            Outcome::Failed { error, delay } => {
+                self.end(
+                    context,
+                    Ending::Fail { error, failure: JobFailure::Retry(delay.map(delay_of)) },
+                );
+            }
+            Outcome::FailedPermanently { error } => {
+                self.end(context, Ending::Fail { error, failure: JobFailure::Permanent });
+            }
+            Outcome::Postponed(delay) => {
+                let failure = JobFailure::Postponed(delay_of(delay));
+                self.end(context, Ending::Fail { error: String::new(), failure });
+            }
             Outcome::Released => self.end(context, Ending::Release),
         }
     }
@@ -301,7 +314,7 @@ impl<C> Run<C> {
             context.effects.push_back(Effect::ReleaseUnawaited(self.terms.token.clone()));
             Report::NotAcked(error)
         } else {
-            self.start_ending(context, Ending::Fail { error: error.to_string(), delay: None });
+            self.start_ending(context, Ending::Fail { error: error.to_string(), failure: BACKOFF });
             Report::OutputRejected(error)
         };
         self.report.iter_mut().for_each(|(_, content)| *content = report.clone());
@@ -364,7 +377,7 @@ impl<C> Run<C> {
                 Some(_) | None => {}
             },
             &mut Handler::Overdue { abandons_at, ref cause } if abandons_at <= now => {
-                let ending = Ending::Fail { error: cause.to_string(), delay: None };
+                let ending = Ending::Fail { error: cause.to_string(), failure: BACKOFF };
                 self.handler = Handler::Cancelled { abandons_at };
                 self.end(context, ending);
                 self.advance_handler(context);
@@ -404,9 +417,13 @@ impl<C> Run<C> {
                         Ending::Ack { output, .. } => {
                             Effect::Ack { id, token, output: output.clone(), timeout }
                         }
-                        Ending::Fail { error, delay } => {
-                            Effect::Fail { id, token, error: error.clone(), delay: *delay, timeout }
-                        }
+                        Ending::Fail { error, failure } => Effect::Fail {
+                            id,
+                            token,
+                            error: error.clone(),
+                            failure: *failure,
+                            timeout,
+                        },
                         Ending::Release => Effect::Release { id, token, timeout },
                     });
                 }
@@ -445,7 +462,7 @@ impl<C> Run<C> {
             return;
         };
         if !waits {
-            self.end(context, Ending::Fail { error: cause.to_string(), delay: None });
+            self.end(context, Ending::Fail { error: cause.to_string(), failure: BACKOFF });
         }
         context.effects.push_back(Effect::Cancel(on_cancel, cause));
     }
@@ -462,7 +479,7 @@ impl<C> Run<C> {
     fn start_ending(&mut self, context: &Context<C>, ending: Ending) {
         // Without a backoff, keep the failed claim for a moment. Other nodes would otherwise use up
         // the record's attempts at once.
-        let pauses = matches!(ending, Ending::Fail { delay: None, .. })
+        let pauses = matches!(ending, Ending::Fail { failure: BACKOFF, .. })
             && !self.terms.has_backoff
             && context.phase == Phase::Working;
         let since = context.now;
@@ -510,10 +527,15 @@ fn next_extension(terms: &Terms, now: Instant) -> Instant {
     now + spare.unwrap_or(CHECK_INTERVAL).clamp(RETRY_PAUSE, CHECK_INTERVAL)
 }
 
+fn delay_of(delay: Duration) -> u64 {
+    nanos(delay).min(LIFE_MAX)
+}
+
 fn earliest(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
     one.into_iter().chain(other).min()
 }
 
+const BACKOFF: JobFailure = JobFailure::Retry(None);
 /// The end of a claim that its handler has acked.
 const NEVER: Instant = Instant(u64::MAX);
 /// The time for which a host without lag may leave an offer untaken.

@@ -63,6 +63,7 @@ impl Topics {
             state.proc(topic, name).map_or(no_proc.clone(), answer)
         };
         match *query {
+            TopicQuery::Job { .. } => unreachable!("only the suite `jobs` uses queues"),
             TopicQuery::Range { .. } | TopicQuery::Page { .. } | TopicQuery::Info
                 if !state.exists(topic) =>
             {

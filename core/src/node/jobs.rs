@@ -1,0 +1,105 @@
+//! Validates the calls on queues, and does a leader's work for them: entries at the exact time that
+//! a queue needs one, and the steps of schedules.
+
+use alloc::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::calls::within;
+use super::topic::check_due;
+use super::{Node, Purpose};
+use crate::config::Limits;
+use crate::error::Refused;
+use crate::event::Event;
+use crate::ids::GroupId;
+use crate::shard::topic::headers::Headers;
+use crate::shard::topic::job::command::{
+    JobCommand, NewJob, problem_of_jobs, problem_of_key, problem_of_names,
+};
+use crate::shard::topic::job::cron::Calendar;
+use crate::shard::topic::job::query::JobQuery;
+use crate::time::Instant;
+use crate::topic::scheduler::Step;
+use crate::transaction::coordinator::STEP_TIME;
+
+/// When each shard that this member leads next needs an entry for its queues.
+pub(super) type JobTimers = BTreeMap<GroupId, Instant>;
+
+impl Node {
+    /// Gives the node the means to evaluate cron expressions. Without one, such a schedule stalls
+    /// while this member leads its shard.
+    pub fn set_calendar(&mut self, calendar: Calendar) {
+        self.scheduler.set_calendar(calendar);
+    }
+
+    /// Runs when a group has applied entries.
+    pub(super) fn set_job_timer(&mut self, id: GroupId) {
+        match self.groups.get(&id).and_then(|group| group.jobs_due()) {
+            Some(at) => self.job_timers.insert(id, at),
+            None => self.job_timers.remove(&id),
+        };
+    }
+
+    pub(super) fn on_job_timers(&mut self, now: Instant) {
+        let due = self.job_timers.extract_if(.., |_, at| *at <= now).map(|(id, _)| id);
+        due.filter(|id| self.groups.contains_key(id)).for_each(|id| self.dirty.insert(id));
+    }
+
+    /// Executes the pending steps of schedules. Returns true if there were any.
+    pub(super) fn drive_schedules(&mut self, now: Instant) -> bool {
+        let (steps, deadline) = (self.scheduler.take_steps(), now + STEP_TIME);
+        let is_busy = !steps.is_empty();
+        for step in steps {
+            match step {
+                Step::Read(what, query) => {
+                    let request = self.own_call(Purpose::Schedule(what));
+                    self.router.query(now, request, deadline, what.0, query, true);
+                }
+                Step::Write(what, command) => {
+                    let request = self.own_call(Purpose::Schedule(what));
+                    self.router.write(now, request, deadline, what.0, &command);
+                }
+                Step::Stalled { queue, name, problem } => {
+                    self.event(Event::ScheduleStalled { queue, name, problem });
+                }
+            }
+        }
+        is_busy
+    }
+}
+
+pub(super) fn check(
+    names: (&[u8], &[u8]),
+    command: &JobCommand<Bytes>,
+    limits: &Limits,
+) -> Result<(), Refused> {
+    if let JobCommand::Add { jobs, .. } = command {
+        check_added(names, jobs, limits)?;
+    }
+    let is_own = matches!(command, JobCommand::PlanCron { .. } | JobCommand::Fire { .. });
+    let own = is_own.then_some("a command of a schedule that is reserved for internal use");
+    refuse(problem_of_names(names.0, names.1).or(own).or(command.problem()))
+}
+
+pub(super) fn check_added(
+    (topic, proc): (&[u8], &[u8]),
+    jobs: &[NewJob<Bytes>],
+    limits: &Limits,
+) -> Result<(), Refused> {
+    for job in jobs {
+        within("job's payload", job.body.len(), limits.value_bytes)?;
+        Headers::from_encoded(job.headers.clone()).check()?;
+        check_due(job.due)?;
+    }
+    within("addition of jobs", jobs.iter().map(NewJob::weight).sum(), limits.batch_bytes)?;
+    refuse(problem_of_names(topic, proc).or(problem_of_jobs(jobs)))
+}
+
+pub(super) fn check_query((topic, proc): (&[u8], &[u8]), query: &JobQuery) -> Result<(), Refused> {
+    let key = if let JobQuery::Jobs { key, .. } = query { key.as_deref() } else { None };
+    refuse(problem_of_names(topic, proc).or(key.and_then(problem_of_key)))
+}
+
+fn refuse(problem: Option<&'static str>) -> Result<(), Refused> {
+    problem.map_or(Ok(()), |what| Err(Refused::Invalid { what }))
+}

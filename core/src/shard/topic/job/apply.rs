@@ -1,0 +1,380 @@
+//! Applies the commands of queues, apart from claims and schedules.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::mem;
+
+use bytes::Bytes;
+
+use super::command::{JobCommand, JobFailure, NewJob, default_proc};
+use super::editor::Editor;
+use super::options::{KeySettings, QueueSettings};
+use super::query::{JobDetails, JobState};
+use super::read::Place;
+use super::rows::{Override, Table};
+use super::summary::{Queue, Round};
+use crate::shard::apply::{Applier, Stop};
+use crate::shard::command::Outcome;
+use crate::shard::key;
+use crate::shard::topic::command::{
+    Dedupe, Excess, OnMaxReclaims, ProcOp, Receipt, Retention, TopicError, TopicOutcome,
+};
+use crate::shard::topic::id::{ClaimId, LogId};
+use crate::shard::topic::ops::proc_lock;
+use crate::shard::topic::options::{Backoff, GivenOptions};
+use crate::shard::topic::proc::Proc;
+use crate::shard::topic::query::LastFailure;
+use crate::shard::topic::shared::names;
+use crate::shard::topic::{RECORDS_MAX, Topics};
+use crate::store::{StoreError, View};
+use crate::time::nanos;
+
+impl Topics {
+    /// Checks that a proc is a queue, or can become one.
+    pub(in crate::shard::topic) fn check_queue(
+        &self,
+        topic: &[u8],
+        name: &[u8],
+        creates: bool,
+    ) -> Result<(), TopicError> {
+        match self.procs.get(&key::name(topic, name)[..]) {
+            Some(proc) if proc.is_shared() => Ok(()),
+            Some(_) => Err(TopicError::WrongKind),
+            None if !creates => Err(TopicError::NoProc),
+            None if self.procs.len() >= RECORDS_MAX || !self.has_room_for(topic) => {
+                Err(TopicError::Full)
+            }
+            None if name == default_proc(topic)
+                && self.procs_of(topic).any(|it| it.1.is_shared()) =>
+            {
+                Err(TopicError::HasWorkers)
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+impl<V: View> Applier<'_, V> {
+    pub(in crate::shard) fn apply_job(
+        &mut self,
+        (topic, name): (&[u8], &[u8]),
+        command: &JobCommand<&[u8]>,
+    ) -> Result<Outcome, Stop> {
+        // A prepared seek or destruction may have committed already.
+        if self.has_writer(|| proc_lock(topic, name)) {
+            return Ok(Outcome::Skipped);
+        }
+        self.load_head(topic)?;
+        if let Err(error) = self.state.topics.check_queue(topic, name, command.creates()) {
+            return Ok(Outcome::Topic(TopicOutcome::Refused(error)));
+        }
+        let both = self.open_queue(topic, name)?;
+        let copy = Bytes::copy_from_slice;
+        let outcome = match command {
+            JobCommand::Add { jobs, dedupe } => {
+                Some(TopicOutcome::Published(self.add_once(&both, jobs, dedupe.as_ref())?))
+            }
+            JobCommand::Configure { settings, paused, .. } => self.edit_queue(&both, |editor| {
+                editor.configure(settings, *paused);
+                Ok(TopicOutcome::Done)
+            })?,
+            JobCommand::Finish { id, failure, error } => {
+                let error = LastFailure::Error(copy(error));
+                self.edit_queue(&both, |editor| editor.finish(*id, *failure, error))?.flatten()
+            }
+            JobCommand::Retry(id) => self.edit_queue(&both, |editor| editor.retry(*id))?.flatten(),
+            JobCommand::Remove(id) => {
+                self.edit_queue(&both, |editor| editor.remove(*id))?.flatten()
+            }
+            JobCommand::SetKey { key, settings, paused } => self.edit_queue(&both, |editor| {
+                editor.change_override(&copy(key), |old| old.with(*settings, *paused))?;
+                Ok(TopicOutcome::Done)
+            })?,
+            JobCommand::ResetKey(key) => self.edit_queue(&both, |editor| {
+                Ok(TopicOutcome::Changed(
+                    editor.change_override(&copy(key), |_| Override::default())?,
+                ))
+            })?,
+            JobCommand::SetCron { name, spec, body } => {
+                Some(self.set_cron((both, copy(name)), spec, body)?)
+            }
+            JobCommand::RemoveCron(name) => Some(self.remove_cron(&(both, copy(name)))?),
+            JobCommand::PlanCron { name, step } => Some(self.plan_cron((both, copy(name)), *step)),
+            JobCommand::Fire { name, step } => Some(self.fire((both, copy(name)), *step)?),
+        };
+        Ok(outcome.map_or(Outcome::Skipped, Outcome::Topic))
+    }
+
+    /// Adds the jobs of a committed transaction.
+    pub(in crate::shard::topic) fn add_jobs(
+        &mut self,
+        (topic, name): (&[u8], &[u8]),
+        ms: u64,
+        jobs: &[NewJob<&[u8]>],
+    ) -> Result<(), Stop> {
+        let both = self.open_queue(topic, name)?;
+        self.add(&both, ms, jobs, None).map(drop)
+    }
+
+    /// Starts a new round after a seek has moved the proc, if the proc is a queue.
+    pub(in crate::shard::topic) fn reset_queue(
+        &mut self,
+        both: &Bytes,
+        proc: &mut Proc,
+    ) -> Result<(), Stop> {
+        let reset = self.edit(both, proc, |Editor { applier, topic, queue, .. }| {
+            applier.state.topics.jobs.drop_rows(topic, queue.space);
+            queue.space.round += 1;
+            queue.round = Round::default();
+            Ok(())
+        });
+        reset.map(drop)
+    }
+
+    /// Appends jobs, and indexes as many attribute rows as it writes, so that the queue never falls
+    /// further behind. Other queues of the topic catch up in the background.
+    pub(super) fn add(
+        &mut self,
+        both: &Bytes,
+        ms: u64,
+        jobs: &[NewJob<&[u8]>],
+        schedule: Option<(Bytes, u64)>,
+    ) -> Result<LogId, Stop> {
+        let (topic, _) = names(both);
+        let (bodies, headers): (Vec<&[u8]>, Vec<&[u8]>) =
+            jobs.iter().map(|job| (job.body, job.headers)).unzip();
+        let first = self.append(topic, ms, &bodies, &headers);
+        let details = jobs.iter().map(|job| JobDetails {
+            key: job.key.map(Bytes::copy_from_slice),
+            priority: job.priority,
+            due_ms: job.due.map(|due| due.at(ms)),
+            schedule: schedule.clone(),
+            last_error: None,
+        });
+        let attributed: Vec<(u64, JobDetails)> =
+            (first.seq..).zip(details).filter(|(_, it)| *it != JobDetails::default()).collect();
+        let Some(&(last, _)) = attributed.last() else { return Ok(first) };
+        let mut head = self.state.topics.head(topic);
+        head.extras.jobs.attributed_end = last + 1;
+        self.state.topics.set_head(topic, head);
+        self.edit_queue(both, |editor| {
+            attributed
+                .iter()
+                .for_each(|(seq, details)| editor.rows().put_attributes(*seq, details));
+            if editor.queue.round.is_behind {
+                return Ok(editor.index(attributed.len())?);
+            }
+            let next = editor.proc.next;
+            let mut own = attributed.into_iter().filter(|(seq, _)| *seq >= next);
+            Ok(own.try_for_each(|(seq, details)| editor.index_job(seq, details))?)
+        })?;
+        let others = self.state.topics.jobs.queues_of(topic);
+        let others = others.filter(|(other, queue)| *other != both && !queue.round.is_behind);
+        for other in others.map(|(other, _)| other.clone()).collect::<Vec<Bytes>>() {
+            self.edit_queue(&other, |_| Ok(()))?;
+        }
+        Ok(first)
+    }
+
+    /// Returns a number that the topic has never used, for a space or a revision.
+    pub(super) fn next_serial(&mut self, topic: &[u8]) -> u64 {
+        let mut head = self.state.topics.head(topic);
+        head.extras.jobs.serial += 1;
+        self.state.topics.set_head(topic, head);
+        head.extras.jobs.serial
+    }
+
+    /// Creates the proc unless it exists, and makes it a queue unless it is one. Returns its key.
+    fn open_queue(&mut self, topic: &[u8], name: &[u8]) -> Result<Bytes, Stop> {
+        let both = Bytes::from(key::name(topic, name));
+        if self.state.topics.jobs.queue(&both).is_some() {
+            return Ok(both);
+        }
+        let is_new = !self.state.topics.procs.contains_key(&both);
+        if is_new {
+            let on_max_reclaims = Some(OnMaxReclaims::Continue);
+            let options =
+                GivenOptions { shared: Some(true), on_max_reclaims, ..Default::default() };
+            self.change_proc(
+                topic,
+                name,
+                &ProcOp::Configure { options: options.into(), creates: true },
+            )?;
+            let head = self.state.topics.head(topic);
+            if head.kept().is_empty() && head.retention.is_none() {
+                self.retain(topic, Some(RETENTION), true);
+            }
+        }
+        let queue = Queue::new(self.next_serial(topic), self.state.meta.stamp);
+        let queue = Box::new(Queue { limits_attempts: is_new, ..queue });
+        self.state.topics.jobs.put_queue(both.clone(), queue);
+        self.edit_queue(&both, |_| Ok(()))?;
+        Ok(both)
+    }
+
+    fn add_once(
+        &mut self,
+        both: &Bytes,
+        jobs: &[NewJob<&[u8]>],
+        dedupe: Option<&Dedupe<&[u8]>>,
+    ) -> Result<Receipt, Stop> {
+        let (topic, _) = names(both);
+        if let Some(dedupe) = dedupe
+            && let Some(receipt) = self.duplicate(topic, dedupe.key)?
+        {
+            return Ok(receipt);
+        }
+        let first = self.add(both, self.wall_ms, jobs, None)?;
+        let count = u32::try_from(jobs.len()).expect("at most `JOBS_MAX`");
+        let receipt = Receipt { first, count, is_scheduled: false, is_duplicate: false };
+        dedupe.into_iter().for_each(|dedupe| self.remember(topic, dedupe, receipt));
+        Ok(receipt)
+    }
+}
+
+/// The commands that return `None` must be repeated later.
+impl<V: View> Editor<'_, '_, V> {
+    /// Indexes up to `most` attribute rows.
+    pub(super) fn index(&mut self, most: usize) -> Result<(), StoreError> {
+        let end = self.applier.state.topics.head(self.topic).extras.jobs.attributed_end;
+        let seqs = self.proc.next.min(end)..end;
+        let found = self.rows().attributes_in(seqs, most)?;
+        let is_complete = found.len() < most;
+        found.into_iter().try_for_each(|(seq, details)| self.index_job(seq, details))?;
+        if is_complete && self.proc.next < end {
+            self.index_job(end - 1, JobDetails::default())?; // Only a faulty snapshot lacks the row.
+        }
+        Ok(())
+    }
+
+    pub(super) fn locate(&mut self, seq: u64) -> Result<Option<Place>, StoreError> {
+        self.write_rows();
+        let held = self.applier.state.topics.queues.held(self.both, seq);
+        let (next, end) = (self.proc.next, self.applier.state.topics.head(self.topic).next);
+        let first_ranged = self.queue.first_ranged();
+        self.rows().locate(seq, next..end, held, first_ranged)
+    }
+
+    fn configure(&mut self, settings: &QueueSettings, paused: Option<bool>) {
+        let QueueSettings { attempts, backoff, keep_dead, .. } = *settings;
+        let attempts = attempts.unwrap_or(self.queue.attempts(self.proc));
+        let ends_dead_letters = attempts.is_none() || keep_dead.is_some();
+        let options = Box::new(GivenOptions {
+            max_reclaims: attempts,
+            reclaim_timeout: settings.stall_timeout.map(|timeout| Some(nanos(timeout))),
+            on_max_reclaims: ends_dead_letters.then_some(OnMaxReclaims::Continue),
+            max_pending: settings.max_running,
+            backoff: backoff.map(|(min, max)| Backoff { min: nanos(min), max: nanos(max) }),
+            ..GivenOptions::default()
+        });
+        let op = ProcOp::Configure { options, creates: false };
+        let proc = mem::take(self.proc).change(&op, self.applier.clocks());
+        *self.proc = proc.expect("the operation destroys no proc");
+        settings.jitter.into_iter().for_each(|jitter| self.proc.set_jitter(jitter));
+
+        let queue = &mut *self.queue;
+        queue.limits_attempts = attempts.is_some();
+        queue.is_paused = paused.unwrap_or(queue.is_paused);
+        queue.keep_dead = keep_dead.map_or(queue.keep_dead, nanos);
+        queue.keep_completed = settings.keep_completed.map_or(queue.keep_completed, nanos);
+        queue.rate = settings.rate.unwrap_or(queue.rate);
+        let per_key = settings.per_key.over(queue.per_key);
+        if mem::replace(&mut queue.per_key, per_key) != per_key {
+            queue.round.pass = Some(Bytes::new());
+        }
+        self.settle_rate();
+    }
+
+    fn finish(
+        &mut self,
+        id: ClaimId,
+        failure: JobFailure,
+        error: LastFailure,
+    ) -> Result<Option<TopicOutcome>, Stop> {
+        if let Err(error) = self.applier.state.topics.check_claim(self.both, self.proc, id) {
+            return Ok(Some(TopicOutcome::Refused(error)));
+        }
+        if self.applier.is_claim_locked(&(self.both.clone(), id.number), self.proc) {
+            return Ok(None);
+        }
+        self.fail(id.number, failure, Some(error))?;
+        Ok(Some(TopicOutcome::Done))
+    }
+
+    fn retry(&mut self, id: LogId) -> Result<Option<TopicOutcome>, Stop> {
+        let is_changed = match self.find(id)? {
+            Some(Place::Log) if self.queue.round.is_behind => return Ok(None),
+            Some(Place::Row(job))
+                if matches!(job.state, JobState::Delayed | JobState::Retrying | JobState::Dead) =>
+            {
+                self.make_waiting(id.seq, *job)?;
+                true
+            }
+            Some(_) | None => false,
+        };
+        Ok(Some(TopicOutcome::Changed(is_changed)))
+    }
+
+    fn remove(&mut self, id: LogId) -> Result<Option<TopicOutcome>, Stop> {
+        match self.find(id)? {
+            None => return Ok(Some(TopicOutcome::Changed(false))),
+            Some(place) if place.state() == JobState::Running => {
+                return Ok(Some(TopicOutcome::Refused(TopicError::Running)));
+            }
+            Some(Place::Log) if self.queue.round.is_behind => return Ok(None),
+            Some(Place::Log) => self.pass_over(id.seq),
+            Some(Place::Range(range)) => self.split_range(range, id.seq)?,
+            Some(Place::Row(job)) => self.move_job(id.seq, Some(*job), None)?,
+            Some(Place::Held(held)) => {
+                let key = (self.both.clone(), held.first);
+                self.applier.state.topics.remove_from_retry(key, id.seq);
+            }
+        }
+        Ok(Some(TopicOutcome::Changed(true)))
+    }
+
+    /// Compares both parts of the id, because a restored cluster can reuse a `seq`.
+    fn find(&mut self, id: LogId) -> Result<Option<Place>, StoreError> {
+        let Some(place) = self.locate(id.seq)? else { return Ok(None) };
+        let first = self.applier.state.topics.head(self.topic).first;
+        let (log, _) = self.rows().record(id.seq, first)?;
+        Ok(Some(place).filter(|_| log.id == id))
+    }
+
+    /// Returns whether the override has changed.
+    fn change_override(
+        &mut self,
+        name: &Bytes,
+        change: impl FnOnce(Override) -> Override,
+    ) -> Result<bool, StoreError> {
+        let old: Override = self.rows().get(Table::Overrides, name)?.unwrap_or_default();
+        let new = change(old);
+        if new == old {
+            return Ok(false);
+        }
+        let exists = |it: &Override| *it != Override::default();
+        let has_rate = |it: &Override| it.settings.rate.flatten().is_some();
+        let recount = |count: &mut u64, counts: fn(&Override) -> bool| {
+            *count = (*count + u64::from(counts(&new))).saturating_sub(counts(&old).into());
+        };
+        recount(&mut self.queue.overrides, exists);
+        recount(&mut self.queue.overridden_rates, has_rate);
+        self.rows().put(Table::Overrides, name, Some(&new).filter(|new| exists(new)));
+        let key = self.key(name)?;
+        self.settle(name, key).map(|()| true)
+    }
+}
+
+impl Override {
+    fn with(self, KeySettings { concurrency, rate }: KeySettings, paused: Option<bool>) -> Self {
+        let concurrency = concurrency.or(self.settings.concurrency);
+        let settings = KeySettings { concurrency, rate: rate.or(self.settings.rate) };
+        Self { settings, is_paused: paused.unwrap_or(self.is_paused) }
+    }
+}
+
+/// The rule of a topic that a queue creates: finished records are removed within 1 s.
+const RETENTION: Retention = Retention {
+    excess: Excess { age: Some(0), bytes: None, count: None },
+    interval: 1_000_000_000,
+};

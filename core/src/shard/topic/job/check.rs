@@ -1,0 +1,165 @@
+//! Asserts the invariants of queues by reading all their rows. Only the simulator runs this.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+
+use super::Jobs;
+use super::options::Rate;
+use super::query::{JobCounts, JobState};
+use super::read::Reader;
+use super::rows::{Job, Key, Override, Record, Table, number, timed_subject};
+use crate::ids::len_u64;
+use crate::shard::pending::Pending;
+use crate::shard::state::State;
+use crate::store::{StoreError, View};
+
+impl Jobs {
+    pub(in crate::shard::topic) fn check_derived(&self) {
+        let mut rebuilt = Self::default();
+        self.queues.iter().for_each(|(both, queue)| rebuilt.index(both, queue));
+        assert_eq!(self.work_due, rebuilt.work_due, "the order of the work of queues");
+        assert_eq!(self.delays_due, rebuilt.delays_due, "the order of the delays of queues");
+        let crons = self.crons.iter().map(|(key, cron)| (cron.timing.due_ms(), key.clone()));
+        assert_eq!(self.crons_due, crons.collect(), "the order of cron schedules");
+    }
+
+    pub(in crate::shard::topic) fn check_stored(&self, stored: &Self) {
+        assert!(self.queues.encodes_like(&stored.queues), "the stored queues");
+        assert!(self.crons.encodes_like(&stored.crons), "the stored cron schedules");
+    }
+}
+
+impl State {
+    /// The group must have no pending writes.
+    pub(in crate::shard) fn check_jobs(&self, view: &impl View) -> Result<(), StoreError> {
+        for (both, queue) in self.topics.jobs.queues.iter() {
+            let (pending, proc) = (&mut Pending::default(), &self.topics.procs[both]);
+            let mut reader = Reader::new(self, (view, pending), (both, proc, queue));
+            let jobs = reader.by_seq(Table::Jobs)?;
+            reader.check_rows(&jobs)?;
+            reader.check_places(&jobs)?;
+            reader.check_keys(&jobs)?;
+        }
+        Ok(())
+    }
+}
+
+impl<V: View> Reader<'_, V> {
+    fn check_rows(&mut self, jobs: &BTreeMap<u64, Job>) -> Result<(), StoreError> {
+        let (round, mut counts) = (&self.queue.round, JobCounts::default());
+        for (&seq, job) in jobs {
+            *counts.of_mut(job.state) += 1;
+            assert_eq!(job.is_copied, seq < self.head.first, "4: job {seq}");
+            assert!(job.is_copied || seq >= round.floor, "job {seq} is below the floor");
+            if let Some((table, time)) = job.timed() {
+                let row = self.rows.get::<()>(table, &timed_subject(time, &seq.to_be_bytes()))?;
+                assert!(row.is_some(), "2: job {seq} has no row in {table:?}");
+            }
+        }
+        let copied: Vec<_> = jobs.iter().filter(|(_, job)| job.is_copied).collect();
+        let copies = self.by_seq::<Record>(Table::Copies)?;
+        assert!(copies.keys().eq(copied.iter().map(|(seq, _)| *seq)), "4: the copies");
+        let unfinished = copied.iter().filter(|(_, job)| !job.state.is_finished()).count();
+        let recount = (counts, len_u64(copied.len()), len_u64(unfinished));
+        assert_eq!((round.rows, round.copies, round.unfinished_copies), recount, "5: job rows");
+        for table in Table::ALL.into_iter().filter(|table| *table >= Table::Delays) {
+            let rows = self.all::<()>(table)?;
+            let first = round.firsts.get(&table).map(|(time, rest)| timed_subject(*time, rest));
+            let is_bound = |row: &Bytes| first.is_some_and(|first| first[..] <= row[..]);
+            assert!(rows.keys().next().is_none_or(is_bound), "the first row of {table:?}");
+            let state = [JobState::Dead, JobState::Completed].into_iter();
+            for state in state.filter(|state| Table::of(*state) == Some(table)) {
+                assert_eq!(len_u64(rows.len()), counts.of(state), "5: {table:?}");
+            }
+        }
+        Ok(())
+    }
+
+    fn check_places(&mut self, jobs: &BTreeMap<u64, Job>) -> Result<(), StoreError> {
+        let round = &self.queue.round;
+        let ranges = self.by_seq::<u64>(Table::Ranges)?;
+        let ranges: Vec<_> = ranges.into_iter().map(|(last, first)| first..last + 1).collect();
+        assert_eq!(round.first_range.as_ref(), ranges.first(), "the first range");
+        let mut plain: Vec<u64> = ranges.into_iter().flatten().collect();
+        assert_eq!(round.ranged, len_u64(plain.len()), "5: ranges");
+        let claims = self.state.topics.queues.claims_of(self.both, 0);
+        let running: BTreeSet<u64> = claims
+            .filter(|(_, claim)| claim.trailer.has_row)
+            .map(|(_, claim)| claim.first)
+            .collect();
+        let rows = jobs.iter().filter(|(_, job)| job.state == JobState::Running);
+        assert!(rows.map(|(seq, _)| seq).eq(&running), "1: the claims of job rows");
+        let held = self.state.topics.queues.held_from(self.both, 0).flat_map(|held| held.seqs());
+        plain.extend(held.filter(|seq| !running.contains(seq)));
+        assert!(plain.iter().all(|seq| *seq >= self.head.first), "a plain job has no record");
+        let all: BTreeSet<u64> = plain.iter().chain(jobs.keys()).copied().collect();
+        assert_eq!(all.len(), plain.len() + jobs.len(), "1: a job is in two places");
+        assert!(all.last().is_none_or(|last| *last < self.proc.next), "1: a job is ahead");
+        assert_eq!(round.is_behind, self.proc.next < self.head.extras.jobs.attributed_end);
+        Ok(())
+    }
+
+    fn check_keys(&mut self, jobs: &BTreeMap<u64, Job>) -> Result<(), StoreError> {
+        let (round, keys) = (&self.queue.round, self.all::<Key>(Table::Keys)?);
+        let overrides = self.all::<Override>(Table::Overrides)?;
+        assert_eq!(self.queue.overrides, len_u64(overrides.len()), "5: overrides");
+        let lines = keys.iter().map(|(name, key)| (Some(name), &key.lines));
+        let mut lined = BTreeSet::new();
+        for (name, lines) in lines.chain([(None, &round.keyless)]) {
+            let elements = lines.checked_elements(|seq| jobs[seq].links.clone());
+            lined.extend(elements.into_iter().map(|(rank, seq)| (seq, rank, name)));
+        }
+        let waiting = jobs.iter().filter(|(_, job)| job.state == JobState::Waiting);
+        let waiting = waiting.map(|(seq, job)| (*seq, job.rank(), job.details.key.as_ref()));
+        assert_eq!(lined, waiting.collect(), "2: the lines");
+        let links = |name: &Bytes| keys[name].ready.clone().expect("a ready key").links;
+        let ready: BTreeSet<_> = round.ready.checked_elements(links).into_iter().collect();
+        let marked =
+            keys.iter().filter_map(|(it, key)| Some((key.ready.as_ref()?.priority, it.clone())));
+        assert_eq!(ready, marked.collect(), "3: the ready list");
+        let mut recounts: BTreeMap<&Bytes, Key> = BTreeMap::new();
+        for (job, name) in jobs.values().filter_map(|job| Some((job, job.details.key.as_ref()?))) {
+            recounts.entry(name).or_default().count(job, |count| *count += 1);
+        }
+        let counts = |key: &Key| (key.waiting, key.running, key.retrying, key.started);
+        for (name, key) in &keys {
+            assert_eq!(
+                counts(key),
+                counts(&recounts.remove(name).unwrap_or_default()),
+                "5: {name:?}"
+            );
+            let timer =
+                key.timer.map(|at| self.rows.get::<()>(Table::KeyTimers, &timed_subject(at, name)));
+            assert!(timer.transpose()?.is_none_or(|row| row.is_some()), "3: the timer of {name:?}");
+            assert!(!key.is_idle() || key.timer.is_some(), "the idle key {name:?} stays for ever");
+            let Override { settings, is_paused } = overrides.get(name).copied().unwrap_or_default();
+            let limits = settings.over(self.queue.per_key);
+            let allowed_at = Rate::allows_at(limits.rate, key.rate_state);
+            let is_placed = key.ready.is_some()
+                || key.timer.is_some_and(|at| at <= allowed_at)
+                || round.pass.as_ref().is_some_and(|next| next <= name);
+            assert!(is_placed || is_paused || key.next_job(limits).is_none(), "3: {name:?} sleeps");
+        }
+        assert!(recounts.values().all(Key::is_idle), "5: a key with jobs has no row");
+        Ok(())
+    }
+
+    fn by_seq<T: DeserializeOwned>(
+        &mut self,
+        table: Table,
+    ) -> Result<BTreeMap<u64, T>, StoreError> {
+        Ok(self.all(table)?.into_iter().map(|(seq, row)| (number(&seq), row)).collect())
+    }
+
+    fn all<T: DeserializeOwned>(&mut self, table: Table) -> Result<BTreeMap<Bytes, T>, StoreError> {
+        let mut all = BTreeMap::new();
+        self.rows.visit(table, (&[], None), |subject, row| {
+            all.insert(Bytes::copy_from_slice(subject), row);
+            true
+        })?;
+        Ok(all)
+    }
+}

@@ -1,0 +1,304 @@
+//! Grants and ends the claims of a queue.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::command::JobFailure;
+use super::editor::Editor;
+use super::options::Rate;
+use super::query::{JobDetails, JobState};
+use super::rows::{Job, Table};
+use super::summary::{Queue, Source};
+use crate::caps::Cap;
+use crate::shard::apply::{Applier, Stop};
+use crate::shard::topic::Topics;
+use crate::shard::topic::command::{Ending, Grant};
+use crate::shard::topic::ops::POSTPONED;
+use crate::shard::topic::proc::Proc;
+use crate::shard::topic::query::LastFailure;
+use crate::shard::topic::queue::{Open, RowKey, Trailer};
+use crate::shard::topic::shared::{is_dead, names};
+use crate::store::{StoreError, View};
+
+impl Topics {
+    /// Whether a queue would grant a claim at the shard time `now`.
+    pub(in crate::shard::topic) fn has_job(
+        &self,
+        queue: (&[u8], &Queue),
+        proc: &Proc,
+        now: u64,
+    ) -> bool {
+        self.next_source(queue, proc, now).is_some()
+    }
+
+    fn next_source(&self, (both, queue): (&[u8], &Queue), proc: &Proc, now: u64) -> Option<Source> {
+        let is_in_log = !queue.round.is_behind && proc.next < self.head(names(both).0).next;
+        let has_new =
+            (is_in_log || queue.round.first_range.is_some()) && self.room_for_new(both) > 0;
+        let has_plain = has_new || self.queues.due_retry(both, now).is_some();
+        queue.next_source(has_plain).filter(|_| self.room(both, proc) > 0)
+    }
+}
+
+impl<V: View> Applier<'_, V> {
+    /// Applies a `Take` to a shared proc that may be a queue.
+    pub(in crate::shard::topic) fn take_jobs(
+        &mut self,
+        both: &Bytes,
+        proc: &mut Proc,
+        (holder, claims, count): (u64, u32, u32),
+    ) -> Result<Grant, Stop> {
+        let grant = self.edit(both, proc, |editor| editor.take(holder, claims, count))?;
+        grant.map_or_else(|| self.take(both, proc, holder, claims, count), Ok)
+    }
+
+    /// Ends an open claim of a shared proc that may be a queue.
+    pub(in crate::shard::topic) fn end_shared_claim(
+        &mut self,
+        key: RowKey,
+        proc: &mut Proc,
+        ending: Ending,
+        is_timeout: bool,
+    ) -> Result<(), Stop> {
+        let error = is_timeout.then_some(LastFailure::TimedOut);
+        let ended = self.edit(&key.0, proc, |editor| match ending {
+            Ending::Fail { delay } => Ok(editor.fail(key.1, JobFailure::Retry(delay), error)?),
+            Ending::Ack | Ending::Bury | Ending::Return => Ok(editor.end(key.1, ending)?),
+        })?;
+        if ended.is_none() {
+            self.state.topics.end_claim(key, proc, ending, self.state.meta.stamp, is_timeout);
+        }
+        Ok(())
+    }
+
+    /// Returns the claimed jobs of all queues without counting an attempt, for a restore.
+    pub(in crate::shard) fn return_jobs(&mut self) -> Result<(), Stop> {
+        for both in self.state.topics.jobs.queues.keys().cloned().collect::<Vec<Bytes>>() {
+            let open: Vec<_> = self.state.topics.queues.claims_of(&both, 0).collect();
+            self.edit_queue(&both, |editor| {
+                Ok(open.iter().try_for_each(|(number, _)| editor.end(*number, Ending::Return))?)
+            })?;
+        }
+        Ok(())
+    }
+}
+
+impl<V: View> Editor<'_, '_, V> {
+    fn take(&mut self, holder: u64, claims: u32, count: u32) -> Result<Grant, Stop> {
+        let is_single = self.queue.keep_completed > 0 || self.queue.rate.is_some();
+        let count = if is_single { 1 } else { count };
+        if self.queue.grants_from_log() {
+            return self.applier.take(self.both, self.proc, holder, claims, count);
+        }
+        let timeout = self.proc.rules.reclaim_timeout.unwrap_or(u64::MAX);
+        let mut grant = Grant { first: self.proc.next_claim(), claims: 0, timeout };
+        let mut skips = self.applier.state.caps.get(Cap::ScheduledRecords, SKIPPED_KEYS_MAX);
+        let stamp = self.applier.state.meta.stamp;
+        while grant.claims < claims
+            && skips > 0
+            && let Some(source) =
+                self.applier.state.topics.next_source((self.both, self.queue), self.proc, stamp)
+        {
+            match source {
+                Source::Key(priority, name) => {
+                    if !self.start_from_key(&name, holder)? {
+                        skips -= 1;
+                        continue;
+                    }
+                    self.queue.round.served_keys.insert(priority);
+                }
+                Source::Line((priority, _), seq) => {
+                    self.start(seq, holder)?;
+                    self.queue.round.served_keys.remove(&priority);
+                    self.queue.round.served_line |= priority == 0;
+                }
+                Source::Plain => {
+                    self.start_plain(holder, count)?;
+                    self.queue.round.served_keys.remove(&0);
+                    self.queue.round.served_line = false;
+                }
+            }
+            grant.claims += 1;
+            let Queue { rate, round, .. } = &mut *self.queue;
+            round.rate_state = Rate::after_start(*rate, round.rate_state, self.now);
+            self.settle_rate();
+        }
+        Ok(grant)
+    }
+
+    /// Blocks or unblocks the queue as its rate requires.
+    pub(super) fn settle_rate(&mut self) {
+        let Queue { rate, round, .. } = &mut *self.queue;
+        round.rate_state = Rate::capped(*rate, round.rate_state, self.now);
+        round.rate_ends =
+            Some(Rate::allows_at(*rate, round.rate_state)).filter(|&at| at > self.now);
+    }
+
+    /// Returns false if the key's limits were lowered, and the pass over the keys has not yet
+    /// removed it from the ready list.
+    fn start_from_key(&mut self, name: &Bytes, holder: u64) -> Result<bool, StoreError> {
+        let ((limits, is_paused), mut key) = (self.limits(name)?, self.key(name)?);
+        let state = Rate::capped(limits.rate, key.rate_state, self.now);
+        let is_allowed = !is_paused && Rate::allows_at(limits.rate, state) <= self.now;
+        let Some(seq) = key.next_job(limits).filter(|_| is_allowed) else {
+            return self.settle(name, key).map(|()| false);
+        };
+        key.rate_state = Rate::after_start(limits.rate, state, self.now);
+        self.leave_ready(name, &mut key)?;
+        self.put_key(name, Some(key));
+        self.start(seq, holder).map(|()| true)
+    }
+
+    fn start(&mut self, seq: u64, holder: u64) -> Result<(), StoreError> {
+        let job = self.existing_job(seq)?;
+        let is_doomed = job.is_doomed && self.proc.dead_letter_topic().is_some();
+        let claim = Open {
+            attempts: job.attempts,
+            is_dead: is_doomed || is_dead(self.proc, job.attempts),
+            trailer: Trailer { timeouts: job.timeouts, has_row: true },
+            ..self.claim_of(seq, holder)
+        };
+        self.open(claim);
+        let running = Job { state: JobState::Running, has_started: true, ..job.clone() };
+        self.move_job(seq, Some(job), Some(running))
+    }
+
+    fn start_plain(&mut self, holder: u64, count: u32) -> Result<(), Stop> {
+        let state = &*self.applier.state;
+        let has_retry = state.topics.queues.due_retry(self.both, state.meta.stamp).is_some();
+        let Some(range) = self.queue.round.first_range.clone().filter(|_| !has_retry) else {
+            return self.applier.take(self.both, self.proc, holder, 1, count).map(drop);
+        };
+        self.open(self.claim_of(range.start, holder));
+        Ok(self.split_range(range.clone(), range.start)?)
+    }
+
+    fn claim_of(&self, first: u64, holder: u64) -> Open {
+        let timeout = self.proc.rules.reclaim_timeout.unwrap_or(u64::MAX);
+        let (ends, trailer) =
+            (self.applier.state.meta.stamp.saturating_add(timeout), Trailer::default());
+        Open { first, count: 1, attempts: 0, is_dead: false, holder, ends, trailer }
+    }
+
+    fn open(&mut self, claim: Open) {
+        let number = self.proc.issue(self.applier.wall_ms);
+        self.applier.state.topics.queues.put_claim((self.both.clone(), number), claim);
+    }
+
+    /// Ends a claim by an ack, a return, or a move to the dead-letter topic.
+    fn end(&mut self, number: u64, ending: Ending) -> Result<(), StoreError> {
+        let Some(claim) = self.claim(number) else { return Ok(()) };
+        let totals = &mut self.queue.totals;
+        totals.completed += if ending == Ending::Ack { claim.count.into() } else { 0 };
+        totals.dead += u64::from(ending == Ending::Bury);
+        let is_kept = ending == Ending::Ack && self.queue.keep_completed > 0 && claim.count == 1;
+        if !claim.trailer.has_row && !is_kept {
+            self.close(number, ending, false);
+            return Ok(());
+        }
+        let (old, job) = self.close_with_row(number, claim, ending == Ending::Ack)?;
+        let state = match ending {
+            Ending::Return => Some(JobState::Waiting),
+            Ending::Ack | Ending::Bury | Ending::Fail { .. } => {
+                is_kept.then_some(JobState::Completed)
+            }
+        };
+        self.move_job(claim.first, old, state.map(|state| Job { state, ..job }))
+    }
+
+    /// Ends a claim whose job has not completed.
+    pub(super) fn fail(
+        &mut self,
+        number: u64,
+        failure: JobFailure,
+        error: Option<LastFailure>,
+    ) -> Result<(), StoreError> {
+        let Some(claim) = self.claim(number) else { return Ok(()) };
+        let is_timeout = error == Some(LastFailure::TimedOut);
+        if claim.count > 1 {
+            // It is unknown which record is at fault, so the proc delivers them one at a time.
+            let delay = if let JobFailure::Retry(delay) = failure { delay } else { None };
+            self.close(number, Ending::Fail { delay }, is_timeout);
+            return Ok(());
+        }
+        let (old, mut job) = self.close_with_row(number, claim, false)?;
+        let delay = match failure {
+            // No handler has run: the move to the dead-letter topic has failed.
+            _ if claim.is_dead => Some(self.proc.backoff().delay(job.attempts).max(POSTPONED)),
+            JobFailure::Postponed(delay) => {
+                let key = job.details.key.clone();
+                let limits = key.map(|key| self.limits(&key)).transpose()?;
+                job.has_started = limits.is_some_and(|(limits, _)| limits.concurrency == 1);
+                job.timeouts = 0;
+                Some(delay)
+            }
+            JobFailure::Retry(_) | JobFailure::Permanent => {
+                job.attempts = job.attempts.saturating_add(1);
+                job.timeouts = if is_timeout { job.timeouts.saturating_add(1) } else { 0 };
+                job.details.last_error = error;
+                self.queue.totals.failed += 1;
+                self.retry_delay(claim.first, job.attempts, failure)
+            }
+        };
+        let job = self.after_attempt(job, delay);
+        self.move_job(claim.first, old, job)
+    }
+
+    /// The delay after a failed attempt, or `None` if it was the last.
+    fn retry_delay(&self, seq: u64, attempts: u32, failure: JobFailure) -> Option<u64> {
+        let JobFailure::Retry(delay) = failure else { return None };
+        let has_attempts = self.queue.attempts(self.proc).is_none_or(|most| attempts < most);
+        has_attempts.then(|| delay.unwrap_or_else(|| self.proc.jittered_delay(seq, attempts)))
+    }
+
+    /// The row of a job that runs again after `delay`, or that is dead.
+    fn after_attempt(&mut self, mut job: Job, delay: Option<u64>) -> Option<Job> {
+        match delay {
+            Some(0) => job.state = JobState::Waiting,
+            Some(delay) => {
+                (job.state, job.retry_at) = (JobState::Retrying, self.now.saturating_add(delay));
+                let ms = delay.div_ceil(1_000_000);
+                job.details.due_ms = Some(self.applier.wall_ms.saturating_add(ms));
+            }
+            None if self.proc.dead_letter_topic().is_some() => {
+                (job.state, job.is_doomed) = (JobState::Waiting, true);
+            }
+            None => {
+                self.queue.totals.dead += 1;
+                (job.state, job.is_doomed) = (JobState::Dead, false);
+                return Some(job).filter(|_| self.queue.keep(Table::Dead) > 0);
+            }
+        }
+        Some(job)
+    }
+
+    /// Ends a claim without a retry in memory. Returns the job's row, if any, and the content for
+    /// its next row.
+    fn close_with_row(
+        &mut self,
+        number: u64,
+        claim: Open,
+        is_acked: bool,
+    ) -> Result<(Option<Job>, Job), StoreError> {
+        self.close(number, if is_acked { Ending::Ack } else { Ending::Bury }, false);
+        if claim.trailer.has_row {
+            return self.existing_job(claim.first).map(|job| (Some(job.clone()), job));
+        }
+        let (attempts, timeouts) = (claim.attempts, claim.trailer.timeouts);
+        let job = Job::new(JobState::Running, JobDetails::default());
+        Ok((None, Job { attempts, timeouts, has_started: true, ..job }))
+    }
+
+    fn close(&mut self, number: u64, ending: Ending, is_timeout: bool) {
+        let (key, state) = ((self.both.clone(), number), &mut *self.applier.state);
+        state.topics.end_claim(key, self.proc, ending, state.meta.stamp, is_timeout);
+    }
+
+    fn claim(&self, number: u64) -> Option<Open> {
+        self.applier.state.topics.queues.claim(&(self.both.clone(), number))
+    }
+}
+
+/// The maximum number of keys that one `Take` removes from the ready list without a start.
+const SKIPPED_KEYS_MAX: usize = 256;

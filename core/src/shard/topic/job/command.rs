@@ -1,0 +1,264 @@
+//! The commands of queues, as encoded in the Raft log and on the wire. Since entry version 7; add
+//! variants only at the end.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::ops::RangeInclusive;
+
+use serde::{Deserialize, Serialize};
+
+use super::cron::{CronSpec, CronStep};
+use super::options::{KeySettings, QueueSettings};
+use crate::bounded;
+use crate::shard::partition::VALUE_BYTES_MAX;
+use crate::shard::topic::command::{
+    DEDUPE_KEY_BYTES_MAX, DEDUPE_WINDOW_MAX, DELAY_MS_MAX, Dedupe, Due,
+};
+use crate::shard::topic::headers::{ERROR_BYTES_MAX, are_headers};
+use crate::shard::topic::id::{ClaimId, LogId, is_proc, is_subscription, is_topic};
+use crate::shard::ttl::LIFE_MAX;
+
+/// A command on a queue. `Add` and `Fire` wait for the lock on the topic's end. Every command fails
+/// as `Locked` while a prepared transaction changes the queue's proc.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(bound(deserialize = "B: Deserialize<'de>"))]
+#[non_exhaustive]
+pub enum JobCommand<B> {
+    /// Adds jobs, and creates the queue if necessary. Answered with `Published`.
+    Add {
+        /// The jobs; at least one.
+        #[serde(deserialize_with = "bounded::list::<JOBS_MAX, _, _>")]
+        jobs: Vec<NewJob<B>>,
+        /// As in `TopicCommand::Publish`.
+        dedupe: Option<Dedupe<B>>,
+    },
+    /// Changes the queue's options. Answered with `Done`.
+    Configure {
+        /// The options.
+        settings: Box<QueueSettings>,
+        /// Pauses or resumes the queue.
+        paused: Option<bool>,
+        /// Whether a missing queue is created. A full disk refuses the command if this is set.
+        creates: bool,
+    },
+    /// Ends the claim of a job that has not completed. Answered with `Done`.
+    Finish {
+        /// The claim.
+        id: ClaimId,
+        /// What happens to the job.
+        failure: JobFailure,
+        /// The error, in UTF-8. A postponement ignores it.
+        error: B,
+    },
+    /// Makes a delayed, retrying or dead job wait for a worker. Answered with `Changed`.
+    Retry(LogId),
+    /// Removes a job that is not running. Answered with `Changed`.
+    Remove(LogId),
+    /// Overrides the limits of a key, and creates the queue if necessary. Answered with `Done`.
+    SetKey {
+        /// The key.
+        key: B,
+        /// The limits.
+        settings: KeySettings,
+        /// Pauses or resumes the key.
+        paused: Option<bool>,
+    },
+    /// Removes the overrides and the pause of a key. Answered with `Changed`.
+    ResetKey(B),
+    /// Creates or replaces a schedule, and creates the queue if necessary. Answered with `Done`.
+    SetCron {
+        /// The schedule's name.
+        name: B,
+        /// When it adds jobs, and their options.
+        spec: Box<CronSpec>,
+        /// The payload of its jobs.
+        body: B,
+    },
+    /// Removes a schedule. Answered with `Changed`.
+    RemoveCron(B),
+    /// Sets the next occurrence of a schedule. Answered with `Changed`.
+    PlanCron {
+        /// The schedule's name.
+        name: B,
+        /// The new times.
+        step: CronStep,
+    },
+    /// Adds the job of an occurrence that has passed, and sets the next one. Answered with
+    /// `Changed`.
+    Fire {
+        /// The schedule's name.
+        name: B,
+        /// The new times.
+        step: CronStep,
+    },
+}
+
+/// A job to add.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct NewJob<B> {
+    /// The payload.
+    pub body: B,
+    /// The [encoded](crate::shard::topic::headers::Headers::encoded) headers.
+    pub headers: B,
+    /// The key, if any.
+    pub key: Option<B>,
+    /// The priority; higher runs first.
+    pub priority: i8,
+    /// When the job begins to wait for a worker; `None`: at once.
+    pub due: Option<Due>,
+}
+
+/// How an attempt ends without completing its job. Times are nanoseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum JobFailure {
+    /// Counts an attempt. The job is retried after this delay, or else after the backoff.
+    Retry(Option<u64>),
+    /// Counts an attempt, and makes the job dead.
+    Permanent,
+    /// Counts nothing. The job is retried after this delay.
+    Postponed(u64),
+}
+
+impl<B> JobCommand<B> {
+    /// Whether the command may append a record.
+    #[must_use]
+    pub fn appends(&self) -> bool {
+        matches!(self, Self::Add { .. } | Self::Fire { .. })
+    }
+
+    /// Whether the command creates a missing queue.
+    #[must_use]
+    pub fn creates(&self) -> bool {
+        if let Self::SetKey { settings, paused, .. } = self {
+            return *settings != KeySettings::new() || *paused == Some(true);
+        }
+        matches!(
+            self,
+            Self::Add { .. } | Self::Configure { creates: true, .. } | Self::SetCron { .. }
+        )
+    }
+}
+
+impl<B: AsRef<[u8]>> JobCommand<B> {
+    /// The approximate size of the command's data in bytes.
+    #[must_use]
+    pub fn weight(&self) -> usize {
+        match self {
+            Self::Add { jobs, .. } => jobs.iter().map(NewJob::weight).sum(),
+            Self::Finish { error: data, .. } | Self::SetCron { body: data, .. } => {
+                data.as_ref().len()
+            }
+            Self::Configure { .. }
+            | Self::Retry(_)
+            | Self::Remove(_)
+            | Self::SetKey { .. }
+            | Self::ResetKey(_)
+            | Self::RemoveCron(_)
+            | Self::PlanCron { .. }
+            | Self::Fire { .. } => 0,
+        }
+    }
+
+    /// Describes the first violation of the limits that all replicas share.
+    pub(crate) fn problem(&self) -> Option<&'static str> {
+        let unless = |holds: bool, what| (!holds).then_some(what);
+        match self {
+            Self::Add { jobs, dedupe } => {
+                let is_valid = dedupe.as_ref().is_none_or(|Dedupe { key, window }| {
+                    (1..=DEDUPE_KEY_BYTES_MAX).contains(&key.as_ref().len())
+                        && (1..=DEDUPE_WINDOW_MAX).contains(window)
+                });
+                let what = "a deduplication key: give 1 to 255 bytes, and a window of up to 24 h";
+                problem_of_jobs(jobs).or(unless(is_valid, what))
+            }
+            Self::Configure { settings, .. } => settings.problem(),
+            Self::Finish { failure, error, .. } => {
+                let is_far = matches!(*failure,
+                    JobFailure::Retry(Some(time)) | JobFailure::Postponed(time) if time > LIFE_MAX);
+                unless(!is_far, "a delay of more than 10 years")
+                    .or(unless(error.as_ref().len() <= ERROR_BYTES_MAX, "an error above 1 KiB"))
+            }
+            Self::Retry(_) | Self::Remove(_) => None,
+            Self::SetKey { key, settings, .. } => {
+                problem_of_key(key.as_ref()).or(settings.problem())
+            }
+            Self::ResetKey(key) => problem_of_key(key.as_ref()),
+            Self::SetCron { name, spec, body } => {
+                let fits = body.as_ref().len() <= TEMPLATE_BYTES_MAX;
+                let size = unless(fits, "a schedule's payload of more than 64 KiB");
+                problem_of_schedule(name.as_ref()).or(spec.problem()).or(size)
+            }
+            Self::RemoveCron(name) => problem_of_schedule(name.as_ref()),
+            Self::PlanCron { name, step } | Self::Fire { name, step } => {
+                let order = unless(step.after.ms < step.due.ms, "an occurrence in the past");
+                problem_of_schedule(name.as_ref()).or(order)
+            }
+        }
+    }
+}
+
+impl<B: AsRef<[u8]>> NewJob<B> {
+    /// The approximate size in bytes.
+    #[must_use]
+    pub fn weight(&self) -> usize {
+        let parts = [&self.body, &self.headers].into_iter().chain(&self.key);
+        parts.map(|part| part.as_ref().len() + 1).sum()
+    }
+}
+
+/// The name of a queue's proc, unless the application has chosen another.
+#[must_use]
+pub fn default_proc(topic: &[u8]) -> Vec<u8> {
+    [DEFAULT_PREFIX.as_bytes(), topic].concat()
+}
+
+pub(crate) fn problem_of_names(topic: &[u8], proc: &[u8]) -> Option<&'static str> {
+    let what = "a queue's name: use up to 249 letters, digits and _-.:, perhaps after {partition}";
+    if !is_topic(topic) || (!is_proc(proc) && proc.starts_with(DEFAULT_PREFIX.as_bytes())) {
+        return Some(what);
+    }
+    (!is_proc(proc) || is_subscription(proc))
+        .then_some("a proc's name: use 1 to 255 bytes, without @, control characters or a first ~")
+}
+
+pub(crate) fn problem_of_jobs<B: AsRef<[u8]>>(jobs: &[NewJob<B>]) -> Option<&'static str> {
+    if !(1..=JOBS_MAX).contains(&jobs.len()) {
+        return Some("no jobs, or more than 1,000, in one call: add them in several calls");
+    }
+    jobs.iter().find_map(|job| {
+        if job.body.as_ref().len() > VALUE_BYTES_MAX || !are_headers(job.headers.as_ref()) {
+            return Some("a job's payload or headers: they are too large");
+        }
+        if matches!(job.due, Some(Due::After(delay)) if delay > DELAY_MS_MAX) {
+            return Some("a delay of more than 10 years");
+        }
+        problem_of_options(job.key.as_ref().map(B::as_ref), job.priority)
+    })
+}
+
+pub(super) fn problem_of_options(key: Option<&[u8]>, priority: i8) -> Option<&'static str> {
+    let priority = (!PRIORITIES.contains(&priority)).then_some("a priority outside -5 to 5");
+    key.and_then(problem_of_key).or(priority)
+}
+
+pub(crate) fn problem_of_key(key: &[u8]) -> Option<&'static str> {
+    (!(1..=KEY_BYTES_MAX).contains(&key.len())).then_some("a job's key: use 1 to 255 bytes")
+}
+
+pub(super) fn problem_of_schedule(name: &[u8]) -> Option<&'static str> {
+    let is_valid = (1..=KEY_BYTES_MAX).contains(&name.len()) && str::from_utf8(name).is_ok();
+    (!is_valid).then_some("a schedule's name: use 1 to 255 bytes of UTF-8")
+}
+
+/// What precedes the topic's name in the default name of a queue's proc.
+pub const DEFAULT_PREFIX: &str = "queue:";
+/// The maximum number of jobs in one `Add`.
+pub const JOBS_MAX: usize = 1000;
+/// The maximum length of a job's key, and of a schedule's name, in bytes.
+pub const KEY_BYTES_MAX: usize = 255;
+/// The priorities of jobs.
+pub const PRIORITIES: RangeInclusive<i8> = -5..=5;
+/// The maximum size of a schedule's payload in bytes.
+pub const TEMPLATE_BYTES_MAX: usize = 64 << 10;

@@ -1,0 +1,201 @@
+//! Lists the jobs and the keys of a queue. A page examines a bounded number of rows, so it can be
+//! empty and still have a successor.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::query::{JobAnswer, JobCursor, JobState, KeyStatus};
+use super::read::Reader;
+use super::rows::{Job, Key, Override, Table, number, timed_subject};
+use crate::caps::Cap;
+use crate::ids::len_usize;
+use crate::shard::topic::query::LISTED_MAX;
+use crate::store::{StoreError, View};
+
+/// The state and the key that listed jobs must have.
+type Filter<'a> = (Option<JobState>, Option<&'a Bytes>);
+
+/// The positions of jobs that may match, and the first position that was not examined.
+type Candidates = (Vec<JobCursor>, Option<JobCursor>);
+
+impl<V: View> Reader<'_, V> {
+    /// Jobs in a state that has a table are ordered by its time, and all others by id.
+    pub(super) fn list_jobs(
+        &mut self,
+        (state, key): Filter<'_>,
+        (from, until): (JobCursor, Option<u64>),
+        (limit, bytes_max): (u32, usize),
+    ) -> Result<JobAnswer, StoreError> {
+        let limit = self.page_limit(limit);
+        let (candidates, mut next) = match state.and_then(Table::of) {
+            Some(table) => self.timed_candidates(table, key, (from, until), limit)?,
+            None => self.candidates((state, key), from.seq, limit)?,
+        };
+        let (mut jobs, mut bytes) = (Vec::new(), 0);
+        for at in candidates {
+            if jobs.len() >= limit || bytes > bytes_max {
+                next = Some(at);
+                break;
+            }
+            let Some(job) = self.job(at.seq)? else { continue };
+            bytes += job.size();
+            if matches((state, key), job.state, job.details.key.as_ref()) {
+                jobs.push(job);
+            }
+        }
+        Ok(JobAnswer::Jobs { jobs, next, now: self.now() })
+    }
+
+    pub(super) fn list_keys(&mut self, from: &[u8], limit: u32) -> Result<JobAnswer, StoreError> {
+        let (limit, bounds) = (self.page_limit(limit), (from, self.examined_max()));
+        let mut all: BTreeMap<Bytes, (Key, Override)> = BTreeMap::new();
+        let after_keys = self.rows.page(Table::Keys, bounds, |name, key: Key| {
+            let has_room = all.len() < limit;
+            if has_room && !key.is_idle() {
+                all.entry(Bytes::copy_from_slice(name)).or_default().0 = key;
+            }
+            has_room
+        })?;
+        let after_overrides = self.rows.page(Table::Overrides, (from, limit), |name, found| {
+            all.entry(Bytes::copy_from_slice(name)).or_default().1 = found;
+            true
+        })?;
+        let beyond = all.keys().nth(limit).cloned();
+        let ends = [after_keys.map(Bytes::from), after_overrides.map(Bytes::from), beyond];
+        let next = ends.into_iter().flatten().min();
+        let listed =
+            all.into_iter().take_while(|(name, _)| next.as_ref().is_none_or(|it| name < it));
+        let keys = listed.map(|(name, (key, Override { settings, is_paused }))| KeyStatus {
+            key: name,
+            waiting: key.waiting,
+            running: key.running,
+            retrying: key.retrying,
+            limits: settings.over(self.queue.per_key),
+            overrides: settings,
+            is_paused,
+        });
+        Ok(JobAnswer::Keys { keys: keys.collect(), next })
+    }
+
+    fn timed_candidates(
+        &mut self,
+        table: Table,
+        key: Option<&Bytes>,
+        (from, until): (JobCursor, Option<u64>),
+        limit: usize,
+    ) -> Result<Candidates, StoreError> {
+        let Some((time, rest)) = self.queue.round.firsts.get(&table) else {
+            return Ok((Vec::new(), None));
+        };
+        let from =
+            timed_subject(from.time, &from.seq.to_be_bytes()).max(timed_subject(*time, rest));
+        // Without a filter, nearly every row matches.
+        let most = if key.is_some() { self.examined_max() } else { limit };
+        let mut rows = Vec::new();
+        let rest = self.rows.page(table, (&from, self.examined_max()), |subject, ()| {
+            let has_room = rows.len() < most;
+            rows.extend(has_room.then(|| timed_cursor(subject)));
+            has_room
+        })?;
+        let is_early = |at: &JobCursor| until.is_none_or(|until| at.time <= until);
+        let mut found = Vec::new();
+        for at in rows.into_iter().take_while(is_early) {
+            if found.len() >= limit {
+                return Ok((found, Some(at)));
+            }
+            let job: Option<Job> = self.rows.get(Table::Jobs, &at.seq.to_be_bytes())?;
+            let job = job.filter(|job| job.timed() == Some((table, at.time)));
+            if job.is_some_and(|job| matches((None, key), job.state, job.details.key.as_ref())) {
+                found.push(at);
+            }
+        }
+        Ok((found, rest.map(|subject| timed_cursor(&subject)).filter(is_early)))
+    }
+
+    /// Merges the job rows, the claims, the retries, the ranges and the log.
+    fn candidates(
+        &mut self,
+        (state, key): Filter<'_>,
+        from: u64,
+        limit: usize,
+    ) -> Result<Candidates, StoreError> {
+        let (mut found, mut ends) = (BTreeSet::new(), Vec::new());
+        let mut merge = |seqs: &mut dyn Iterator<Item = u64>| {
+            found.extend(seqs.take(limit));
+            ends.extend(seqs.next());
+        };
+        let (round, is_running) = (&self.queue.round, state == Some(JobState::Running));
+        let held = self.state.topics.queues.held_from(self.both, from);
+        let held = held.filter(|held| state.is_none() || held.is_claimed == is_running);
+        merge(&mut held.flat_map(|held| held.seqs()).filter(|seq| *seq >= from));
+        let (mut after_ranges, mut after_rows) = (None, None);
+        if !is_running {
+            let may_have_keys = self.head.extras.jobs.attributed_end.min(self.head.next);
+            let end = if key.is_some() { may_have_keys } else { self.head.next };
+            merge(&mut (self.proc.next.max(from)..end));
+            if let Some(first) = self.queue.first_ranged().filter(|_| key.is_none()) {
+                let (from, mut ranges) = (from.max(first), Vec::new());
+                after_ranges = self.rows.page(
+                    Table::Ranges,
+                    (&from.to_be_bytes(), limit),
+                    |last, first: u64| {
+                        ranges.push(first.max(from)..=number(last));
+                        true
+                    },
+                )?;
+                // The next range may begin long before the `seq` in its key.
+                after_ranges = after_ranges.map(|rest| match ranges.last() {
+                    Some(last) => (last.end() + 1).to_be_bytes().to_vec(),
+                    None => rest,
+                });
+                merge(&mut ranges.into_iter().flatten());
+            }
+            if state.is_none_or(|state| round.rows.of(state) > 0) {
+                let first = if round.copies > 0 { 0 } else { self.head.first.max(round.floor) };
+                let (from, mut rows) = (from.max(first).to_be_bytes(), Vec::new());
+                after_rows = self.rows.page(
+                    Table::Jobs,
+                    (&from, self.examined_max()),
+                    |seq, job: Job| {
+                        if matches((state, key), job.state, job.details.key.as_ref()) {
+                            rows.push(number(seq));
+                        }
+                        rows.len() <= limit
+                    },
+                )?;
+                merge(&mut rows.into_iter());
+            }
+        }
+        let paused = after_ranges.into_iter().chain(after_rows).map(|subject| seq_from(&subject));
+        let end = ends.into_iter().chain(paused).min();
+        let found = found.into_iter().take_while(|seq| end.is_none_or(|end| *seq < end));
+        let cursor = |seq| JobCursor { time: 0, seq };
+        Ok((found.map(cursor).collect(), end.map(cursor)))
+    }
+
+    fn page_limit(&self, limit: u32) -> usize {
+        len_usize(limit.into()).clamp(1, self.state.caps.get(Cap::ListedTopics, LISTED_MAX))
+    }
+
+    fn examined_max(&self) -> usize {
+        self.state.caps.get(Cap::ListedTopics, EXAMINED_MAX)
+    }
+}
+
+fn matches(filter: Filter<'_>, state: JobState, key: Option<&Bytes>) -> bool {
+    filter.0.is_none_or(|it| it == state) && filter.1.is_none_or(|it| Some(it) == key)
+}
+
+/// The first `seq` whose subject is at least this one. A longer subject follows a deleted row.
+fn seq_from(subject: &[u8]) -> u64 {
+    number(subject).saturating_add((subject.len() > size_of::<u64>()).into())
+}
+
+fn timed_cursor(subject: &[u8]) -> JobCursor {
+    JobCursor { time: number(subject), seq: seq_from(subject.get(8..).unwrap_or(&[])) }
+}
+
+/// The maximum number of rows that a page examines.
+const EXAMINED_MAX: usize = 10_000;

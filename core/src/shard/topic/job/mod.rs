@@ -1,0 +1,210 @@
+//! Queues: shared procs whose records are *jobs* with keys, priorities, delays and schedules.
+//! `docs/internals/jobs.md` describes the design. Since entry version 7.
+//!
+//! A *plain* job has no key, priority, due time or schedule, and is claimed from the log like any
+//! record. Every other job, and every job that fails, has a *job row* in the store. Memory holds
+//! one summary for each queue. *Queue time* is the shard time since the queue was created.
+//!
+//! Invariants, which `check.rs` asserts:
+//!
+//! 1. A record below the proc's `next` is finished unless it has a job row, or lies in a claim, a
+//!    retry or a range. It is in only one of these, apart from the claim of a running job row.
+//! 2. A waiting job row is in exactly one line, and a delayed or retrying one has a timer.
+//! 3. A key is in the ready list, or has a timer, if its limits let it start a job. During a pass
+//!    over the keys, this holds only for the keys that the pass has visited.
+//! 4. A job row has a copy of its record if and only if its `seq` is below the topic's `first`.
+//! 5. The summary's counts equal a recount of the rows.
+//!
+//! | file | what it is |
+//! |---|---|
+//! | [`command`], [`query`], [`options`] | commands, queries, their results, and options |
+//! | [`cron`] | schedules, and the rules that the leader applies to them |
+//! | `rows`, `lines` | the rows in the store; the lists that they form |
+//! | `summary` | a queue's state in memory |
+//! | `editor` | moves a job between states, and places its key |
+//! | `apply`, `schedules` | applies commands on jobs and queues; on schedules |
+//! | `claims` | grants and ends claims |
+//! | `background` | indexing, timers, expiry, and the pass over the keys |
+//! | `retention` | copies the records that retention removes |
+//! | `read`, `list` | answers queries; lists jobs and keys |
+//! | `check` | recounts the rows, for the simulator |
+
+pub mod command;
+pub mod cron;
+pub mod options;
+pub mod query;
+
+mod apply;
+mod background;
+mod check;
+mod claims;
+mod editor;
+mod lines;
+mod list;
+mod read;
+mod retention;
+mod rows;
+mod schedules;
+mod summary;
+
+pub(super) use read::{answer, granted, read_copy};
+pub(in crate::shard) use rows::is_job_row;
+pub(super) use schedules::Cron;
+pub(super) use summary::Queue;
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use core::ops::Bound;
+
+use bytes::Bytes;
+
+use self::rows::Space;
+use super::{CRON, QUEUE};
+use crate::shard::key::{self, TOPIC};
+use crate::shard::records::Records;
+
+/// A queue's key in `Topics::procs`, and the name of one of its schedules.
+pub(super) type CronKey = (Bytes, Bytes);
+
+/// The queues and schedules of one group.
+#[derive(Clone, Debug, Default)]
+pub(in crate::shard) struct Jobs {
+    /// The summaries, under the keys of their procs.
+    queues: Records<TOPIC, QUEUE, Bytes, Box<Queue>>,
+    crons: Records<TOPIC, CRON, CronKey, Cron>,
+    /// The queues, ordered by the shard time of their next background work. `delays_due` orders
+    /// them by the wall-clock time of their first delay.
+    work_due: BTreeSet<(u64, Bytes)>,
+    delays_due: BTreeSet<(u64, Bytes)>,
+    crons_due: BTreeSet<(u64, CronKey)>,
+    cron_changes: u64,
+    /// Ranges of suffixes to delete. The worker takes them after an apply.
+    pub(in crate::shard) garbage: Vec<(Vec<u8>, Vec<u8>)>,
+}
+
+/// What a shard's leader must know of its queues.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct JobNews {
+    /// The number of queues.
+    pub queues: u32,
+    /// The shard time at which a queue needs an entry. The leader does not wait for a heartbeat
+    /// then, because that would lower the rates of queues and keys.
+    pub due: Option<u64>,
+    /// The earliest occurrence of a schedule, in milliseconds since 1970; 0 if one is unknown.
+    pub cron_due_ms: Option<u64>,
+    /// A number that changes whenever a schedule does. Replicas need not agree on it.
+    pub cron_changes: u64,
+}
+
+impl Jobs {
+    pub(in crate::shard) fn news(&self) -> JobNews {
+        JobNews {
+            queues: u32::try_from(self.queues.len()).unwrap_or(u32::MAX),
+            due: self.due(),
+            cron_due_ms: self.crons_due.first().map(|&(ms, _)| ms),
+            cron_changes: self.cron_changes,
+        }
+    }
+
+    /// The shard time of the next background work.
+    pub(super) fn due(&self) -> Option<u64> {
+        self.work_due.first().map(|&(at, _)| at)
+    }
+
+    /// The wall-clock time of the next delay.
+    pub(in crate::shard) fn wall_due(&self) -> Option<u64> {
+        self.delays_due.first().map(|&(ms, _)| ms)
+    }
+
+    pub(super) fn queue(&self, both: &[u8]) -> Option<&Queue> {
+        self.queues.get(both).map(|queue| &**queue)
+    }
+
+    pub(super) fn restore_queue(&mut self, both: Bytes, queue: Box<Queue>) {
+        self.index(&both, &queue);
+        self.queues.restore(both, queue);
+    }
+
+    pub(super) fn restore_cron(&mut self, key: CronKey, cron: Cron) {
+        self.crons_due.insert((cron.timing.due_ms(), key.clone()));
+        self.crons.restore(key, cron);
+    }
+
+    /// Calls `put` with the suffix and the value of each record that changed since the last call.
+    pub(super) fn write(&mut self, put: &mut impl FnMut(Vec<u8>, Option<Vec<u8>>)) {
+        self.queues.write(put);
+        self.crons.write(put);
+    }
+
+    /// Removes a queue with its schedules and rows, if the proc is one.
+    pub(super) fn destroy(&mut self, topic: &[u8], both: &Bytes) {
+        let Some(queue) = self.take_queue(both) else { return };
+        self.drop_rows(topic, Space { round: 0, ..queue.space });
+        self.drop_rows(topic, queue.space);
+        for key in self.crons_of(both, Bytes::new()).map(|(key, _)| key.clone()).collect::<Vec<_>>()
+        {
+            self.take_cron(&key);
+        }
+    }
+
+    /// For the suffix of a queue's row, returns whether the row is in use, and the start that it
+    /// shares with the other rows of its round.
+    pub(in crate::shard) fn round_of(&self, suffix: &[u8]) -> Option<(bool, Vec<u8>)> {
+        let (topic, space, _) = Space::split(suffix)?;
+        let owns = |its: Space| its.number == space.number && [0, its.round].contains(&space.round);
+        Some((self.queues_of(topic).any(|(_, queue)| owns(queue.space)), space.suffix(topic)))
+    }
+
+    fn drop_rows(&mut self, topic: &[u8], space: Space) {
+        let begin = space.suffix(topic);
+        self.garbage.push((begin.clone(), key::after(&begin)));
+    }
+
+    fn queues_of(&self, topic: &[u8]) -> impl Iterator<Item = (&Bytes, &Queue)> {
+        let begin = key::name(topic, &[]);
+        let from = self.queues.range::<[u8], _>((Bound::Included(&begin[..]), Bound::Unbounded));
+        from.take_while(move |(both, _)| both.starts_with(&begin)).map(|(both, it)| (both, &**it))
+    }
+
+    fn crons_of(&self, both: &Bytes, from: Bytes) -> impl Iterator<Item = (&CronKey, &Cron)> {
+        self.crons.range((both.clone(), from)..).take_while(move |((its, _), _)| its == both)
+    }
+
+    /// Removes a summary from all tables. `put_queue` reinserts it.
+    fn take_queue(&mut self, both: &Bytes) -> Option<Box<Queue>> {
+        let queue = self.queues.remove(both)?;
+        if let Some(at) = queue.due() {
+            self.work_due.remove(&(at, both.clone()));
+        }
+        if let Some(ms) = queue.wall_due() {
+            self.delays_due.remove(&(ms, both.clone()));
+        }
+        Some(queue)
+    }
+
+    fn put_queue(&mut self, both: Bytes, queue: Box<Queue>) {
+        self.index(&both, &queue);
+        self.queues.insert(both, queue);
+    }
+
+    fn index(&mut self, both: &Bytes, queue: &Queue) {
+        self.work_due.extend(queue.due().map(|at| (at, both.clone())));
+        self.delays_due.extend(queue.wall_due().map(|ms| (ms, both.clone())));
+    }
+
+    fn take_cron(&mut self, key: &CronKey) -> Option<Cron> {
+        let cron = self.crons.remove(key)?;
+        self.crons_due.remove(&(cron.timing.due_ms(), key.clone()));
+        self.cron_changes += 1;
+        Some(cron)
+    }
+
+    fn put_cron(&mut self, key: CronKey, cron: Cron) {
+        self.take_cron(&key);
+        self.crons_due.insert((cron.timing.due_ms(), key.clone()));
+        self.crons.insert(key, cron);
+        self.cron_changes += 1;
+    }
+}

@@ -1,0 +1,411 @@
+//! Queries about queues and their responses, as encoded on the wire. Since version 7; add variants
+//! only at the end.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::fmt;
+use core::str::FromStr;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::cron::{CronSpec, Timing};
+use super::options::{KeyLimits, KeySettings, QueueOptions};
+use crate::bounded;
+use crate::error::Refused;
+use crate::shard::topic::headers::Headers;
+use crate::shard::topic::id::LogId;
+use crate::shard::topic::query::{LISTED_MAX, LastFailure, OpenClaim, Timeouts};
+
+/// A query about the queue that [`TopicQuery::Job`](crate::shard::topic::query::TopicQuery::Job)
+/// names.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum JobQuery {
+    /// Answered with `Queues`.
+    Status,
+    /// Lists the shard's queues that follow the named one. Answered with `Queues`.
+    Queues,
+    /// One job. Answered with `Jobs`.
+    Get(LogId),
+    /// One page of jobs. Answered with `Jobs`.
+    Jobs {
+        /// Only jobs in this state.
+        state: Option<JobState>,
+        /// Only jobs with this key.
+        key: Option<Bytes>,
+        /// Where the page begins.
+        from: JobCursor,
+        /// The `now` of an earlier response. Jobs that died or completed after it are left out.
+        until: Option<u64>,
+        /// The maximum number of jobs. A replica may return fewer.
+        limit: u32,
+    },
+    /// One page of the keys that have jobs or overrides. Answered with `Keys`.
+    Keys {
+        /// The first key.
+        from: Bytes,
+        /// The maximum number of keys. A replica may return fewer.
+        limit: u32,
+    },
+    /// One page of schedules. Answered with `Schedules`.
+    Schedules {
+        /// The first name.
+        from: Bytes,
+    },
+    /// One page of the schedules of all queues of the shard, ordered by their next occurrence.
+    /// Answered with `Due`.
+    Due {
+        /// The last schedule of the previous page.
+        after: Option<Box<DueSchedule>>,
+        /// Later occurrences, in milliseconds since 1970, are left out.
+        until_ms: u64,
+    },
+}
+
+/// The response to a [`JobQuery`].
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum JobAnswer {
+    /// One page of queues.
+    Queues {
+        /// The queues.
+        #[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")]
+        queues: Vec<QueueStatus>,
+        /// Whether more queues follow.
+        has_more: bool,
+    },
+    /// One page of jobs.
+    Jobs {
+        /// The jobs.
+        #[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")]
+        jobs: Vec<JobRecord>,
+        /// Where the next page begins, unless this is the last.
+        next: Option<JobCursor>,
+        /// The queue's clock.
+        now: u64,
+    },
+    /// One page of keys.
+    Keys {
+        /// The keys.
+        #[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")]
+        keys: Vec<KeyStatus>,
+        /// Where the next page begins, unless this is the last.
+        next: Option<Bytes>,
+    },
+    /// One page of schedules.
+    Schedules {
+        /// The schedules.
+        #[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")]
+        schedules: Vec<ScheduleStatus>,
+        /// Where the next page begins, unless this is the last.
+        next: Option<Bytes>,
+    },
+    /// One page of the shard's schedules.
+    Due {
+        /// The schedules.
+        #[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")]
+        schedules: Vec<DueSchedule>,
+        /// The occurrence of the first schedule after this page.
+        next_ms: Option<u64>,
+    },
+    /// A queue's response to `TopicQuery::Granted`.
+    Granted {
+        /// The claims, by number. A plain job has no details.
+        #[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")]
+        claims: Vec<(OpenClaim, Timeouts, Option<Box<JobDetails>>)>,
+        /// The number of the first claim that the page does not cover.
+        next: u64,
+        /// Whether the queue or a key has a rate. A claim that is read ahead would waste a start.
+        has_rate: bool,
+    },
+}
+
+/// The state of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum JobState {
+    /// Its due time has not come.
+    Delayed,
+    /// It waits for a worker, or for its key.
+    Waiting,
+    /// A worker has claimed it.
+    Running,
+    /// It has failed or was postponed, and waits for its delay to end.
+    Retrying,
+    /// It has no attempts left.
+    Dead,
+    /// It has succeeded.
+    Completed,
+}
+
+/// What a job has besides its record and its state.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct JobDetails {
+    /// The key.
+    pub key: Option<Bytes>,
+    /// The priority; higher runs first.
+    pub priority: i8,
+    /// When a delayed or retrying job is due, in milliseconds since 1970.
+    pub due_ms: Option<u64>,
+    /// The name of the schedule that added the job, and the occurrence in milliseconds since 1970.
+    pub schedule: Option<(Bytes, u64)>,
+    /// Why the last failed attempt failed.
+    pub last_error: Option<LastFailure>,
+}
+
+/// A job with its payload.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct JobRecord {
+    /// The id.
+    pub id: LogId,
+    /// The state.
+    pub state: JobState,
+    /// The number of failed attempts.
+    pub attempts: u32,
+    /// The key, priority, due time, schedule and last error.
+    pub details: JobDetails,
+    /// The headers.
+    pub headers: Headers,
+    /// The payload.
+    pub payload: Bytes,
+}
+
+/// A position in a list of jobs. The default is the start. Its text form is opaque.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct JobCursor {
+    pub(super) time: u64,
+    pub(super) seq: u64,
+}
+
+/// The state of a queue.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct QueueStatus {
+    /// The name of the queue, which is that of its topic.
+    pub name: Bytes,
+    /// The name of its proc.
+    pub proc: Bytes,
+    /// The options.
+    pub options: QueueOptions,
+    /// Whether the queue is paused.
+    pub is_paused: bool,
+    /// The number of jobs in each state.
+    pub counts: JobCounts,
+    /// Counters since the queue was created.
+    pub totals: JobTotals,
+    /// When the longest wait for a worker began, in milliseconds since 1970. It ignores jobs that
+    /// wait for their key, and is `None` during a pause.
+    pub waiting_since_ms: Option<u64>,
+    /// The number of schedules.
+    pub schedules: u32,
+    /// The earliest occurrence that a schedule has not handled, in milliseconds since 1970.
+    pub next_occurrence_ms: Option<u64>,
+}
+
+/// A number of jobs for each [`JobState`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "`JobState` describes each field")]
+pub struct JobCounts {
+    pub delayed: u64,
+    pub waiting: u64,
+    pub running: u64,
+    pub retrying: u64,
+    pub dead: u64,
+    pub completed: u64,
+}
+
+/// The counters of a queue.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct JobTotals {
+    /// The jobs that have completed.
+    pub completed: u64,
+    /// The attempts that have failed or timed out.
+    pub failed: u64,
+    /// The jobs that have died.
+    pub dead: u64,
+    /// The occurrences that added no job, because the schedule's last job was unfinished.
+    pub skipped: u64,
+}
+
+/// The state of a key.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct KeyStatus {
+    /// The key.
+    pub key: Bytes,
+    /// The number of its waiting jobs.
+    pub waiting: u64,
+    /// The number of its running jobs.
+    pub running: u64,
+    /// The number of its retrying jobs.
+    pub retrying: u64,
+    /// The limits in force.
+    pub limits: KeyLimits,
+    /// The limits that the key overrides.
+    pub overrides: KeySettings,
+    /// Whether the key is paused.
+    pub is_paused: bool,
+}
+
+/// The state of a schedule.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ScheduleStatus {
+    /// The name.
+    pub name: Bytes,
+    /// When it adds jobs, and their options.
+    pub spec: CronSpec,
+    /// The payload of its jobs.
+    pub payload: Bytes,
+    /// The next occurrence in milliseconds since 1970; `None` until the leader has computed it.
+    pub next_ms: Option<u64>,
+    /// The job that it added last.
+    pub last_job: Option<LogId>,
+    /// The number of jobs that it has added.
+    pub added: u64,
+    /// The number of occurrences that added no job, because the last job was unfinished.
+    pub skipped: u64,
+}
+
+/// What the shard's leader needs to know of a schedule.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DueSchedule {
+    /// The queue's topic.
+    pub topic: Bytes,
+    /// The queue's proc.
+    pub proc: Bytes,
+    /// The schedule's name.
+    pub name: Bytes,
+    /// Its rule and its times.
+    pub timing: Timing,
+}
+
+impl JobQuery {
+    /// Whether the response may carry payloads.
+    pub(crate) fn reads_payloads(&self) -> bool {
+        matches!(self, Self::Get(_) | Self::Jobs { .. } | Self::Schedules { .. })
+    }
+
+    /// Whether the query is about all queues of a shard.
+    pub(crate) fn is_of_shard(&self) -> bool {
+        matches!(self, Self::Queues | Self::Due { .. })
+    }
+}
+
+impl JobAnswer {
+    /// Estimates the memory that the response holds.
+    pub(crate) fn size(&self) -> usize {
+        match self {
+            Self::Queues { queues, .. } => {
+                queues.iter().map(|it| size_of_val(it) + it.name.len() + it.proc.len()).sum()
+            }
+            Self::Jobs { jobs, .. } => jobs.iter().map(JobRecord::size).sum(),
+            Self::Keys { keys, .. } => keys.iter().map(|it| size_of_val(it) + it.key.len()).sum(),
+            Self::Schedules { schedules, .. } => {
+                schedules.iter().map(|it| size_of_val(it) + it.payload.len()).sum()
+            }
+            Self::Due { schedules, .. } => size_of_val(&**schedules),
+            Self::Granted { claims, .. } => {
+                let size = |it: &(OpenClaim, _, Option<Box<JobDetails>>)| {
+                    size_of_val(it) + it.0.page.size() + it.2.as_ref().map_or(0, |it| it.size())
+                };
+                claims.iter().map(size).sum()
+            }
+        }
+    }
+}
+
+impl JobState {
+    /// All states, in the order of a job's life.
+    pub const ALL: [Self; 6] =
+        [Self::Delayed, Self::Waiting, Self::Running, Self::Retrying, Self::Dead, Self::Completed];
+
+    /// The state's name in lower case.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Delayed => "delayed",
+            Self::Waiting => "waiting",
+            Self::Running => "running",
+            Self::Retrying => "retrying",
+            Self::Dead => "dead",
+            Self::Completed => "completed",
+        }
+    }
+
+    /// Whether the job is dead or completed.
+    #[must_use]
+    pub fn is_finished(self) -> bool {
+        matches!(self, Self::Dead | Self::Completed)
+    }
+}
+
+impl JobCounts {
+    /// The number of jobs in a state.
+    #[must_use]
+    pub fn of(mut self, state: JobState) -> u64 {
+        *self.of_mut(state)
+    }
+
+    pub(super) fn of_mut(&mut self, state: JobState) -> &mut u64 {
+        match state {
+            JobState::Delayed => &mut self.delayed,
+            JobState::Waiting => &mut self.waiting,
+            JobState::Running => &mut self.running,
+            JobState::Retrying => &mut self.retrying,
+            JobState::Dead => &mut self.dead,
+            JobState::Completed => &mut self.completed,
+        }
+    }
+}
+
+impl JobDetails {
+    fn size(&self) -> usize {
+        let error =
+            if let Some(LastFailure::Error(text)) = &self.last_error { text.len() } else { 0 };
+        size_of_val(self) + self.key.as_ref().map_or(0, Bytes::len) + error
+    }
+}
+
+impl JobRecord {
+    pub(super) fn size(&self) -> usize {
+        size_of_val(self) + self.details.size() + self.headers.encoded().len() + self.payload.len()
+    }
+}
+
+impl fmt::Display for JobState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl FromStr for JobState {
+    type Err = Refused;
+
+    fn from_str(text: &str) -> Result<Self, Refused> {
+        let what = "a job's state: write delayed, waiting, running, retrying, dead or completed";
+        Self::ALL.into_iter().find(|state| state.name() == text).ok_or(Refused::Invalid { what })
+    }
+}
+
+impl fmt::Display for JobCursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.time, self.seq)
+    }
+}
+
+impl FromStr for JobCursor {
+    type Err = Refused;
+
+    fn from_str(text: &str) -> Result<Self, Refused> {
+        let numbers = text.split_once('.').and_then(|(a, b)| a.parse().ok().zip(b.parse().ok()));
+        let what = "a cursor: pass the one that the previous page returned";
+        numbers.map(|(time, seq)| Self { time, seq }).ok_or(Refused::Invalid { what })
+    }
+}

@@ -1,0 +1,283 @@
+//! Answers the queries about queues. A shared proc that is not yet a queue reads as a new one.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::ops::{Bound, Range};
+
+use bytes::Bytes;
+
+use super::query::{
+    DueSchedule, JobAnswer, JobCounts, JobDetails, JobQuery, JobRecord, JobState, QueueStatus,
+    ScheduleStatus,
+};
+use super::rows::{Job, Key, Record, Rows, Table};
+use super::summary::Queue;
+use crate::caps::Cap;
+use crate::shard::key;
+use crate::shard::pending::Pending;
+use crate::shard::state::State;
+use crate::shard::topic::Head;
+use crate::shard::topic::blocks::Blocks;
+use crate::shard::topic::command::TopicError;
+use crate::shard::topic::id::{is_proc, is_topic};
+use crate::shard::topic::proc::Proc;
+use crate::shard::topic::query::{LISTED_MAX, OpenClaim, Timeouts, TopicAnswer};
+use crate::shard::topic::queue::Held;
+use crate::shard::topic::shared::names;
+use crate::store::{StoreError, View};
+
+/// One queue, for a query.
+pub(super) struct Reader<'a, V> {
+    pub(super) state: &'a State,
+    pub(super) both: &'a Bytes,
+    pub(super) proc: &'a Proc,
+    pub(super) queue: &'a Queue,
+    pub(super) head: Head,
+    pub(super) rows: Rows<'a, V>,
+}
+
+/// Where a job is.
+pub(super) enum Place {
+    Row(Box<Job>),
+    /// A plain job in a claim or a retry of the proc.
+    Held(Held),
+    Range(Range<u64>),
+    /// At or above the proc's `next`.
+    Log,
+}
+
+/// Answers a query with about `bytes_max` bytes. The group must have no pending writes.
+pub(in crate::shard::topic) fn answer(
+    state: &State,
+    view: &impl View,
+    (topic, name): (&[u8], &[u8]),
+    query: &JobQuery,
+    bytes_max: usize,
+) -> Result<TopicAnswer, StoreError> {
+    let both = (is_topic(topic) && is_proc(name)).then(|| Bytes::from(key::name(topic, name)));
+    let (topics, pending, new) = (&state.topics, &mut Pending::default(), Queue::new(0, 0));
+    let answer = match (query, both.as_ref().and_then(|both| topics.procs.get_key_value(both))) {
+        (JobQuery::Queues, _) => queues(state, view, both)?,
+        (JobQuery::Due { after, until_ms }, _) => due(state, after.as_deref(), *until_ms),
+        (_, None) => return Ok(TopicAnswer::Refused(TopicError::NoProc)),
+        (_, Some((_, proc))) if !proc.is_shared() => {
+            return Ok(TopicAnswer::Refused(TopicError::WrongKind));
+        }
+        (_, Some((both, proc))) => {
+            let queue = topics.jobs.queue(both).unwrap_or(&new);
+            Reader::new(state, (view, pending), (both, proc, queue)).answer(query, bytes_max)?
+        }
+    };
+    Ok(TopicAnswer::Job(Box::new(answer)))
+}
+
+/// Completes a queue's response to `TopicQuery::Granted`.
+pub(in crate::shard::topic) fn granted(
+    state: &State,
+    view: &impl View,
+    (both, proc, queue): (&Bytes, &Proc, &Queue),
+    (claims, next): (Vec<(OpenClaim, Timeouts)>, u64),
+) -> Result<TopicAnswer, StoreError> {
+    let pending = &mut Pending::default();
+    let mut rows = Reader::new(state, (view, pending), (both, proc, queue)).rows;
+    let claims = claims.into_iter().map(|(claim, mut timeouts)| {
+        let open = state.topics.queues.claim(&(both.clone(), claim.number));
+        let row = open.filter(|open| open.trailer.has_row).map(|open| open.first.to_be_bytes());
+        let job = row.map(|seq| rows.existing::<Job>(Table::Jobs, &seq)).transpose()?;
+        let is_last = queue.attempts(proc).is_some_and(|most| claim.attempts >= most - 1);
+        timeouts.runs_alone |= is_last && timeouts.count > 0;
+        Ok((claim, timeouts, job.map(|job| Box::new(job.details))))
+    });
+    let claims = claims.collect::<Result<_, StoreError>>()?;
+    Ok(TopicAnswer::Job(Box::new(JobAnswer::Granted { claims, next, has_rate: queue.has_rate() })))
+}
+
+/// Reads the record of a job that retention has passed.
+pub(in crate::shard::topic) fn read_copy(
+    Blocks { prefix, topic, view, pending }: &mut Blocks<'_, impl View>,
+    queue: &Queue,
+    seq: u64,
+) -> Result<Record, StoreError> {
+    let blocks = Blocks { prefix, topic, view: *view, pending };
+    Rows { blocks, space: queue.space }.existing(Table::Copies, &seq.to_be_bytes())
+}
+
+fn queues(state: &State, view: &impl View, after: Option<Bytes>) -> Result<JobAnswer, StoreError> {
+    let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+    let all = state.topics.jobs.queues.range((from, Bound::Unbounded));
+    let mut all =
+        all.filter_map(|(both, queue)| Some((both, state.topics.procs.get(both)?, &**queue)));
+    let page = all.by_ref().take(state.caps.get(Cap::ListedTopics, LISTED_MAX));
+    let status = |queue| Reader::new(state, (view, &mut Pending::default()), queue).status();
+    let queues = page.map(status).collect::<Result<_, _>>()?;
+    Ok(JobAnswer::Queues { queues, has_more: all.next().is_some() })
+}
+
+fn due(state: &State, after: Option<&DueSchedule>, until_ms: u64) -> JobAnswer {
+    let jobs = &state.topics.jobs;
+    let from = after.filter(|it| is_topic(&it.topic)).map_or(Bound::Unbounded, |it| {
+        let key = (Bytes::from(key::name(&it.topic, &it.proc)), it.name.clone());
+        Bound::Excluded((it.timing.due_ms(), key))
+    });
+    let mut all = jobs.crons_due.range((from, Bound::Unbounded)).peekable();
+    let mut schedules = Vec::new();
+    while schedules.len() < state.caps.get(Cap::ListedTopics, LISTED_MAX)
+        && let Some((_, key)) = all.next_if(|(ms, _)| *ms <= until_ms)
+    {
+        let [topic, proc] = <[&[u8]; 2]>::from(names(&key.0)).map(|name| key.0.slice_ref(name));
+        let timing = jobs.crons[key].timing.clone();
+        schedules.push(DueSchedule { topic, proc, name: key.1.clone(), timing });
+    }
+    JobAnswer::Due { schedules, next_ms: all.next().map(|(ms, _)| *ms) }
+}
+
+impl<'a, V: View> Reader<'a, V> {
+    pub(super) fn new(
+        state: &'a State,
+        (view, pending): (&'a V, &'a mut Pending),
+        (both, proc, queue): (&'a Bytes, &'a Proc, &'a Queue),
+    ) -> Self {
+        let (topic, _) = names(both);
+        let blocks = Blocks { prefix: &state.prefix, topic, view, pending };
+        let (head, rows) = (state.topics.head(topic), Rows { blocks, space: queue.space });
+        Self { state, both, proc, queue, head, rows }
+    }
+
+    /// Reads a job with its record.
+    pub(super) fn job(&mut self, seq: u64) -> Result<Option<JobRecord>, StoreError> {
+        let (log, held) =
+            (self.proc.next..self.head.next, self.state.topics.queues.held(self.both, seq));
+        let Some(place) = self.rows.locate(seq, log, held, self.queue.first_ranged())? else {
+            return Ok(None);
+        };
+        let mut state = place.state();
+        let (attempts, details) = match place {
+            Place::Row(job) => (job.attempts, job.details),
+            Place::Held(held) => (held.attempts, JobDetails::default()),
+            Place::Log if seq < self.head.extras.jobs.attributed_end => {
+                let details = self.rows.attributes(seq)?.unwrap_or_default();
+                state = if details.due_ms.is_some() { JobState::Delayed } else { state };
+                (0, details)
+            }
+            Place::Log | Place::Range(_) => (0, JobDetails::default()),
+        };
+        let (log, headers) = self.rows.record(seq, self.head.first)?;
+        Ok(Some(JobRecord { id: log.id, state, attempts, details, headers, payload: log.body }))
+    }
+
+    pub(super) fn now(&self) -> u64 {
+        self.queue.time(self.state.meta.stamp)
+    }
+
+    fn answer(&mut self, query: &JobQuery, bytes_max: usize) -> Result<JobAnswer, StoreError> {
+        Ok(match query {
+            JobQuery::Get(id) => {
+                let job = self.job(id.seq)?.filter(|job| job.id == *id);
+                JobAnswer::Jobs { jobs: job.into_iter().collect(), next: None, now: self.now() }
+            }
+            JobQuery::Jobs { state, key, from, until, limit } => {
+                self.list_jobs((*state, key.as_ref()), (*from, *until), (*limit, bytes_max))?
+            }
+            JobQuery::Keys { from, limit } => self.list_keys(from, *limit)?,
+            JobQuery::Schedules { from } => self.schedules(from, bytes_max)?,
+            JobQuery::Status | JobQuery::Queues | JobQuery::Due { .. } => {
+                JobAnswer::Queues { queues: Vec::from([self.status()?]), has_more: false }
+            }
+        })
+    }
+
+    fn status(&mut self) -> Result<QueueStatus, StoreError> {
+        let (queue, load) = (self.queue, self.state.topics.queues.load(self.both));
+        let plain =
+            self.head.next.saturating_sub(self.proc.next) + queue.round.ranged + load.retrying;
+        let (rows, (name, proc)) = (queue.round.rows, names(self.both));
+        let crons = || self.state.topics.jobs.crons_of(self.both, Bytes::new());
+        Ok(QueueStatus {
+            name: self.both.slice_ref(name),
+            proc: self.both.slice_ref(proc),
+            options: queue.options(self.proc),
+            is_paused: queue.is_paused,
+            counts: JobCounts { waiting: rows.waiting + plain, running: load.pending, ..rows },
+            totals: queue.totals,
+            schedules: u32::try_from(crons().count()).unwrap_or(u32::MAX),
+            next_occurrence_ms: crons()
+                .map(|(_, cron)| cron.timing.due.unwrap_or(cron.timing.after).ms)
+                .min(),
+            waiting_since_ms: if queue.is_paused { None } else { self.waiting_since_ms()? },
+        })
+    }
+
+    fn waiting_since_ms(&mut self) -> Result<Option<u64>, StoreError> {
+        let (round, mut all) = (&self.queue.round, Vec::new());
+        for (_, name) in round.ready.firsts() {
+            let key: Key = self.rows.existing(Table::Keys, name)?;
+            all.extend(key.ready.map(|ready| ready.since_ms));
+        }
+        for (_, seq) in round.keyless.firsts() {
+            all.push(self.rows.existing::<Job>(Table::Jobs, &seq.to_be_bytes())?.since_ms);
+        }
+        let retry = self.state.topics.queues.due_retry(self.both, self.state.meta.stamp);
+        let next =
+            Some(self.proc.next).filter(|next| *next >= self.head.extras.jobs.attributed_end);
+        let plain = [retry, self.queue.first_ranged(), next].into_iter().flatten().min();
+        if let Some(seq) = plain.filter(|seq| self.head.kept().contains(seq)) {
+            all.push(self.rows.blocks.mark(seq)?.id.ms);
+        }
+        Ok(all.into_iter().min())
+    }
+
+    fn schedules(&mut self, from: &Bytes, bytes_max: usize) -> Result<JobAnswer, StoreError> {
+        let (mut schedules, mut bytes) = (Vec::new(), 0);
+        for ((_, name), cron) in self.state.topics.jobs.crons_of(self.both, from.clone()) {
+            if schedules.len() >= self.state.caps.get(Cap::ListedTopics, LISTED_MAX)
+                || bytes > bytes_max
+            {
+                return Ok(JobAnswer::Schedules { schedules, next: Some(name.clone()) });
+            }
+            let payload: Bytes = self.rows.existing(Table::Templates, name)?;
+            bytes += payload.len();
+            schedules.push(ScheduleStatus {
+                name: name.clone(),
+                spec: cron.spec(),
+                payload,
+                next_ms: cron.timing.due.map(|due| due.ms),
+                last_job: cron.last_job,
+                added: cron.added,
+                skipped: cron.skipped,
+            });
+        }
+        Ok(JobAnswer::Schedules { schedules, next: None })
+    }
+}
+
+impl<V: View> Rows<'_, V> {
+    /// Finds a job. `log` is the records that the proc has not reached, and `held` the claim or
+    /// retry that contains the job.
+    pub(super) fn locate(
+        &mut self,
+        seq: u64,
+        log: Range<u64>,
+        held: Option<Held>,
+        first_ranged: Option<u64>,
+    ) -> Result<Option<Place>, StoreError> {
+        if seq >= log.start {
+            return Ok((seq < log.end).then_some(Place::Log));
+        }
+        let row = self.get(Table::Jobs, &seq.to_be_bytes())?.map(Place::Row);
+        let place = row.or(held.map(Place::Held));
+        if place.is_some() || first_ranged.is_none_or(|first| seq < first) {
+            return Ok(place);
+        }
+        Ok(self.range_from(seq)?.filter(|range| range.contains(&seq)).map(Place::Range))
+    }
+}
+
+impl Place {
+    pub(super) fn state(&self) -> JobState {
+        match self {
+            Self::Row(job) => job.state,
+            Self::Held(held) if held.is_claimed => JobState::Running,
+            Self::Held(_) | Self::Range(_) | Self::Log => JobState::Waiting,
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! A queue's state in memory. It decides which job starts next, and when an entry is needed,
+//! without reading the store.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use core::ops::Range;
+use core::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::lines::Lines;
+use super::options::{KeyLimits, QueueOptions, Rate};
+use super::query::{JobCounts, JobState, JobTotals};
+use super::rows::{Rank, Space, Table};
+use crate::shard::state::COUNTER_MAX;
+use crate::shard::topic::proc::Proc;
+
+/// The options of a queue that its proc lacks, and a summary of its rows.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(in crate::shard) struct Queue {
+    pub(super) space: Space,
+    /// The shard time at which queue time began. Rows hold no shard time, so a restore into other
+    /// shards moves only this value.
+    pub(super) origin: u64,
+    pub(super) rate: Option<Rate>,
+    pub(super) per_key: KeyLimits,
+    /// Whether a job dies after the proc's `max_reclaims`, although its policy is `Continue`.
+    /// Workers of 0.3.0 write the policy back, so they must be able to express it.
+    pub(super) limits_attempts: bool,
+    pub(super) keep_dead: u64,
+    pub(super) keep_completed: u64,
+    pub(in crate::shard::topic) is_paused: bool,
+    /// The number of overrides, and of those that set a rate.
+    pub(super) overrides: u64,
+    pub(super) overridden_rates: u64,
+    pub(super) totals: JobTotals,
+    pub(super) round: Round,
+}
+
+/// The part of a summary that a seek resets.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Round {
+    /// The number of job rows in each state.
+    pub(super) rows: JobCounts,
+    /// The number of copied jobs, and of those that are unfinished.
+    pub(super) copies: u64,
+    pub(super) unfinished_copies: u64,
+    /// No job row without a copy has a lower `seq`.
+    pub(super) floor: u64,
+    /// The first range, and the number of jobs in all ranges.
+    pub(super) first_range: Option<Range<u64>>,
+    pub(super) ranged: u64,
+    /// The keys that can start a job, by priority.
+    pub(super) ready: Lines<i8, Bytes>,
+    /// The waiting job rows without a key.
+    pub(super) keyless: Lines<Rank, u64>,
+    /// The priorities at which a key has had the latest start.
+    pub(super) served_keys: BTreeSet<i8>,
+    /// Whether the latest start without a key at priority 0 went to a job row.
+    pub(super) served_line: bool,
+    /// For each table that is ordered by time and has rows, a lower bound on its first row.
+    pub(super) firsts: BTreeMap<Table, (u64, Bytes)>,
+    pub(super) rate_state: u64,
+    /// When the queue's rate allows the next start, if it forbids one now.
+    pub(super) rate_ends: Option<u64>,
+    /// Whether the topic has attribute rows at or above the proc's `next`.
+    pub(super) is_behind: bool,
+    /// The next key of a pass that applies changed limits.
+    pub(super) pass: Option<Bytes>,
+}
+
+/// Where the next job to start comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    Key(i8, Bytes),
+    Line(Rank, u64),
+    Plain,
+}
+
+impl Queue {
+    pub(super) fn new(number: u64, origin: u64) -> Self {
+        let space = Space { number, round: 1 };
+        Self { space, origin, keep_dead: KEEP_DEAD_DEFAULT, ..Self::default() }
+    }
+
+    /// Converts shard time to queue time.
+    pub(super) fn time(&self, stamp: u64) -> u64 {
+        stamp.saturating_sub(self.origin)
+    }
+
+    /// The shard time of the next background work.
+    pub(super) fn due(&self) -> Option<u64> {
+        if self.round.is_behind || self.round.pass.is_some() {
+            return Some(0);
+        }
+        let tables = self.round.firsts.keys().filter(|table| **table != Table::Delays);
+        let times = tables.filter_map(|table| self.first_due(*table)).chain(self.round.rate_ends);
+        times.min().map(|time| time.saturating_add(self.origin))
+    }
+
+    pub(super) fn wall_due(&self) -> Option<u64> {
+        self.first_due(Table::Delays)
+    }
+
+    /// When the first row of a table must be handled.
+    pub(super) fn first_due(&self, table: Table) -> Option<u64> {
+        self.round.firsts.get(&table).map(|(time, _)| time.saturating_add(self.keep(table)))
+    }
+
+    /// How long the rows of a table stay after their time.
+    pub(super) fn keep(&self, table: Table) -> u64 {
+        let keeps = [(Table::Dead, self.keep_dead), (Table::Completed, self.keep_completed)];
+        keeps.into_iter().find(|(its, _)| *its == table).map_or(0, |(_, keep)| keep)
+    }
+
+    /// Chooses the next job by priority. At one priority, keys alternate with jobs without a key.
+    /// `has_plain` is whether a plain job can start.
+    pub(super) fn next_source(&self, has_plain: bool) -> Option<Source> {
+        let Round { ready, keyless, served_keys, served_line, rate_ends, .. } = &self.round;
+        if self.is_paused || rate_ends.is_some() {
+            return None;
+        }
+        let line = keyless.firsts().next().filter(|&((priority, has_started), _)| {
+            !has_plain || priority > 0 || (priority == 0 && (has_started || !served_line))
+        });
+        let line = line.map(|(rank, &seq)| (rank.0, Source::Line(rank, seq)));
+        let keyless = line.or(has_plain.then_some((0, Source::Plain)));
+        let Some((priority, key)) = ready.firsts().next() else {
+            return keyless.map(|(_, source)| source);
+        };
+        let goes_first =
+            |its: i8| its > priority || (its == priority && served_keys.contains(&its));
+        let keyless = keyless.filter(|(its, _)| goes_first(*its)).map(|(_, source)| source);
+        Some(keyless.unwrap_or_else(|| Source::Key(priority, key.clone())))
+    }
+
+    /// Whether claims are granted as by any shared proc.
+    pub(super) fn grants_from_log(&self) -> bool {
+        let Round { ready, keyless, first_range, is_behind, .. } = &self.round;
+        (ready.is_empty() && keyless.is_empty() && first_range.is_none())
+            && !(self.is_paused || *is_behind || self.rate.is_some())
+    }
+
+    /// The number of waiting and retrying jobs that lie below the proc's `next`, apart from the
+    /// proc's own retries.
+    pub(in crate::shard::topic) fn backlog(&self) -> u64 {
+        self.round.ranged + self.round.rows.waiting + self.round.rows.retrying
+    }
+
+    /// The first `seq` in a range.
+    pub(in crate::shard::topic) fn first_ranged(&self) -> Option<u64> {
+        self.round.first_range.as_ref().map(|range| range.start)
+    }
+
+    /// Whether a seek would lose an unfinished job, because the log no longer has its record.
+    pub(in crate::shard::topic) fn has_unfinished_copy(&self) -> bool {
+        self.round.unfinished_copies > 0
+    }
+
+    /// Whether any job row depends on a record in the log.
+    pub(super) fn has_rows_in_log(&self) -> bool {
+        JobState::ALL.map(|state| self.round.rows.of(state)).iter().sum::<u64>() > self.round.copies
+    }
+
+    pub(super) fn has_rate(&self) -> bool {
+        self.rate.is_some() || self.per_key.rate.is_some() || self.overridden_rates > 0
+    }
+
+    /// The number of failed attempts after which a job is dead.
+    pub(super) fn attempts(&self, proc: &Proc) -> Option<u32> {
+        let is_limited = self.limits_attempts || proc.dead_letter_topic().is_some();
+        is_limited.then_some(proc.rules.max_reclaims.max(1))
+    }
+
+    pub(super) fn options(&self, proc: &Proc) -> QueueOptions {
+        let (time, backoff) = (Duration::from_nanos, proc.backoff());
+        QueueOptions {
+            attempts: self.attempts(proc),
+            backoff: (time(backoff.min), time(backoff.max)),
+            jitter: proc.jitter(),
+            stall_timeout: time(proc.rules.reclaim_timeout.unwrap_or(u64::MAX)),
+            max_running: proc.max_pending(),
+            rate: self.rate,
+            per_key: self.per_key,
+            keep_dead: time(self.keep_dead),
+            keep_completed: time(self.keep_completed),
+            dead_letter: proc.dead_letter_topic().cloned(),
+        }
+    }
+
+    /// Returns the summary with its shard time mapped through `moved`.
+    pub(in crate::shard::topic) fn moved(&self, moved: impl Fn(u64) -> u64) -> Self {
+        Self { origin: moved(self.origin), ..self.clone() }
+    }
+
+    /// Whether the counters are far from overflow, and the positions are well formed.
+    pub(in crate::shard::topic) fn is_sound(&self) -> bool {
+        let Round { rows, copies, unfinished_copies, ranged, first_range, .. } = &self.round;
+        let JobTotals { completed, failed, dead, skipped } = self.totals;
+        let counters =
+            [*copies, *unfinished_copies, *ranged, self.overrides, self.overridden_rates];
+        let all = counters.into_iter().chain([completed, failed, dead, skipped, self.space.round]);
+        all.chain(JobState::ALL.map(|state| rows.of(state))).all(|it| it < COUNTER_MAX / 8)
+            && first_range.as_ref().is_none_or(|it| it.start < it.end && it.end < COUNTER_MAX)
+    }
+}
+
+/// 30 days.
+const KEEP_DEAD_DEFAULT: u64 = 30 * 24 * 3600 * 1_000_000_000;

@@ -1,0 +1,186 @@
+//! The leader's side of schedules: reads those that are due, computes their occurrences, and
+//! proposes the results. A *pass* does this for one shard, a page at a time. An *audit* is a pass
+//! over all schedules, which corrects times that another clock or other zone rules have produced.
+//!
+//! Nothing here is durable. A step applies only to the revision from which it was computed, so a
+//! lost, late or repeated step adds no job twice.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::hash::{Hash, Hasher};
+use core::mem;
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use crate::call::{Failure, Reply};
+use crate::ids::{GroupId, Term};
+use crate::shard::command::{Command, Query, show_name};
+use crate::shard::topic::job::JobNews;
+use crate::shard::topic::job::cron::{Calendar, Moment};
+use crate::shard::topic::job::query::{DueSchedule, JobAnswer, JobQuery};
+use crate::shard::topic::query::{TopicAnswer, TopicQuery};
+use crate::time::{Instant, Now};
+
+/// The passes of the shards that this member leads.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Scheduler {
+    calendar: Installed,
+    shards: BTreeMap<GroupId, Shard>,
+    steps: Vec<Step>,
+}
+
+/// An action for the node to execute.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Step {
+    Read(CallPurpose, Query),
+    Write(CallPurpose, Command<Bytes>),
+    Stalled { queue: String, name: String, problem: String },
+}
+
+/// The shard of an internal call, and the term in which its pass began.
+pub(crate) type CallPurpose = (GroupId, Term);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Shard {
+    term: Term,
+    pass: Option<Pass>,
+    audit_at: Instant,
+    /// While an overdue schedule stays, a pass begins only when a schedule has changed, at
+    /// `retry_at`, or at the next occurrence.
+    changes: Option<u64>,
+    retry_at: Instant,
+    next_ms: Option<u64>,
+    quiet_until: Instant,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Pass {
+    until_ms: u64,
+    /// The calls in flight.
+    calls: usize,
+    /// The last schedule of the current page, if another page follows.
+    after: Option<Box<DueSchedule>>,
+    has_failed: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Installed(Calendar);
+
+impl Scheduler {
+    pub(crate) fn set_calendar(&mut self, calendar: Calendar) {
+        self.calendar = Installed(calendar);
+    }
+
+    /// Runs on each heartbeat for each shard that this member leads.
+    pub(crate) fn on_heartbeat(&mut self, now: Now, (group, term): CallPurpose, news: JobNews) {
+        let Some(due_ms) = news.cron_due_ms else { return drop(self.shards.remove(&group)) };
+        let shard = self.shards.entry(group).or_default();
+        if shard.term != term {
+            *shard = Shard { term, ..Shard::default() };
+        }
+        let is_audit = now.instant >= shard.audit_at;
+        let may_differ = shard.changes != Some(news.cron_changes)
+            || now.instant >= shard.retry_at
+            || shard.next_ms.is_some_and(|ms| ms <= now.wall_ms);
+        if shard.pass.is_some() || !(is_audit || (due_ms <= now.wall_ms && may_differ)) {
+            return;
+        }
+        let until_ms = if is_audit { u64::MAX } else { now.wall_ms };
+        (shard.changes, shard.next_ms) = (Some(news.cron_changes), None);
+        shard.pass = Some(Pass { until_ms, calls: 1, after: None, has_failed: false });
+        self.steps.push(read((group, term), None, until_ms));
+    }
+
+    /// Handles the reply to an internal call.
+    pub(crate) fn on_reply(&mut self, now: Now, what: CallPurpose, result: Result<Reply, Failure>) {
+        let Some(shard) = self.shards.get_mut(&what.0).filter(|it| it.term == what.1) else {
+            return;
+        };
+        let Some(mut pass) = shard.pass.take() else { return };
+        pass.calls -= 1;
+        pass.has_failed |= result.is_err();
+        if let Err(Failure::DiskFull(_)) = result {
+            pass.after = None;
+        }
+        if let Ok(Reply::TopicAnswer(answer)) = result
+            && let TopicAnswer::Job(answer) = *answer
+            && let JobAnswer::Due { schedules, next_ms } = *answer
+        {
+            let has_more = next_ms.is_some_and(|ms| ms <= pass.until_ms);
+            pass.after = schedules.last().filter(|_| has_more).cloned().map(Box::new);
+            let later = schedules.iter().filter_map(|it| it.timing.due).map(|due| due.ms);
+            let later = later.chain(next_ms).filter(|ms| *ms > now.wall_ms);
+            shard.next_ms = later.chain(shard.next_ms).min();
+            for DueSchedule { topic, proc, name, timing } in schedules {
+                match timing.next_command(name.clone(), now.wall_ms, self.calendar.0) {
+                    Ok(Some(command)) => {
+                        pass.calls += 1;
+                        self.steps
+                            .push(Step::Write(what, Command::Job { topic, name: proc, command }));
+                    }
+                    Err(problem) if now.instant >= shard.quiet_until => {
+                        shard.quiet_until = now.instant + STALLED_INTERVAL;
+                        let (queue, name) = (show_name(&topic), show_name(&name));
+                        self.steps.push(Step::Stalled { queue, name, problem });
+                    }
+                    Ok(None) | Err(_) => {}
+                }
+            }
+        }
+        if pass.calls == 0
+            && let Some(after) = pass.after.take()
+        {
+            pass.calls = 1;
+            self.steps.push(read(what, Some(after), pass.until_ms));
+        }
+        if pass.calls > 0 {
+            shard.pass = Some(pass);
+            return;
+        }
+        let after = |time| now.instant + if pass.has_failed { RETRY_INTERVAL } else { time };
+        shard.retry_at = after(STALLED_INTERVAL);
+        if pass.until_ms == u64::MAX {
+            shard.audit_at = after(AUDIT_INTERVAL);
+        }
+    }
+
+    pub(crate) fn take_steps(&mut self) -> Vec<Step> {
+        mem::take(&mut self.steps)
+    }
+}
+
+fn read(what: CallPurpose, after: Option<Box<DueSchedule>>, until_ms: u64) -> Step {
+    let query = TopicQuery::Job { name: Bytes::new(), query: JobQuery::Due { after, until_ms } };
+    Step::Read(what, Query::Topic { topic: Bytes::new(), query: Box::new(query) })
+}
+
+impl Default for Installed {
+    fn default() -> Self {
+        Self(|expression, _, _: Moment| {
+            Err(format!("this member has no calendar for {expression:?}"))
+        })
+    }
+}
+
+/// A calendar is not part of a node's state.
+impl PartialEq for Installed {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Installed {}
+
+impl Hash for Installed {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+const AUDIT_INTERVAL: Duration = Duration::from_secs(3600);
+/// The pause after a pass in which a call has failed.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a schedule that cannot be evaluated is tried, and reported.
+const STALLED_INTERVAL: Duration = Duration::from_secs(60);

@@ -1,0 +1,48 @@
+//! Errors in the texts and payloads that the calls of queues take.
+
+use std::fmt;
+
+use super::Error;
+
+/// An argument that could not be interpreted. Nothing changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum InvalidInput {
+    /// A payload could not be encoded or decoded, for this reason.
+    Payload(String),
+    /// A cron expression is malformed, or has no future occurrence.
+    Cron {
+        /// The expression.
+        expression: String,
+        /// What is wrong with it.
+        problem: String,
+    },
+    /// There is no time zone with this name.
+    TimeZone(String),
+}
+
+impl fmt::Display for InvalidInput {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Payload(problem) => write!(f, "invalid: the job's payload: {problem}"),
+            Self::Cron { expression, problem } => write!(
+                f,
+                "invalid: the cron expression {expression:?}: {problem}. Write minute, hour, day, \
+                 month and weekday, as in \"0 9 * * MON-FRI\", perhaps after the second"
+            ),
+            Self::TimeZone(name) => write!(
+                f,
+                "invalid: the time zone {name:?}: use a name from the IANA database, such as \
+                 Europe/Paris or UTC"
+            ),
+        }
+    }
+}
+
+impl std::error::Error for InvalidInput {}
+
+impl From<InvalidInput> for Error {
+    fn from(error: InvalidInput) -> Self {
+        Self::Input(Box::new(error))
+    }
+}

@@ -1,0 +1,168 @@
+//! Evaluates cron expressions in time zones.
+
+use std::sync::LazyLock;
+
+use croner::JobType;
+use croner::parser::{CronParser, FixedTimeRule, Year};
+use jiff::Timestamp;
+use jiff::tz::{self, Offset, TimeZone, TimeZoneDatabase};
+use ring_core::shard::topic::job::cron::{Calendar, Moment};
+
+use crate::error::input::InvalidInput;
+use crate::shared::Shared;
+
+/// Where the rules of time zones come from.
+#[derive(Clone, Copy)]
+pub(crate) enum Zones {
+    /// The system's database, which its administrator updates, or else the bundled one.
+    System,
+    /// The database that is bundled with the library. It needs no file.
+    Bundled,
+}
+
+/// The calendar with the bundled time zones, for a node without I/O. Used by bindings.
+pub const BUNDLED_CALENDAR: Calendar = |expression, zone, after| {
+    Zones::Bundled.next(expression, zone, after).map_err(|e| e.to_string())
+};
+
+impl Zones {
+    pub(crate) fn of(shared: &Shared) -> Self {
+        if shared.lane.get().is_some() { Self::Bundled } else { Self::System }
+    }
+
+    pub(crate) fn calendar(self) -> Calendar {
+        match self {
+            Self::Bundled => BUNDLED_CALENDAR,
+            Self::System => |expression, zone, after| {
+                Self::System.next(expression, zone, after).map_err(|error| error.to_string())
+            },
+        }
+    }
+
+    /// Returns the first occurrence after a moment.
+    pub(super) fn next(
+        self,
+        expression: &str,
+        zone: &str,
+        after: Moment,
+    ) -> Result<Moment, InvalidInput> {
+        let invalid = |problem: String| InvalidInput::Cron {
+            expression: expression.into(),
+            problem: problem.trim_end_matches('.').into(),
+        };
+        let parser = CronParser::builder().year(Year::Disallowed).sloppy_ranges(true);
+        let parser = parser.fixed_time_rule(FixedTimeRule::NoWildcard).build();
+        let cron = parser.parse(expression).map_err(|error| invalid(error.to_string()))?;
+        let zone = self.find(zone).ok_or_else(|| InvalidInput::TimeZone(zone.into()))?;
+        let is_fixed = cron.determine_job_type() == JobType::FixedTime;
+        let next = start_of_search(after, &zone, is_fixed)
+            .and_then(|start| cron.find_next_occurrence(&start.to_zoned_datetime(zone), false).ok())
+            .ok_or_else(|| invalid("it has no future occurrence".into()))?;
+        let mut moment = Moment::at(next.timestamp().as_millisecond().try_into().unwrap_or(0));
+        moment.offset = is_fixed.then(|| next.offset().seconds());
+        Ok(moment)
+    }
+
+    fn find(self, name: &str) -> Option<TimeZone> {
+        static BUNDLED: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
+        // The system's directory also has links to the host's own zone, which differs among members.
+        let bundled = BUNDLED.get(name).ok().filter(|zone| !zone.is_unknown());
+        let is_portable = bundled.is_some() || name.contains('/');
+        let system = (matches!(self, Self::System) && is_portable).then(|| tz::db().get(name).ok());
+        system.flatten().filter(|zone| !zone.is_unknown()).or(bundled)
+    }
+}
+
+/// An earlier leader may have had other zone rules. A search for a fixed local time therefore begins
+/// only when this member's rules show the local time of `after` too.
+fn start_of_search(after: Moment, zone: &TimeZone, is_fixed: bool) -> Option<Timestamp> {
+    let start = Timestamp::from_second((after.ms / 1000).try_into().ok()?).ok()?;
+    let Some(offset) = after.offset.filter(|_| is_fixed) else { return Some(start) };
+    let local = Offset::from_seconds(offset).ok()?.to_datetime(start);
+    Some(zone.to_ambiguous_timestamp(local).earlier().ok()?.max(start))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The next occurrences after a time, in UTC.
+    fn occurrences<const N: usize>(expression: &str, zone: &str, after: &str) -> [String; N] {
+        let mut after = moment(after);
+        [(); N].map(|()| {
+            after = Zones::Bundled.next(expression, zone, after).unwrap();
+            let time = Timestamp::from_millisecond(after.ms.try_into().unwrap()).unwrap();
+            time.strftime("%F %R").to_string()
+        })
+    }
+
+    fn moment(utc: &str) -> Moment {
+        let time: Timestamp = format!("{utc}Z").parse().unwrap();
+        Moment::at(time.as_millisecond().try_into().unwrap())
+    }
+
+    #[test]
+    fn a_skipped_time_occurs_at_the_end_of_the_gap() {
+        let new_york = occurrences("30 2 * * *", "America/New_York", "2026-03-07 12:00");
+        assert_eq!(new_york, ["2026-03-08 07:00", "2026-03-09 06:30"]);
+        let lord_howe = occurrences("15 2 * * *", "Australia/Lord_Howe", "2026-10-03 00:00");
+        assert_eq!(lord_howe, ["2026-10-03 15:30", "2026-10-04 15:15"]);
+        let santiago = occurrences("@daily", "America/Santiago", "2026-09-05 12:00");
+        assert_eq!(santiago, ["2026-09-06 04:00", "2026-09-07 03:00"]);
+    }
+
+    #[test]
+    fn a_repeated_time_occurs_once() {
+        let new_york = occurrences("30 1 * * *", "America/New_York", "2026-10-31 12:00");
+        assert_eq!(new_york, ["2026-11-01 05:30", "2026-11-02 06:30"]);
+        let lord_howe = occurrences("45 1 * * *", "Australia/Lord_Howe", "2026-04-04 00:00");
+        assert_eq!(lord_howe, ["2026-04-04 14:45", "2026-04-05 15:15"]);
+    }
+
+    #[test]
+    fn a_wildcard_follows_real_time() {
+        let hourly = occurrences("30 * * * *", "America/New_York", "2026-11-01 05:00");
+        assert_eq!(hourly, ["2026-11-01 05:30", "2026-11-01 06:30", "2026-11-01 07:30"]);
+    }
+
+    #[test]
+    fn the_29th_of_february_occurs_in_leap_years() {
+        let all = occurrences("0 0 29 2 *", "UTC", "2092-03-01 00:00");
+        assert_eq!(all, ["2096-02-29 00:00", "2104-02-29 00:00"]);
+    }
+
+    #[test]
+    fn a_leader_with_other_zone_rules_does_not_repeat_an_occurrence() {
+        let fired =
+            Zones::Bundled.next("0 9 * * *", "Etc/GMT-2", moment("2026-06-01 00:00")).unwrap();
+        assert_eq!(fired.ms, moment("2026-06-01 07:00").ms);
+        let next = Zones::Bundled.next("0 9 * * *", "Etc/GMT-1", fired).unwrap();
+        assert_eq!(next.ms, moment("2026-06-02 08:00").ms);
+    }
+
+    #[test]
+    fn expressions_are_accepted_as_people_write_them() {
+        let sundays =
+            ["0 0 * * 7", "0 0 * * 0", " 0  0\t* * sun ", "@weekly", "@WEEKLY", "0 0 0 ? jan Sun"];
+        for expression in sundays {
+            assert_eq!(occurrences(expression, "utc", "2026-01-01 00:00"), ["2026-01-04 00:00"]);
+        }
+        assert_eq!(occurrences("0/15 * * * *", "UTC", "2026-01-01 00:01"), ["2026-01-01 00:15"]);
+    }
+
+    #[test]
+    fn bad_expressions_and_zones_are_rejected() {
+        let next = |expression, zone| Zones::System.next(expression, zone, Moment::at(1 << 40));
+        for expression in
+            ["", "* * * *", "61 * * * *", "0 0 30 2 *", "@reboot", "0 0 0 * * * 2030", "é"]
+        {
+            assert!(
+                matches!(next(expression, "UTC"), Err(InvalidInput::Cron { .. })),
+                "{expression}"
+            );
+        }
+        for zone in ["", "Mars/Olympus", "localtime", "+02:00", "Etc/Unknown", "../../etc/passwd"] {
+            assert_eq!(next("@daily", zone), Err(InvalidInput::TimeZone(zone.into())));
+        }
+    }
+}

@@ -1,0 +1,332 @@
+//! Lists jobs, keys and queues. A list is read in pages, and is not a consistent snapshot.
+
+use std::collections::VecDeque;
+use std::marker::PhantomData;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use ring_core::call::{Action, Reply, TopicAction};
+use ring_core::error::Refused;
+use ring_core::ids::GroupId;
+use ring_core::shard::command::show_name;
+use ring_core::shard::topic::command::TopicOutcome;
+use ring_core::shard::topic::headers::Headers;
+use ring_core::shard::topic::id::LogId;
+use ring_core::shard::topic::job::command::JobCommand;
+use ring_core::shard::topic::job::query::{
+    JobAnswer, JobCursor, JobQuery, JobRecord, JobState, KeyStatus, QueueStatus,
+};
+use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
+use ring_core::time::Instant;
+
+use super::{Payload, Queue, job_answer, unexpected};
+use crate::error::Error;
+use crate::error::input::InvalidInput;
+use crate::node::Node;
+use crate::sys::coop::on_any_executor;
+use crate::topic::{accepted, answer_in, unless_gone};
+
+/// A job as its queue has stored it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobInfo<T = Bytes> {
+    /// The id.
+    pub id: LogId,
+    /// The state.
+    pub state: JobState,
+    /// The number of failed attempts.
+    pub attempts: u32,
+    /// The first KiB of the error of the last failed attempt.
+    pub last_error: Option<String>,
+    /// The key.
+    pub key: Option<Bytes>,
+    /// The priority.
+    pub priority: i8,
+    /// When a delayed or retrying job is due.
+    pub due_at: Option<SystemTime>,
+    /// The schedule that added the job.
+    pub schedule: Option<String>,
+    /// The occurrence of that schedule.
+    pub scheduled_at: Option<SystemTime>,
+    /// The headers.
+    pub headers: Headers,
+    /// The encoded payload, which [`JobInfo::data`] decodes.
+    pub payload: Bytes,
+    data: PhantomData<fn() -> T>,
+}
+
+/// Selects jobs. Delayed and retrying jobs are listed by due time, dead and completed ones by the
+/// time of their end, and all others by id.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[must_use]
+pub struct JobFilter {
+    state: Option<JobState>,
+    key: Option<Bytes>,
+}
+
+/// One page of jobs. It can be empty and still have a successor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobPage<T = Bytes> {
+    /// The jobs.
+    pub jobs: Vec<JobInfo<T>>,
+    /// Where the next page begins, unless this is the last.
+    pub next: Option<JobCursor>,
+}
+
+/// One page of keys. It can be empty and still have a successor.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeyPage {
+    /// The keys, in order.
+    pub keys: Vec<KeyStatus>,
+    /// Where the next page begins, unless this is the last.
+    pub next: Option<Bytes>,
+}
+
+/// The jobs that match a filter.
+#[derive(Debug)]
+#[must_use = "nothing is read before `next`"]
+pub struct Jobs<T: Payload = Bytes> {
+    queue: Queue<T>,
+    filter: JobFilter,
+    page: VecDeque<JobInfo<T>>,
+    next: Option<JobCursor>,
+}
+
+impl Node {
+    /// Lists all queues, sorted by name.
+    ///
+    /// # Errors
+    /// See [`Queue`].
+    pub async fn queues(&self) -> Result<Vec<QueueStatus>, Error> {
+        Ok(self.list_queues(None).await?.0)
+    }
+
+    /// Like [`Node::queues`], for monitoring. Returns the queues that could be listed before
+    /// `within` elapsed, and the shards that had not responded in full by then.
+    ///
+    /// # Errors
+    /// See [`Queue`].
+    pub async fn queues_within(
+        &self,
+        within: Duration,
+    ) -> Result<(Vec<QueueStatus>, Vec<GroupId>), Error> {
+        self.list_queues(Some(self.inner.shared.clock.instant() + within)).await
+    }
+
+    /// Lists the queues of one shard, until there are at least `most`.
+    pub(crate) async fn queues_of(
+        &self,
+        shard: GroupId,
+        most: usize,
+        deadline: Duration,
+    ) -> Result<Vec<QueueStatus>, Error> {
+        let (mut all, mut next) = (Vec::new(), Some((Bytes::new(), queues_after(Bytes::new()))));
+        while let Some((topic, query)) = next.filter(|_| all.len() < most) {
+            let action = Action::Topic(TopicAction::Ask { query, shard: Some(shard) });
+            let reply = self.inner.shared.calls.ask(&show_name(&topic), action, deadline).await?;
+            next = take_queues(&mut all, answer_in(reply)?)?;
+        }
+        Ok(all)
+    }
+
+    async fn list_queues(
+        &self,
+        end: Option<Instant>,
+    ) -> Result<(Vec<QueueStatus>, Vec<GroupId>), Error> {
+        let mut all = Vec::new();
+        let late =
+            self.list(queues_after(Bytes::new()), end, |it| take_queues(&mut all, it)).await?;
+        all.sort_by(|a, b| (&a.name, &a.proc).cmp(&(&b.name, &b.proc)));
+        Ok((all, late))
+    }
+}
+
+impl<T: Payload> Queue<T> {
+    /// Lists the jobs that match a filter.
+    pub fn jobs(&self, filter: JobFilter) -> Jobs<T> {
+        Jobs {
+            queue: self.clone(),
+            filter,
+            page: VecDeque::new(),
+            next: Some(JobCursor::default()),
+        }
+    }
+
+    /// Reads one page of up to `limit` jobs, and at most 256. The default cursor is the start.
+    ///
+    /// # Errors
+    /// See [`Queue`].
+    pub async fn job_page(
+        &self,
+        filter: &JobFilter,
+        from: JobCursor,
+        limit: u32,
+    ) -> Result<JobPage<T>, Error> {
+        Ok(self.page_until(filter, (from, None), limit).await?.0)
+    }
+
+    /// Lists the keys that have waiting, running or retrying jobs, overrides, or a pause.
+    ///
+    /// # Errors
+    /// See [`Queue`].
+    pub async fn keys(&self) -> Result<Vec<KeyStatus>, Error> {
+        let (mut all, mut next) = (Vec::new(), Some(Bytes::new()));
+        while let Some(from) = next {
+            let page = self.key_page(from, u32::MAX).await?;
+            all.extend(page.keys);
+            next = page.next;
+        }
+        Ok(all)
+    }
+
+    /// Reads one page of [`Queue::keys`], of up to `limit` keys and at most 256. An empty `from` is
+    /// the start.
+    ///
+    /// # Errors
+    /// See [`Queue`].
+    pub async fn key_page(&self, from: impl Into<Bytes>, limit: u32) -> Result<KeyPage, Error> {
+        match self.query(JobQuery::Keys { from: from.into(), limit }).await? {
+            Some(JobAnswer::Keys { keys, next }) => Ok(KeyPage { keys, next }),
+            other => other.map_or(Ok(KeyPage::default()), unexpected),
+        }
+    }
+
+    /// Retries the jobs that are dead when the call begins, in the order in which they died.
+    /// Returns their number.
+    ///
+    /// # Errors
+    /// [`Error::Incomplete`] after the first job. See also [`Queue`].
+    pub async fn retry_dead(&self) -> Result<u64, Error> {
+        let mut retried = 0;
+        let result = self.retry_pages(&mut retried).await;
+        result.map(|()| retried).map_err(|error| error.after(retried, "jobs retried"))
+    }
+
+    async fn retry_pages(&self, retried: &mut u64) -> Result<(), Error> {
+        let (dead, calls) =
+            (JobFilter::new().state(JobState::Dead), &self.topic.node.inner.shared.calls);
+        let (mut next, mut until) = (Some(JobCursor::default()), None);
+        while let Some(from) = next {
+            let (page, now) = self.page_until(&dead, (from, until), u32::MAX).await?;
+            (next, until) = (page.next, until.or(Some(now)));
+            let retry = |job: &JobInfo<T>| {
+                let action = TopicAction::Job {
+                    name: self.proc.clone(),
+                    command: JobCommand::Retry(job.id),
+                };
+                calls.call(self.name(), Action::Topic(action), self.topic.deadline)
+            };
+            let mut result = Ok(());
+            for call in page.jobs.iter().map(retry).collect::<Vec<_>>() {
+                let reply =
+                    async { on_any_executor(call?).await.unwrap_or(Err(Refused::Halted.into())) };
+                match unless_gone(reply.await.and_then(accepted)) {
+                    Ok(reply) => *retried += u64::from(reply == Some(RETRIED)),
+                    Err(error) => result = result.and(Err(error)),
+                }
+            }
+            result?;
+        }
+        Ok(())
+    }
+
+    /// Also returns the queue's clock.
+    async fn page_until(
+        &self,
+        filter: &JobFilter,
+        (from, until): (JobCursor, Option<u64>),
+        limit: u32,
+    ) -> Result<(JobPage<T>, u64), Error> {
+        let JobFilter { state, key } = filter.clone();
+        match self.query(JobQuery::Jobs { state, key, from, until, limit }).await? {
+            Some(JobAnswer::Jobs { jobs, next, now }) => {
+                Ok((JobPage { jobs: jobs.into_iter().map(JobInfo::new).collect(), next }, now))
+            }
+            other => other.map_or(Ok((JobPage { jobs: Vec::new(), next: None }, 0)), unexpected),
+        }
+    }
+}
+
+impl<T: Payload> Jobs<T> {
+    /// Returns the next job, or `None` at the end. After an error, the call can be repeated.
+    ///
+    /// # Errors
+    /// See [`Queue`].
+    pub async fn next(&mut self) -> Result<Option<JobInfo<T>>, Error> {
+        while let Some(from) = self.next.filter(|_| self.page.is_empty()) {
+            let page = self.queue.job_page(&self.filter, from, u32::MAX).await?;
+            (self.page, self.next) = (page.jobs.into(), page.next);
+        }
+        Ok(self.page.pop_front())
+    }
+}
+
+impl JobFilter {
+    /// Returns a filter that all jobs match.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Selects the jobs in one state.
+    pub fn state(self, state: JobState) -> Self {
+        Self { state: Some(state), ..self }
+    }
+
+    /// Selects the jobs of one key.
+    pub fn key(self, key: impl Into<Bytes>) -> Self {
+        Self { key: Some(key.into()), ..self }
+    }
+}
+
+impl<T: Payload> JobInfo<T> {
+    /// Decodes the payload.
+    ///
+    /// # Errors
+    /// The payload is not of type `T`.
+    pub fn data(&self) -> Result<T, InvalidInput> {
+        T::decode(self.payload.clone())
+    }
+
+    pub(super) fn new(record: JobRecord) -> Self {
+        let JobRecord { id, state, attempts, details, headers, payload, .. } = record;
+        Self {
+            id,
+            state,
+            attempts,
+            last_error: details.last_error.map(|error| error.to_string()),
+            key: details.key,
+            priority: details.priority,
+            due_at: details.due_ms.map(system_time),
+            schedule: details.schedule.as_ref().map(|(name, _)| show_name(name)),
+            scheduled_at: details.schedule.map(|(_, ms)| system_time(ms)),
+            headers,
+            payload,
+            data: PhantomData,
+        }
+    }
+}
+
+pub(super) fn system_time(ms: u64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_millis(ms)
+}
+
+fn queues_after(name: Bytes) -> TopicQuery {
+    TopicQuery::Job { name, query: JobQuery::Queues }
+}
+
+/// Adds a page to `all`. Returns the topic and the query of the next page.
+fn take_queues(
+    all: &mut Vec<QueueStatus>,
+    answer: TopicAnswer,
+) -> Result<Option<(Bytes, TopicQuery)>, Error> {
+    let answer = job_answer(answer)?;
+    let JobAnswer::Queues { queues, has_more } = answer else { return unexpected(answer) };
+    let last = queues.last().filter(|_| has_more);
+    let next = last.map(|last| (last.name.clone(), queues_after(last.proc.clone())));
+    all.extend(queues);
+    Ok(next)
+}
+
+const RETRIED: Reply = Reply::Topic(TopicOutcome::Changed(true));

@@ -1,0 +1,318 @@
+//! Job queues.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `mod.rs` | a queue's options, its keys, and calls on one job |
+//! | `add.rs` | adding jobs |
+//! | `payload.rs` | the encoding of payloads |
+//! | `lists.rs` | lists of jobs, keys and queues |
+//! | `schedule.rs`, `calendar.rs` | schedules; cron expressions and time zones |
+//! | `worker.rs` | handlers, on the loop of `work/` |
+
+mod add;
+pub(crate) mod calendar;
+mod lists;
+mod payload;
+mod schedule;
+mod worker;
+
+pub use add::{Added, JobOptions};
+pub use lists::{JobFilter, JobInfo, JobPage, Jobs, KeyPage};
+#[cfg(feature = "json")]
+pub use payload::Json;
+pub use payload::Payload;
+pub use schedule::Schedule;
+pub use worker::{Job, JobError, Worker, WorkerOptions};
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ring_core::call::{Failure, Reply, TopicAction};
+use ring_core::shard::topic::command::{TopicError, TopicOutcome};
+use ring_core::shard::topic::id::{LogId, Offset};
+use ring_core::shard::topic::job::command::{JobCommand, default_proc};
+use ring_core::shard::topic::job::options::{KeySettings, QueueSettings};
+use ring_core::shard::topic::job::query::{JobAnswer, JobQuery, QueueStatus};
+use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
+
+use super::{Proc, Topic, unless_gone, wrong_answer};
+use crate::error::Error;
+use crate::node::Node;
+use crate::shared::calls::wrong;
+
+/// A queue of jobs with payloads of type `T`. Cheap to clone.
+///
+/// The first call that adds a job, sets an option or starts a worker creates the queue. A read of a
+/// missing queue is empty. Calls are linearizable, apart from lists, and fail with an [`Error`]:
+/// [`Failure::Older`] until all members run 0.4.0, and [`TopicError::HasWorkers`] if the queue
+/// would be created on a topic that has another shared proc.
+///
+/// ```
+/// # async fn mail(node: &libring::Node) -> Result<(), libring::Error> {
+/// use libring::{Job, JobOptions, WorkerOptions};
+///
+/// let mails = node.queue::<String>("mails");
+/// mails.add_with("Welcome".into(), JobOptions::new().key("ada")).await?;
+/// let send = |job: Job<String>| async move {
+///     println!("{}", job.data);
+///     Ok(())
+/// };
+/// let worker = mails.work(WorkerOptions::new(), send).await?;
+/// # worker.stop().await;
+/// # Ok(())
+/// # }
+/// ```
+pub struct Queue<T: Payload = Bytes> {
+    topic: Topic,
+    proc: Bytes,
+    payload: PhantomData<fn(T) -> T>,
+}
+
+/// One key of a queue. Its settings stay until [`QueueKey::reset`].
+#[derive(Clone, Debug)]
+pub struct QueueKey {
+    queue: Queue,
+    key: Bytes,
+}
+
+impl Node {
+    /// Returns a handle to the queue in the topic `name`.
+    #[must_use]
+    pub fn queue<T: Payload>(&self, name: &str) -> Queue<T> {
+        let proc = default_proc(name.as_bytes()).into();
+        Queue { topic: self.topic(name), proc, payload: PhantomData }
+    }
+}
+
+impl<T: Payload> Queue<T> {
+    /// Names the queue's proc, instead of `queue:NAME`. An existing shared proc is adopted with its
+    /// options and its position. A new one receives every job beside the topic's other procs.
+    #[must_use]
+    pub fn with_proc(self, name: &str) -> Self {
+        Self { proc: Bytes::from(name.to_owned()), ..self }
+    }
+
+    /// Sets the deadline of each call.
+    #[must_use]
+    pub fn with_deadline(self, deadline: Duration) -> Self {
+        Self { topic: self.topic.with_deadline(deadline), ..self }
+    }
+
+    /// The queue's name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.topic.name()
+    }
+
+    /// The queue's proc.
+    #[must_use]
+    pub fn proc(&self) -> Proc {
+        self.topic.existing_proc(&String::from_utf8_lossy(&self.proc))
+    }
+
+    /// Returns a handle to one key of 1 to 255 bytes.
+    #[must_use]
+    pub fn key(&self, key: impl Into<Bytes>) -> QueueKey {
+        let (topic, proc) = (self.topic.clone(), self.proc.clone());
+        QueueKey { queue: Queue { topic, proc, payload: PhantomData }, key: key.into() }
+    }
+
+    /// Changes the options that are set in `settings`, for all workers.
+    ///
+    /// # Errors
+    /// [`Refused::Invalid`](crate::Refused::Invalid) for an option that is out of range.
+    pub async fn configure(&self, settings: QueueSettings) -> Result<(), Error> {
+        self.create_with(settings, None).await
+    }
+
+    /// Returns the queue's options and counts, or `None` if it does not exist.
+    ///
+    /// # Errors
+    /// See [`Queue`].
+    pub async fn status(&self) -> Result<Option<QueueStatus>, Error> {
+        match self.query(JobQuery::Status).await? {
+            Some(JobAnswer::Queues { mut queues, .. }) => Ok(queues.pop()),
+            other => other.map_or(Ok(None), unexpected),
+        }
+    }
+
+    /// Returns a job, or `None` if it is unknown, removed or no longer kept.
+    ///
+    /// # Errors
+    /// See [`Queue`].
+    pub async fn get(&self, id: LogId) -> Result<Option<JobInfo<T>>, Error> {
+        match self.query(JobQuery::Get(id)).await? {
+            Some(JobAnswer::Jobs { mut jobs, .. }) => Ok(jobs.pop().map(JobInfo::new)),
+            other => other.map_or(Ok(None), unexpected),
+        }
+    }
+
+    /// Makes a delayed or retrying job due now, or restarts a dead job with no attempts at the back
+    /// of its key. Returns false for any other job.
+    ///
+    /// # Errors
+    /// See [`Queue`].
+    pub async fn retry(&self, id: LogId) -> Result<bool, Error> {
+        self.change(JobCommand::Retry(id)).await
+    }
+
+    /// Removes a job. If the result is true, the job never starts again.
+    ///
+    /// # Errors
+    /// [`TopicError::Running`] if a worker has claimed the job.
+    pub async fn remove(&self, id: LogId) -> Result<bool, Error> {
+        self.change(JobCommand::Remove(id)).await
+    }
+
+    /// Stops new starts. Running jobs finish, and jobs can still be added.
+    ///
+    /// # Errors
+    /// See [`Queue`].
+    pub async fn pause(&self) -> Result<(), Error> {
+        self.create_with(QueueSettings::new(), Some(true)).await
+    }
+
+    /// Ends a pause.
+    ///
+    /// # Errors
+    /// See [`Queue`].
+    pub async fn resume(&self) -> Result<(), Error> {
+        let (settings, paused) = (Box::default(), Some(false));
+        self.change(JobCommand::Configure { settings, paused, creates: false }).await.map(drop)
+    }
+
+    /// Removes all jobs, and cancels those that are running. Options and schedules stay.
+    ///
+    /// # Errors
+    /// See [`Queue`].
+    pub async fn clear(&self) -> Result<(), Error> {
+        if self.status().await?.is_some() {
+            unless_gone(self.proc().seek(Offset::Live).await)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the queue with its jobs, options and schedules, and then its topic unless that has
+    /// another proc. Its workers end with [`TopicError::NoProc`]. Returns whether it existed.
+    ///
+    /// # Errors
+    /// [`Error::Incomplete`] if the queue is removed but its topic is not. See also [`Queue`].
+    pub async fn destroy(&self) -> Result<bool, Error> {
+        if self.status().await?.is_none() || unless_gone(self.proc().destroy().await)?.is_none() {
+            return Ok(false);
+        }
+        match self.topic.delete().await {
+            Ok(()) | Err(Error::Topic(TopicError::InUse | TopicError::NoTopic)) => Ok(true),
+            Err(error) => Err(error.after(1, "procs destroyed")),
+        }
+    }
+
+    /// A full disk refuses a command that may create the queue, so an existing queue gets one that
+    /// may not.
+    async fn create_with(
+        &self,
+        settings: QueueSettings,
+        paused: Option<bool>,
+    ) -> Result<(), Error> {
+        let settings = Box::new(settings);
+        let command =
+            |creates| JobCommand::Configure { settings: settings.clone(), paused, creates };
+        if !self.change(command(false)).await? {
+            self.write(command(true)).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns false if the queue, or what the command names, does not exist.
+    async fn change(&self, command: JobCommand<Bytes>) -> Result<bool, Error> {
+        let outcome = unless_gone(self.write(command).await)?;
+        Ok(outcome.is_some_and(|outcome| outcome != TopicOutcome::Changed(false)))
+    }
+
+    /// Repeats the command while the queue's proc is being changed, or while the queue is indexing
+    /// the job that it names.
+    async fn write(&self, command: JobCommand<Bytes>) -> Result<TopicOutcome, Error> {
+        let node = &self.topic.node;
+        let end = node.inner.shared.clock.instant() + self.topic.deadline;
+        loop {
+            let action = TopicAction::Job { name: self.proc.clone(), command: command.clone() };
+            match self.topic.clone().with_deadline(node.time_until(end)).call(action).await {
+                Ok(Reply::Topic(outcome)) => return Ok(outcome),
+                Ok(other) => return wrong(&other),
+                Err(Error::Failed(Failure::Locked)) if node.time_until(end) > 2 * LOCKED_PAUSE => {
+                    node.inner.alarm(LOCKED_PAUSE).await;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Returns `None` if the queue does not exist.
+    async fn query(&self, query: JobQuery) -> Result<Option<JobAnswer>, Error> {
+        let answer = self.topic.ask(TopicQuery::Job { name: self.proc.clone(), query }).await;
+        unless_gone(answer)?.map(job_answer).transpose()
+    }
+}
+
+impl QueueKey {
+    /// Overrides the limits that are set in `settings`.
+    ///
+    /// # Errors
+    /// The same as [`Queue::configure`].
+    pub async fn configure(&self, settings: KeySettings) -> Result<(), Error> {
+        self.set(settings, None).await
+    }
+
+    /// Stops new starts of the key's jobs.
+    ///
+    /// # Errors
+    /// See [`Queue`].
+    pub async fn pause(&self) -> Result<(), Error> {
+        self.set(KeySettings::new(), Some(true)).await
+    }
+
+    /// Ends the key's pause.
+    ///
+    /// # Errors
+    /// See [`Queue`].
+    pub async fn resume(&self) -> Result<(), Error> {
+        self.set(KeySettings::new(), Some(false)).await
+    }
+
+    /// Removes the key's overrides and its pause.
+    ///
+    /// # Errors
+    /// See [`Queue`].
+    pub async fn reset(&self) -> Result<(), Error> {
+        self.queue.change(JobCommand::ResetKey(self.key.clone())).await.map(drop)
+    }
+
+    async fn set(&self, settings: KeySettings, paused: Option<bool>) -> Result<(), Error> {
+        let command = JobCommand::SetKey { key: self.key.clone(), settings, paused };
+        self.queue.change(command).await.map(drop)
+    }
+}
+
+impl<T: Payload> Clone for Queue<T> {
+    fn clone(&self) -> Self {
+        Self { topic: self.topic.clone(), proc: self.proc.clone(), payload: PhantomData }
+    }
+}
+
+impl<T: Payload> fmt::Debug for Queue<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Queue").field("name", &self.name()).field("proc", &self.proc).finish()
+    }
+}
+
+fn job_answer(answer: TopicAnswer) -> Result<JobAnswer, Error> {
+    if let TopicAnswer::Job(answer) = answer { Ok(*answer) } else { wrong_answer(answer) }
+}
+
+fn unexpected<T>(answer: JobAnswer) -> Result<T, Error> {
+    wrong_answer(TopicAnswer::Job(answer.into()))
+}
+
+const LOCKED_PAUSE: Duration = Duration::from_millis(50);

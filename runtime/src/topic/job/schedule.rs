@@ -1,0 +1,99 @@
+//! Schedules, which add a job at each occurrence.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ring_core::shard::topic::job::command::JobCommand;
+use ring_core::shard::topic::job::cron::{CronSpec, Moment, Recurrence};
+use ring_core::shard::topic::job::query::{JobAnswer, JobQuery, ScheduleStatus};
+
+use super::calendar::Zones;
+use super::{Payload, Queue, unexpected};
+use crate::error::Error;
+
+/// When a schedule adds jobs, and their options.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use]
+pub struct Schedule(CronSpec);
+
+impl Schedule {
+    /// Occurs at the times that match a cron expression in UTC: five fields, or six with seconds.
+    pub fn cron(expression: &str) -> Self {
+        Self::cron_in(expression, "UTC")
+    }
+
+    /// Like [`Schedule::cron`], in a zone of the IANA database. A fixed local time that daylight
+    /// saving skips occurs at the end of the gap, and one that it repeats occurs once.
+    pub fn cron_in(expression: &str, time_zone: &str) -> Self {
+        // Equal expressions must compare equal, or a restart would reset the schedule.
+        let expression = expression.split_whitespace().collect::<Vec<_>>().join(" ");
+        Self(CronSpec::new(Recurrence::Cron { expression, time_zone: time_zone.trim().into() }))
+    }
+
+    /// Occurs at the multiples of an interval since 1970. The interval is at least 1 s.
+    pub fn every(interval: Duration) -> Self {
+        Self(CronSpec::new(Recurrence::Every(interval.as_millis().try_into().unwrap_or(u64::MAX))))
+    }
+
+    /// Sets the key of the jobs.
+    pub fn key(mut self, key: impl Into<Bytes>) -> Self {
+        self.0.key = Some(key.into());
+        self
+    }
+
+    /// Sets the priority of the jobs.
+    pub fn priority(mut self, priority: i8) -> Self {
+        self.0.priority = priority;
+        self
+    }
+
+    /// Adds a job at each occurrence, even while the previous job is unfinished.
+    pub fn overlap(mut self) -> Self {
+        self.0.overlap = true;
+        self
+    }
+}
+
+impl<T: Payload> Queue<T> {
+    /// Creates or replaces the schedule `name`. An unchanged rule keeps its next occurrence, so
+    /// every process may call this when it starts. An outage of any length yields one job.
+    ///
+    /// # Errors
+    /// [`Error::Input`] for a bad expression, an unknown zone, an expression without a future
+    /// occurrence, or a payload that cannot be encoded. See also [`Queue`].
+    pub async fn schedule(&self, name: &str, schedule: Schedule, data: T) -> Result<(), Error> {
+        let (Schedule(spec), shared) = (schedule, &self.topic.node.inner.shared);
+        if let Recurrence::Cron { expression, time_zone } = &spec.rule {
+            let now = Moment::at(shared.clock.wall_ms());
+            Zones::of(shared).next(expression, time_zone, now)?;
+        }
+        let (name, body) = (Bytes::from(name.to_owned()), data.encode()?);
+        self.write(JobCommand::SetCron { name, spec: spec.into(), body }).await.map(drop)
+    }
+
+    /// Removes a schedule, but not the jobs that it has added. Returns whether it existed.
+    ///
+    /// # Errors
+    /// See [`Queue`].
+    pub async fn unschedule(&self, name: &str) -> Result<bool, Error> {
+        self.change(JobCommand::RemoveCron(Bytes::from(name.to_owned()))).await
+    }
+
+    /// Lists the queue's schedules, sorted by name.
+    ///
+    /// # Errors
+    /// See [`Queue`].
+    pub async fn schedules(&self) -> Result<Vec<ScheduleStatus>, Error> {
+        let (mut all, mut from) = (Vec::new(), Some(Bytes::new()));
+        while let Some(first) = from.take() {
+            match self.query(JobQuery::Schedules { from: first }).await? {
+                Some(JobAnswer::Schedules { schedules, next }) => {
+                    all.extend(schedules);
+                    from = next;
+                }
+                other => other.map_or(Ok(()), unexpected)?,
+            }
+        }
+        Ok(all)
+    }
+}

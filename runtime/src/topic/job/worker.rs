@@ -1,0 +1,267 @@
+//! Workers: handlers that run on the jobs of a queue, each as a task.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use ring_core::call::{Delivery, Failure};
+use ring_core::shard::command::show_name;
+use ring_core::shard::topic::headers::Headers;
+use ring_core::shard::topic::id::{ClaimToken, LogId};
+use ring_core::shard::topic::job::options::QueueSettings;
+
+use super::lists::system_time;
+use super::{Payload, Queue};
+use crate::error::Error;
+use crate::error::input::InvalidInput;
+use crate::topic::processor::run_handler;
+use crate::topic::work::{Cancellation, Outcome, Prepared, Report, Run};
+use crate::topic::{Processor, ProcessorSettings};
+
+/// One attempt of a job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Job<T = Bytes> {
+    /// The id.
+    pub id: LogId,
+    /// The payload.
+    pub data: T,
+    /// The key.
+    pub key: Option<Bytes>,
+    /// The priority.
+    pub priority: i8,
+    /// The number of this attempt, from 1.
+    pub attempt: u32,
+    /// The first KiB of the error of the last failed attempt.
+    pub last_error: Option<String>,
+    /// The schedule that added the job.
+    pub schedule: Option<String>,
+    /// The occurrence of that schedule. The two together identify the job's work.
+    pub scheduled_at: Option<SystemTime>,
+    /// The headers.
+    pub headers: Headers,
+    /// Completes the job in a transaction, through [`Transaction::ack`](crate::Transaction::ack).
+    pub token: ClaimToken,
+}
+
+/// Why a handler has not completed its job. Any error converts into a failed attempt, except that
+/// an [`Error`] for a full disk postpones the job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JobError(Outcome);
+
+/// The options of one worker.
+#[derive(Clone, Default)]
+#[must_use]
+pub struct WorkerOptions {
+    concurrency: Option<usize>,
+    max_run_time: Option<Duration>,
+    on_error: Option<OnError>,
+}
+
+type OnError = Arc<dyn Fn(LogId, &str) + Send + Sync>;
+
+/// A running worker.
+#[derive(Debug)]
+#[must_use = "a worker stops when it is dropped"]
+pub struct Worker(Processor);
+
+impl<T: Payload> Queue<T> {
+    /// Runs `handler` on the queue's jobs, as tasks of the current tokio runtime. A job is completed
+    /// when its handler returns `Ok`. A panic, or a payload that cannot be decoded, is a failed
+    /// attempt. The handler's future is dropped if its job is lost to another worker, or after
+    /// `max_run_time`.
+    ///
+    /// # Errors
+    /// [`Refused::Invalid`](crate::Refused::Invalid) for an option that is out of range. See also
+    /// [`Queue`].
+    pub async fn work<F>(
+        &self,
+        options: WorkerOptions,
+        handler: impl Fn(Job<T>) -> F + Send + Sync + 'static,
+    ) -> Result<Worker, Error>
+    where
+        F: Future<Output = Result<(), JobError>> + Send + 'static,
+    {
+        let (prepared, handler) = (self.prepare_work(&options).await?, Arc::new(handler));
+        let (node, queue) = (self.topic.node.clone(), self.name().to_owned());
+        let on_error = options.on_error.unwrap_or_else(|| {
+            Arc::new(move |job, problem| {
+                let logger = &node.inner.shared.logger;
+                logger.run(|| tracing::warn!(queue, %job, problem, "a job failed"));
+            })
+        });
+        let process = move |run| process(run, Arc::clone(&handler), Arc::clone(&on_error));
+        self.topic.node.spawn_runs(prepared, process).map(Worker)
+    }
+
+    /// Creates the queue if necessary, and prepares a worker loop for it. Used by bindings.
+    ///
+    /// # Errors
+    /// The same as [`Queue::work`].
+    pub async fn prepare_work(&self, options: &WorkerOptions) -> Result<Prepared, Error> {
+        let mut settings = ProcessorSettings::new(&[self.name()]).shared();
+        (settings.concurrency, settings.max_run_time) = (options.concurrency, options.max_run_time);
+        settings.check_runs()?;
+        self.create_with(QueueSettings::new(), None).await?;
+        Ok(Prepared::of_queue(self.proc(), &settings))
+    }
+}
+
+impl Job {
+    /// The job that a queue's worker loop has offered. Used by bindings.
+    #[must_use]
+    pub fn of(run: &Run) -> Self {
+        let Delivery { claimed, headers, job, .. } = run.delivery();
+        let details = job.as_deref().cloned().unwrap_or_default();
+        Self {
+            id: claimed.logs[0].id,
+            data: claimed.logs[0].body.clone(),
+            key: details.key,
+            priority: details.priority,
+            attempt: claimed.reclaims.saturating_add(1),
+            last_error: details.last_error.map(|error| error.to_string()),
+            schedule: details.schedule.as_ref().map(|(name, _)| show_name(name)),
+            scheduled_at: details.schedule.map(|(_, ms)| system_time(ms)),
+            headers: headers.first().cloned().unwrap_or_default(),
+            token: claimed.token.clone(),
+        }
+    }
+
+    fn decode<T: Payload>(self) -> Result<Job<T>, InvalidInput> {
+        let Self {
+            id,
+            data,
+            key,
+            priority,
+            attempt,
+            last_error,
+            schedule,
+            scheduled_at,
+            headers,
+            token,
+        } = self;
+        let data = T::decode(data)?;
+        Ok(Job {
+            id,
+            data,
+            key,
+            priority,
+            attempt,
+            last_error,
+            schedule,
+            scheduled_at,
+            headers,
+            token,
+        })
+    }
+}
+
+impl JobError {
+    /// A failed attempt. The job is retried after the queue's backoff.
+    pub fn new(error: impl fmt::Display) -> Self {
+        Self(Outcome::Failed { error: error.to_string(), delay: None })
+    }
+
+    /// A failed attempt, after which the job is retried in `delay`.
+    pub fn retry_after(delay: Duration, error: impl fmt::Display) -> Self {
+        Self(Outcome::Failed { error: error.to_string(), delay: Some(delay) })
+    }
+
+    /// A failure that makes the job dead at once.
+    pub fn permanent(error: impl fmt::Display) -> Self {
+        Self(Outcome::FailedPermanently { error: error.to_string() })
+    }
+
+    /// Runs the job again after `delay`, without counting an attempt.
+    #[must_use]
+    pub fn postpone(delay: Duration) -> Self {
+        Self(Outcome::Postponed(delay))
+    }
+}
+
+impl<E: std::error::Error + 'static> From<E> for JobError {
+    fn from(error: E) -> Self {
+        let any: &dyn Any = &error;
+        match any.downcast_ref() {
+            Some(Error::Failed(Failure::DiskFull(_))) => Self(Outcome::DISK_FULL),
+            Some(_) | None => Self::new(error),
+        }
+    }
+}
+
+impl WorkerOptions {
+    /// Returns the default options.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets the most handlers that run at once: 1 to 4,096. Default: 16.
+    pub fn concurrency(self, runs: usize) -> Self {
+        Self { concurrency: Some(runs), ..self }
+    }
+
+    /// Sets the time after which a handler is cancelled, and its attempt fails. Default: 1 h.
+    pub fn max_run_time(self, time: Duration) -> Self {
+        Self { max_run_time: Some(time), ..self }
+    }
+
+    /// Reports the id and the error of each attempt that fails in this worker, instead of a warning
+    /// in the log output. `on_error` must not block.
+    pub fn on_error(self, on_error: impl Fn(LogId, &str) + Send + Sync + 'static) -> Self {
+        Self { on_error: Some(Arc::new(on_error)), ..self }
+    }
+}
+
+impl Worker {
+    /// As [`Processor::stop`].
+    pub async fn stop(self) {
+        self.0.stop().await;
+    }
+
+    /// As [`Processor::stop_within`].
+    pub async fn stop_within(self, limit: Duration) {
+        self.0.stop_within(limit).await;
+    }
+
+    /// Waits until the worker has stopped by itself, because its queue was destroyed or its node has
+    /// stopped, and returns the cause.
+    pub async fn ended(&mut self) -> Error {
+        self.0.ended().await
+    }
+}
+
+impl fmt::Debug for WorkerOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut options = f.debug_struct("WorkerOptions");
+        options.field("concurrency", &self.concurrency).field("max_run_time", &self.max_run_time);
+        options.finish_non_exhaustive()
+    }
+}
+
+async fn process<T: Payload, F>(run: Run, handler: Arc<impl Fn(Job<T>) -> F>, on_error: OnError)
+where
+    F: Future<Output = Result<(), JobError>>,
+{
+    let job = Job::of(&run);
+    let id = job.id;
+    let outcome = match run_handler(&run, async move { handler(job.decode()?).await }).await {
+        Ok(Ok(Ok(()))) => Outcome::Succeeded(Vec::new()),
+        Ok(Ok(Err(JobError(outcome)))) => outcome,
+        Ok(Err(panic)) => Outcome::Failed { error: panic, delay: None },
+        Err(None | Some(Cancellation::Aborted)) => return,
+        Err(Some(cause)) => return on_error(id, &cause.to_string()),
+    };
+    let error = match &outcome {
+        Outcome::Failed { error, .. } | Outcome::FailedPermanently { error } => Some(error.clone()),
+        Outcome::Succeeded(_) | Outcome::Released | Outcome::Postponed(_) => None,
+    };
+    let on_report = Arc::clone(&on_error);
+    run.finish(outcome, move |report| {
+        if let Report::NotAcked(error) | Report::OutputRejected(error) = report {
+            on_report(id, &format!("the handler succeeded, but the job may run again: {error}"));
+        }
+    });
+    error.into_iter().for_each(|error| on_error(id, &error));
+}
