@@ -46,7 +46,9 @@ export type ErrorCode =
   | 'RING_OVERFLOW'
   | 'RING_TOO_LARGE'
   | 'RING_OUT_OF_BOUNDS'
-  | 'RING_DISK_FULL';
+  | 'RING_DISK_FULL'
+  | 'RING_RUNNING'
+  | 'RING_HAS_WORKERS';
 
 /** The error of a failed call. */
 export class RingError extends Error {

@@ -106,7 +106,8 @@ fn code_of_topic(error: TopicError) -> ring_status_t {
         TopicError::Deleted => status::RING_DELETED,
         TopicError::InUse => status::RING_IN_USE,
         TopicError::WrongKind => status::RING_WRONG_KIND,
-        TopicError::Running | TopicError::HasWorkers => status::RING_IN_USE,
+        TopicError::Running => status::RING_RUNNING,
+        TopicError::HasWorkers => status::RING_HAS_WORKERS,
     }
 }
 

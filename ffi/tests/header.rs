@@ -81,6 +81,7 @@ fn header() -> String {
         "header/keys",
         "header/topic",
         "header/work",
+        "header/job",
         "header/backup",
     ];
     let exports = [

@@ -10,7 +10,7 @@ use super::types::ring_bytes_t;
 pub struct ring_arg_t {
     /// One of RING_ARG_*.
     pub name: u32,
-    /// For an argument of a step: the index in `steps`. Otherwise 0.
+    /// For an argument of a step or of a job: the index in `steps` or `logs`. Otherwise 0.
     pub index: u32,
     /// The value of a numeric argument; a switch is 0 or 1. Otherwise 0.
     pub number: i64,
@@ -50,7 +50,9 @@ pub const RING_ARG_MAX: u32 = 12;
 pub const RING_ARG_FINISHED: u32 = 13;
 /// RING_OP_UNSCHEDULE, a switch: also frees the deduplication key of the record.
 pub const RING_ARG_FREE_KEY: u32 = 14;
-/// RING_OP_REPLAY: moves only the letters of this proc.
+/// RING_OP_REPLAY: moves only the letters of this proc. For a job queue: the name of its proc. An
+/// existing shared proc is adopted with its options, and a new one receives every job beside the
+/// topic's other procs.
 pub const RING_ARG_PROC: u32 = 15;
 /// RING_OP_TOPICS, a switch: includes topics that have only scheduled records, and adds the field
 /// `scheduled` to each object.

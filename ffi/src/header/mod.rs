@@ -9,12 +9,13 @@
 //! | `status`, `status_table` | status codes, and their names in each language |
 //! | `types` | options, operations and events |
 //! | `args` | tagged arguments, and the description of an operation |
-//! | `keys`, `topic`, `work`, `backup`, `limits`, `transport`, `sans_io` | their features' items |
+//! | `keys`, `topic`, `work`, `job`, `backup`, `limits`, `transport`, `sans_io` | their features |
 //! | `simulation` | faults, and the settings of a simulation |
 //! | `layout` | compile-time assertions of struct sizes and field offsets |
 
 pub(crate) mod args;
 pub(crate) mod backup;
+pub(crate) mod job;
 pub(crate) mod keys;
 mod layout;
 pub(crate) mod limits;

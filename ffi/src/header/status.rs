@@ -44,8 +44,8 @@ pub const RING_FORKED: ring_status_t = -11;
 pub const RING_PANICKED: ring_status_t = -12;
 /// The buffer is too small for the result.
 pub const RING_TOO_SMALL: ring_status_t = -13;
-/// The key or semaphore does not exist, or there are no records to claim. For a job: the backup
-/// lacks the partition, or a directory is not a member's data directory.
+/// The key or semaphore does not exist, or there are no records to claim. For a restore: the
+/// backup lacks the partition, or a directory is not a member's data directory.
 pub const RING_NOT_FOUND: ring_status_t = -14;
 /// The member has halted because it cannot continue safely. Nothing happened.
 pub const RING_HALTED: ring_status_t = -15;
@@ -69,7 +69,7 @@ pub const RING_RESET: ring_status_t = -20;
 /// - sending or handling requests, tracking keys, and metrics;
 /// - ranges, tails and subscriptions of topics;
 /// - listing procs, inspecting a proc without naming its topic, and waiting for procs;
-/// - worker loops;
+/// - worker loops, and the operations on job queues other than additions;
 /// - operations on all topics or all semaphores at once.
 ///
 /// For a backup, this code means that a later release wrote the file.
@@ -128,6 +128,11 @@ pub const RING_OUT_OF_BOUNDS: ring_status_t = -43;
 /// The write would add data, and the disk of the member that the message names is full. Nothing
 /// happened.
 pub const RING_DISK_FULL: ring_status_t = -44;
+/// A worker is running the job. Nothing happened.
+pub const RING_RUNNING: ring_status_t = -45;
+/// The job queue was not created, because its topic has another shared proc and every job would run
+/// twice. Name the proc with RING_ARG_PROC. Nothing happened.
+pub const RING_HAS_WORKERS: ring_status_t = -46;
 
 /// The cluster has not formed yet, or has not admitted the node yet.
 pub const RING_UNREADY_STARTING: u64 = 1;

@@ -69,4 +69,6 @@ pub(crate) const STATUSES: &[Status] = statuses![
     RING_TOO_LARGE TooLarge,
     RING_OUT_OF_BOUNDS OutOfBounds,
     RING_DISK_FULL DiskFull,
+    RING_RUNNING Running,
+    RING_HAS_WORKERS HasWorkers,
 ];

@@ -216,7 +216,7 @@ pub const RING_CODE_DROPPED: u32 = 0xFFFF_FFFD;
 
 /// A request's route.
 pub const RING_FIELD_ROUTE: u32 = 1;
-/// The key to whose owner the request was sent.
+/// The key to whose owner the request was sent, or the key of a job.
 pub const RING_FIELD_KEY: u32 = 2;
 /// The partition to whose leader the request was sent.
 pub const RING_FIELD_PARTITION: u32 = 3;
@@ -528,7 +528,8 @@ pub struct ring_op_t {
     pub steps: *const ring_step_t,
     /// The number of steps, at most 4,096.
     pub n_steps: usize,
-    /// RING_OP_COMMIT, RING_OP_ACK: the records, each a topic name and a body.
+    /// RING_OP_COMMIT, RING_OP_ACK: the records, each a topic name and a body. RING_OP_JOB_ADD: the
+    /// jobs, each an empty name and a payload.
     pub logs: *const ring_pair_t,
     /// The number of records: at most 65,536 per topic, in at most 256 topics.
     pub n_logs: usize,
@@ -560,7 +561,7 @@ pub struct ring_op_t {
     pub keys: *const ring_bytes_t,
     /// The number of keys, at most 4,096.
     pub n_keys: usize,
-    /// RING_OP_COMMIT: the deduplication key, at most 255 bytes; empty: none.
+    /// RING_OP_COMMIT, RING_OP_JOB_ADD: the deduplication key, at most 255 bytes; empty: none.
     pub dedupe: ring_bytes_t,
     /// How long the topic remembers `dedupe`, at most 24 hours; 0: 10 min.
     pub dedupe_window_ns: i64,

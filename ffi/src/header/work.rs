@@ -21,8 +21,9 @@ pub const RING_OP_WORK_STOP: u16 = 65;
 pub const RING_OP_RUN_BEGIN: u16 = 66;
 /// Reports that the handler of run `target` has ended, also if the run was cancelled. Without
 /// arguments, it acks the claim. Arguments: RING_ARG_OUTPUT; or RING_ARG_ERROR and RING_ARG_DELAY;
-/// or RING_ARG_RELEASE, which needs no RING_OP_RUN_BEGIN. The node repeats its call during an
-/// outage.
+/// or RING_ARG_RELEASE, which needs no RING_OP_RUN_BEGIN. For a job also RING_ARG_ERROR and
+/// RING_ARG_PERMANENT; or RING_ARG_POSTPONE; or RING_ARG_DISK_FULL. For other records, these three
+/// are a failed attempt. The node repeats its call during an outage.
 ///
 /// DONE comes when the claim has ended. RING_CANCELLED: the run was cancelled, and the outcome is
 /// ignored. RING_ACKED: the handler had acked the claim itself, and the output is discarded. After

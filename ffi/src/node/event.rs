@@ -13,6 +13,7 @@ use ring_core::ids::len_u64;
 use serde_json::{Value, json};
 
 use crate::error::Fault;
+use crate::header::job::RING_EV_SCHEDULE_STALLED;
 use crate::header::status::{self, ring_status_t};
 use crate::header::topic::RING_EV_PROC_DISABLED;
 use crate::header::types::{
@@ -188,6 +189,10 @@ pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
         NodeEvent::ProcDisabled { topic, name } => {
             made(RING_EV_PROC_DISABLED, 0, len_u64(name.len()), format!("{name}{topic}").into())
         }
+        NodeEvent::ScheduleStalled { queue, name, problem } => {
+            let data = json!({ "queue": queue, "name": name, "problem": problem });
+            made(RING_EV_SCHEDULE_STALLED, 0, 0, data.to_string().into())
+        }
         NodeEvent::Ready => made(RING_EV_READY, 0, 1, Bytes::new()),
         NodeEvent::NotReady => made(RING_EV_READY, 0, 0, Bytes::new()),
         NodeEvent::Gathering { found, expect, .. } => {
@@ -218,7 +223,7 @@ pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
         | NodeEvent::ReplicationChanged { .. }
         | NodeEvent::RingChanged { .. } => None,
         // This event appears only as a warning in the log output.
-        NodeEvent::OffsetIgnored { .. } | NodeEvent::ScheduleStalled { .. } => None,
+        NodeEvent::OffsetIgnored { .. } => None,
     }
 }
 

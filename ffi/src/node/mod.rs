@@ -381,6 +381,7 @@ impl Handle {
             What::Topic(call) => return self.begin_topic((tag, timeout), *call, sink),
             What::Job(job) => return self.begin_job((tag, partition, timeout), *job, sink),
             What::Loop(work) => return self.begin_loop((tag, partition, timeout), work, sink),
+            What::Queue(op) => return self.begin_queue((tag, timeout), *op, sink),
             What::Work(op) => return self.begin_work(tag, op, sink),
             What::Hold(hold) => return self.begin_hold((tag, partition, timeout), *hold, sink),
             What::Contended => return self.begin_contended((tag, timeout), sink),

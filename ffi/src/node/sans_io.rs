@@ -177,7 +177,7 @@ impl Machine {
         let (action, scan) = match op.what {
             What::Call(action) => (action, None),
             What::Topic(call) => return self.begin_topic((op.tag, operation), *call, timeout),
-            What::Job(_) | What::Loop(_) | What::Work(_) => {
+            What::Job(_) | What::Loop(_) | What::Queue(_) | What::Work(_) => {
                 let text = "a sans-IO member does not support this operation: open a node";
                 return Err(Fault::new(status::RING_UNSUPPORTED, text));
             }

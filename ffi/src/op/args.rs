@@ -8,14 +8,18 @@ use std::time::Duration;
 use super::table::{Row, only_with};
 use crate::error::Fault;
 use crate::header::args::*;
+use crate::header::job::*;
 use crate::header::types::ring_op_t;
 use crate::sys::raw;
 
 /// The arguments of one operation. They borrow the host's memory.
 #[derive(Default)]
 pub(crate) struct Args<'a> {
-    /// By the index of the step, and by name.
+    /// By the index of the step or the job, and by name.
     numbers: BTreeMap<(u32, u32), i64>,
+    /// Likewise.
+    bytes: BTreeMap<(u32, u32), &'a [u8]>,
+    /// The arguments that may be repeated.
     views: Vec<(u32, &'a [u8])>,
 }
 
@@ -25,7 +29,6 @@ enum Kind {
     Number,
     /// A number that is not negative.
     Count,
-    NumberOfStep,
     Bytes,
     /// Bytes that may be given several times.
     List,
@@ -47,7 +50,7 @@ impl<'a> Args<'a> {
             }
             // SAFETY: guaranteed by the caller.
             let bytes = unsafe { raw::bytes(arg.bytes, symbol)? };
-            args.add(arg, kind, bytes)
+            args.add(arg, (kind, row.has_elements()), bytes)
                 .map_err(|text| Fault::invalid(format!("{symbol}: {text}")))?;
         }
         Ok(args)
@@ -65,15 +68,32 @@ impl<'a> Args<'a> {
         self.number(name).map(|nanos| nanos.try_into().map_or(Duration::MAX, Duration::from_nanos))
     }
 
-    /// Removes an argument of a step.
+    pub(crate) fn bytes(&self, name: u32) -> Option<&'a [u8]> {
+        self.bytes.get(&(0, name)).copied()
+    }
+
+    pub(crate) fn text(&self, name: u32) -> Result<Option<&'a str>, Fault> {
+        self.bytes(name).map(str::from_utf8).transpose().map_err(|_| {
+            let symbol = KINDS.iter().find(|kind| kind.0 == name).map_or("args", |kind| kind.1);
+            Fault::invalid(format!("{symbol}: not UTF-8"))
+        })
+    }
+
+    /// Removes a numeric argument of a step or a job.
     pub(crate) fn take(&mut self, step: u32, name: u32) -> Option<i64> {
         self.numbers.remove(&(step, name))
     }
 
-    /// Fails if an argument was not taken by its step.
-    pub(crate) fn check_taken(&self) -> Result<(), Fault> {
-        let Some((step, _)) = self.numbers.keys().next() else { return Ok(()) };
-        Err(Fault::invalid(format!("args: steps[{step}] is missing, or takes no such argument")))
+    pub(crate) fn take_bytes(&mut self, step: u32, name: u32) -> Option<&'a [u8]> {
+        self.bytes.remove(&(step, name))
+    }
+
+    /// Fails if an argument was not taken by its element of `array`.
+    pub(crate) fn check_taken(&self, array: &str) -> Result<(), Fault> {
+        let Some((at, _)) = self.numbers.keys().chain(self.bytes.keys()).next() else {
+            return Ok(());
+        };
+        Err(Fault::invalid(format!("args: {array}[{at}] is missing, or takes no such argument")))
     }
 
     pub(crate) fn views(&self, name: u32) -> impl Iterator<Item = &'a [u8]> {
@@ -85,18 +105,24 @@ impl<'a> Args<'a> {
         texts.map_err(|_| Fault::invalid(format!("{what}: not UTF-8")))
     }
 
-    fn add(&mut self, arg: &ring_arg_t, kind: Kind, bytes: &'a [u8]) -> Result<(), &'static str> {
+    fn add(
+        &mut self,
+        arg: &ring_arg_t,
+        (kind, has_index): (Kind, bool),
+        bytes: &'a [u8],
+    ) -> Result<(), &'static str> {
         let is_repeated = match (kind, arg.number) {
-            _ if arg.index != 0 && kind != Kind::NumberOfStep => return Err("`index` must be 0"),
-            (Kind::Bytes | Kind::List, 0) => {
+            _ if arg.index != 0 && !has_index => return Err("`index` must be 0"),
+            (Kind::Bytes, 0) => self.bytes.insert((arg.index, arg.name), bytes).is_some(),
+            (Kind::List, 0) => {
                 self.views.push((arg.name, bytes));
-                kind == Kind::Bytes && self.views(arg.name).count() > 1
+                false
             }
             (Kind::Bytes | Kind::List, _) => return Err("its value is `bytes`, not `number`"),
             _ if !bytes.is_empty() => return Err("its value is `number`, not `bytes`"),
             (Kind::Switch, ..0 | 2..) => return Err("must be 0 or 1"),
             (Kind::Count, ..0) => return Err("must not be negative"),
-            (Kind::Switch | Kind::Number | Kind::Count | Kind::NumberOfStep, number) => {
+            (Kind::Switch | Kind::Number | Kind::Count, number) => {
                 self.numbers.insert((arg.index, arg.name), number).is_some()
             }
         };
@@ -118,15 +144,40 @@ const KINDS: &[(u32, &str, Kind)] = kinds![
     RING_ARG_ERROR: Bytes,
     RING_ARG_DELAY: Count,
     RING_ARG_RELEASE: Switch,
-    RING_ARG_AMOUNT: NumberOfStep,
-    RING_ARG_MIN: NumberOfStep,
-    RING_ARG_MAX: NumberOfStep,
+    RING_ARG_AMOUNT: Number,
+    RING_ARG_MIN: Number,
+    RING_ARG_MAX: Number,
     RING_ARG_FINISHED: Switch,
     RING_ARG_FREE_KEY: Switch,
     RING_ARG_PROC: Bytes,
     RING_ARG_SCHEDULED: Switch,
     RING_ARG_CANCELLED: Switch,
     RING_ARG_WAIT_FOR_CANCELLED: Switch,
+    RING_ARG_KEY: Bytes,
+    RING_ARG_PRIORITY: Number,
+    RING_ARG_STATE: Bytes,
+    RING_ARG_ATTEMPTS: Number,
+    RING_ARG_BACKOFF_MIN: Count,
+    RING_ARG_BACKOFF_MAX: Count,
+    RING_ARG_JITTER: Number,
+    RING_ARG_STALL_TIMEOUT: Count,
+    RING_ARG_MAX_RUNNING: Number,
+    RING_ARG_RATE_LIMIT: Number,
+    RING_ARG_RATE_PER: Count,
+    RING_ARG_RATE_BURST: Number,
+    RING_ARG_KEY_CONCURRENCY: Number,
+    RING_ARG_KEY_RATE_LIMIT: Number,
+    RING_ARG_KEY_RATE_PER: Count,
+    RING_ARG_KEY_RATE_BURST: Number,
+    RING_ARG_KEEP_DEAD: Count,
+    RING_ARG_KEEP_COMPLETED: Count,
+    RING_ARG_CRON: Bytes,
+    RING_ARG_TIME_ZONE: Bytes,
+    RING_ARG_EVERY: Count,
+    RING_ARG_OVERLAP: Switch,
+    RING_ARG_PERMANENT: Switch,
+    RING_ARG_POSTPONE: Count,
+    RING_ARG_DISK_FULL: Switch,
 ];
 /// A sanity bound. `ring_core` enforces a stricter limit on a run's output.
 const ARGS_MAX: usize = 1 << 24;

@@ -11,6 +11,7 @@
 //! | `semaphore` | semaphores, locks and elections |
 //! | `transaction` | the steps of a transaction, and its conflict |
 //! | `topic` | topics and procs (durable consumers) |
+//! | `job` | job queues |
 //! | `request` | requests, handlers, streams and tracked keys |
 //! | `backup` | backup, restore and recovery jobs |
 
@@ -19,6 +20,8 @@
 mod args;
 #[deny(unsafe_code)]
 pub(crate) mod backup;
+#[deny(unsafe_code)]
+pub(crate) mod job;
 pub(crate) mod keys;
 #[deny(unsafe_code)]
 pub(crate) mod loops;
@@ -57,6 +60,7 @@ use self::semaphore::Hold;
 use self::table::Row;
 use self::topic::work::WorkOp;
 use crate::error::Fault;
+use crate::header::job::{RING_OP_JOB_ADD, RING_OP_SCHEDULE_LIST};
 use crate::header::keys::*;
 use crate::header::topic::{
     RING_OP_COMMIT, RING_OP_PROC_APPLY, RING_OP_PROC_SEEK, RING_OP_UNSCHEDULE,
@@ -93,6 +97,7 @@ pub(crate) enum What {
     Topic(Box<topic::Call>),
     Job(Box<topic::jobs::Job>),
     Loop(Loop),
+    Queue(Box<job::QueueOp>),
     Work(WorkOp),
     /// Acquires a permit, a lock or a leadership.
     Hold(Box<Hold>),
@@ -136,7 +141,7 @@ impl What {
         match self {
             Self::Pages(_) | Self::Request(_) | Self::Respond(_) => true,
             Self::Handle(_) | Self::Track(..) | Self::Hold(_) | Self::Job(_) => true,
-            Self::Loop(_) => false,
+            Self::Loop(_) | Self::Queue(_) => false,
             Self::Work(op) => matches!(op, WorkOp::Start(_)),
             Self::Topic(call) => call.wait().is_some(),
             Self::Call(_) | Self::Status(_) | Self::Leave { .. } | Self::Ask(_) => false,
@@ -244,6 +249,7 @@ impl Op<'_> {
             What::Topic(call) => Operation::of(&call.topic, &call.action),
             What::Job(job) => job.operation(self.partition),
             What::Loop(work) => work.operation(self.partition),
+            What::Queue(op) => op.operation,
             What::Work(op) => op.operation(),
             What::Hold(hold) => Operation::acquire(self.partition, hold.want),
             What::Contended => Operation::new("list of semaphores"),
@@ -283,15 +289,22 @@ impl Op<'_> {
     pub(crate) unsafe fn read<'a>(op: *const ring_op_t) -> Result<Op<'a>, Fault> {
         // SAFETY: guaranteed by the caller.
         let op = unsafe { raw::read(op, "ring_op_t")? };
-        let args = match Row::of(op.op) {
+        let row = Row::of(op.op);
+        let args = match row {
             // SAFETY: guaranteed by the caller.
             Some(row) => check_fields(&op, row).and_then(|()| unsafe { Args::read(&op, row) })?,
             None => Args::default(),
         };
         // SAFETY: the caller guarantees that every view (pointer and length) in `op` is readable.
         let partition = unsafe { raw::text(op.partition, "partition")? };
-        // SAFETY: as above.
-        let what = unsafe { read_what(&op, args)? };
+        let what = match (op.op, row) {
+            // SAFETY: as above.
+            (RING_OP_JOB_ADD..=RING_OP_SCHEDULE_LIST, Some(row)) => unsafe {
+                job::read::read(&op, row, args)?
+            },
+            // SAFETY: as above.
+            _ => unsafe { read_what(&op, args)? },
+        };
         let mut timeout = nanos(op.timeout_ns);
         if let What::Pages(Paging::Watch(_) | Paging::Election(_)) = &what {
             // A replica delays its response while nothing changes, and the timeout must exceed that

@@ -1,10 +1,13 @@
 //! The table of operations: what each accepts, and how error messages name it. The packages read it
 //! through `ring_op_info`.
 
+use libring::Operation;
+
 use self::Field::*;
 use super::options::KEY_FLAGS;
 use crate::error::Fault;
 use crate::header::args::*;
+use crate::header::job::*;
 use crate::header::keys::*;
 use crate::header::topic::*;
 use crate::header::types::*;
@@ -18,6 +21,8 @@ pub(crate) struct Row {
     name: &'static str,
     /// The words between the name and the subject.
     link: &'static str,
+    /// The name and the link.
+    prefix: &'static str,
     result: u32,
     flags: u16,
     more_flags: u32,
@@ -54,6 +59,19 @@ impl Row {
             [self.symbol, self.name, self.link].map(|text| ring_bytes_t::lend(text.as_bytes()));
         let (flags, more_flags, result) = (self.flags.into(), self.more_flags, self.result);
         ring_op_info_t { symbol, name, link, flags, more_flags, result, reserved: 0 }
+    }
+
+    /// The operation's name for error messages.
+    pub(super) fn operation(&self, subject: &str) -> Operation {
+        match self.link {
+            "" => Operation::new(self.name),
+            _ => Operation::on(self.prefix, subject),
+        }
+    }
+
+    /// Whether the operation has steps or jobs, to which the `index` of an argument refers.
+    pub(super) fn has_elements(&self) -> bool {
+        matches!(self.code, RING_OP_TRANSACT | RING_OP_JOB_ADD)
     }
 
     /// Returns an error if the host has set a flag or a field that the operation would ignore.
@@ -115,6 +133,7 @@ macro_rules! row {
             symbol: stringify!($code),
             name: $name,
             link: $link,
+            prefix: concat!($name, " ", $link),
             result: $result,
             flags: 0,
             more_flags: 0,
@@ -168,7 +187,14 @@ const ROWS: &[Row] = &[
     row!(RING_OP_OBSERVE, "observe", "of election", RING_RESULT_EVENTS),
     row!(RING_OP_TRANSACT, "transaction", "on", RING_RESULT_PACKED)
         .fields(&[Steps, WriteOptions])
-        .args(&[RING_ARG_AMOUNT, RING_ARG_MIN, RING_ARG_MAX]),
+        .args(&[
+            RING_ARG_AMOUNT,
+            RING_ARG_MIN,
+            RING_ARG_MAX,
+            RING_ARG_KEY,
+            RING_ARG_PRIORITY,
+            RING_ARG_PROC,
+        ]),
     row!(RING_OP_COMMIT, "commit", "to topic", RING_RESULT_PACKED)
         .fields(&[WriteOptions, Logs, Dedupe])
         .args(&[RING_ARG_CANCELLED]),
@@ -237,8 +263,84 @@ const ROWS: &[Row] = &[
         RING_ARG_ERROR,
         RING_ARG_DELAY,
         RING_ARG_RELEASE,
+        RING_ARG_PERMANENT,
+        RING_ARG_POSTPONE,
+        RING_ARG_DISK_FULL,
     ]),
     row!(RING_OP_PROC_APPLY, "update", "of proc", RING_RESULT_JSON).fields(&[Procs, ProcOptions]),
+    row!(RING_OP_JOB_ADD, "add", "to queue", RING_RESULT_PACKED)
+        .fields(&[WriteOptions, Logs, Dedupe])
+        .args(&[RING_ARG_PROC, RING_ARG_KEY, RING_ARG_PRIORITY]),
+    row!(RING_OP_JOB_GET, "get of a job", "in queue", RING_RESULT_PACKED).args(&[RING_ARG_PROC]),
+    row!(RING_OP_JOB_LIST, "list of jobs", "in queue", RING_RESULT_PACKED).args(&[
+        RING_ARG_PROC,
+        RING_ARG_STATE,
+        RING_ARG_KEY,
+    ]),
+    row!(RING_OP_JOB_RETRY, "retry of a job", "in queue", RING_RESULT_NUMBERS)
+        .args(&[RING_ARG_PROC]),
+    row!(RING_OP_JOB_REMOVE, "removal of a job", "from queue", RING_RESULT_NUMBERS)
+        .args(&[RING_ARG_PROC]),
+    row!(RING_OP_JOB_RETRY_DEAD, "retry of the dead jobs", "in queue", RING_RESULT_NUMBERS)
+        .args(&[RING_ARG_PROC]),
+    row!(RING_OP_QUEUE_CONFIGURE, "configuration", "of queue", RING_RESULT_NUMBERS).args(&[
+        RING_ARG_PROC,
+        RING_ARG_ATTEMPTS,
+        RING_ARG_BACKOFF_MIN,
+        RING_ARG_BACKOFF_MAX,
+        RING_ARG_JITTER,
+        RING_ARG_STALL_TIMEOUT,
+        RING_ARG_MAX_RUNNING,
+        RING_ARG_RATE_LIMIT,
+        RING_ARG_RATE_PER,
+        RING_ARG_RATE_BURST,
+        RING_ARG_KEY_CONCURRENCY,
+        RING_ARG_KEY_RATE_LIMIT,
+        RING_ARG_KEY_RATE_PER,
+        RING_ARG_KEY_RATE_BURST,
+        RING_ARG_KEEP_DEAD,
+        RING_ARG_KEEP_COMPLETED,
+    ]),
+    row!(RING_OP_QUEUE_STATUS, "status", "of queue", RING_RESULT_JSON).args(&[RING_ARG_PROC]),
+    row!(RING_OP_QUEUE_LIST, "list of queues", "", RING_RESULT_JSON),
+    row!(RING_OP_QUEUE_PAUSE, "pause", "of queue", RING_RESULT_NUMBERS).args(&[RING_ARG_PROC]),
+    row!(RING_OP_QUEUE_RESUME, "resume", "of queue", RING_RESULT_NUMBERS).args(&[RING_ARG_PROC]),
+    row!(RING_OP_QUEUE_CLEAR, "clear", "of queue", RING_RESULT_NUMBERS).args(&[RING_ARG_PROC]),
+    row!(RING_OP_QUEUE_DESTROY, "destroy", "of queue", RING_RESULT_NUMBERS).args(&[RING_ARG_PROC]),
+    row!(RING_OP_QUEUE_WORK, "worker", "of queue", RING_RESULT_EVENTS).args(&[
+        RING_ARG_PROC,
+        RING_ARG_CONCURRENCY,
+        RING_ARG_MAX_RUN_TIME,
+        RING_ARG_WAIT_FOR_CANCELLED,
+    ]),
+    row!(RING_OP_QUEUE_KEYS, "list of keys", "in queue", RING_RESULT_PACKED).args(&[RING_ARG_PROC]),
+    row!(RING_OP_QUEUE_KEY_CONFIGURE, "configuration of a key", "in queue", RING_RESULT_NUMBERS)
+        .args(&[
+            RING_ARG_PROC,
+            RING_ARG_KEY_CONCURRENCY,
+            RING_ARG_KEY_RATE_LIMIT,
+            RING_ARG_KEY_RATE_PER,
+            RING_ARG_KEY_RATE_BURST,
+        ]),
+    row!(RING_OP_QUEUE_KEY_PAUSE, "pause of a key", "in queue", RING_RESULT_NUMBERS)
+        .args(&[RING_ARG_PROC]),
+    row!(RING_OP_QUEUE_KEY_RESUME, "resume of a key", "in queue", RING_RESULT_NUMBERS)
+        .args(&[RING_ARG_PROC]),
+    row!(RING_OP_QUEUE_KEY_RESET, "reset of a key", "in queue", RING_RESULT_NUMBERS)
+        .args(&[RING_ARG_PROC]),
+    row!(RING_OP_SCHEDULE_SET, "schedule", "in queue", RING_RESULT_NUMBERS).args(&[
+        RING_ARG_PROC,
+        RING_ARG_CRON,
+        RING_ARG_TIME_ZONE,
+        RING_ARG_EVERY,
+        RING_ARG_KEY,
+        RING_ARG_PRIORITY,
+        RING_ARG_OVERLAP,
+    ]),
+    row!(RING_OP_SCHEDULE_REMOVE, "removal of a schedule", "from queue", RING_RESULT_NUMBERS)
+        .args(&[RING_ARG_PROC]),
+    row!(RING_OP_SCHEDULE_LIST, "list of schedules", "in queue", RING_RESULT_PACKED)
+        .args(&[RING_ARG_PROC]),
 ];
 
 #[cfg(test)]

@@ -9,12 +9,14 @@ use ring_core::ids::len_usize;
 use ring_core::shard::transaction::command::OPS_MAX;
 
 use super::args::Args;
+use super::job::read::{KEY_IS_AN_ARGUMENT, take_job, take_proc};
 use super::options::WriteOptions;
 use super::topic::read::ack;
 use super::topic::{Call, Ending};
 use super::{What, range};
 use crate::error::Fault;
 use crate::header::args::{RING_ARG_AMOUNT, RING_ARG_MAX, RING_ARG_MIN};
+use crate::header::job::RING_STEP_ADD;
 use crate::header::topic::{RING_STEP_ACK, RING_STEP_APPEND};
 use crate::header::types::{
     RING_IF_VALUE, RING_PREFIX, RING_STEP_DELETE, RING_STEP_EXPECT, RING_STEP_EXPECT_HELD,
@@ -44,7 +46,7 @@ pub(crate) unsafe fn read(op: &ring_op_t, mut args: Args<'_>) -> Result<What, Fa
             places.push(place);
         }
     }
-    args.check_taken()?;
+    args.check_taken("steps")?;
     ops.extend(logs.take_ops());
     Ok(What::Topic(Box::new(Call::transaction(ops, Ending::Steps(logs, places)))))
 }
@@ -55,7 +57,7 @@ pub(crate) fn conflict(tag: u64, id: u64, conflict: Box<Conflict>) -> Event {
     Event { a, ..failed(tag, id, &Error::Conflict(conflict).into()) }
 }
 
-/// Reads one step. For RING_STEP_APPEND, it adds the record to `logs` and returns `None`.
+/// Reads one step. It adds a record or a job to `logs`, and returns `None` then.
 ///
 /// # Safety
 /// Every view in `step` meets the requirements of [`raw::bytes`].
@@ -69,7 +71,7 @@ unsafe fn read_step(
     let (partition, key) = (copy(step.partition, "partition")?, copy(step.key, "key")?);
     let value = || copy(step.value, "value");
     let (revision, place) = (Revision(step.expect), len_usize(index.into()));
-    if !matches!(step.kind, RING_STEP_PUT | RING_STEP_APPEND) {
+    if !matches!(step.kind, RING_STEP_PUT | RING_STEP_APPEND | RING_STEP_ADD) {
         options.check_none(place)?;
     }
     Ok(Some(match (step.kind, step.flags) {
@@ -107,6 +109,12 @@ unsafe fn read_step(
         (RING_STEP_APPEND, 0) => {
             let (headers, due) = options.of_record(place)?;
             logs.push_with(&partition, value()?, &headers, due);
+            return Ok(None);
+        }
+        (RING_STEP_ADD, 0) if !key.is_empty() => return Err(Fault::invalid(KEY_IS_AN_ARGUMENT)),
+        (RING_STEP_ADD, 0) => {
+            let proc = take_proc(&partition, args, index);
+            logs.push_new_job(&partition, &proc, take_job(value()?, (options, args, index))?);
             return Ok(None);
         }
         (RING_STEP_ACK, 0) => ack(str::from_utf8(&key).unwrap_or_default())?,

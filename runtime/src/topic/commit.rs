@@ -275,7 +275,8 @@ impl Appends {
         records.bodies.push(body);
     }
 
-    pub(super) fn push_new_job(&mut self, topic: &[u8], proc: &Bytes, job: NewJob<Bytes>) {
+    /// Adds a job to the queue with this topic and this proc.
+    pub fn push_new_job(&mut self, topic: &[u8], proc: &Bytes, job: NewJob<Bytes>) {
         let known = self.queues.iter().position(|queue| queue.0 == topic && queue.1 == proc);
         let place = known.unwrap_or_else(|| {
             self.queues.push((Bytes::copy_from_slice(topic), proc.clone(), Vec::new()));

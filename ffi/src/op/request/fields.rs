@@ -58,7 +58,8 @@ impl Fields {
         (self.0.freeze(), begin)
     }
 
-    fn add(&mut self, kind: u32, parts: &[&[u8]]) {
+    /// A field whose value is the concatenation of `parts`.
+    pub(crate) fn add(&mut self, kind: u32, parts: &[&[u8]]) {
         let len = short(parts.iter().map(|part| part.len()).sum());
         self.0.put_slice(&kind.to_ne_bytes());
         self.0.put_slice(&len.to_ne_bytes());

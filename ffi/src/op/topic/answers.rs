@@ -130,7 +130,7 @@ pub(crate) fn unclaimed(tag: u64, id: u64) -> Event {
     failed(tag, id, &Fault::new(status::RING_NOT_FOUND, "there were no records to claim"))
 }
 
-pub(super) fn nanos_left(left: Option<Duration>) -> u64 {
+pub(crate) fn nanos_left(left: Option<Duration>) -> u64 {
     left.and_then(|left| left.as_nanos().try_into().ok()).unwrap_or(u64::MAX)
 }
 
@@ -196,7 +196,7 @@ pub(super) fn proc_json(proc: &ProcStatus) -> Value {
     })
 }
 
-fn with(mut object: Value, name: &str, value: Option<impl Into<Value>>) -> Value {
+pub(crate) fn with(mut object: Value, name: &str, value: Option<impl Into<Value>>) -> Value {
     if let (Value::Object(fields), Some(value)) = (&mut object, value) {
         fields.insert(name.into(), value.into());
     }

@@ -34,10 +34,7 @@ struct Record<'a> {
 pub(super) unsafe fn read(op: &ring_op_t, topic: &str, token: &str) -> Result<Call, Fault> {
     let acks = op.op == RING_OP_ACK;
     // SAFETY: guaranteed by the caller.
-    let (records, key) = unsafe { (read_records(op, topic)?, raw::bytes(op.dedupe, "dedupe")?) };
-    let window = Some(op.dedupe_window_ns.unsigned_abs()).filter(|&window| window != 0);
-    let window = window.unwrap_or(DEDUPE_WINDOW_DEFAULT);
-    let dedupe = (!key.is_empty()).then(|| Dedupe { key: Bytes::copy_from_slice(key), window });
+    let (records, dedupe) = unsafe { (read_records(op, topic)?, read_dedupe(op)?) };
     if let Some(&Record { topic, due, .. }) = records.first()
         && !acks
         && str::from_utf8(topic).is_ok()
@@ -55,6 +52,16 @@ pub(super) unsafe fn read(op: &ring_op_t, topic: &str, token: &str) -> Result<Ca
     let mut ops = if acks { vec![ack(token)?] } else { Vec::new() };
     ops.extend(appends.take_ops());
     Ok(Call::transaction(ops, Ending::Commit(appends)))
+}
+
+/// # Safety
+/// The view `op.dedupe` is readable.
+pub(crate) unsafe fn read_dedupe(op: &ring_op_t) -> Result<Option<Dedupe<Bytes>>, Fault> {
+    // SAFETY: guaranteed by the caller.
+    let key = unsafe { raw::bytes(op.dedupe, "dedupe")? };
+    let window = Some(op.dedupe_window_ns.unsigned_abs()).filter(|&window| window != 0);
+    let window = window.unwrap_or(DEDUPE_WINDOW_DEFAULT);
+    Ok((!key.is_empty()).then(|| Dedupe { key: Bytes::copy_from_slice(key), window }))
 }
 
 /// # Safety
@@ -109,4 +116,4 @@ fn write(
 }
 
 /// A sanity bound on the length of `logs`. `ring_core` enforces a stricter limit.
-const RECORDS_MAX: usize = 1 << 24;
+pub(crate) const RECORDS_MAX: usize = 1 << 24;

@@ -203,7 +203,7 @@ impl Reader {
     }
 }
 
-fn list<T>(all: &[T], json: impl Fn(&T) -> Value) -> (u64, Bytes) {
+pub(crate) fn list<T>(all: &[T], json: impl Fn(&T) -> Value) -> (u64, Bytes) {
     (len_u64(all.len()), all.iter().map(json).collect::<Value>().to_string().into())
 }
 

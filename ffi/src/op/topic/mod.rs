@@ -13,7 +13,7 @@
 
 pub(crate) mod answers;
 mod claims;
-mod commit;
+pub(crate) mod commit;
 pub(crate) mod jobs;
 pub(crate) mod read;
 pub(crate) mod work;
@@ -177,6 +177,6 @@ impl Handle {
     }
 }
 
-fn text(name: &[u8]) -> String {
+pub(crate) fn text(name: &[u8]) -> String {
     String::from_utf8_lossy(name).into_owned()
 }

@@ -24,6 +24,7 @@ use super::work::WorkOp;
 use super::{Call, Ending, commit};
 use crate::error::Fault;
 use crate::header::args::*;
+use crate::header::job::RING_OP_JOB_ADD;
 use crate::header::topic::*;
 use crate::header::types::ring_op_t;
 use crate::header::work::RING_OP_WORK;
@@ -37,7 +38,7 @@ type Procs = Vec<(Source, GivenOptions)>;
 
 /// Returns an error if the topic-related fields contradict each other.
 pub(crate) fn check_fields(op: &ring_op_t) -> Result<(), Fault> {
-    let commits = matches!(op.op, RING_OP_COMMIT | RING_OP_ACK);
+    let commits = matches!(op.op, RING_OP_COMMIT | RING_OP_ACK | RING_OP_JOB_ADD);
     // Release 0.2.0 ignored `headers` on a commit, so hosts built against it may still set that
     // field.
     let has_write_options = len_usize(op.size.into()) > offset_of!(ring_op_t, write_options);
@@ -110,7 +111,7 @@ pub(crate) unsafe fn read(op: &ring_op_t, args: &Args<'_>) -> Result<What, Fault
         RING_OP_TOPIC_DELETE if op.flags != 0 => return Ok(What::Loop(Loop::DeleteTopic)),
         RING_OP_REPLAY => {
             let to = (!key.is_empty()).then(|| key.to_owned());
-            let of = args.texts(RING_ARG_PROC, "RING_ARG_PROC")?.pop().map(str::to_owned);
+            let of = args.text(RING_ARG_PROC)?.map(str::to_owned);
             return Ok(What::Loop(Loop::Replay { to, of }));
         }
         RING_OP_CLAIM => {
@@ -326,7 +327,7 @@ fn prune(op: &ring_op_t) -> Prune {
     }
 }
 
-fn parse<T: FromStr<Err = Refused>>(text: &str) -> Result<T, Fault> {
+pub(crate) fn parse<T: FromStr<Err = Refused>>(text: &str) -> Result<T, Fault> {
     text.parse().map_err(|refused| Error::Refused(refused).into())
 }
 

@@ -10,14 +10,17 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use libring::work::{Cancellation, Outcome, Prepared, Report, Run, WorkLoop};
-use libring::{Error, GivenOptions, Operation, ProcessorSettings, Source, TopicError};
+use libring::work::{Cancellation, Outcome, Prepared, Report, Run, SetupError, WorkLoop};
+use libring::{
+    Error, GivenOptions, Node, Operation, ProcessorSettings, Source, TopicError, WorkerOptions,
+};
 use ring_core::ids::len_u64;
 use serde_json::Value;
 
 use super::{answers, text};
 use crate::error::{Fault, code_of};
 use crate::header::args::*;
+use crate::header::job::{RING_ARG_DISK_FULL, RING_ARG_PERMANENT, RING_ARG_POSTPONE};
 use crate::header::status;
 use crate::header::types::{RING_EV_DONE, ring_op_t};
 use crate::header::work::*;
@@ -25,6 +28,7 @@ use crate::node::Handle;
 use crate::node::event::failed;
 use crate::node::pending::{Entry, OpKind, cancelled};
 use crate::op::args::Args;
+use crate::op::job::{self, QueueName};
 use crate::queue::sink::Sink;
 use crate::queue::{Event, Queue};
 use crate::sys::sync::lock;
@@ -38,16 +42,23 @@ pub(crate) enum WorkOp {
 }
 
 pub(crate) struct Start {
-    name: String,
-    settings: ProcessorSettings,
+    input: Input,
     waits_for_cancelled: bool,
 }
 
-/// The state of one RING_OP_WORK.
+/// What a loop works on.
+enum Input {
+    /// The topics of the processor with this name.
+    Topics(String, Box<ProcessorSettings>),
+    Jobs(QueueName, WorkerOptions),
+}
+
+/// The state of one worker loop.
 pub(crate) struct Worker {
     id: u64,
     tag: u64,
     queue: Arc<Queue>,
+    has_jobs: bool,
     /// `None` while the procs are being prepared.
     work: Mutex<Option<WorkLoop>>,
     is_cancelled: AtomicBool,
@@ -81,11 +92,21 @@ impl WorkOp {
         if let Some(time) = args.time(RING_ARG_MAX_RUN_TIME) {
             settings = settings.max_run_time(time);
         }
-        let waits_for_cancelled = args.is_on(RING_ARG_WAIT_FOR_CANCELLED);
-        Ok(Self::Start(Box::new(Start { name: text(&proc.name), settings, waits_for_cancelled })))
+        Ok(Input::Topics(text(&proc.name), settings.into()).start(args))
     }
 
-    /// Reads an operation other than RING_OP_WORK.
+    pub(crate) fn on_queue(queue: QueueName, args: &Args<'_>) -> Self {
+        let mut options = WorkerOptions::new();
+        if let Some(runs) = args.number(RING_ARG_CONCURRENCY) {
+            options = options.concurrency(runs.try_into().unwrap_or(usize::MAX));
+        }
+        if let Some(time) = args.time(RING_ARG_MAX_RUN_TIME) {
+            options = options.max_run_time(time);
+        }
+        Input::Jobs(queue, options).start(args)
+    }
+
+    /// Reads an operation on a loop that has started, or on one of its runs.
     pub(crate) fn read(op: &ring_op_t, args: &Args<'_>) -> Result<Self, Fault> {
         Ok(match op.op {
             RING_OP_WORK_STOP => {
@@ -99,10 +120,27 @@ impl WorkOp {
     /// The operation's name for error messages.
     pub(crate) fn operation(&self) -> Operation {
         match self {
-            Self::Start(start) => Operation::on("processor", &start.name),
+            Self::Start(start) => match &start.input {
+                Input::Topics(name, _) => Operation::on("processor", name),
+                Input::Jobs(queue, _) => Operation::on("worker of queue", &queue.name),
+            },
             Self::Stop { .. } => Operation::new("stop of a processor"),
             Self::Begin { .. } => Operation::new("start of a run"),
             Self::Finish { .. } => Operation::new("end of a run"),
+        }
+    }
+}
+
+impl Input {
+    fn start(self, args: &Args<'_>) -> WorkOp {
+        let waits_for_cancelled = args.is_on(RING_ARG_WAIT_FOR_CANCELLED);
+        WorkOp::Start(Box::new(Start { input: self, waits_for_cancelled }))
+    }
+
+    async fn prepare(self, node: &Node) -> Result<Prepared, SetupError> {
+        match self {
+            Self::Topics(name, settings) => node.prepare_work(&name, *settings).await,
+            Self::Jobs(queue, options) => Ok(queue.on(node).prepare_work(&options).await?),
         }
     }
 }
@@ -160,17 +198,18 @@ impl Handle {
     fn prepare_work(
         self: &Arc<Self>,
         tag: u64,
-        Start { name, settings, waits_for_cancelled }: Start,
+        Start { input, waits_for_cancelled }: Start,
         sink: Sink,
     ) -> Result<u64, Fault> {
         self.pending.check_lasting(self.tracks_max)?;
         let (queue, id) = (sink.queue()?, self.pending.new_op(0));
         let (work, is_cancelled) = (Mutex::new(None), AtomicBool::new(false));
-        let worker = Arc::new(Worker { id, tag, queue, work, is_cancelled });
+        let has_jobs = matches!(input, Input::Jobs(..));
+        let worker = Arc::new(Worker { id, tag, queue, has_jobs, work, is_cancelled });
         self.pending.add_op(id, Entry { tag, sink, op_kind: OpKind::Work(Arc::clone(&worker)) });
         let this = Arc::clone(self);
         self.spawn(async move {
-            match this.node.prepare_work(&name, settings).await {
+            match input.prepare(&this.node).await {
                 Ok(prepared) if waits_for_cancelled => {
                     this.start_work(&worker, prepared.wait_for_cancelled_runs());
                 }
@@ -216,7 +255,10 @@ impl Handle {
     fn on_run(&self, worker: &Arc<Worker>, run: Run) {
         let id = self.pending.new_op(0);
         let event = Event { id, kind: RING_EV_RUN, ..Event::default() };
-        let event = answers::claimed(event, run.delivery(), run.left(), true);
+        let event = match worker.has_jobs {
+            true => job::answers::offered(event, &run),
+            false => answers::claimed(event, run.delivery(), run.left(), true),
+        };
         let offer = Offer { worker: Arc::clone(worker), run, has_begun: false };
         lock(&self.pending.runs).insert(id, offer);
         worker.emit(self, event);
@@ -296,16 +338,24 @@ impl Handle {
 
 fn outcome_of(args: &Args<'_>) -> Result<Outcome, Fault> {
     let output: Vec<Bytes> = args.views(RING_ARG_OUTPUT).map(Bytes::copy_from_slice).collect();
-    let (error, delay) = (args.views(RING_ARG_ERROR).next().map(text), args.time(RING_ARG_DELAY));
-    match (error, delay, args.is_on(RING_ARG_RELEASE)) {
-        (None, None, false) => Ok(Outcome::Succeeded(output)),
-        (None, None, true) if output.is_empty() => Ok(Outcome::Released),
-        (Some(error), delay, false) if output.is_empty() => Ok(Outcome::Failed { error, delay }),
-        _ => Err(Fault::invalid(
-            "args: give RING_ARG_OUTPUT; or RING_ARG_ERROR, perhaps with RING_ARG_DELAY; or \
-             RING_ARG_RELEASE",
-        )),
-    }
+    let (error, delay) = (args.bytes(RING_ARG_ERROR).map(text), args.time(RING_ARG_DELAY));
+    let is_permanent = args.is_on(RING_ARG_PERMANENT);
+    let failure = match (error, delay, is_permanent) {
+        (None, None, false) => None,
+        (Some(error), delay, false) => Some(Outcome::Failed { error, delay }),
+        (Some(error), None, true) => Some(Outcome::FailedPermanently { error }),
+        _ => return Err(Fault::invalid(ONE_OUTCOME)),
+    };
+    let outcomes = [
+        (!output.is_empty()).then_some(Outcome::Succeeded(output)),
+        failure,
+        args.is_on(RING_ARG_RELEASE).then_some(Outcome::Released),
+        args.time(RING_ARG_POSTPONE).map(Outcome::Postponed),
+        args.is_on(RING_ARG_DISK_FULL).then_some(Outcome::DISK_FULL),
+    ];
+    let mut given = outcomes.into_iter().flatten();
+    let outcome = given.next().unwrap_or(Outcome::Succeeded(Vec::new()));
+    if given.next().is_none() { Ok(outcome) } else { Err(Fault::invalid(ONE_OUTCOME)) }
 }
 
 fn cancellation(id: u64, cause: &Cancellation) -> Event {
@@ -317,3 +367,7 @@ fn cancellation(id: u64, cause: &Cancellation) -> Event {
     let data = cause.to_string().into();
     Event { id, kind: RING_EV_RUN_CANCELLED, status, data, ..Event::default() }
 }
+
+const ONE_OUTCOME: &str = "args: give RING_ARG_OUTPUT; or RING_ARG_ERROR, perhaps with \
+    RING_ARG_DELAY or RING_ARG_PERMANENT; or one of RING_ARG_RELEASE, RING_ARG_POSTPONE and \
+    RING_ARG_DISK_FULL";

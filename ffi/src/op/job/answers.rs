@@ -1,0 +1,181 @@
+//! Encodes jobs, keys, schedules and the states of queues. A *page* has the layout of a claim with
+//! headers, and a cursor in place of the token.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use bytes::{BufMut, Bytes};
+use libring::work::Run;
+use libring::{
+    Headers, Job, JobCursor, JobInfo, JobState, KeyLimits, KeyPage, KeyStatus, LogId, QueueStatus,
+    Rate, Recurrence, ScheduleStatus,
+};
+use ring_core::ids::len_u64;
+use serde_json::{Map, Value, json};
+
+use crate::header::job::*;
+use crate::header::topic::RING_CLAIM_HEADERS;
+use crate::header::types::RING_FIELD_KEY;
+use crate::op::request::fields::Fields;
+use crate::op::topic::answers::{nanos_left, with};
+use crate::op::topic::text;
+use crate::queue::Event;
+
+/// One record of a page.
+struct Item<'a> {
+    id: LogId,
+    fields: Fields,
+    body: &'a [u8],
+}
+
+/// The RING_EV_RUN of a queue's worker loop.
+pub(crate) fn offered(event: Event, run: &Run) -> Event {
+    let job = Job::of(run);
+    let attempts = run.delivery().claimed.reclaims;
+    let texts = [job.last_error.as_deref(), job.schedule.as_deref(), None];
+    let numbers = (attempts, job.priority, [None, job.scheduled_at]);
+    let fields = job_fields(numbers, job.key.as_deref(), texts, &job.headers);
+    let item = Item { id: job.id, fields, body: &job.data };
+    let (_, data) = page(job.token.to_string().as_bytes(), [item].into_iter());
+    Event { a: u64::from(attempts) | RING_CLAIM_HEADERS, b: nanos_left(run.left()), data, ..event }
+}
+
+pub(super) fn jobs(jobs: &[JobInfo], next: Option<JobCursor>) -> (u64, Bytes) {
+    let items = jobs.iter().map(|job| {
+        let texts = [job.last_error.as_deref(), job.schedule.as_deref(), Some(job.state.name())];
+        let numbers = (job.attempts, job.priority, [job.due_at, job.scheduled_at]);
+        let fields = job_fields(numbers, job.key.as_deref(), texts, &job.headers);
+        Item { id: job.id, fields, body: &job.payload }
+    });
+    page(next.map(|next| next.to_string()).unwrap_or_default().as_bytes(), items)
+}
+
+pub(super) fn keys(keys: &KeyPage) -> (u64, Bytes) {
+    let items = keys.keys.iter().map(|key| described(Some(&key.key), &key_json(key), &[]));
+    page(keys.next.as_deref().unwrap_or_default(), items)
+}
+
+pub(super) fn schedules(all: &[ScheduleStatus]) -> (u64, Bytes) {
+    page(&[], all.iter().map(|it| described(it.spec.key.as_deref(), &rule_json(it), &it.payload)))
+}
+
+pub(super) fn queue_json(queue: &QueueStatus) -> Value {
+    let (options, totals) = (&queue.options, queue.totals);
+    let count = |state: JobState| (state.name().to_owned(), queue.counts.of(state).into());
+    json!({
+        "name": text(&queue.name),
+        "proc": text(&queue.proc),
+        "paused": queue.is_paused,
+        "options": {
+            "attempts": options.attempts,
+            "backoff": { "min_ms": millis(options.backoff.0), "max_ms": millis(options.backoff.1) },
+            "jitter": f64::from(options.jitter) / 1000.0,
+            "stall_timeout_ms": millis(options.stall_timeout),
+            "max_running": options.max_running,
+            "rate": rate_json(options.rate),
+            "per_key": limits_json(options.per_key),
+            "keep_dead_ms": millis(options.keep_dead),
+            "keep_completed_ms": millis(options.keep_completed),
+            "dead_letter": options.dead_letter.as_deref().map(text),
+        },
+        "counts": Map::from_iter(JobState::ALL.map(count)),
+        "totals": {
+            "completed": totals.completed,
+            "failed": totals.failed,
+            "dead": totals.dead,
+            "skipped": totals.skipped,
+        },
+        "waiting_since_ms": queue.waiting_since_ms,
+        "schedules": queue.schedules,
+        "next_occurrence_ms": queue.next_occurrence_ms,
+    })
+}
+
+/// Returns the fields `a` and `data` of a page.
+fn page<'a>(cursor: &[u8], items: impl ExactSizeIterator<Item = Item<'a>>) -> (u64, Bytes) {
+    let (count, mut data) = (len_u64(items.len()), Vec::new());
+    data.put_u64_ne(len_u64(cursor.len()));
+    data.put_slice(cursor);
+    for Item { id, fields, body } in items {
+        let (fields, _) = fields.with_body(Bytes::new());
+        for number in [id.ms, id.seq, len_u64(body.len()), len_u64(fields.len())] {
+            data.put_u64_ne(number);
+        }
+        data.put_slice(&fields);
+        data.put_slice(body);
+    }
+    (count | RING_CLAIM_HEADERS, data.into())
+}
+
+/// `times` are the due time and the occurrence, and `texts` the error, the schedule and the state.
+fn job_fields(
+    (attempts, priority, times): (u32, i8, [Option<SystemTime>; 2]),
+    key: Option<&[u8]>,
+    texts: [Option<&str>; 3],
+    headers: &Headers,
+) -> Fields {
+    let since_1970 = |time: SystemTime| time.duration_since(UNIX_EPOCH).map_or(0, millis);
+    let [due, scheduled] = times.map(|time| time.map_or(0, since_1970).to_ne_bytes());
+    let (attempts, priority) = (attempts.to_ne_bytes(), i32::from(priority).to_ne_bytes());
+    let mut fields = Fields::default();
+    fields.add(RING_FIELD_JOB, &[&attempts, &priority, &due, &scheduled]);
+    key.inspect(|key| fields.bytes(RING_FIELD_KEY, key));
+    let kinds = [RING_FIELD_ERROR, RING_FIELD_SCHEDULE, RING_FIELD_STATE];
+    for (kind, text) in kinds.into_iter().zip(texts) {
+        text.inspect(|text| fields.bytes(kind, text.as_bytes()));
+    }
+    headers.iter().for_each(|(name, value)| fields.header(name, value));
+    fields
+}
+
+/// The record of a key or of a schedule. Keys and payloads need not be text, so they are not in
+/// the JSON.
+fn described<'a>(key: Option<&[u8]>, json: &Value, body: &'a [u8]) -> Item<'a> {
+    let mut fields = Fields::default();
+    key.inspect(|key| fields.bytes(RING_FIELD_KEY, key));
+    fields.bytes(RING_FIELD_JSON, json.to_string().as_bytes());
+    Item { id: LogId::default(), fields, body }
+}
+
+fn key_json(key: &KeyStatus) -> Value {
+    let overrides = with(json!({}), "concurrency", key.overrides.concurrency);
+    json!({
+        "waiting": key.waiting,
+        "running": key.running,
+        "retrying": key.retrying,
+        "paused": key.is_paused,
+        "limits": limits_json(key.limits),
+        "overrides": with(overrides, "rate", key.overrides.rate.map(rate_json)),
+    })
+}
+
+fn rule_json(schedule: &ScheduleStatus) -> Value {
+    let (cron, time_zone, every_ms) = match &schedule.spec.rule {
+        Recurrence::Cron { expression, time_zone } => (Some(expression), Some(time_zone), None),
+        Recurrence::Every(ms) => (None, None, Some(ms)),
+        _ => (None, None, None),
+    };
+    json!({
+        "name": text(&schedule.name),
+        "cron": cron,
+        "time_zone": time_zone,
+        "every_ms": every_ms,
+        "priority": schedule.spec.priority,
+        "overlap": schedule.spec.overlap,
+        "next_ms": schedule.next_ms,
+        "last_job": schedule.last_job.map(|id| id.to_string()),
+        "added": schedule.added,
+        "skipped": schedule.skipped,
+    })
+}
+
+fn limits_json(limits: KeyLimits) -> Value {
+    json!({ "concurrency": limits.concurrency, "rate": rate_json(limits.rate) })
+}
+
+fn rate_json(rate: Option<Rate>) -> Value {
+    rate.map(|it| json!({ "limit": it.limit, "per_ms": millis(it.per), "burst": it.burst })).into()
+}
+
+fn millis(time: Duration) -> u64 {
+    time.as_millis().try_into().unwrap_or(u64::MAX)
+}

@@ -1,0 +1,137 @@
+//! Job queues. An addition is a single call to core, and the other operations run a future of the
+//! Rust API. A queue's worker loop is in `topic/work.rs`.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `read.rs` | decoding of operations and their arguments |
+//! | `mod.rs` | the operations that run a future |
+//! | `answers.rs` | encoding of jobs, keys, schedules and states for events |
+
+pub(crate) mod answers;
+pub(crate) mod read;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use libring::{
+    Error, JobCursor, JobFilter, KeySettings, LogId, Node, Operation, Queue, QueueSettings,
+    Schedule,
+};
+
+use super::topic::jobs::list;
+use crate::error::Fault;
+use crate::node::Handle;
+use crate::queue::sink::Sink;
+
+/// An operation on a job queue that needs a full node.
+pub(crate) struct QueueOp {
+    /// The operation's name for error messages.
+    pub(crate) operation: Operation,
+    queue: QueueName,
+    call: QueueCall,
+}
+
+/// Identifies a job queue.
+pub(crate) struct QueueName {
+    pub(crate) name: String,
+    /// `None` is the default proc.
+    proc: Option<String>,
+}
+
+enum QueueCall {
+    Get(LogId),
+    Jobs(JobFilter, JobCursor, u32),
+    Retry(LogId),
+    Remove(LogId),
+    RetryDead,
+    Configure(QueueSettings),
+    Status,
+    Queues,
+    Pause,
+    Resume,
+    Clear,
+    Destroy,
+    Keys(Bytes, u32),
+    ConfigureKey(Bytes, KeySettings),
+    PauseKey(Bytes),
+    ResumeKey(Bytes),
+    ResetKey(Bytes),
+    Schedule(String, Schedule, Bytes),
+    Unschedule(String),
+    Schedules,
+}
+
+impl Handle {
+    pub(crate) fn begin_queue(
+        self: &Arc<Self>,
+        (tag, timeout): (u64, Option<Duration>),
+        QueueOp { queue, call, .. }: QueueOp,
+        sink: Sink,
+    ) -> Result<u64, Fault> {
+        let queue = queue.on(&self.node).with_deadline(timeout.unwrap_or(self.deadline));
+        let (changes, is_of_cluster) = (call.changes(), matches!(call, QueueCall::Queues));
+        let work = call.run(self.node.clone(), queue);
+        if is_of_cluster {
+            // The Rust call has no deadline of its own.
+            return self.begin_counting((tag, timeout), sink, changes, work);
+        }
+        self.begin_lasting(tag, sink, changes, |_| work)
+    }
+}
+
+impl QueueName {
+    pub(crate) fn on(&self, node: &Node) -> Queue {
+        self.proc.iter().fold(node.queue(&self.name), |queue, proc| queue.with_proc(proc))
+    }
+}
+
+impl QueueCall {
+    fn changes(&self) -> bool {
+        !matches!(
+            self,
+            Self::Get(_)
+                | Self::Jobs(..)
+                | Self::Status
+                | Self::Queues
+                | Self::Keys(..)
+                | Self::Schedules
+        )
+    }
+
+    /// Returns the fields `a` and `data` of DONE.
+    async fn run(self, node: Node, queue: Queue) -> Result<(u64, Bytes), Error> {
+        let done = |()| (0, Bytes::new());
+        let whether = |is_so: bool| (is_so.into(), Bytes::new());
+        Ok(match self {
+            Self::Get(id) => answers::jobs(queue.get(id).await?.as_slice(), None),
+            Self::Jobs(filter, from, limit) => {
+                let page = queue.job_page(&filter, from, limit).await?;
+                answers::jobs(&page.jobs, page.next)
+            }
+            Self::Retry(id) => whether(queue.retry(id).await?),
+            Self::Remove(id) => whether(queue.remove(id).await?),
+            Self::RetryDead => (queue.retry_dead().await?, Bytes::new()),
+            Self::Configure(settings) => queue.configure(settings).await.map(done)?,
+            Self::Status => {
+                let status = queue.status().await?.as_ref().map(answers::queue_json);
+                (0, status.unwrap_or_default().to_string().into())
+            }
+            Self::Queues => list(&node.queues().await?, answers::queue_json),
+            Self::Pause => queue.pause().await.map(done)?,
+            Self::Resume => queue.resume().await.map(done)?,
+            Self::Clear => queue.clear().await.map(done)?,
+            Self::Destroy => whether(queue.destroy().await?),
+            Self::Keys(from, limit) => answers::keys(&queue.key_page(from, limit).await?),
+            Self::ConfigureKey(key, limits) => queue.key(key).configure(limits).await.map(done)?,
+            Self::PauseKey(key) => queue.key(key).pause().await.map(done)?,
+            Self::ResumeKey(key) => queue.key(key).resume().await.map(done)?,
+            Self::ResetKey(key) => queue.key(key).reset().await.map(done)?,
+            Self::Schedule(name, schedule, payload) => {
+                queue.schedule(&name, schedule, payload).await.map(done)?
+            }
+            Self::Unschedule(name) => whether(queue.unschedule(&name).await?),
+            Self::Schedules => answers::schedules(&queue.schedules().await?),
+        })
+    }
+}
