@@ -3,6 +3,7 @@ import { EventEmitter } from 'node:events';
 import { Duplex, Readable, Writable } from 'node:stream';
 import type { BackupOptions, BackupSummary, PartitionRestoreOptions, Path } from './backups.js';
 import type { RingError } from './errors.js';
+import type { Job, JobOptions, Queue, QueueHandleOptions, QueueStatus } from './queues.js';
 import type { Claim, ClaimOptions, LogBody, LogId, NewLog, Proc, ProcInfo } from './topics.js';
 import type { Processor, ProcessorHandler, ProcessorOptions } from './topics.js';
 import type { PruneOptions, ReclaimOptions, RecordOptions, Topic, TopicInfo } from './topics.js';
@@ -10,6 +11,7 @@ import type { PruneOptions, ReclaimOptions, RecordOptions, Topic, TopicInfo } fr
 export * from './backups.js';
 export * from './errors.js';
 export * from './limits.js';
+export * from './queues.js';
 export * from './topics.js';
 export * from './transport.js';
 
@@ -467,6 +469,7 @@ export interface Events {
   leaseLost: [{ name: string | undefined; holder: string; token: number }];
   topicAhead: [{ topic: string; ms: number }];
   procDisabled: [{ name: string; topic: string }];
+  scheduleStalled: [{ queue: string; name: string; problem: string }];
   stays: [{ reason: string }];
   left: [];
   halt: [RingError];
@@ -549,6 +552,10 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
     work: (transaction: Transaction) => T | Promise<T>,
     options?: CallOptions,
   ): Promise<T>;
+  /** Returns a handle to a queue whose jobs have data of type `T`. It performs no I/O. */
+  queue<T = any>(name: string, options?: QueueHandleOptions<T>): Queue<T>;
+  /** Lists all queues, ordered by name. */
+  queues(options?: CallOptions): Promise<QueueStatus[]>;
   topic(name: string): Topic;
   /** Appends records to any topics atomically. */
   commit(logs: readonly NewLog[], options?: CallOptions): Promise<LogId[]>;
@@ -715,6 +722,10 @@ export class Transaction {
   append(topic: string, body: LogBody, options?: RecordOptions): void;
   /** Acks a claim as part of the commit. The commit succeeds only if the claim is still open. */
   ack(token: string): void;
+  /** Completes a job as part of the commit, which succeeds only if this attempt still has it. */
+  ack(job: Pick<Job, 'token'>): void;
+  /** Adds a job as part of the transaction. `commit` resolves with its id, among the record ids. */
+  add<T, D extends T>(queue: Queue<T>, data: D, options?: JobOptions): void;
   /**
    * Applies all changes atomically. Await all reads first. Do not call it inside `node.transact`.
    */
@@ -728,7 +739,7 @@ export interface IncrementBounds {
 }
 
 /** The methods common to semaphores and locks. Waiters are served in FIFO order. */
-declare class Queue {
+declare class Permits {
   protected constructor();
   readonly name: string;
   acquire(options?: HoldOptions): Promise<Lease>;
@@ -763,14 +774,14 @@ declare class Queue {
 }
 
 /** A distributed counting semaphore. Created by `node.semaphore(name, permits)`. */
-export class Semaphore extends Queue {
+export class Semaphore extends Permits {
   private constructor();
   create(options?: CallOptions): Promise<void>;
   destroy(options?: CallOptions): Promise<void>;
 }
 
 /** A distributed lock, exclusive or shared. Created by `node.lock(name)`. */
-export class Lock extends Queue {
+export class Lock extends Permits {
   private constructor();
   /** The same lock in shared mode. */
   readonly shared: Lock;

@@ -9,7 +9,9 @@ const { Lease } = require('./lib/lease.js');
 const { Log } = require('./lib/log.js');
 const { Partition } = require('./lib/partition.js');
 const { Proc } = require('./lib/proc.js');
+const { Queue } = require('./lib/queue/queue.js');
 const { Election, Lock, Semaphore } = require('./lib/semaphore.js');
+const { PermanentError, Postpone, Retry } = require('./lib/thrown.js');
 const { Topic } = require('./lib/topic.js');
 const { Transaction } = require('./lib/transaction.js');
 const { Transport } = require('./lib/transport.js');
@@ -22,8 +24,12 @@ module.exports = {
   Lock,
   Log,
   Partition,
+  PermanentError,
+  Postpone,
   Proc,
+  Queue,
   Record: Log,
+  Retry,
   RingError,
   RingNode,
   Semaphore,

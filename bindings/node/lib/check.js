@@ -139,6 +139,17 @@ function positive(field, value, most = 0xffffffff) {
 }
 
 /**
+ * An integer whose range the library checks.
+ * @param {string} field
+ * @param {any} value
+ * @returns {number}
+ */
+function integer(field, value) {
+  if (Number.isSafeInteger(value)) return value;
+  throw wrong(field, 'an integer', value);
+}
+
+/**
  * @param {string} field
  * @param {any} value
  * @returns {bigint}
@@ -264,14 +275,15 @@ function expectation(value) {
  * @template {{}} T
  * @param {T | undefined} value
  * @param {readonly string[]} known
+ * @param {string} [field]
  * @returns {Partial<T>}
  */
-function options(value, known) {
+function options(value, known, field = 'options') {
   if (value === undefined || value === null) return {};
-  if (typeof value !== 'object') throw wrong('options', 'an object', value);
+  if (typeof value !== 'object') throw wrong(field, 'an object', value);
   for (const key of Object.keys(value)) {
     if (!known.includes(key))
-      throw invalid(`options.${key}: unknown option; valid options are ${known.join(', ')}`);
+      throw invalid(`${field}.${key}: unknown option; valid options are ${known.join(', ')}`);
   }
   return value;
 }
@@ -340,6 +352,7 @@ exports.fields = fields;
 exports.filled = filled;
 exports.flag = flag;
 exports.int64 = int64;
+exports.integer = integer;
 exports.invalid = invalid;
 exports.kindOf = kindOf;
 exports.lenientOptions = lenientOptions;

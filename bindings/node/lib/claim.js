@@ -5,7 +5,7 @@
 
 const { constants } = require('./addon.js');
 const check = require('./check.js');
-const { WORD, readHeaders, readWord } = require('./fields.js');
+const { WORD, prefixEnd, readHeaders, readRecords } = require('./fields.js');
 const { Log, idsOf } = require('./log.js');
 const { textOf } = require('./thrown.js');
 const { flattenLogs } = require('./writes.js');
@@ -49,8 +49,7 @@ class Claim {
    */
   constructor(calls, record) {
     const data = record.bytes();
-    const first = WORD + readWord(data, 0);
-    const token = data.toString('utf8', WORD, first); // NUMBER.NUMBER.PROC@TOPIC
+    const token = data.toString('utf8', WORD, prefixEnd(data)); // NUMBER.NUMBER.PROC@TOPIC
     const sign = token.indexOf('@');
     this.#calls = calls;
     this.#until = record.b === WITHOUT_END ? Infinity : performance.now() + record.b / 1e6;
@@ -58,16 +57,10 @@ class Claim {
     this.proc = token.slice(token.indexOf('.', token.indexOf('.') + 1) + 1, sign);
     this.topic = token.slice(sign + 1);
     this.reclaims = record.a % FLAGS_START;
-    /** @type {Log[]} */
-    this.logs = [];
-    for (let at = first; at < data.length;) {
-      const size = readWord(data, at + 3 * WORD);
-      const headers = readHeaders(data, at + 4 * WORD, size);
-      const begin = at + 4 * WORD + size;
-      const body = data.subarray(begin, begin + readWord(data, at + 2 * WORD));
-      this.logs.push(new Log(readWord(data, at), readWord(data, at + WORD), body, headers));
-      at = begin + body.length;
-    }
+    this.logs = readRecords(
+      data,
+      (ms, seq, body, at, size) => new Log(ms, seq, body, readHeaders(data, at, size)),
+    );
   }
 
   /** Milliseconds for which the claim is guaranteed to stay open. */

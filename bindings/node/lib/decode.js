@@ -10,19 +10,21 @@ const { warnOnce } = require('./warn.js');
 const LONG = /\d{16}/;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 const INTEGER = /^-?\d+$/;
+const ROUNDED = 'json(): an integer beyond 2^53 is rounded; pass { bigint: true } to keep it exact';
 
 /**
  * @param {string} text
  * @param {import('../index.js').JsonOptions} [options]
+ * @param {string} [warning] emitted if an integer is rounded
  * @returns {any}
  */
-function fromJson(text, options) {
+function fromJson(text, options, warning = ROUNDED) {
   const value = JSON.parse(text);
   if (!LONG.test(text)) return value;
   if (options?.bigint) return withBigints(text);
   for (const [token] of text.matchAll(STRING_OR_NUMBER)) {
     if (!isUnsafe(token) || `${Number(token)}` === token) continue;
-    warnOnce('json(): an integer beyond 2^53 is rounded; pass { bigint: true } to keep it exact');
+    warnOnce(warning);
     break;
   }
   return value;

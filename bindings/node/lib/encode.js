@@ -19,23 +19,25 @@ const OMITTED = new Set(['undefined', 'function', 'symbol']);
 
 /**
  * @param {unknown} value
+ * @param {string} [field] names the value in errors and warnings
+ * @param {string} [expected] what the caller accepts
  * @returns {string}
  */
-function toJson(value) {
+function toJson(value, field = 'body', expected = 'bytes, a string or a JSON value') {
   const top = remedyFor(value);
-  if (top) throw unencodable('body', value, top);
+  if (top) throw unencodable(field, value, top);
   let json;
   try {
     json = JSON.stringify(value);
   } catch (error) {
-    throw check.invalid(`body: ${error}`);
+    throw check.invalid(`${field}: ${error}`);
   }
   if (json === undefined || (typeof value === 'number' && !Number.isFinite(value)))
-    throw check.wrong('body', 'bytes, a string or a JSON value', value);
+    throw check.wrong(field, expected, value);
   // `JSON.stringify` has already rejected cycles, so the search terminates.
-  const found = findInside(value);
-  if (found) throw unencodable(`body${found.path}`, found.value, found.remedy);
-  if (isInvalidDate(value)) warnOnce('body: an invalid Date is written as null');
+  const found = findInside(value, field);
+  if (found) throw unencodable(`${field}${found.path}`, found.value, found.remedy);
+  if (isInvalidDate(value)) warnOnce(`${field}: an invalid Date is written as null`);
   return json;
 }
 
@@ -43,15 +45,16 @@ function toJson(value) {
  * The first value inside an object or array whose content JSON would drop. Also warns about values
  * that become `null`.
  * @param {any} parent
+ * @param {string} field
  * @returns {{ path: string, value: unknown, remedy: string } | undefined}
  */
-function findInside(parent) {
+function findInside(parent, field) {
   if (!isEncodedByKeys(parent) || types.isTypedArray(parent)) return undefined;
   for (const key of Array.isArray(parent) ? parent.keys() : Object.keys(parent)) {
     const value = parent[key];
-    warnOfNull(key, value);
+    warnOfNull(field, key, value);
     const remedy = remedyFor(value);
-    const found = remedy ? { path: '', value, remedy } : findInside(value);
+    const found = remedy ? { path: '', value, remedy } : findInside(value, field);
     if (!found) continue;
     return { ...found, path: `${typeof key === 'number' ? `[${key}]` : `.${key}`}${found.path}` };
   }
@@ -59,10 +62,11 @@ function findInside(parent) {
 }
 
 /**
+ * @param {string} field
  * @param {string | number} key
  * @param {unknown} value
  */
-function warnOfNull(key, value) {
+function warnOfNull(field, key, value) {
   const isElement = typeof key === 'number';
   let what;
   if (typeof value === 'number') what = Number.isFinite(value) ? undefined : `${value}`;
@@ -71,7 +75,7 @@ function warnOfNull(key, value) {
   else if (isElement && OMITTED.has(typeof value)) what = `of type ${typeof value}`;
   if (!what) return;
   const where = isElement ? 'an element of an array' : JSON.stringify(key);
-  warnOnce(`body: ${where} is ${what}, which JSON writes as null`);
+  warnOnce(`${field}: ${where} is ${what}, which JSON writes as null`);
 }
 
 /** @param {unknown} value */

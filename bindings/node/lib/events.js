@@ -99,6 +99,7 @@ const EVENTS = {
     const name = data.toString('utf8', 0, record.b);
     return ['procDisabled', { name, topic: data.toString('utf8', record.b) }];
   },
+  [constants.RING_EV_SCHEDULE_STALLED]: (record) => ['scheduleStalled', JSON.parse(record.text())],
   [constants.RING_EV_GATHERING]: (record) => [
     'gathering',
     { found: JSON.parse(record.text()), expect: record.b },

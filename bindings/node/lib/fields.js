@@ -17,14 +17,40 @@ const WORD = 8;
  * @param {Buffer} data
  * @param {number} end
  * @param {(kind: number, value: Buffer) => void} onField
+ * @param {number} [begin]
  */
-function readFields(data, end, onField) {
-  for (let at = 0; at < end;) {
+function readFields(data, end, onField, begin = 0) {
+  for (let at = begin; at < end;) {
     const kind = readNumber(data, at);
     const next = at + 8 + readNumber(data, at + 4);
     onField(kind, data.subarray(at + 8, next));
     at = next;
   }
+}
+
+/**
+ * Reads the records of a claim or a page, as ring_records() of ring.h does. They follow a token or
+ * a cursor, which ends at `prefixEnd(data)`.
+ * @template T
+ * @param {Buffer} data
+ * @param {(ms: number, seq: number, body: Buffer, fieldsAt: number, fieldsSize: number) => T} read
+ * @returns {T[]}
+ */
+function readRecords(data, read) {
+  const items = [];
+  for (let at = prefixEnd(data); at < data.length;) {
+    const size = readWord(data, at + 3 * WORD);
+    const begin = at + 4 * WORD + size;
+    const body = data.subarray(begin, begin + readWord(data, at + 2 * WORD));
+    items.push(read(readWord(data, at), readWord(data, at + WORD), body, at + 4 * WORD, size));
+    at = begin + body.length;
+  }
+  return items;
+}
+
+/** @param {Buffer} data a claim or a page */
+function prefixEnd(data) {
+  return WORD + readWord(data, 0);
 }
 
 /**
@@ -102,11 +128,13 @@ function toHeaders(headers) {
 }
 
 exports.WORD = WORD;
+exports.prefixEnd = prefixEnd;
 exports.readFields = readFields;
 exports.readHeader = readHeader;
 exports.readHeaders = readHeaders;
 exports.readId = readId;
 exports.readNumber = readNumber;
+exports.readRecords = readRecords;
 exports.readWord = readWord;
 exports.textsOf = textsOf;
 exports.toHeaders = toHeaders;

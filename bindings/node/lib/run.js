@@ -1,8 +1,16 @@
 // @ts-check
 'use strict';
-// A run: one call of a processor's handler, on one claim.
+// A run: one call of a handler, on one claim or one job.
 
-/** @typedef {import('./claim.js').Claim} Claim */
+/**
+ * A run with what its subclass adds.
+ * @typedef {Run & Input} Runnable
+ * @typedef {object} Input
+ * @property {unknown} subject what `onError` receives
+ * @property {string} label names the subject in messages
+ * @property {() => object} toArgument for a handler on this thread
+ * @property {() => object} toMessage for `worker.js`
+ */
 
 class Run {
   /** Why the run was cancelled. @type {Error | undefined} */
@@ -10,13 +18,9 @@ class Run {
   /** @type {AbortController | undefined} */
   #controller = undefined;
 
-  /**
-   * @param {bigint} id
-   * @param {Claim} claim
-   */
-  constructor(id, claim) {
+  /** @param {bigint} id */
+  constructor(id) {
     this.id = id;
-    this.claim = claim;
   }
 
   /** Aborted when the run is cancelled. Creating a signal is slow, and most runs need none. */

@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
-// Runners, which execute a processor's handler on this thread or on a worker thread. A *run* is one
-// call of the handler.
+// Runners, which execute a handler on this thread or on a worker thread. A *run* is one call of the
+// handler.
 
 const { pathToFileURL } = require('node:url');
 const { Worker } = require('node:worker_threads');
@@ -10,8 +10,9 @@ const check = require('./check.js');
 const children = require('./children.js');
 const { outputOf } = require('./result.js');
 const simulated = require('./simulated.js');
+const { keepVerdict } = require('./thrown.js');
 
-/** @typedef {import('./run.js').Run} Run */
+/** @typedef {import('./run.js').Runnable} Run */
 /** @typedef {(string | Uint8Array)[]} Bodies */
 /**
  * Runs a handler on one claim at a time. `start` rejects when its signal is aborted. `run` settles
@@ -80,10 +81,8 @@ class Thread {
 
   /** @param {Run} run */
   async run(run) {
-    const { logs, topic, token, reclaims } = run.claim;
+    this.#worker?.postMessage(run.toMessage());
     this.#runs++;
-    const plain = logs.map(({ ms, seq, body, rawHeaders }) => ({ ms, seq, body, rawHeaders }));
-    this.#worker?.postMessage({ logs: plain, topic, token, reclaims });
     return (await this.#answer(run.signal)).bodies;
   }
 
@@ -130,7 +129,7 @@ class Thread {
       throw error;
     });
     if (answer.error === INTERRUPTED) this.#kill();
-    if (answer.retryDelay !== undefined) answer.error.retryDelay = answer.retryDelay;
+    if (answer.verdict) keepVerdict(answer.error, answer.verdict);
     if ('error' in answer) throw answer.error;
     return answer;
   }
@@ -171,20 +170,7 @@ function runnersOf(handler, hasOutput, restartAfter) {
     isReady: true,
     async start() {},
     run(run) {
-      const { logs, topic, token, reclaims } = run.claim;
-      const returned = handler({
-        logs: [...logs],
-        topic,
-        token,
-        reclaims,
-        get signal() {
-          return run.signal;
-        },
-        set signal(value) {
-          const property = { value, writable: true, enumerable: true, configurable: true };
-          Object.defineProperty(this, 'signal', property);
-        },
-      });
+      const returned = handler(run.toArgument());
       return returned === undefined ? [] : outputOf(returned, hasOutput, run);
     },
     close() {},

@@ -2,6 +2,7 @@
 'use strict';
 // What the rest of the package knows of `libring/simulation`, which replaces `current`.
 
+const { AsyncResource } = require('node:async_hooks');
 const timers = require('node:timers');
 const promises = require('node:timers/promises');
 
@@ -22,6 +23,22 @@ const [firstSleep, firstImmediate] = [promises.setTimeout, timers.setImmediate];
 /** @type {(time: number, _?: undefined, options?: { signal?: AbortSignal }) => Promise<void>} */
 exports.sleep = (...args) => (exports.current() ? promises.setTimeout : firstSleep)(...args);
 
-/** @type {<T>(callback: (argument: T) => void, argument: T) => void} */
-exports.setImmediate = (callback, argument) =>
-  void (exports.current() ? timers.setImmediate : firstImmediate)(callback, argument);
+class Root extends AsyncResource {
+  /** Tools that look for open handles with async_hooks, such as jest, call this method. */
+  hasRef() {
+    return false;
+  }
+}
+
+/** The context in which the package was loaded. No code of the application runs in this scope. */
+const root = new Root('RingRoot');
+
+/**
+ * Runs a callback as a task of its own, which inherits no AsyncLocalStorage store from listeners
+ * that ran earlier. A simulated process needs its store, and has a new scope in each turn.
+ * @type {<T>(callback: (argument: T) => void, argument: T) => void}
+ */
+exports.detach = (callback, argument) => {
+  if (exports.current()) timers.setImmediate(callback, argument);
+  else root.runInAsyncScope(/** @type {any} */ (firstImmediate), undefined, callback, argument);
+};

@@ -11,7 +11,7 @@ const { Log, idsOf, toBody } = require('./log.js');
 const { Pages, sourceOf } = require('./pages.js');
 const { PROCS, Proc } = require('./proc.js');
 const { subscribe } = require('./subscription.js');
-const { DELIVERY, deliveryOf, flattenLogs, flattenWrites } = require('./writes.js');
+const { DELIVERY, dedupeOf, deliveryOf, flattenLogs, flattenWrites } = require('./writes.js');
 
 const { RING_OP_COMMIT, RING_OP_RANGE, RING_OP_TAIL, RING_OP_TOPICS, RING_OP_GC } = constants;
 const { RING_OP_RETAIN, RING_EV_LOG, RING_REVERSE, RING_SKIP_START, RING_SKIP_END } = constants;
@@ -312,16 +312,9 @@ class Tail extends Logs {
  */
 function publishingOf(options) {
   if (options === undefined || options === null) return undefined;
-  const { dedupe, dedupeWindow } = options;
   const writes = flattenWrites([deliveryOf(options)]);
-  if (dedupe === undefined) {
-    if (dedupeWindow !== undefined) throw check.invalid('dedupeWindow: needs `dedupe`');
-    return writes && { writes };
-  }
-  const key = check.bytes('dedupe', dedupe);
-  if (key.length === 0) throw check.invalid('dedupe: must not be empty; omit the option instead');
-  const window = dedupeWindow === undefined ? 0 : check.milliseconds('dedupeWindow', dedupeWindow);
-  return { writes, dedupe: key, window, args: [[RING_ARG_CANCELLED, true]] };
+  const dedupe = dedupeOf(options);
+  return dedupe ? { writes, ...dedupe, args: [[RING_ARG_CANCELLED, true]] } : writes && { writes };
 }
 
 /**

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The calls of a node that concern topics and procs (durable consumers).
+// The calls of a node that concern topics, procs (durable consumers) and queues.
 
 const { EventEmitter } = require('node:events');
 const { constants } = require('./addon.js');
@@ -8,11 +8,12 @@ const check = require('./check.js');
 const { GIVE_BACK, ackCommit, extend, reclaim } = require('./claim.js');
 const { PROCS, Proc, findProc, waitForProcs } = require('./proc.js');
 const { processor } = require('./processor.js');
+const { Queue, queues } = require('./queue/queue.js');
 const { TOPICS, Topic, commit, gc } = require('./topic.js');
 
 /** @typedef {import('./calls.js').CallOptions} CallOptions */
 
-/** The base class of `RingNode`, with the methods for topics and procs. */
+/** The base class of `RingNode`, with the methods for topics, procs and queues. */
 class Topics extends EventEmitter {
   #calls;
 
@@ -29,6 +30,20 @@ class Topics extends EventEmitter {
   topic(name, ...surplus) {
     check.noOptions('node.topic', surplus);
     return new Topic(this.#calls, name);
+  }
+
+  /**
+   * Returns a handle to a queue of jobs.
+   * @param {string} name
+   * @param {import('../index.js').QueueHandleOptions<any>} [options]
+   */
+  queue(name, options) {
+    return new Queue(this.#calls, name, options);
+  }
+
+  /** @param {CallOptions} [options] */
+  queues(options) {
+    return queues(this.#calls, options);
   }
 
   /**

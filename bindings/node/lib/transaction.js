@@ -10,6 +10,7 @@ const { decodable } = require('./json.js');
 const { Lease } = require('./lease.js');
 const { idsOf, toBody } = require('./log.js');
 const { Partition } = require('./partition.js');
+const { Queue } = require('./queue/queue.js');
 const { all, checkWork, hasPromises, warnIfUnfinished } = require('./result.js');
 const { DELIVERY, EXPIRY, deliveryOf, expiryOf, flattenWrites } = require('./writes.js');
 const { sleep } = require('./simulated.js');
@@ -18,7 +19,7 @@ const { RING_OK, RING_CONFLICT, RING_INVALID, RING_MISUSE } = addon.constants;
 const { RING_NOT_HELD, RING_OP_TRANSACT, RING_IF_VALUE, RING_STEP_EXPECT } = addon.constants;
 const { RING_STEP_EXPECT_RANGE, RING_STEP_PUT, RING_STEP_DELETE, RING_STEP_RELEASE } =
   addon.constants;
-const { RING_STEP_APPEND, RING_STEP_ACK, RING_OP_SCAN } = addon.constants;
+const { RING_STEP_ADD, RING_STEP_APPEND, RING_STEP_ACK, RING_OP_SCAN } = addon.constants;
 const { RING_STEP_INCREMENT, RING_STEP_EXPECT_HELD } = addon.constants;
 const { RING_ARG_AMOUNT, RING_ARG_MIN, RING_ARG_MAX } = addon.constants;
 
@@ -37,7 +38,7 @@ const { RING_ARG_AMOUNT, RING_ARG_MIN, RING_ARG_MAX } = addon.constants;
  * @property {number} [keys]
  * @property {number} [expect]
  * @property {import('./writes.js').Write} [write]
- * @property {[name: number, value: bigint | undefined][]} [args]
+ * @property {import('./args.js').Arg[]} [args]
  */
 
 const INCREMENT_ERRORS = ['RING_OUT_OF_BOUNDS', 'RING_NOT_INTEGER', 'RING_OVERFLOW'];
@@ -58,7 +59,7 @@ class Transaction {
   #reads = new Map();
   /** @type {Step[]} */
   #scans = [];
-  /** Conditions, appends, acks, and increments with the changes before them. @type {Step[]} */
+  /** Conditions, records, acks, and increments with the changes before them. @type {Step[]} */
   #stated = [];
   /** The increments of keys that no later change has replaced. @type {Map<string, Step>} */
   #increments = new Map();
@@ -299,23 +300,36 @@ class Transaction {
     check.lenientOptions('transaction.append', options, DELIVERY);
     const step = this.#step(RING_STEP_APPEND, check.name('topic', topic), '');
     const write = deliveryOf(options);
-    if (write) write.headers = write.headers?.map((part) => Buffer.from(part));
-    this.#stated.push({ ...step, value: Buffer.from(toBody(body)), write });
+    this.#addRecord(step, toBody(body), write);
   }
 
   /**
-   * Acks a claim on topic records at commit time. The commit fails if the claim has ended.
-   * @param {string} token
+   * Adds a job to a queue as part of the commit.
+   * @param {Queue} queue
+   * @param {unknown} data
+   * @param {import('../index.js').JobOptions} [options]
    */
-  ack(token) {
+  add(queue, data, options) {
+    if (!(queue instanceof Queue)) throw check.wrong('queue', 'a Queue', queue);
+    const step = this.#step(RING_STEP_ADD, queue.name, '');
+    const { payload, write, args } = Queue.toStep(queue, data, options);
+    this.#addRecord({ ...step, args }, payload, write);
+  }
+
+  /**
+   * Completes a job, or acks a claim, at commit time. The commit fails if the claim has ended.
+   * @param {string | { token: string }} job a job, or the token of a claim
+   */
+  ack(job) {
     this.#mustBeOpen();
+    const token = typeof job === 'object' ? (job?.token ?? job) : job;
     const key = Buffer.from(check.text('token', token));
     this.#stated.push({ kind: RING_STEP_ACK, partition: '', key });
   }
 
   /**
    * Applies all changes atomically and ends the transaction. Resolves with the ids of the appended
-   * records.
+   * records and the added jobs.
    * @param {unknown[]} surplus
    */
   async commit(...surplus) {
@@ -335,6 +349,17 @@ class Transaction {
   #step(kind, partition, key) {
     this.#mustBeOpen();
     return { kind, partition: check.name('partition', partition), key: owned('key', key) };
+  }
+
+  /**
+   * Keeps copies, because the caller may change its bytes before the commit.
+   * @param {Step} step
+   * @param {string | Uint8Array} body
+   * @param {Step['write']} write
+   */
+  #addRecord(step, body, write) {
+    if (write) write.headers = write.headers?.map((part) => Buffer.from(part));
+    this.#stated.push({ ...step, value: Buffer.from(body), write });
   }
 
   /**

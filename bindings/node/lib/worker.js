@@ -1,14 +1,15 @@
 // @ts-check
 'use strict';
-// A processor's worker thread. It loads the handler's module and replies to each batch of records.
+// The thread of a processor or a worker. It loads the handler's module, and replies to each batch
+// of records or job.
 
-const { AsyncLocalStorage } = require('node:async_hooks');
+const { AsyncLocalStorage, AsyncResource } = require('node:async_hooks');
 const { inspect } = require('node:util');
 const { parentPort, workerData } = require('node:worker_threads');
 const { ownTask } = require('./children.js');
 const { Log } = require('./log.js');
 const { outputOf } = require('./result.js');
-const { givenDelay, textOf } = require('./thrown.js');
+const { textOf, verdictOf } = require('./thrown.js');
 
 const port = /** @type {import('node:worker_threads').MessagePort} */ (parentPort);
 /** The run that has started the current work. @type {AsyncLocalStorage<{ hasEnded: boolean }>} */
@@ -21,6 +22,12 @@ const runs = new AsyncLocalStorage();
 function revive({ ms, seq, body, rawHeaders }) {
   const headers = rawHeaders.map(([name, value]) => [name, toBuffer(value)]);
   return new Log(ms, seq, toBuffer(body), /** @type {Log['rawHeaders']} */ (headers));
+}
+
+/** @param {any} message the result of a run's `toMessage` */
+function argumentOf({ batch, job, isBuffer }) {
+  if (batch) return { ...batch, logs: batch.logs.map(revive) };
+  return isBuffer ? { ...job, data: toBuffer(job.data) } : job;
 }
 
 /** @param {Uint8Array} bytes */
@@ -38,23 +45,23 @@ async function answer(what) {
 
 /**
  * @param {Function} handler
- * @param {{ logs: Log[] }} batch
+ * @param {object} message
  */
-async function run(handler, batch) {
+async function run(handler, message) {
   const state = { hasEnded: false };
   try {
     // This signal is never aborted: if the handler times out, the whole thread is terminated.
     const { signal } = new AbortController();
     const bodies = await runs.run(state, () => {
-      const returned = handler({ ...batch, logs: batch.logs.map(revive), signal });
+      const returned = handler({ ...argumentOf(message), signal });
       return outputOf(returned, workerData.hasOutput, { signal });
     });
     state.hasEnded = true;
     await answer({ bodies });
   } catch (error) {
     state.hasEnded = true;
-    // Send `retryDelay` separately, because `postMessage` drops an error's custom properties.
-    await answerError(error, { retryDelay: givenDelay(error) });
+    // `postMessage` drops an error's class and its custom properties.
+    await answerError(error, { verdict: verdictOf(error) });
   }
 }
 
@@ -88,7 +95,10 @@ async function main() {
   if (typeof handler !== 'function')
     throw new TypeError(`${workerData.url}: the default export is not a function`);
   process.on('uncaughtException', onUncaught);
-  port.on('message', (batch) => run(handler, batch));
+  // With a scope for each run, a store that a handler enters does not outlive its run.
+  port.on('message', (message) =>
+    new AsyncResource('RingRun').runInAsyncScope(run, undefined, handler, message),
+  );
   await answer({ task: ownTask() });
 }
 

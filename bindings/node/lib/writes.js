@@ -69,6 +69,21 @@ function deliveryOf(options) {
 }
 
 /**
+ * Checks the deduplication key of a call, and its window.
+ * @param {Pick<import('../index.js').CommitOptions, 'dedupe' | 'dedupeWindow'>} options
+ */
+function dedupeOf({ dedupe, dedupeWindow }) {
+  if (dedupe === undefined) {
+    if (dedupeWindow !== undefined) throw check.invalid('dedupeWindow: needs `dedupe`');
+    return undefined;
+  }
+  const key = check.bytes('dedupe', dedupe);
+  if (key.length === 0) throw check.invalid('dedupe: must not be empty; omit the option instead');
+  const window = dedupeWindow === undefined ? 0 : check.milliseconds('dedupeWindow', dedupeWindow);
+  return { dedupe: key, window };
+}
+
+/**
  * Checks a point in time, and returns it in milliseconds since 1970.
  * @param {string} field
  * @param {unknown} given
@@ -131,6 +146,7 @@ function flattenLogs(given) {
 
 exports.DELIVERY = DELIVERY;
 exports.EXPIRY = EXPIRY;
+exports.dedupeOf = dedupeOf;
 exports.deliveryOf = deliveryOf;
 exports.expiryOf = expiryOf;
 exports.flattenExpiry = flattenExpiry;

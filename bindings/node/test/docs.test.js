@@ -52,7 +52,7 @@ async function findPort() {
 }
 
 test('the quick start prints the documented output', async (t) => {
-  assert.equal(PROGRAMS.length, 6);
+  assert.equal(PROGRAMS.length, 7);
   assert.equal(await run(t, PROGRAMS[0]), 'ada: countess\nhello, Ada\n');
 });
 
@@ -172,12 +172,16 @@ test('the recipe of the migration guide switches the require lines of a dependen
   await exec(process.execPath, '-e', program);
 });
 
+test('the queue of the reference runs its jobs in order', async (t) => {
+  assert.equal(await run(t, PROGRAMS[4]), 'welcome for ada\nreceipt for ada\n');
+});
+
 test('the backup of the manual is restored', async (t) => {
-  assert.equal(await run(t, PROGRAMS[4]), 'countess\n');
+  assert.equal(await run(t, PROGRAMS[5]), 'countess\n');
 });
 
 test('the program with a transport prints the documented output', async (t) => {
-  assert.equal(await run(t, PROGRAMS[5]), 'countess\n');
+  assert.equal(await run(t, PROGRAMS[6]), 'countess\n');
 });
 
 test('the client of the manual connects to `ring dev`', async (t) => {

@@ -1,0 +1,140 @@
+// @ts-check
+'use strict';
+// Reads the jobs, keys, schedules and queues in the data of events.
+
+const { constants } = require('../addon.js');
+const { WORD, prefixEnd, readFields, readHeader, readRecords } = require('../fields.js');
+const { readNumber, readWord, textsOf } = require('../fields.js');
+const { toCamel } = require('../json.js');
+
+const { RING_FIELD_HEADER, RING_FIELD_KEY, RING_FIELD_JOB, RING_FIELD_STATE } = constants;
+const { RING_FIELD_ERROR, RING_FIELD_SCHEDULE, RING_FIELD_JSON } = constants;
+
+/** @typedef {import('./codec.js').Codec} Codec */
+
+/** One record of a run or a page, with its fields. */
+class Item {
+  attempts = 0;
+  priority = 0;
+  json = '';
+  /** @type {string | undefined} */
+  state = undefined;
+  /** @type {string | undefined} */
+  key = undefined;
+  /** @type {string | undefined} */
+  lastError = undefined;
+  /** @type {number | undefined} */
+  dueAt = undefined;
+  /** @type {string | undefined} */
+  schedule = undefined;
+  /** @type {number | undefined} */
+  scheduledAt = undefined;
+  /** @type {import('../fields.js').Header[] | undefined} */
+  #headers = undefined;
+
+  /**
+   * @param {string} id
+   * @param {Buffer} payload
+   */
+  constructor(id, payload) {
+    this.id = id;
+    this.payload = payload;
+  }
+
+  get headers() {
+    return this.#headers ? textsOf(this.#headers) : {};
+  }
+
+  /**
+   * @param {number} kind
+   * @param {Buffer} value
+   */
+  onField(kind, value) {
+    if (kind === RING_FIELD_JOB) {
+      this.attempts = readNumber(value, 0);
+      this.priority = readNumber(value, 4) | 0;
+      this.dueAt = readWord(value, WORD) || undefined;
+      this.scheduledAt = readWord(value, 2 * WORD) || undefined;
+    } else if (kind === RING_FIELD_KEY) this.key = value.toString();
+    else if (kind === RING_FIELD_HEADER) (this.#headers ??= []).push(readHeader(value));
+    else if (kind === RING_FIELD_STATE) this.state = value.toString();
+    else if (kind === RING_FIELD_ERROR) this.lastError = value.toString();
+    else if (kind === RING_FIELD_SCHEDULE) this.schedule = value.toString();
+    else if (kind === RING_FIELD_JSON) this.json = value.toString();
+  }
+}
+
+/** @param {Buffer} data a run or a page */
+function readItems(data) {
+  return readRecords(data, (ms, seq, payload, at, size) => {
+    const item = new Item(`${ms}-${seq}`, payload);
+    readFields(data, at + size, (kind, value) => item.onField(kind, value), at);
+    return item;
+  });
+}
+
+/**
+ * The cursor of the last page is empty.
+ * @param {import('../record.js').Record} record
+ */
+function readPage(record) {
+  const data = record.bytes();
+  return { cursor: data.subarray(WORD, prefixEnd(data)), items: readItems(data) };
+}
+
+/**
+ * @param {Item} item
+ * @param {Codec} codec
+ */
+function toJobInfo(item, codec) {
+  const { id, state, attempts, lastError, key, priority, dueAt, schedule, scheduledAt } = item;
+  const info = { id, state, attempts, lastError, key, priority, dueAt, schedule, scheduledAt };
+  return { ...info, headers: item.headers, ...decoded(item, codec) };
+}
+
+/** @param {Item} item */
+function toKeyStatus({ key, json }) {
+  const status = { key, ...toCamel(json) };
+  // Here null has a meaning: the key has no rate, whatever `perKey` is.
+  if (JSON.parse(json).overrides.rate === null) status.overrides.rate = null;
+  return status;
+}
+
+/**
+ * @param {Item} item
+ * @param {Codec} codec
+ */
+function toScheduleStatus(item, codec) {
+  return { ...toCamel(item.json), key: item.key, ...decoded(item, codec) };
+}
+
+/**
+ * Parses the status of one queue, a list of statuses, or null.
+ * @param {import('../record.js').Record} record
+ */
+function readStatus(record) {
+  const parsed = toCamel(record.text());
+  for (const { options } of [parsed ?? []].flat()) options.attempts ??= Infinity;
+  return parsed;
+}
+
+/**
+ * A payload that cannot be decoded must not hide its job, or end a list.
+ * @param {Item} item
+ * @param {Codec} codec
+ */
+function decoded({ payload }, codec) {
+  try {
+    return { data: codec.decode(payload), payload, decodeError: undefined };
+  } catch (error) {
+    return { data: undefined, payload, decodeError: error };
+  }
+}
+
+exports.Item = Item;
+exports.readItems = readItems;
+exports.readPage = readPage;
+exports.readStatus = readStatus;
+exports.toJobInfo = toJobInfo;
+exports.toKeyStatus = toKeyStatus;
+exports.toScheduleStatus = toScheduleStatus;

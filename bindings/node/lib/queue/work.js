@@ -1,0 +1,138 @@
+// @ts-check
+'use strict';
+// Workers: handlers that run on the jobs of a queue.
+
+const { constants } = require('../addon.js');
+const { toNanos } = require('../args.js');
+const check = require('../check.js');
+const { WORD, prefixEnd } = require('../fields.js');
+const { Loop, loopArgs, toFailure } = require('../loop.js');
+const { Run } = require('../run.js');
+const { runnersOf } = require('../runner.js');
+const { textOf, verdictOf } = require('../thrown.js');
+const { readItems } = require('./items.js');
+
+const { RING_OP_QUEUE_WORK, RING_ARG_ERROR, RING_ARG_PERMANENT } = constants;
+const { RING_ARG_POSTPONE, RING_ARG_DISK_FULL } = constants;
+
+/** @typedef {import('../args.js').Arg} Arg */
+/** @typedef {import('./queue.js').Target} Target */
+
+const OPTIONS = ['concurrency', 'maxRunTime', 'restartAfter', 'onError'];
+
+class Worker extends Loop {}
+
+/** One attempt of a job. */
+class Job {
+  #run;
+
+  /**
+   * @param {Run} run
+   * @param {import('./items.js').Item} item
+   * @param {string} token
+   */
+  constructor(run, item, token) {
+    this.#run = run;
+    this.id = item.id;
+    /** @type {unknown} */
+    this.data = undefined;
+    this.key = item.key;
+    this.priority = item.priority;
+    this.attempt = item.attempts + 1;
+    this.lastError = item.lastError;
+    this.schedule = item.schedule;
+    this.scheduledAt = item.scheduledAt;
+    this.headers = item.headers;
+    this.token = token;
+  }
+
+  get signal() {
+    return this.#run.signal;
+  }
+}
+
+class JobRun extends Run {
+  #target;
+  #payload;
+
+  /**
+   * @param {Target} target
+   * @param {import('../record.js').Record} record
+   */
+  constructor(target, record) {
+    super(record.id);
+    const data = record.bytes();
+    const [item] = readItems(data);
+    this.#target = target;
+    this.#payload = item.payload;
+    this.subject = new Job(this, item, data.toString('utf8', WORD, prefixEnd(data)));
+  }
+
+  get label() {
+    return `job ${this.subject.id} of queue "${this.#target.name}"`;
+  }
+
+  /** Decoding is part of the run, so that its error fails the attempt. */
+  toArgument() {
+    this.subject.data = this.#target.codec.decode(this.#payload);
+    return this.subject;
+  }
+
+  toMessage() {
+    const job = this.toArgument();
+    return { job: { ...job }, isBuffer: Buffer.isBuffer(job.data) };
+  }
+}
+
+/**
+ * Creates the queue if necessary, and starts a worker.
+ * @param {Target} target
+ * @param {unknown} handler
+ * @param {import('../../index.js').WorkerOptions<any> | undefined} options
+ */
+async function work(target, handler, options) {
+  const { calls, name } = target;
+  const warn = (/** @type {unknown} */ error, /** @type {Job | undefined} */ job) =>
+    console.error('libring: queue %s:', job ? `${name}, job ${job.id}` : name, error);
+  const { concurrency, maxRunTime, restartAfter, onError } = check.options(options, OPTIONS);
+  const runners = runnersOf(handler, false, restartAfter);
+  if (concurrency !== undefined) check.integer('concurrency', concurrency);
+  const args = [...target.args, ...loopArgs(handler, concurrency, maxRunTime)];
+  /** @type {import('../loop.js').Role} */
+  const role = {
+    op: RING_OP_QUEUE_WORK,
+    call: 'queue.work',
+    toRun: (record) => new JobRun(target, record),
+    toPostponement,
+    toFailure: toJobFailure,
+    checkStop: (given) => void check.options(given, ['timeout']),
+  };
+  const worker = new Worker(calls, role, runners, check.callable('onError', onError ?? warn));
+  await Loop.start(worker, name, { args });
+  return worker;
+}
+
+/**
+ * @param {unknown} error
+ * @returns {Arg[] | undefined}
+ */
+function toPostponement(error) {
+  const { postponeBy, isDiskFull } = verdictOf(error);
+  if (isDiskFull) return [[RING_ARG_DISK_FULL, true]];
+  const isValid = typeof postponeBy === 'number' && postponeBy >= 0;
+  return isValid ? [[RING_ARG_POSTPONE, toNanos(postponeBy)]] : undefined;
+}
+
+/**
+ * @param {unknown} error
+ * @returns {Arg[]}
+ */
+function toJobFailure(error) {
+  if (!verdictOf(error).isPermanent) return toFailure(error);
+  return [
+    [RING_ARG_ERROR, textOf(error)],
+    [RING_ARG_PERMANENT, true],
+  ];
+}
+
+exports.work = work;

@@ -1,0 +1,313 @@
+import type { Backoff, Bytes, CallOptions, Headers, LogId, RingError } from './index.js';
+
+/** The id of a job: `{ms}-{seq}`. It never changes. */
+export type JobId = LogId;
+/** A postponed job is `retrying`. */
+export type JobState = 'delayed' | 'waiting' | 'running' | 'retrying' | 'dead' | 'completed';
+
+/** Converts the data of jobs to payloads, and back. Both functions are synchronous. */
+export interface Codec<T> {
+  encode(data: T): Bytes;
+  decode(payload: Buffer): T;
+}
+export interface QueueHandleOptions<T> {
+  /**
+   * The queue's proc. Default: `queue:NAME`. An existing shared proc is adopted with its options
+   * and its position. A new one receives every job beside the topic's other procs.
+   */
+  proc?: string | undefined;
+  /** Default: JSON. */
+  codec?: Codec<T> | undefined;
+}
+
+export interface JobOptions {
+  /**
+   * 1 to 255 bytes of UTF-8. Keys take turns, and each has its own concurrency and rate. By default
+   * the jobs of a key run one at a time, in order.
+   */
+  key?: string | undefined;
+  /** -5 to 5. A job starts only while none of a higher priority can. Default: 0. */
+  priority?: number | undefined;
+  /** Milliseconds before the job is due, at most ten years. */
+  delay?: number | undefined;
+  /** When the job is due. A number is milliseconds since 1970. */
+  at?: Date | number | undefined;
+  /** At most 8 KiB. */
+  headers?: Headers | undefined;
+}
+export interface NewJob<T> extends JobOptions {
+  data: T;
+}
+export interface AddManyOptions extends CallOptions {
+  /** The call adds nothing if an earlier one had this key, of 1 to 255 bytes. */
+  dedupe?: Bytes | undefined;
+  /** Milliseconds for which the queue remembers `dedupe`, at most 24 hours. Default: 600,000. */
+  dedupeWindow?: number | undefined;
+}
+export interface AddOptions extends JobOptions, AddManyOptions {}
+
+/** A limit on starts: any span shorter than `per` holds at most `limit + burst - 1` of them. */
+export interface Rate {
+  /** 1 to 1,000,000. */
+  limit: number;
+  /** Milliseconds, from 1 to ten years. */
+  per: number;
+  /** The most starts at one moment. Default: 1 plus the whole starts of 100 ms. */
+  burst?: number | undefined;
+}
+export interface KeySettings {
+  /** The most jobs of a key that run at once, up to 100,000. With 1, they also finish in order. */
+  concurrency?: number | undefined;
+  /** `null` means no limit. */
+  rate?: Rate | null | undefined;
+}
+/** Times are in milliseconds. An option that is not given keeps its value. */
+export interface QueueSettings extends CallOptions {
+  /** The failed attempts after which a job is dead, or Infinity. Default: 10. */
+  attempts?: number | undefined;
+  /** Default: 1 second to 10 minutes. */
+  backoff?: Backoff | undefined;
+  /** The largest fraction, from 0 to 1, by which a backoff is shortened. Default: 0.2. */
+  jitter?: number | undefined;
+  /** The time after which the attempt of a silent worker fails, at least 100. Default: 10,000. */
+  stallTimeout?: number | undefined;
+  /** The most jobs that run at once over all workers, up to 100,000. Default: 10,000. */
+  maxRunning?: number | undefined;
+  /** Limits the starts of the whole queue. `null`, the default, means no limit. */
+  rate?: Rate | null | undefined;
+  /** The limits of each key that does not override them. Default: concurrency 1, and no rate. */
+  perKey?: KeySettings | undefined;
+  /** How long a dead job is kept. Default: 30 days. */
+  keepDead?: number | undefined;
+  /** How long a completed job is kept. Default: 0. */
+  keepCompleted?: number | undefined;
+}
+
+export interface KeyLimits {
+  concurrency: number;
+  rate?: Rate & { burst: number };
+}
+/** The options in force. `QueueSettings` describes them. */
+export interface QueueOptions {
+  attempts: number;
+  backoff: Backoff;
+  jitter: number;
+  stallTimeout: number;
+  maxRunning: number;
+  rate?: Rate & { burst: number };
+  perKey: KeyLimits;
+  keepDead: number;
+  keepCompleted: number;
+  /** The topic to which dead jobs move, if the queue has adopted a proc that has one. */
+  deadLetter?: string;
+}
+export interface QueueStatus {
+  name: string;
+  proc: string;
+  paused: boolean;
+  options: QueueOptions;
+  counts: { [state in JobState]: number };
+  /** Completed jobs, failed attempts, dead jobs and skipped occurrences since the creation. */
+  totals: { completed: number; failed: number; dead: number; skipped: number };
+  /** When the longest wait for a worker began, in milliseconds since 1970. Absent in a pause. */
+  waitingSince?: number;
+  /** The number of schedules. */
+  schedules: number;
+  /** The earliest occurrence of any schedule, in milliseconds since 1970. */
+  nextOccurrence?: number;
+}
+export interface KeyStatus {
+  key: string;
+  waiting: number;
+  running: number;
+  retrying: number;
+  paused: boolean;
+  /** The limits in force. */
+  limits: KeyLimits;
+  overrides: KeySettings;
+}
+
+/** A stored payload and its data. If it cannot be decoded, `decodeError` replaces `data`. */
+export type Decoded<T> = { payload: Buffer } & (
+  | { data: T; decodeError: undefined }
+  | { data: undefined; decodeError: TypeError }
+);
+export interface JobDetails {
+  readonly id: JobId;
+  readonly key: string | undefined;
+  readonly priority: number;
+  /** The first KiB of the error of the last failed attempt. */
+  readonly lastError: string | undefined;
+  /** The name of the schedule that added the job. */
+  readonly schedule: string | undefined;
+  /** The occurrence of that schedule, in milliseconds since 1970. */
+  readonly scheduledAt: number | undefined;
+  readonly headers: { [name: string]: string };
+}
+/** One attempt of a job, as its handler receives it. */
+export interface Job<T = any> extends JobDetails {
+  readonly data: T;
+  /** The number of this attempt, from 1. */
+  readonly attempt: number;
+  /** Aborted when the job is lost or cleared, `maxRunTime` has passed, or the worker is aborted. */
+  readonly signal: AbortSignal;
+  /** Identifies this attempt to `transaction.ack`. */
+  readonly token: string;
+}
+/** A job as its queue has stored it. */
+export type JobInfo<T = any> = JobDetails &
+  Decoded<T> & {
+    state: JobState;
+    /** The number of failed attempts. */
+    attempts: number;
+    /** When a delayed or retrying job is due, in milliseconds since 1970. */
+    dueAt: number | undefined;
+  };
+export interface JobFilter extends CallOptions {
+  state?: JobState | undefined;
+  key?: string | undefined;
+}
+/** A list that is read in pages. It is not a snapshot, and `timeout` applies to each page. */
+export interface Listing<T> extends AsyncIterableIterator<T, undefined> {
+  /** Reads all remaining items into memory. */
+  toArray(): Promise<T[]>;
+}
+
+export type ScheduleRule =
+  | {
+      /** Five fields, or six with seconds. */
+      cron: string;
+      /** A zone of the IANA database. Default: UTC. */
+      timeZone?: string | undefined;
+      every?: undefined;
+    }
+  | {
+      /** Milliseconds, at least 1,000. The occurrences are the multiples since 1970. */
+      every: number;
+      cron?: undefined;
+      timeZone?: undefined;
+    };
+export interface ScheduleOptions extends Pick<JobOptions, 'key' | 'priority'>, CallOptions {
+  /** Adds a job at each occurrence, even while the previous job is unfinished. Default: false. */
+  overlap?: boolean | undefined;
+}
+export type ScheduleStatus<T = any> = Decoded<T> & {
+  name: string;
+  cron?: string;
+  timeZone?: string;
+  every?: number;
+  key: string | undefined;
+  priority: number;
+  overlap: boolean;
+  /** The next occurrence in milliseconds since 1970. Absent until the cluster has computed it. */
+  next?: number;
+  lastJob?: JobId;
+  /** The number of jobs that the schedule has added. */
+  added: number;
+  /** The number of occurrences that added no job, because the last job was unfinished. */
+  skipped: number;
+};
+
+/** The job is completed when the handler returns. If it throws, the attempt fails. */
+export type JobHandler<T = any> = (job: Job<T>) => unknown;
+export interface WorkerOptions<T = any> {
+  /** The most handlers that run at once in this worker, up to 4,096. Default: 16. */
+  concurrency?: number | undefined;
+  /** Milliseconds after which an attempt is cancelled and fails, or Infinity. Default: 1 hour. */
+  maxRunTime?: number | undefined;
+  /** The number of jobs after which a worker thread is replaced. Default: never. */
+  restartAfter?: number | undefined;
+  /**
+   * Called with each failure. `job.data` is undefined if the payload cannot be decoded. Default:
+   * failures are written to stderr.
+   */
+  onError?: ((error: unknown, job: Job<T | undefined> | undefined) => void) | undefined;
+}
+export interface Worker extends AsyncDisposable {
+  /** Resolves when the worker has stopped, with the error if one caused the stop. */
+  readonly ended: Promise<RingError | undefined>;
+  /**
+   * Starts no more jobs, and waits for the running ones. After `timeout` milliseconds, it cancels
+   * them without counting an attempt. If one of the worker's own handlers awaits the call, it does
+   * not wait.
+   */
+  stop(options?: { timeout?: number | undefined }): Promise<void>;
+}
+
+/** One key of a queue. Its settings stay until `reset`. */
+export interface QueueKey {
+  readonly key: string;
+  /** Overrides the given limits of `perKey`. */
+  configure(settings: KeySettings & CallOptions): Promise<void>;
+  pause(options?: CallOptions): Promise<void>;
+  resume(options?: CallOptions): Promise<void>;
+  /** Removes the key's overrides and its pause. */
+  reset(options?: CallOptions): Promise<void>;
+}
+
+/**
+ * A queue of jobs, from `node.queue(name)`. The first call that adds a job, sets an option or
+ * starts a worker creates the queue. A read of a missing queue is empty.
+ */
+export class Queue<T = any> {
+  private constructor();
+  readonly name: string;
+  /** Adds a job. A duplicate adds nothing, and returns the id of the earlier job. */
+  add(data: T, options?: AddOptions): Promise<{ id: JobId; duplicate: boolean }>;
+  /** Adds up to 1,000 jobs atomically. */
+  addMany(
+    jobs: readonly NewJob<T>[],
+    options?: AddManyOptions,
+  ): Promise<{ ids: JobId[]; duplicate: boolean }>;
+  /** Runs a function on this thread, or the default export of a module on worker threads. */
+  work(handler: JobHandler<T> | string | URL, options?: WorkerOptions<T>): Promise<Worker>;
+  /** Returns undefined if the job is unknown, removed or no longer kept. */
+  get(id: JobId, options?: CallOptions): Promise<JobInfo<T> | undefined>;
+  jobs(filter?: JobFilter): Listing<JobInfo<T>>;
+  /** Lists the keys that have waiting, running or retrying jobs, overrides, or a pause. */
+  keys(options?: CallOptions): Listing<KeyStatus>;
+  /**
+   * Makes a delayed or retrying job due now, or restarts a dead job with no attempts at the back of
+   * its key. Returns false for any other job.
+   */
+  retry(id: JobId, options?: CallOptions): Promise<boolean>;
+  /** Retries the jobs that are dead when the call begins, and returns their number. */
+  retryDead(options?: CallOptions): Promise<number>;
+  /** If the result is true, the job never starts again. A running job gives `RING_RUNNING`. */
+  remove(id: JobId, options?: CallOptions): Promise<boolean>;
+  /** Changes the given options, for all workers. */
+  configure(settings: QueueSettings): Promise<void>;
+  /** Returns undefined if the queue does not exist. */
+  status(options?: CallOptions): Promise<QueueStatus | undefined>;
+  /** Stops new starts. Running jobs finish, and jobs can still be added. */
+  pause(options?: CallOptions): Promise<void>;
+  resume(options?: CallOptions): Promise<void>;
+  /** Removes all jobs, and cancels those that are running. Options and schedules stay. */
+  clear(options?: CallOptions): Promise<void>;
+  /** Removes the queue, and returns whether it existed. Its workers end with `RING_NO_PROC`. */
+  destroy(options?: CallOptions): Promise<boolean>;
+  key(key: string): QueueKey;
+  /**
+   * Creates or replaces a schedule. An unchanged rule keeps its next occurrence, so every process
+   * may call this when it starts.
+   */
+  schedule(name: string, rule: ScheduleRule, data: T, options?: ScheduleOptions): Promise<void>;
+  /** Removes a schedule, but not the jobs that it has added. Returns whether it existed. */
+  unschedule(name: string, options?: CallOptions): Promise<boolean>;
+  schedules(options?: CallOptions): Promise<ScheduleStatus<T>[]>;
+}
+
+/** Thrown by a handler: the job runs again after `delay` milliseconds, and uses no attempt. */
+export class Postpone extends Error {
+  constructor(delay: number);
+  readonly delay: number;
+}
+
+/** Thrown by a handler: the job is dead at once. */
+export class PermanentError extends Error {}
+
+/** Thrown by a handler: the attempt fails, and `delay` milliseconds replace the backoff. */
+export class Retry extends Error {
+  constructor(delay: number, message?: string, options?: { cause?: unknown });
+  readonly retryDelay: number;
+}
