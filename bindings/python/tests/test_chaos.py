@@ -1,6 +1,7 @@
 """The public API under chaos. `chaos judge` checks the journal of each run.
 
 tests/src/bin/chaos in the checkout defines the journal, and has the same scenario in Rust.
+The effects of keyed jobs are checked here.
 RING_SEEDS sets the number of seeds.
 """
 
@@ -11,8 +12,8 @@ import itertools
 import json
 import random
 import subprocess
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any
 
@@ -71,6 +72,7 @@ class Life:
             (2, self.hold_lease),
             (2, self.hold_by_name),
             (4, self.commit),
+            (6, self.add_letter),
         ]
         if is_client:
             steps += [(0.3, self.request), (0.2, self.process)]
@@ -160,7 +162,7 @@ class Life:
         await self.run.call("commit", commit)
 
     async def process(self) -> None:
-        async with self.worker():
+        async with self.worker(), self.letter_worker():
             while self.is_active:
                 await asyncio.sleep(0.2)
 
@@ -191,6 +193,37 @@ class Life:
             return str(job)
         finally:
             self.run.record("ran", id=id)
+
+    async def add_letter(self) -> None:
+        """Adds a job that has its position in its key as its payload."""
+        key = str(random.randrange(KEYS))
+        async with self.node.transaction() as t:
+            position = int(await t.get("added", key) or 0)
+            t.put("added", key, str(position + 1))
+            t.add(self.node.queue("letters"), position, key=key)
+
+    @asynccontextmanager
+    async def letter_worker(self) -> AsyncIterator[None]:
+        letters = self.node.queue("letters")
+        await letters.configure(attempts=None, backoff=(0.2, 1), stall_timeout=2)
+        async with letters.work(self.deliver, max_run_time=3, on_error=lambda *_: None):
+            yield
+
+    async def deliver(self, job: libring.Job[int]) -> None:
+        """Some attempts fail, before or after their commit, and some commit too late."""
+        luck = random.randrange(12)
+        if luck < 3:
+            raise [KeyError(), libring.Retry(0.5), libring.Postpone(0.5)][luck]
+        if luck == 3:
+            with suppress(asyncio.CancelledError):
+                await asyncio.sleep(4)
+            await asyncio.sleep(2)
+        async with self.node.transaction() as t:
+            key = str(job.key)
+            t.put("delivered", key, (await t.get("delivered", key) or b"") + b" %d" % job.data)
+            t.ack(job)
+        if luck == 4:
+            raise KeyError
 
 
 async def open_node(name: str) -> libring.Node:
@@ -246,6 +279,17 @@ async def observe(run: Run, node: libring.Node) -> None:
             run.record("observed", token=leader.token)
 
 
+async def check_letters(life: Life) -> None:
+    """Checks that each job has had its effect exactly once, in the order of its key."""
+    node, letters = life.node, life.node.queue("letters")
+    async with life.letter_worker(), asyncio.timeout(300):
+        while (status := await letters.status()) and status.counts != libring.JobCounts():
+            await asyncio.sleep(0.5)
+    added = {it.key: [*range(int(it.value))] async for it in node.partition("added").scan()}
+    delivered = node.partition("delivered").scan()
+    assert added and added == {it.key: [*map(int, it.value.split())] async for it in delivered}
+
+
 async def check_remains(run: Run) -> None:
     """Checks that no node renews or waits for anything, and records the final state."""
     async with await open_node("check") as node:
@@ -256,6 +300,7 @@ async def check_remains(run: Run) -> None:
         life = Life(run, node)
         async with life.worker():
             await node.wait_for_procs("work", timeout=300)
+        await check_letters(life)
         for key in range(KEYS):
             assert await life.get(key) and await life.append(key, (key + 1) % KEYS)
         await until("a call is left in a node", lambda: all(idle() for idle in run.idle.values()))

@@ -46,6 +46,12 @@ def test_the_synchronous_quick_start() -> None:
     assert (ended.stdout, ended.stderr) == ("ada is countess\nhello, Ada\n", "")
 
 
+def test_the_job_queue_of_the_manual() -> None:
+    ended = run_python(blocks("Job queues")[0])
+    output = "welcome, ada\nreminder, ada\nbob: dead after libring.PermanentError: no address\n"
+    assert (ended.stdout, ended.stderr) == (output, "")
+
+
 def test_the_program_with_a_transport() -> None:
     ended = run_python(blocks("Transports")[0])
     assert (ended.stdout, ended.stderr) == ("countess\n", "")

@@ -192,7 +192,7 @@ async def test_a_stop_that_waits_for_its_own_handler_warns(
     async def stops(_: Batch) -> None:
         await asyncio.gather(processor.stop(timeout=0.5))
 
-    monkeypatch.setattr("libring._topic.processors.DEADLOCK_TIME", 0)
+    monkeypatch.setattr("libring._topic.work.DEADLOCK_TIME", 0)
     async with one() as node:
         await node.topic("in").commit("a")
         processor = await node.processor("p", stops, source="in")

@@ -1,4 +1,4 @@
-"""An embeddable cluster: replicated key-value data, locks, topics and requests routed by key.
+"""An embeddable cluster: replicated key-value data, locks, topics, jobs and requests routed by key.
 
     async with libring.open(memory=True) as node:
         users = node.partition("users")
@@ -44,6 +44,7 @@ from libring._errors import (
     Exists,
     Fenced,
     HandlerError,
+    HasWorkers,
     Interrupted,
     InUse,
     InvalidArgument,
@@ -70,6 +71,7 @@ from libring._errors import (
     RingHalted,
     RingPanicked,
     RingTimeout,
+    Running,
     StreamBroken,
     SystemRefused,
     Taken,
@@ -97,6 +99,18 @@ from libring._partition import (
     Value,
     Watch,
 )
+from libring._queue.jobs import Codec, Job, JobInfo, JobState, NewJob
+from libring._queue.queues import Listing, Queue, QueueKey
+from libring._queue.settings import KeySettings, QueueSettings, Rate
+from libring._queue.status import (
+    JobCounts,
+    JobTotals,
+    KeyStatus,
+    QueueOptions,
+    QueueStatus,
+    ScheduleStatus,
+)
+from libring._queue.workers import Worker
 from libring._request.messages import Request, Response
 from libring._request.requests import PendingRequest
 from libring._semaphore.leases import Lease
@@ -111,11 +125,11 @@ from libring._semaphore.semaphores import (
     Semaphore,
     SemaphoreInfo,
 )
+from libring._topic.failures import PermanentError, Postpone, Retry
 from libring._topic.proc_options import Backoff, ProcOptions
 from libring._topic.processors import Processor
 from libring._topic.procs import Claim, Proc, ProcInfo
 from libring._topic.records import Batch, Headers, Log, LogBody, LogId, NewRecord, ScheduleId
-from libring._topic.runners import Retry
 from libring._topic.subscriptions import Subscription
 from libring._topic.topics import Logs, Retention, Schedule, Topic, TopicInfo
 from libring._transactions import Transaction
@@ -152,6 +166,7 @@ __all__ = [
     "Candidacy",
     "Change",
     "Claim",
+    "Codec",
     "Collected",
     "Compacted",
     "Compared",
@@ -167,6 +182,7 @@ __all__ = [
     "Exists",
     "Fenced",
     "HandlerError",
+    "HasWorkers",
     "Headers",
     "Health",
     "Holder",
@@ -176,10 +192,18 @@ __all__ = [
     "Interrupted",
     "InvalidArgument",
     "Item",
+    "Job",
+    "JobCounts",
+    "JobInfo",
+    "JobState",
+    "JobTotals",
+    "KeySettings",
+    "KeyStatus",
     "Leader",
     "Lease",
     "LeaseLost",
     "Limits",
+    "Listing",
     "Local",
     "Lock",
     "Locked",
@@ -190,6 +214,7 @@ __all__ = [
     "Member",
     "Misuse",
     "NameTaken",
+    "NewJob",
     "NewMember",
     "NewRecord",
     "NoClaim",
@@ -210,11 +235,19 @@ __all__ = [
     "Overflow",
     "Partition",
     "PendingRequest",
+    "PermanentError",
+    "Postpone",
     "Proc",
     "ProcInfo",
     "ProcOptions",
     "Processor",
     "Progress",
+    "Queue",
+    "QueueKey",
+    "QueueOptions",
+    "QueueSettings",
+    "QueueStatus",
+    "Rate",
     "Record",
     "RecordId",
     "Records",
@@ -231,9 +264,11 @@ __all__ = [
     "RingHalted",
     "RingPanicked",
     "RingTimeout",
+    "Running",
     "Scan",
     "Schedule",
     "ScheduleId",
+    "ScheduleStatus",
     "Semaphore",
     "SemaphoreInfo",
     "Size",
@@ -252,6 +287,7 @@ __all__ = [
     "Unsupported",
     "Value",
     "Watch",
+    "Worker",
     "WrongKind",
     "check_backup",
     "list_backup",

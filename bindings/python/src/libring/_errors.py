@@ -144,6 +144,14 @@ class WrongKind(RingError):
     """The options are for a shared proc and the proc is serial, or the reverse."""
 
 
+class Running(RingError):
+    """The job is running, and so cannot be removed."""
+
+
+class HasWorkers(RingError):
+    """The topic has another shared proc, so each job would run twice: adopt it with `proc`."""
+
+
 class NotInteger(RingError, ValueError):
     """The value to increment is not a decimal 64-bit integer. Nothing changed."""
 
@@ -301,6 +309,8 @@ CLASSES: Final[dict[int, type[RingError]]] = {
     lib.RING_TOO_LARGE: TooLarge,
     lib.RING_OUT_OF_BOUNDS: OutOfBounds,
     lib.RING_DISK_FULL: DiskFull,
+    lib.RING_RUNNING: Running,
+    lib.RING_HAS_WORKERS: HasWorkers,
 }
 
 

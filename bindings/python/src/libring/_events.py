@@ -25,7 +25,8 @@ class Event:
     """The member that the event is about, if it is known."""
     name: str = ""
     """The name of `member`. For `lease_lost`, the name of the semaphore, lock or election. For
-    `proc_disabled`, the name of the disabled proc (a durable consumer of `topic`).
+    `proc_disabled`, the name of the disabled proc (a durable consumer of `topic`). For
+    `schedule_stalled`, the name of a schedule of the queue `topic`.
     """
     address: str = ""
     """The member's actual or expected address."""
@@ -86,6 +87,9 @@ def to_event(told: Told) -> Event | None:
     if told.kind == lib.RING_EV_PROC_DISABLED:
         name, topic = told.data[: told.b].decode(), told.data[told.b :]
         return Event(kind, name=name, topic=topic.decode())
+    if told.kind == lib.RING_EV_SCHEDULE_STALLED:
+        found = json.loads(text)
+        return Event(kind, name=found["name"], topic=found["queue"], text=found["problem"])
     if told.kind == lib.RING_EV_GATHERING:
         return Event(kind, found=tuple(json.loads(text)), expected=told.b)
     return Event(kind, member, text=text)
@@ -204,6 +208,7 @@ KINDS: Final = {
     lib.RING_EV_LEASE_LOST: "lease_lost",
     lib.RING_EV_TOPIC_AHEAD: "topic_ahead",
     lib.RING_EV_PROC_DISABLED: "proc_disabled",
+    lib.RING_EV_SCHEDULE_STALLED: "schedule_stalled",
 }
 CHANGES: Final = {
     lib.RING_MEMBER_JOINED: "joined",

@@ -33,6 +33,7 @@ from libring._native.values import (
 )
 from libring._options import NodeOptions, Options
 from libring._partition import Partition, list_partitions
+from libring._queue.queues import Queues
 from libring._request.handlers import Handler, Handlers, Pattern
 from libring._request.messages import Response, to_ways
 from libring._request.requests import PendingRequest, ask, new_request, start
@@ -114,7 +115,7 @@ def open(**options: Unpack[Options]) -> Opening:
     return Opening(options)
 
 
-class Node(Topics):
+class Node(Topics, Queues):
     """A member of a cluster, or a client of one. It belongs to one event loop."""
 
     def __init__(self, core: Core, news: News, name: str, timeout: float) -> None:

@@ -6,7 +6,7 @@ import inspect
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
 from libring._errors import Conflict, NotInteger, OutOfBounds, Overflow, RingError, error_of
 from libring._native.core import Calls
@@ -27,6 +27,8 @@ from libring._native.values import (
     to_text,
 )
 from libring._partition import Partition, Value
+from libring._queue.jobs import Job, NewJob
+from libring._queue.queues import Queue
 from libring._results import unfinished_users
 from libring._ring import lib
 from libring._semaphore.leases import Lease, LeaseState
@@ -61,7 +63,7 @@ class Transaction:
         self._nanos = to_nanos(timeout)
         self._reads: dict[Place, Value | None] = {}  # the first value read for each key
         self._scans: list[Step] = []
-        # Conditions, appends, acks, increments, and the changes that precede an increment.
+        # Conditions, appends, jobs, acks, increments, and the changes that precede an increment.
         self._stated: list[Step] = []
         self._incremented: set[Place] = set()
         self._ids: list[LogId] = []
@@ -237,9 +239,28 @@ class Transaction:
         step = Step(lib.RING_STEP_APPEND, to_text(topic, "topic"), b"", to_log_body(body))
         self._stated.append(step._replace(options=to_record_options(headers, delay, at)))
 
-    def ack(self, token: str) -> None:
-        """Acks a claim on topic records at commit time. The commit fails if the claim has ended."""
+    def add(
+        self,
+        queue: Queue[T],
+        data: T,
+        *,
+        key: Data | None = None,
+        priority: int | None = None,
+        delay: Duration | None = None,
+        at: Moment | None = None,
+        headers: Mapping[str, Data] | None = None,
+    ) -> None:
+        """Adds a job as part of the commit, which returns the ids. See `Queue.add`."""
         self._must_be_open()
+        if not isinstance(queue, Queue):
+            raise TypeError(f"queue: expected a libring.Queue, not {type(queue).__name__}")
+        job = NewJob(data, key=key, priority=priority, delay=delay, at=at, headers=headers)
+        self._stated.append(queue._to_step(job))
+
+    def ack(self, token: str | Job[Any]) -> None:
+        """Completes a job, or acks a claim, with the commit, which fails if the claim has ended."""
+        self._must_be_open()
+        token = token.token if isinstance(token, Job) else token
         self._stated.append(Step(lib.RING_STEP_ACK, b"", to_token(token)))
 
     async def commit(self) -> list[LogId]:
@@ -326,8 +347,12 @@ class Transaction:
                     lease.give_up()
             raise
         if not status:
-            appends = [step.options for step in further if step.kind == lib.RING_STEP_APPEND]
-            self._ids = to_ids(text, [options.is_scheduled for options in appends])
+            scheduled = [  # a delayed job has an ordinary id
+                step.kind == lib.RING_STEP_APPEND and step.options.is_scheduled
+                for step in further
+                if step.kind in (lib.RING_STEP_APPEND, lib.RING_STEP_ADD)
+            ]
+            self._ids = to_ids(text, scheduled)
             for lease in leases:
                 lease.forget()
             return None

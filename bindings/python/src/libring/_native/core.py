@@ -17,6 +17,7 @@ from asyncio import AbstractEventLoop, Future, get_running_loop
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future as ThreadFuture
 from contextlib import nullcontext, suppress
+from contextvars import Context
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from libring._errors import RingError, RingForked, error_of
@@ -328,11 +329,13 @@ class Core:
             raise self.misplaced()
         return self.loop.create_future()
 
-    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+    def spawn(
+        self, work: Coroutine[Any, Any, None], context: Context | None = None
+    ) -> asyncio.Task[None]:
         """Runs a coroutine as a background task."""
         if self.loop is None:
             raise self.misplaced()
-        task = self.loop.create_task(work)
+        task = self.loop.create_task(work, context=context)
         self.tasks.add(task)
         task.add_done_callback(self.tasks.discard)
         return task

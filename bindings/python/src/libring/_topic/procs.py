@@ -278,16 +278,10 @@ class Claim:
         self._link = link
         self._until = None if left == 2**64 - 1 else time.monotonic() + left / 1e9
         self.reclaims = details & 0xFFFF_FFFF
-        at = LENGTH.size + LENGTH.unpack_from(data)[0]
-        self.token = data[LENGTH.size : at].decode()
+        token, records = split_records(data)
+        self.token = token.decode()
         self.proc, _, self.topic = self.token.split(".", 2)[2].partition("@")
-        self.logs: list[Log] = []
-        while at < len(data):
-            ms, seq, size, headers_size = LOG_HEAD.unpack_from(data, at)
-            headers = at + LOG_HEAD.size
-            body = headers + headers_size
-            at = body + size
-            self.logs.append(link.to_log(LogId(ms, seq), data[headers:body], data[body:at]))
+        self.logs: list[Log] = [link.to_log(*record) for record in records]
 
     def __repr__(self) -> str:
         return f"<libring.Claim {self.token!r}>"
@@ -328,6 +322,19 @@ class Claim:
     async def give_back(self, *, timeout: Duration | None = None) -> None:
         """Releases unprocessed records like `reclaim`, without counting a failure."""
         await self._link.perform(on_claim(lib.RING_OP_GIVE_BACK, self.token, timeout))
+
+
+def split_records(data: bytes) -> tuple[bytes, list[tuple[LogId, bytes, bytes]]]:
+    """Splits a claim or a page into its token or cursor, and each record's id, fields and body."""
+    at = LENGTH.size + LENGTH.unpack_from(data)[0]
+    head, records = data[LENGTH.size : at], []
+    while at < len(data):
+        ms, seq, size, fields_size = LOG_HEAD.unpack_from(data, at)
+        fields = at + LOG_HEAD.size
+        body = fields + fields_size
+        at = body + size
+        records.append((LogId(ms, seq), data[fields:body], data[body:at]))
+    return head, records
 
 
 def new_op(code: int, timeout: Duration | None, topic: bytes = b"", key: bytes = b"") -> Op:

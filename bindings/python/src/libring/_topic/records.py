@@ -143,6 +143,9 @@ class RunningBatch(Batch):
     def __repr__(self) -> str:
         return repr(Batch(*self))
 
+    def __reduce__(self) -> tuple[type[Batch], tuple[Any, ...]]:
+        return Batch, tuple(self)
+
 
 LogBody: TypeAlias = Data | Json | Log
 """A record's body. Bytes and text are stored as is, a `Log` as its body, other values as JSON."""

@@ -1,4 +1,4 @@
-"""Runs a processor's handler in a task, on a thread, or in a process.
+"""Runs the handler of a processor or a worker in a task, on a thread, or in a process.
 
 A *run* is one call of the handler.
 """
@@ -19,61 +19,59 @@ import threading
 import traceback
 from collections.abc import Callable
 from contextlib import suppress
+from contextvars import copy_context
 from functools import partial
 from multiprocessing.process import BaseProcess
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 from libring._native.core import in_thread
 from libring._native.simulated import refuse_if_simulated
-from libring._native.values import Duration, to_nanos_or_zero
+from libring._native.values import to_count
 from libring._request.handlers import logger
 from libring._results import collect, complete
-from libring._topic.procs import to_error_text
+from libring._topic.failures import Failed, FailedInProcess, failure_of
 from libring._topic.records import Batch, to_bodies
 
 BatchHandler: TypeAlias = Callable[[Batch], object]
 """A handler returns None, a body or a list of bodies, or yields bodies. It may be async."""
 
+Handler: TypeAlias = Callable[[Any], object]
 
-class Retry(Exception):
-    """A handler raises this to fail the attempt. `delay` then replaces the proc's backoff."""
 
-    def __init__(self, delay: Duration, reason: str = "the handler asks for a retry") -> None:
-        super().__init__(delay, reason)
-        self.delay = to_nanos_or_zero(delay, "delay") / 1e9
+class Input(Protocol):
+    """The argument of a handler: a batch or a job."""
 
-    def __str__(self) -> str:
-        return str(self.args[1])
+    _is_cancelled: bool
 
 
 class Runner:
     """Runs a handler in this process. A plain function gets a thread, since it may block."""
 
-    def __init__(self, handler: BatchHandler, has_output: bool, pool: Pool) -> None:
+    def __init__(self, handler: Handler, has_output: bool, pool: Pool) -> None:
         self._handler = handler
         self._has_output = has_output
         self._pool = pool
         self.is_on_thread = False
         """Whether the handler cannot be interrupted."""
 
-    async def run(self, batch: Batch) -> list[bytes]:
+    async def run(self, input: Input) -> list[bytes]:
         try:
             if inspect.iscoroutinefunction(self._handler):
-                output: object = self._handler(batch)
+                output: object = self._handler(input)
             else:
-                output = await self._on_thread(batch)
+                output = await self._on_thread(input)
             output = await complete(output)
         except SystemExit as error:  # SystemExit itself would stop the event loop
             raise RuntimeError("the handler has called exit()") from error
         return to_bodies(output) if self._has_output else []
 
-    async def _on_thread(self, batch: Batch) -> object:
+    async def _on_thread(self, input: Input) -> object:
         """Runs the handler on a new thread. A pool would be exhausted by handlers that hang."""
 
         def work() -> tuple[object, BaseException | None]:
             current.pool = self._pool
             try:
-                return collect(self._handler(batch)), None
+                return collect(self._handler(input)), None
             except (KeyboardInterrupt, GeneratorExit) as error:  # not meant for the loop's thread
                 return None, RuntimeError(f"the handler has raised {error!r}")
             except BaseException as error:
@@ -82,19 +80,23 @@ class Runner:
                 current.pool = None
 
         self.is_on_thread = True
-        output, error = await in_thread(asyncio.get_running_loop(), work, lambda _: None)
+        call = partial(copy_context().run, work) if self._pool.passes_context else work
+        output, error = await in_thread(asyncio.get_running_loop(), call, lambda _: None)
         self.is_on_thread = False
         if error is not None:
             raise error
-        if batch.cancelled and inspect.iscoroutine(output):
+        if input._is_cancelled and inspect.iscoroutine(output):
             output.close()
-        return None if batch.cancelled else output
+        return None if input._is_cancelled else output
 
 
 class Pool:
-    """Supplies a runner for each run of a processor."""
+    """Supplies a runner for each run."""
 
-    def __init__(self, handler: BatchHandler, has_output: bool) -> None:
+    # Whether a handler on a thread gets the context variables of its task.
+    passes_context = False
+
+    def __init__(self, handler: Handler, has_output: bool) -> None:
         self._new = partial(Runner, handler, has_output, self)
 
     async def start(self) -> None:
@@ -120,7 +122,7 @@ class Pool:
 class ProcessPool(Pool):
     """A pool of `ProcessRunner`s, which it restarts in the background."""
 
-    def __init__(self, handler: BatchHandler, has_output: bool, runs_max: int | None) -> None:
+    def __init__(self, handler: Handler, has_output: bool, runs_max: int | None) -> None:
         refuse_if_simulated("`processes` are not simulated: leave the option out in this test")
         try:
             self._new_process = partial(ProcessRunner, frame((handler, has_output)), runs_max)
@@ -166,7 +168,7 @@ class ProcessPool(Pool):
                 await runner.start()
                 return self._ready.put_nowait(runner)
             except (RuntimeError, OSError):
-                logger.exception("a processor cannot start a process")
+                logger.exception("cannot start a process for a handler")
             await asyncio.sleep(START_PAUSE)
 
 
@@ -208,17 +210,17 @@ class ProcessRunner:
             self.close()
             raise RuntimeError(f"the handler cannot be loaded in its process:\n{problem.trace}")
 
-    async def run(self, batch: Batch) -> list[bytes]:
+    async def run(self, input: Input) -> list[bytes]:
         self._runs += 1
         self._is_running = True
         try:
-            answer: list[bytes] | Raised = await self._ask(frame(Batch(*batch)))
+            answer: list[bytes] | Raised = await self._ask(frame(input))
             if isinstance(answer, Raised) and answer.ends_process:
                 self.close()
         finally:
             self._is_running = False
         if isinstance(answer, Raised):
-            raise FailedInProcess(answer)
+            raise FailedInProcess(answer.failed, answer.trace)
         return answer
 
     def close(self) -> None:
@@ -254,24 +256,21 @@ class ProcessRunner:
 class Raised(NamedTuple):
     """An exception of a handler in a process. The exception itself may not be picklable."""
 
-    summary: str
+    failed: Failed
     trace: str
-    delay: float | None
     ends_process: bool
 
 
-class FailedInProcess(RuntimeError):
-    """A handler has raised an exception in its process."""
-
-    def __init__(self, raised: Raised) -> None:
-        super().__init__(f"the handler has failed in its process:\n{raised.trace}")
-        self.summary = raised.summary
-        self.delay = raised.delay
-
-
-def delay_of(error: BaseException) -> float | None:
-    """The seconds until the retry, if the handler has raised `Retry`."""
-    return error.delay if isinstance(error, (Retry, FailedInProcess)) else None
+def new_pool(
+    handler: Handler, has_output: bool, processes: bool, restart_after: int | None
+) -> Pool:
+    if not callable(handler):
+        raise TypeError(f"handler: expected a function, not {type(handler).__name__}")
+    if restart_after is not None and to_count(restart_after, "restart_after", 1) and not processes:
+        raise TypeError("restart_after: only with `processes`")
+    if processes:
+        return ProcessPool(handler, has_output, restart_after)
+    return Pool(handler, has_output)
 
 
 async def receive(channel: socket.socket, size: int) -> bytearray:
@@ -290,7 +289,7 @@ def frame(message: object) -> bytes:
 
 
 def serve(channel: socket.socket) -> None:
-    """The child's main function: receives the handler, then batches. Sends failures as text."""
+    """The child's main function: receives the handler, then inputs. Sends failures as text."""
     os.setsid()  # in the parent's session, terminal access would suspend this process group
     leave_signals_to_parent()
     running = threading.Event()
@@ -307,11 +306,13 @@ def serve(channel: socket.socket) -> None:
                     handler, has_output = message
                 else:
                     running.set()
-                    output = loop.run(complete(collect(handler(message))))
+                    context = copy_context()
+                    output = context.run(collect, context.run(handler, message))
+                    output = loop.run(complete(output), context=context)
                     answer = to_bodies(output) if has_output else []
             except BaseException as error:
-                text, trace = to_error_text(error), traceback.format_exc()
-                answer = Raised(text, trace, delay_of(error), not isinstance(error, Exception))
+                failed, trace = failure_of(error), traceback.format_exc()
+                answer = Raised(failed, trace, not isinstance(error, Exception))
             running.clear()
             print(end="", flush=True)  # the process may be killed after its answer
             print(end="", flush=True, file=sys.stderr)

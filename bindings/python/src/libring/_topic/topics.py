@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import math
 import time as clocks
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -53,8 +52,9 @@ from libring._topic.records import (
     to_position,
     to_record_options,
 )
-from libring._topic.runners import BatchHandler, Pool, ProcessPool
+from libring._topic.runners import BatchHandler, new_pool
 from libring._topic.subscriptions import Subscription
+from libring._topic.work import to_run_time
 
 Exclusive: TypeAlias = bool | Literal["start", "end"]
 """True excludes the records at both bounds of a range; "start" or "end" excludes only one."""
@@ -472,14 +472,7 @@ class Topics(Scope):
         to_text(name, "name")
         if not sources:
             raise ValueError("source: expected at least one topic")
-        if not callable(handler):
-            raise TypeError(f"handler: expected a function, not {type(handler).__name__}")
-        if (
-            restart_after is not None
-            and to_count(restart_after, "restart_after", 1)
-            and not processes
-        ):
-            raise TypeError("restart_after: only with `processes`")
+        pool = new_pool(handler, bool(outputs), processes, restart_after)
         is_shared = to_flag(options.get("shared", False), "shared")
         if concurrency is not None:
             to_count(concurrency, "concurrency", 1, CONCURRENCY_MAX if is_shared else 2**64 - 1)
@@ -494,38 +487,28 @@ class Topics(Scope):
             *(Arg(lib.RING_ARG_FROM, topic) for topic in others),
             *(Arg(lib.RING_ARG_TO, topic.encode()) for topic in outputs),
         )
-        has_output = bool(outputs)
-        pool = (
-            ProcessPool(handler, has_output, restart_after)
-            if processes
-            else Pool(handler, has_output)
-        )
         return Processor(link, op, sources, options, pool)
-
-
-def to_run_time(given: Duration | str | None) -> int | None:
-    """Converts `max_run_time` to nanoseconds; -1 means no limit."""
-    if isinstance(given, str):
-        if given != "never":
-            raise ValueError(f'max_run_time: expected seconds or "never", not {given!r}')
-        return -1
-    return -1 if given == math.inf else to_nanos(given, "max_run_time") or None
 
 
 def commit_op(
     topic: bytes, dedupe: Data | None, window: Duration | None, timeout: Duration | None
 ) -> Op:
     op = new_op(lib.RING_OP_COMMIT, timeout, topic)
+    set_dedupe(op, dedupe, window)
+    if dedupe is not None:
+        op.args(Arg(lib.RING_ARG_CANCELLED, 1))
+    return op
+
+
+def set_dedupe(op: Op, dedupe: Data | None, window: Duration | None) -> None:
     if dedupe is not None:
         key = to_bytes(dedupe, "dedupe")
         if not 1 <= len(key) <= 255:
             raise ValueError(f"dedupe: {len(key)} bytes; 1 to 255 are allowed")
         op.view(op.c.dedupe, key)
         op.c.dedupe_window_ns = to_nanos(window, "dedupe_window")
-        op.args(Arg(lib.RING_ARG_CANCELLED, 1))
     elif window is not None:
         raise TypeError("dedupe_window: only with `dedupe`")
-    return op
 
 
 def limited(op: Op, age: Duration | None, size: int | None, count: int | None) -> Op:

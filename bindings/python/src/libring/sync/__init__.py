@@ -28,6 +28,7 @@ from libring._semaphore.semaphores import SemaphoreInfo
 from libring.sync._backups import check_backup, list_backup, recover, restore
 from libring.sync._blocking import Blocking, Relayed, background, now
 from libring.sync._partition import Partition, Scan, Watch
+from libring.sync._queues import Listing, Queue, QueueKey, Queues, Worker
 from libring.sync._semaphores import Election, Lease, Lock, Observer, Semaphore
 from libring.sync._topics import Claim, Logs, Proc, Processor, Subscription, Topic, Topics
 from libring.sync._transactions import Transaction, transact
@@ -50,6 +51,7 @@ __all__ = [
     "Events",
     "Handler",
     "Lease",
+    "Listing",
     "Lock",
     "Logs",
     "Node",
@@ -58,6 +60,8 @@ __all__ = [
     "PendingRequest",
     "Proc",
     "Processor",
+    "Queue",
+    "QueueKey",
     "Records",
     "Request",
     "Response",
@@ -69,6 +73,7 @@ __all__ = [
     "Track",
     "Transaction",
     "Watch",
+    "Worker",
     "check_backup",
     "list_backup",
     "open",
@@ -89,7 +94,7 @@ def open(**options: Unpack[Options]) -> Node:
     return Node(background.run(wait()))
 
 
-class Node(Topics):
+class Node(Topics, Queues):
     """A member of a cluster, or a client of one. Any thread may use it."""
 
     def __init__(self, node: libring.Node) -> None:

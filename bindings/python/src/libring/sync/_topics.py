@@ -7,7 +7,9 @@ from typing import Any, Self
 
 import libring
 from libring._native.values import Duration
+from libring._queue.queues import Queues
 from libring._topic import topics as _topics
+from libring._topic import work as _work
 from libring._topic.procs import Link
 from libring.sync._blocking import Blocking, background, now, step, waiting, wrapping
 
@@ -108,16 +110,12 @@ class Subscription:
     cancel = waiting(libring.Subscription.cancel)
 
 
-class Processor:
-    """A background handler. Leaving its `with` block stops it. See `libring.Processor`."""
+class Work:
+    """The base class of processors and workers."""
 
-    def __init__(self, processor: libring.Processor) -> None:
-        node = processor._link.node
-        if node.core.loop is None:
-            raise node.core.misplaced()
-        self._inner = background.run(processor.__aenter__())
-        link = Link(node, Blocking(node.core))
-        self.procs = [Proc(libring.Proc(link, p.topic, p.name, None)) for p in processor.procs]
+    def __init__(self, work: _work.Work[Any]) -> None:
+        work._must_be_here()
+        self._inner = background.run(work.__aenter__())
 
     def __enter__(self) -> Self:
         return self
@@ -126,15 +124,25 @@ class Processor:
         background.finish(self._inner.__aexit__(error))
 
     def stop(self, *, timeout: Duration | None = None) -> None:
-        """Stops claiming records and waits for running handlers. See `libring.Processor.stop`."""
+        """Stops claiming, and waits for running handlers. See `libring.Processor.stop`."""
         if self._inner._pool.owns_this_thread():
             self._inner._stop_claiming(timeout)
         else:
             background.finish(self._inner.stop(timeout=timeout))
 
     def ended(self) -> libring.RingError | None:
-        """Waits until the processor has stopped. Returns the error if one caused the stop."""
+        """Waits until it has stopped. Returns the error if one caused the stop."""
         return background.run(self._inner.ended())
+
+
+class Processor(Work):
+    """A background handler. Leaving its `with` block stops it. See `libring.Processor`."""
+
+    def __init__(self, processor: libring.Processor) -> None:
+        super().__init__(processor)
+        node = processor._link.node
+        link = Link(node, Blocking(node.core))
+        self.procs = [Proc(libring.Proc(link, p.topic, p.name, None)) for p in processor.procs]
 
 
 class Topic:
@@ -166,8 +174,8 @@ class Topic:
     subscribe = wrapping(libring.Topic.subscribe, Subscription)
 
 
-class Linked(_topics.Topics):
-    """A node's topic calls, performed through a given `Link`."""
+class Linked(_topics.Topics, Queues):
+    """A node's calls on topics and queues, performed through a given `Link`."""
 
     def __init__(self, link: Link) -> None:
         self._to = link

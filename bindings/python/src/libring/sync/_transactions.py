@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import inspect
 import time
-from collections.abc import Callable
-from typing import TypeVar
+from collections.abc import Callable, Mapping
+from typing import Any, TypeVar
 
 import libring
 from libring import _transactions
-from libring._native.values import Data, Duration
+from libring._native.values import Data, Duration, Moment
 from libring._topic.records import LogId
 from libring.sync._blocking import Blocking, now, wrapping
+from libring.sync._queues import Queue
 from libring.sync._semaphores import Lease
 
 T = TypeVar("T")
@@ -81,8 +82,25 @@ class Transaction:
             raise TypeError(f"lease: expected a libring.sync.Lease, not {type(lease).__name__}")
         self._inner.expect_held(lease._lease)
 
-    def ack(self, token: str) -> None:
-        """Acks a claim on topic records at commit time. The commit fails if the claim has ended."""
+    def add(
+        self,
+        queue: Queue[T],
+        data: T,
+        *,
+        key: Data | None = None,
+        priority: int | None = None,
+        delay: Duration | None = None,
+        at: Moment | None = None,
+        headers: Mapping[str, Data] | None = None,
+    ) -> None:
+        """Adds a job as part of the commit, which returns the ids. See `libring.Queue.add`."""
+        if not isinstance(queue, Queue):
+            raise TypeError(f"queue: expected a libring.sync.Queue, not {type(queue).__name__}")
+        add = self._inner.add
+        add(queue._inner, data, key=key, priority=priority, delay=delay, at=at, headers=headers)
+
+    def ack(self, token: str | libring.Job[Any]) -> None:
+        """Completes a job, or acks a claim, with the commit, which fails if the claim has ended."""
         self._inner.ack(token)
 
     def commit(self) -> list[LogId]:

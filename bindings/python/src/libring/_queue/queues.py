@@ -1,0 +1,393 @@
+"""Job queues, and a node's calls that concern them."""
+
+from __future__ import annotations
+
+import json
+from collections import deque
+from collections.abc import Callable, Iterable, Mapping
+from itertools import repeat
+from typing import Any, Generic, Literal, Self, TypeVar, Unpack, overload
+
+from libring._native.values import (
+    Arg,
+    Data,
+    Duration,
+    Moment,
+    Op,
+    Step,
+    to_flag,
+    to_text,
+)
+from libring._queue.jobs import (
+    JSON,
+    Codec,
+    Details,
+    Job,
+    JobInfo,
+    JobState,
+    NewJob,
+    encode,
+    to_key,
+    to_number,
+    to_parts,
+    to_placement,
+)
+from libring._queue.settings import (
+    KeySettings,
+    QueueSettings,
+    to_duration,
+    to_key_args,
+    to_queue_args,
+)
+from libring._queue.status import (
+    KeyStatus,
+    QueueStatus,
+    ScheduleStatus,
+    to_key_status,
+    to_queue_status,
+    to_schedule_status,
+)
+from libring._queue.workers import OnError, Worker
+from libring._ring import lib
+from libring._topic.procs import Link, new_op, split_records
+from libring._topic.records import LogId, to_ids
+from libring._topic.runners import new_pool
+from libring._topic.topics import set_dedupe
+from libring._topic.work import to_run_time
+
+T = TypeVar("T")
+
+
+class Queue(Generic[T]):
+    """A queue of jobs with payloads of type `T`.
+
+    The first call that adds a job, sets an option or starts a worker creates the queue. A read of a
+    missing queue is empty.
+    """
+
+    def __init__(self, link: Link, name: str, proc: str | None, codec: Codec[T]) -> None:
+        if not all(callable(getattr(codec, method, None)) for method in Codec._fields):
+            raise TypeError(f"codec: expected libring.Codec(encode, decode), not {codec!r}")
+        self._link = link
+        self._name = to_text(name, "name")
+        self._proc = Arg(lib.RING_ARG_PROC, None if proc is None else to_text(proc, "proc"))
+        self._codec = codec
+        self.name = name
+
+    def __repr__(self) -> str:
+        return f"<libring.Queue {self.name!r}>"
+
+    # Jobs
+
+    async def add(
+        self,
+        data: T,
+        *,
+        key: Data | None = None,
+        priority: int | None = None,
+        delay: Duration | None = None,
+        at: Moment | None = None,
+        headers: Mapping[str, Data] | None = None,
+        dedupe: Data | None = None,
+        dedupe_window: Duration | None = None,
+        timeout: Duration | None = None,
+    ) -> LogId:
+        """Adds a job, and returns its id. One node's additions apply in call order.
+
+        By default the jobs of one `key` run one at a time, in order. `priority` is from -5 to 5,
+        and higher runs first. `dedupe` and `dedupe_window` work as in `Topic.commit`.
+        """
+        job = NewJob(data, key=key, priority=priority, delay=delay, at=at, headers=headers)
+        ids = await self.add_many(
+            [job], dedupe=dedupe, dedupe_window=dedupe_window, timeout=timeout
+        )
+        return ids[0]
+
+    async def add_many(
+        self,
+        jobs: Iterable[T | NewJob[T]],
+        *,
+        dedupe: Data | None = None,
+        dedupe_window: Duration | None = None,
+        timeout: Duration | None = None,
+    ) -> list[LogId]:
+        """Adds up to 1,000 jobs atomically. Each is a payload, or a `NewJob` with options."""
+        if isinstance(jobs, (str, bytes, bytearray, memoryview, Mapping)):
+            raise TypeError(f"jobs: expected a list, not {type(jobs).__name__}")
+        records, args = [], []
+        for at, job in enumerate(jobs):
+            new = job if isinstance(job, NewJob) else NewJob(job)
+            payload, options, placement = to_parts(new, self._codec)
+            records.append((b"", payload, options))
+            args += [arg._replace(step=at) for arg in placement if arg.value is not None]
+        op = self._new(lib.RING_OP_JOB_ADD, timeout, b"", *args)
+        set_dedupe(op, dedupe, dedupe_window)
+        if not records:
+            return []
+        op.logs(records)
+        _, duplicate, _, ids, _ = await self._link.perform(op)
+        return to_ids(ids, repeat(False), duplicate)
+
+    def work(
+        self,
+        handler: Callable[[Job[T]], object],
+        *,
+        concurrency: int | None = None,
+        max_run_time: Duration | Literal["never"] | None = None,
+        on_error: OnError | None = None,
+        processes: bool = False,
+        restart_after: int | None = None,
+    ) -> Worker:
+        """Runs `handler` on the queue's jobs, 16 at once by default.
+
+        A job is completed when its handler returns. An exception is a failed attempt, and so is a
+        handler that outlasts `max_run_time`, an hour by default. `on_error(error, job)` replaces
+        the log output for failed attempts.
+
+        An `async def` runs in a task, and a plain function on a thread. With `processes` both run
+        in a pool of processes, each replaced after `restart_after` jobs.
+        """
+        if on_error is not None and not callable(on_error):
+            raise TypeError(f"on_error: expected a function, not {type(on_error).__name__}")
+        most = None if concurrency is None else to_number(concurrency, "concurrency")
+        args = (
+            Arg(lib.RING_ARG_CONCURRENCY, most),
+            Arg(lib.RING_ARG_MAX_RUN_TIME, to_run_time(max_run_time)),
+            Arg(lib.RING_ARG_WAIT_FOR_CANCELLED, to_flag(processes, "processes")),
+        )
+        op, node = self._new(lib.RING_OP_QUEUE_WORK, None, b"", *args), self._link.node
+        pool = new_pool(handler, False, processes, restart_after)
+        return Worker(Link(node, node.core), op, pool, self.name, self._codec, on_error)
+
+    async def get(self, id: LogId | str, *, timeout: Duration | None = None) -> JobInfo[T] | None:
+        """Returns a job, or None if it is unknown, removed or no longer kept."""
+        op = self._new(lib.RING_OP_JOB_GET, timeout, to_id(id))
+        return await anext(Listing(self._link, op, self._to_job), None)
+
+    def jobs(
+        self,
+        *,
+        state: JobState | None = None,
+        key: Data | None = None,
+        timeout: Duration | None = None,
+    ) -> Listing[JobInfo[T]]:
+        """Yields the jobs, or those in one state or with one key."""
+        args = (
+            Arg(lib.RING_ARG_STATE, None if state is None else to_text(state, "state")),
+            Arg(lib.RING_ARG_KEY, None if key is None else to_key(key)),
+        )
+        op = self._new(lib.RING_OP_JOB_LIST, timeout, b"", *args)
+        return Listing(self._link, op, self._to_job)
+
+    async def retry(self, id: LogId | str, *, timeout: Duration | None = None) -> bool:
+        """Makes a delayed or retrying job due now, or restarts a dead one with no attempts.
+
+        Returns False for any other job.
+        """
+        return await self._perform(lib.RING_OP_JOB_RETRY, timeout, to_id(id)) == 1
+
+    async def retry_dead(self, *, timeout: Duration | None = None) -> int:
+        """Retries the jobs that are dead when the call begins, and returns their number."""
+        return await self._perform(lib.RING_OP_JOB_RETRY_DEAD, timeout)
+
+    async def remove(self, id: LogId | str, *, timeout: Duration | None = None) -> bool:
+        """Removes a job. After True it never starts again. Raises `Running` for a running job."""
+        return await self._perform(lib.RING_OP_JOB_REMOVE, timeout, to_id(id)) == 1
+
+    # The queue
+
+    async def configure(
+        self, *, timeout: Duration | None = None, **settings: Unpack[QueueSettings]
+    ) -> None:
+        """Changes the given options for all workers, and keeps the other options."""
+        await self._perform(lib.RING_OP_QUEUE_CONFIGURE, timeout, b"", *to_queue_args(settings))
+
+    async def status(self, *, timeout: Duration | None = None) -> QueueStatus | None:
+        """Returns the queue's options and counts, or None if it does not exist."""
+        answer = await self._link.perform(self._new(lib.RING_OP_QUEUE_STATUS, timeout))
+        return to_queue_status(found) if (found := json.loads(answer[3])) else None
+
+    async def pause(self, *, timeout: Duration | None = None) -> None:
+        """Stops new starts. Running jobs finish, and jobs can still be added."""
+        await self._perform(lib.RING_OP_QUEUE_PAUSE, timeout)
+
+    async def resume(self, *, timeout: Duration | None = None) -> None:
+        """Ends a pause."""
+        await self._perform(lib.RING_OP_QUEUE_RESUME, timeout)
+
+    async def clear(self, *, timeout: Duration | None = None) -> None:
+        """Removes all jobs, and cancels those that are running. Options and schedules stay."""
+        await self._perform(lib.RING_OP_QUEUE_CLEAR, timeout)
+
+    async def destroy(self, *, timeout: Duration | None = None) -> bool:
+        """Removes the queue with its jobs, options and schedules. Returns whether it existed.
+
+        Its workers end with `NoProc`. Its topic is removed too, unless that has another proc.
+        """
+        return await self._perform(lib.RING_OP_QUEUE_DESTROY, timeout) == 1
+
+    # Keys
+
+    def key(self, key: Data) -> QueueKey:
+        """Returns a handle to one key."""
+        return QueueKey(self, key)
+
+    def keys(self, *, timeout: Duration | None = None) -> Listing[KeyStatus]:
+        """Yields the keys that have waiting, running or retrying jobs, overrides, or a pause."""
+        op = self._new(lib.RING_OP_QUEUE_KEYS, timeout)
+        return Listing(self._link, op, lambda _, details, __: to_key_status(details))
+
+    # Schedules
+
+    async def schedule(
+        self,
+        name: str,
+        data: T,
+        *,
+        cron: str | None = None,
+        time_zone: str | None = None,
+        every: Duration | None = None,
+        key: Data | None = None,
+        priority: int | None = None,
+        overlap: bool = False,
+        timeout: Duration | None = None,
+    ) -> None:
+        """Creates or replaces a schedule, which adds a job with `data` at each occurrence.
+
+        Give either `cron`, which is in UTC without a `time_zone`, or `every`. An unchanged rule
+        keeps its next occurrence, so every process may make this call when it starts. Without
+        `overlap`, an occurrence adds nothing while the schedule's last job is unfinished.
+        """
+        zone = None if time_zone is None else to_text(time_zone, "time_zone")
+        args = (
+            Arg(lib.RING_ARG_CRON, None if cron is None else to_text(cron, "cron", most=4096)),
+            Arg(lib.RING_ARG_TIME_ZONE, zone),
+            Arg(lib.RING_ARG_EVERY, None if every is None else to_duration(every, "every")),
+            Arg(lib.RING_ARG_OVERLAP, to_flag(overlap, "overlap")),
+            *to_placement(key, priority),
+        )
+        op = self._new(lib.RING_OP_SCHEDULE_SET, timeout, to_text(name, "name"), *args)
+        op.view(op.c.value, encode(self._codec, data))
+        await self._link.perform(op)
+
+    async def unschedule(self, name: str, *, timeout: Duration | None = None) -> bool:
+        """Removes a schedule, but not the jobs that it has added. Returns whether it existed."""
+        return await self._perform(lib.RING_OP_SCHEDULE_REMOVE, timeout, to_text(name, "name")) == 1
+
+    async def schedules(self, *, timeout: Duration | None = None) -> list[ScheduleStatus[T]]:
+        """The queue's schedules, by name."""
+        answer = await self._link.perform(self._new(lib.RING_OP_SCHEDULE_LIST, timeout))
+        _, records = split_records(answer[3])
+        return [to_schedule_status(Details(it), payload, self._codec) for _, it, payload in records]
+
+    # Internals
+
+    def _to_step(self, job: NewJob[T]) -> Step:
+        payload, options, args = to_parts(job, self._codec)
+        step = Step(lib.RING_STEP_ADD, self._name, b"", payload)
+        return step._replace(options=options, args=(self._proc, *args))
+
+    def _to_job(self, id: LogId, details: Details, payload: bytes) -> JobInfo[T]:
+        return details.to_info(id, payload, self._codec)
+
+    def _new(self, code: int, timeout: Duration | None, key: bytes = b"", *args: Arg) -> Op:
+        op = new_op(code, timeout, self._name, key)
+        op.args(self._proc, *args)
+        return op
+
+    async def _perform(
+        self, code: int, timeout: Duration | None, key: bytes = b"", *args: Arg
+    ) -> int:
+        return (await self._link.perform(self._new(code, timeout, key, *args)))[1]
+
+
+class QueueKey:
+    """One key of a queue. Its settings stay until `reset`."""
+
+    def __init__(self, queue: Queue[Any], key: Data) -> None:
+        self._queue = queue
+        self._key = to_key(key)
+
+    def __repr__(self) -> str:
+        return f"<libring.QueueKey {self._key!r} of {self._queue.name!r}>"
+
+    async def configure(
+        self, *, timeout: Duration | None = None, **settings: Unpack[KeySettings]
+    ) -> None:
+        """Overrides the given limits of the queue's `per_key`."""
+        args = to_key_args(settings)
+        await self._queue._perform(lib.RING_OP_QUEUE_KEY_CONFIGURE, timeout, self._key, *args)
+
+    async def pause(self, *, timeout: Duration | None = None) -> None:
+        """Stops new starts of the key's jobs."""
+        await self._queue._perform(lib.RING_OP_QUEUE_KEY_PAUSE, timeout, self._key)
+
+    async def resume(self, *, timeout: Duration | None = None) -> None:
+        """Ends the key's pause."""
+        await self._queue._perform(lib.RING_OP_QUEUE_KEY_RESUME, timeout, self._key)
+
+    async def reset(self, *, timeout: Duration | None = None) -> None:
+        """Removes the key's overrides and its pause."""
+        await self._queue._perform(lib.RING_OP_QUEUE_KEY_RESET, timeout, self._key)
+
+
+class Listing(Generic[T]):
+    """An iterator over jobs or keys. It reads them in pages, and is not a consistent snapshot.
+
+    After an error, the iteration can continue.
+    """
+
+    def __init__(self, link: Link, op: Op, convert: Callable[[LogId, Details, bytes], T]) -> None:
+        self._link = link
+        self._op = op
+        self._convert = convert
+        self._page: deque[T] = deque()
+        self._has_more = True
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> T:
+        while not self._page:
+            if not self._has_more:
+                raise StopAsyncIteration
+            cursor, records = split_records((await self._link.perform(self._op))[3])
+            self._page += (self._convert(id, Details(it), body) for id, it, body in records)
+            self._op.view(self._op.c.key, cursor)
+            self._has_more = bool(cursor)
+        return self._page.popleft()
+
+    async def to_list(self) -> list[T]:
+        """Reads all remaining items."""
+        return [item async for item in self]
+
+
+class Queues:
+    """The calls of a node that concern job queues."""
+
+    def _link(self) -> Link:
+        raise NotImplementedError
+
+    @overload
+    def queue(self, name: str, *, proc: str | None = None, codec: None = None) -> Queue[Any]: ...
+    @overload
+    def queue(self, name: str, *, proc: str | None = None, codec: Codec[T]) -> Queue[T]: ...
+    def queue(
+        self, name: str, *, proc: str | None = None, codec: Codec[Any] | None = None
+    ) -> Queue[Any]:
+        """Returns a handle to a queue. Its payloads are JSON unless a `codec` is given.
+
+        `proc` names the queue's proc, instead of "queue:NAME". An existing shared proc is adopted.
+        """
+        return Queue(self._link(), name, proc, JSON if codec is None else codec)
+
+    async def queues(self, *, timeout: Duration | None = None) -> list[QueueStatus]:
+        """All queues, by name."""
+        answer = await self._link().perform(new_op(lib.RING_OP_QUEUE_LIST, timeout))
+        return [to_queue_status(one) for one in json.loads(answer[3])]
+
+
+def to_id(id: LogId | str) -> bytes:
+    if not isinstance(id, (LogId, str)):
+        raise TypeError(f"id: expected a job's id or its text, not {type(id).__name__}")
+    return to_text(str(id), "id")
