@@ -10,7 +10,7 @@ const assert = require('node:assert/strict');
 const { spawnSync } = require('node:child_process');
 const { test } = require('node:test');
 const { setTimeout: sleep } = require('node:timers/promises');
-const { RingError, open } = require('../index.js');
+const { Postpone, RingError, open } = require('../index.js');
 const { findBuilt } = require('./nodes.js');
 
 /** @typedef {import('../index.js').RingNode} RingNode */
@@ -19,6 +19,8 @@ const { findBuilt } = require('./nodes.js');
 const MEMBERS = { m1: 'm1:7000', m2: 'm2:7000', m3: 'm3:7000' };
 const CLIENTS = ['a', 'b'];
 const KEYS = 4;
+/** The partition in which each job of the queue `hooks` appends its id to its key's list. */
+const EFFECTS = 'effects';
 
 const below = (/** @type {number} */ limit) => Math.floor(Math.random() * limit);
 /** @param {unknown} error */
@@ -37,6 +39,10 @@ class Run {
   restart = undefined;
   /** The metrics of the nodes whose programs have ended all calls. @type {Map<string, string>} */
   idle = new Map();
+  /** The queue's id of each job whose addition was confirmed. @type {Map<number, string>} */
+  added = new Map();
+  /** The jobs whose additions have failed for certain. @type {Set<number>} */
+  refused = new Set();
 
   /** @param {Sim} sim */
   constructor(sim) {
@@ -98,7 +104,9 @@ class Life {
       this.repeat(2000, () => this.holdByName()),
       this.repeat(4000, () => this.commit()),
       isClient && this.repeat(300, () => this.request()),
-      isClient && this.repeat(200, () => this.process()),
+      this.repeat(8000, () => this.addJob()),
+      isClient && this.repeat(200, () => this.keep(this.startWorker())),
+      isClient && this.repeat(200, () => this.keep(this.startJobWorker())),
     ]);
   }
 
@@ -193,8 +201,38 @@ class Life {
     });
   }
 
-  async process() {
-    const worker = await this.startWorker();
+  async addJob() {
+    const [job, key] = [++this.run.lastId, `${below(KEYS)}`];
+    try {
+      this.run.added.set(job, (await this.node.queue('hooks').add(job, { key })).id);
+    } catch (error) {
+      if (error instanceof RingError && !error.outcomeUnknown) this.run.refused.add(job);
+      throw error;
+    }
+  }
+
+  /** Some attempts fail before their effect and some after it, and some are postponed. */
+  async startJobWorker() {
+    const hooks = this.node.queue('hooks');
+    const backoff = { min: 200, max: 1000 };
+    await hooks.configure({ attempts: Infinity, stallTimeout: 2000, backoff });
+    const handler = async (/** @type {import('../index.js').Job} */ job) => {
+      const [key, luck] = [String(job.key), below(12)];
+      await sleep(luck === 0 ? 4000 : luck * 20);
+      if (luck === 1) throw new Error('bad luck');
+      if (luck === 2) throw new Postpone(500);
+      await this.node.transact(async (t) => {
+        t.put(EFFECTS, key, `${(await t.get(EFFECTS, key)) ?? ''} ${job.id}:${job.data}`);
+        t.ack(job);
+      });
+      if (luck === 3) throw new Error('bad luck, too late');
+    };
+    return hooks.work(handler, { concurrency: 2, maxRunTime: 3000, onError: () => {} });
+  }
+
+  /** @param {Promise<{ stop(): Promise<void> }>} starting */
+  async keep(starting) {
+    const worker = await starting;
     while (this.isActive) await sleep(200);
     await worker.stop();
   }
@@ -256,6 +294,32 @@ async function observe(run, observer) {
 }
 
 /**
+ * Finishes the queue's jobs. Each must have had its effect once, in the order of its key.
+ * @param {Life} life
+ */
+async function checkJobs(life) {
+  const { node, run } = life;
+  const worker = await life.startJobWorker();
+  await node.waitForProcs('queue:hooks', { timeout: 300_000 });
+  await worker.stop();
+  /** @type {Map<number, string>} */
+  const done = new Map();
+  for await (const { key, value } of node.partition(EFFECTS).scan()) {
+    let last = -1;
+    for (const [, id, seq, job] of `${value}`.matchAll(/(\d+-(\d+)):(\d+)/g)) {
+      assert.ok(Number(seq) > last, `key ${key} is out of order, or repeats a job:${value}`);
+      assert.ok(!done.has(Number(job)), `job ${job} was added twice`);
+      assert.ok(!run.refused.has(Number(job)), `job ${job} was refused, and has run`);
+      done.set(Number(job), id);
+      last = Number(seq);
+    }
+  }
+  assert.ok(run.added.size > 0);
+  for (const [job, id] of run.added) assert.equal(done.get(job), id, `job ${job} is lost`);
+  assert.equal((await node.queue('hooks').status())?.totals.completed, done.size);
+}
+
+/**
  * Checks that no node renews or waits for anything, and records the final state.
  * @param {Run} run
  */
@@ -270,6 +334,7 @@ async function checkRemains(run) {
   const worker = await life.startWorker();
   await node.waitForProcs('work', { timeout: 300_000 });
   await worker.stop();
+  await checkJobs(life);
   for (let key = 0; key < KEYS; key++)
     assert.ok((await life.get(key)) && (await life.append([key, (key + 1) % KEYS])));
   const isEmpty = (/** @type {string} */ text) =>
