@@ -70,6 +70,7 @@ static const char *const CALLS[][2] = {
     {"txn_expect_held", "RING_STEP_EXPECT_HELD"},
     {"txn_expect_held_as", "RING_STEP_EXPECT_HELD"},
     {"txn_append", "RING_STEP_APPEND"},
+    {"txn_add", "RING_STEP_ADD"},
     {"txn_ack", "RING_STEP_ACK"},
     {"txn_commit", "RING_OP_TRANSACT"},
     {"leave", "RING_OP_LEAVE"},
@@ -725,6 +726,7 @@ static void list_members(const ring_event_t *ev) {
 
 #include "conform_semaphore.h"
 #include "conform_topic.h"
+#include "conform_job.h"
 #include "conform_keys.h"
 #include "conform_transaction.h"
 #include "conform_backup.h"
@@ -772,6 +774,7 @@ static void make_call(void) {
     for (size_t k = 0; k < sizeof CALLS / sizeof *CALLS; k++) put_bytes(CALLS[k][0], ring_text(CALLS[k][1]));
     spell(KEY_CALLS);
     spell(TOPIC_CALLS);
+    spell(JOB_CALLS);
     spell(BACKUP_CALLS);
     return;
   }
@@ -785,7 +788,7 @@ static void make_call(void) {
     CHECK(ev.kind == RING_EV_CLOSED);
   } else if (!partition(on) && !ring(on) && !handling(on) && !asking(on) && !semaphore(on) &&
              !transaction(on) && !make_listed(on, KEY_CALLS) && !make_listed(on, TOPIC_CALLS) &&
-             !make_listed(on, BACKUP_CALLS)) {
+             !make_listed(on, JOB_CALLS) && !make_listed(on, BACKUP_CALLS)) {
     cluster(on);
   }
 }

@@ -124,6 +124,15 @@ static int transaction(member_t *on) {
     add_step(RING_STEP_RELEASE, bytes("name"), bytes("holder"))->expect = number("token");
   } else if (is("txn_append")) {
     add_step(RING_STEP_APPEND, bytes("topic"), none())->value = lasting(bytes("body"));
+  } else if (is("txn_add")) {
+    ring_op_t job = on_job_queue(RING_OP_JOB_ADD);
+    add_step(RING_STEP_ADD, job.partition, none())->value = lasting(job.value);
+    for (size_t k = 0; k < job.n_args; k++) {
+      CHECK(n_step_args < WORDS);
+      step_args[n_step_args] = job.args[k];
+      step_args[n_step_args].bytes = lasting(job.args[k].bytes);
+      step_args[n_step_args++].index = (uint32_t)n_steps - 1;
+    }
   } else if (is("txn_ack")) {
     add_step(RING_STEP_ACK, none(), bytes("token"));
   } else if (is("txn_commit")) {

@@ -2,6 +2,8 @@
 
 #[path = "conform/backup.rs"]
 mod backup;
+#[path = "conform/job.rs"]
+mod job;
 #[path = "conform/keys.rs"]
 mod keys;
 #[path = "conform/queue.rs"]
@@ -235,7 +237,7 @@ impl Driver {
                 };
                 let all = CALLS.iter().chain(semaphore::CALLS).chain(transaction::CALLS);
                 let all = all.chain(keys::CALLS).chain(topic::CALLS).chain(queue::CALLS);
-                return Ok(all.chain(backup::CALLS).fold(done, add));
+                return Ok(all.chain(job::CALLS).chain(backup::CALLS).fold(done, add));
             }
             "open" => return self.open(call).await,
             _ => {}
@@ -274,6 +276,9 @@ impl Driver {
             }
             name if queue::CALLS.iter().any(|(call, _)| *call == name) => {
                 Ok(queue::call(&open.node, call).await?)
+            }
+            name if job::CALLS.iter().any(|(call, _)| *call == name) => {
+                Ok(job::call(&open.node, call).await?)
             }
             name if backup::CALLS.iter().any(|(call, _)| *call == name) => {
                 backup::call(&open.node, call).await

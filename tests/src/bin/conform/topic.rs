@@ -90,7 +90,9 @@ pub(crate) fn code_of(error: TopicError) -> &'static str {
         TopicError::Full => "again",
         TopicError::Collected => "collected",
         TopicError::Deleted => "deleted",
-        TopicError::InUse | TopicError::Running | TopicError::HasWorkers => "in_use",
+        TopicError::InUse => "in_use",
+        TopicError::Running => "running",
+        TopicError::HasWorkers => "has_workers",
         TopicError::WrongKind => "wrong_kind",
     }
 }

@@ -2,7 +2,7 @@
 
 use libring::{Error, Token};
 
-use crate::{Answer, Call, Failed, Open, expected, keys, queue, range, topic};
+use crate::{Answer, Call, Failed, Open, expected, job, keys, queue, range, topic};
 
 /// Each call and its name in Rust.
 pub(crate) const CALLS: &[(&str, &str)] = &[
@@ -19,6 +19,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("txn_expect_held", "Transaction::expect_held"),
     ("txn_expect_held_as", "Transaction::expect_held_as"),
     ("txn_append", "Transaction::append"),
+    ("txn_add", "Transaction::add_with"),
     ("txn_ack", "Transaction::ack"),
     ("txn_commit", "Transaction::commit"),
 ];
@@ -72,6 +73,10 @@ impl Open {
                     call.bytes("body"),
                     queue::options(call)?,
                 )?;
+            }
+            "txn_add" => {
+                let queue = job::queue(&self.node, call);
+                begun().add_with(&queue, call.bytes("body"), job::options(call)?)?;
             }
             "txn_ack" => begun().ack(&topic::parse(call, "token")?),
             _ => self.transaction.take().expect("a transaction is open").commit().await?,
