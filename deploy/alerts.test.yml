@@ -331,3 +331,37 @@ tests:
           - exp_labels: {severity: warning, job: ring, instance: a}
             exp_annotations:
               summary: A shard nears its limit of 65,536 topics or procs. Delete the unused ones.
+
+  # The leader of the queues moves from a to b in minute 3, which must not restart the alerts.
+  - interval: 1m
+    input_series:
+      - series: 'ring_queue_jobs{job="ring", instance="a", queue="mails", state="dead"}'
+        values: 2x2 stale
+      - series: 'ring_queue_jobs{job="ring", instance="b", queue="mails", state="dead"}'
+        values: _x3 2x60
+      - series: 'ring_queue_jobs{job="ring", instance="b", queue="hooks", state="dead"}'
+        values: 0x60
+      - series: 'ring_queue_jobs{job="ring", instance="b", queue="hooks", state="waiting"}'
+        values: 9x60
+      - series: 'ring_queue_wait_seconds{job="ring", instance="a", queue="hooks"}'
+        values: 1000x2 stale
+      - series: 'ring_queue_wait_seconds{job="ring", instance="b", queue="hooks"}'
+        values: _x3 1000x60
+      - series: 'ring_queue_wait_seconds{job="ring", instance="b", queue="mails"}'
+        values: 60x60
+    alert_rule_test:
+      - {eval_time: 4m, alertname: RingQueueHasDeadJobs, exp_alerts: []}
+      - eval_time: 6m
+        alertname: RingQueueHasDeadJobs
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, queue: mails}
+            exp_annotations:
+              summary: This queue has dead jobs. `ring queue jobs --state dead` shows their errors.
+      - {eval_time: 4m, alertname: RingQueueWaitsLong, exp_alerts: []}
+      - eval_time: 6m
+        alertname: RingQueueWaitsLong
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ring, queue: hooks}
+            exp_annotations:
+              summary: >-
+                A job has waited over 15 minutes to start. Check this queue's workers and limits.

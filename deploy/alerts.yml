@@ -130,6 +130,20 @@ groups:
         annotations:
           summary: A record has waited for more than an hour. `ring topic procs` names the proc.
 
+      - alert: RingQueueHasDeadJobs
+        expr: max without (instance, state) (ring_queue_jobs{state="dead"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: This queue has dead jobs. `ring queue jobs --state dead` shows their errors.
+
+      - alert: RingQueueWaitsLong
+        expr: max without (instance) (ring_queue_wait_seconds) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A job has waited over 15 minutes to start. Check this queue's workers and limits.
+
       - alert: RingShardNearlyFull
         expr: ring_shard_topics_max > 50000 or ring_shard_procs_max > 50000
         for: 10m

@@ -1,5 +1,7 @@
 //! Metrics: a snapshot, and the Prometheus text format.
 
+mod queues;
+
 use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
@@ -125,6 +127,9 @@ pub(super) async fn scrape(shared: &Shared) -> Result<String, Error> {
         text.gauge("ring_shard_topics_max", help, topics.into());
         let help = "Procs of the fullest shard that this member leads; 65,536 are allowed";
         text.gauge("ring_shard_procs_max", help, procs.into());
+        let shards = look(shared, |view, _| view.led_queue_shards().collect()).await?;
+        text.queues(&queues::list(shared, shards).await, shared.clock.wall_ms());
+        text.job_runs(&shared.meters);
     }
     let is_ready = u64::from(shared.readiness().is_ok());
     text.gauge("ring_readyz", "1 while the node has a majority and has caught up", is_ready);
@@ -179,7 +184,7 @@ fn value_of(limit: &Limit, options: &Options) -> u64 {
 
 impl Metrics {
     /// Formats the metrics in the Prometheus text exposition format, version 0.0.4.
-    /// [`Node::metrics_text`](crate::Node::metrics_text) also includes latencies and the version.
+    /// [`Node::metrics_text`](crate::Node::metrics_text) adds latencies, job queues and the version.
     #[must_use]
     pub fn to_prometheus(&self) -> String {
         let mut text = Text::default();

@@ -24,7 +24,7 @@ use crate::error::Error;
 use crate::error::input::InvalidInput;
 use crate::node::Node;
 use crate::sys::coop::on_any_executor;
-use crate::topic::{accepted, answer_in, unless_gone};
+use crate::topic::{accepted, unless_gone};
 
 /// A job as its queue has stored it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,22 +113,6 @@ impl Node {
         within: Duration,
     ) -> Result<(Vec<QueueStatus>, Vec<GroupId>), Error> {
         self.list_queues(Some(self.inner.shared.clock.instant() + within)).await
-    }
-
-    /// Lists the queues of one shard, until there are at least `most`.
-    pub(crate) async fn queues_of(
-        &self,
-        shard: GroupId,
-        most: usize,
-        deadline: Duration,
-    ) -> Result<Vec<QueueStatus>, Error> {
-        let (mut all, mut next) = (Vec::new(), Some((Bytes::new(), queues_after(Bytes::new()))));
-        while let Some((topic, query)) = next.filter(|_| all.len() < most) {
-            let action = Action::Topic(TopicAction::Ask { query, shard: Some(shard) });
-            let reply = self.inner.shared.calls.ask(&show_name(&topic), action, deadline).await?;
-            next = take_queues(&mut all, answer_in(reply)?)?;
-        }
-        Ok(all)
     }
 
     async fn list_queues(
