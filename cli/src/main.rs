@@ -12,7 +12,7 @@
 //! | 7 | reading or writing a file or stream of the command itself failed |
 //! | 8 | the client's certificate does not grant the permission for the call |
 //! | 125 | a lock was lost, and the command under it was stopped |
-//! | 130 | a signal has cancelled a backup, a restore or a recovery, or aborted `topic work` |
+//! | 130 | a signal has cancelled a backup, a restore or a recovery, or aborted a worker |
 //!
 //! An error is one line on stderr that begins with `ring: `. If the reader closes stdout early
 //! (`ring kv scan | head`), a client command exits quietly with code 0. `ring lock` and
@@ -48,8 +48,8 @@ use std::process::ExitCode;
 use crate::args::{Cli, Command};
 use crate::child::guard;
 use crate::command::{
-    backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, replicas, request,
-    sem, serve, status, topic, txn, ui,
+    backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, queue, replicas,
+    request, sem, serve, status, topic, txn, ui,
 };
 use crate::exit::{Code, Stop};
 use crate::flags::limits;
@@ -80,6 +80,7 @@ fn run(cli: Cli) -> Result<(), Stop> {
         Command::Replicas(args) => on_tokio(replicas::run(&common, &args)),
         Command::Kv(args) => on_tokio(kv::run(&common, &args)),
         Command::Txn(args) => on_tokio(txn::run(&common, &args)),
+        Command::Queue(args) => on_tokio(queue::run(&common, &args)),
         Command::Topic(args) => on_tokio(topic::run(&common, &args)),
         Command::Sem(args) => on_tokio(sem::run(&common, &args)),
         Command::Lock(args) => on_tokio(lock::run(&common, &args)),

@@ -94,6 +94,47 @@ async function aProcResumesAndDeadLettersAreReplayed(page) {
 }
 
 /** @param {Page} page */
+async function jobsAreTextAndAreRetriedAndRemoved(page) {
+  const [payload, key, error] = ['<img src=x onerror="document.title=1">', '<b>k</b>', '<i>no</i>'];
+  const id = await ring('queue', 'add', 'hooks', payload, '--key', key);
+  await ring('queue', 'work', 'hooks', '--until-done', '--', '/bin/sh', '-c',
+    `echo '${error}' >&2; exit 65`);
+  await ring('queue', 'schedule', 'hooks', '<u>yearly</u>', payload, '--cron', '0 0 1 1 *');
+  /** @param {string} text */
+  const isText = async (text) => {
+    await page.getByText(text).waitFor();
+    assert.equal(await page.locator('main :is(img, b, i, u)').count(), 0);
+  };
+  await press(page, 'link', 'Overview');
+  await page.getByText('1 queue: 0 waiting jobs, 1 dead job').waitFor();
+  await press(page, 'link', 'Queues');
+  await press(page, 'button', 'Pause hooks');
+  await page.getByRole('row', { name: 'hooks paused' }).waitFor();
+  await press(page, 'link', 'hooks');
+  await press(page, 'link', 'Dead 1');
+  for (const text of [payload, `key ${key}`, `exit code 65: ${error}`]) await isText(text);
+
+  await press(page, 'button', `Retry job ${id}`);
+  await page.getByText('No dead jobs.').waitFor();
+  await page.getByLabel('Contents').getByRole('link', { name: 'Keys' }).press('Enter');
+  await isText(key);
+  await press(page, 'link', 'Schedules 1');
+  await isText('<u>yearly</u>');
+
+  await page.getByLabel('Job id').fill('<b>');
+  await page.getByText('no job with this id').waitFor();
+  await page.getByLabel('Job id').fill(id);
+  await page.getByRole('list', { name: 'Jobs' }).getByText('waiting').waitFor();
+  await press(page, 'button', `Remove job ${id}`);
+  await press(page, 'button', 'Remove');
+  await page.getByText('no job with this id').waitFor();
+  await press(page, 'button', 'Resume hooks');
+  await page.getByText('hooks is active again.').waitFor();
+  const { paused, counts } = JSON.parse(await ring('queue', 'status', 'hooks', '--json'));
+  assert.deepEqual([paused, counts.waiting, counts.dead], [false, 0, 0]);
+}
+
+/** @param {Page} page */
 async function aFailoverIsShown(page) {
   await press(page, 'link', 'Overview');
   await page.getByText('healthy: 3 members').waitFor();
@@ -177,6 +218,7 @@ test('the console of `ring dev`', { timeout: 180_000 }, async (t) => {
 
   await namesAreTextAndAnEditIsACompareAndSet(page);
   await aProcResumesAndDeadLettersAreReplayed(page);
+  await jobsAreTextAndAreRetriedAndRemoved(page);
   await anotherOriginIsRefused(await browser.newPage(), url);
   await aFailoverIsShown(page);
   await aMemberThatIsDownIsRemoved(page);

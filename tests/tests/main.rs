@@ -24,6 +24,7 @@ mod limits;
 mod lost;
 mod power_cut;
 mod queue;
+mod queue_command;
 mod readme;
 mod refused;
 mod requests;

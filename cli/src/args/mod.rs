@@ -11,8 +11,8 @@ use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand}
 
 use self::variables::Variables;
 use crate::command::{
-    backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, replicas, request,
-    sem, serve, status, topic, txn, ui,
+    backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, queue, replicas,
+    request, sem, serve, status, topic, txn, ui,
 };
 use crate::exit::{self, Code, Stop};
 use crate::flags::Common;
@@ -57,6 +57,8 @@ pub(crate) enum Command {
     Kv(kv::Kv),
     /// Commit reads and changes of any partitions as one transaction
     Txn(txn::Txn),
+    /// Add, inspect and run the jobs of a queue, and manage its schedules
+    Queue(queue::Queue),
     /// Append, read and prune topic records, and manage procs (durable consumers)
     Topic(topic::Topic),
     /// Acquire, renew and release semaphore permits, and show holders and waiters
@@ -115,8 +117,7 @@ fn parse_in(
 ) -> Result<Cli, Stop> {
     let cli_of = |matches: &ArgMatches| Cli::from_arg_matches(matches).map_err(|e| refusal(&e));
     let typed = matches(words.clone())?;
-    let commit = typed.subcommand_matches("topic").and_then(|it| it.subcommand_matches("commit"));
-    if let Some(warning) = commit.and_then(crate::command::topic::typos::warning) {
+    if let Some(warning) = topic::typos::warning(&typed) {
         exit::say(&warning);
     }
     let Some(typed_serve) = typed.subcommand_matches("serve") else { return cli_of(&typed) };

@@ -1,5 +1,5 @@
-//! Runs a command for one record of `ring topic work`, under a *guard*: a supervising process that
-//! stops the command before the worker's claim (reservation) on the record expires.
+//! Runs a command for one record of `ring topic work` or `ring queue work`, under a *guard*: a
+//! supervising process that stops the command before the worker's claim (reservation) expires.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;

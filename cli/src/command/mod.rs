@@ -7,7 +7,7 @@
 //! | `ui` | `ui`, and the console of `dev` |
 //! | `replicas`, `compact` | `replicas`, `compact` |
 //! | `majority` | none: the majority check of `leave` and `replicas` |
-//! | `kv`, `txn`, `topic` | `kv`, `txn`, `topic` |
+//! | `kv`, `txn`, `queue`, `topic` | `kv`, `txn`, `queue`, `topic` |
 //! | `sem`, `lock`, `elect` | `sem`; `lock`; `elect`, `leader` |
 //! | `owner`, `request` | `owner`, `request` |
 //! | `backup`, `fsck` | `backup`, `restore`, `recover`; `fsck` |
@@ -25,6 +25,7 @@ pub(crate) mod lock;
 mod majority;
 pub(crate) mod members;
 pub(crate) mod owner;
+pub(crate) mod queue;
 pub(crate) mod replicas;
 pub(crate) mod request;
 pub(crate) mod sem;

@@ -221,10 +221,7 @@ fn classify(event: &Event) -> (Level, &'static str) {
 /// Describes an event from the view of the member `node_name`. Returns `None` for events that
 /// [`Leaders`] reports, and for routine ones such as client connections.
 pub(crate) fn describe(node_name: &str, event: &Event, names: &Names) -> Option<String> {
-    let peer = |member: &Option<MemberId>| match member {
-        Some(member) => names.name(*member),
-        None => String::from("an unknown node"),
-    };
+    let peer = |id: &Option<MemberId>| id.map_or("an unknown node".into(), |id| names.name(id));
     let other = |member: &Option<MemberId>, address: &Option<String>| match (member, address) {
         (None, Some(address)) => format!("the node at {address}"),
         (Some(_), Some(address)) => format!("{} at {address}", peer(member)),

@@ -13,6 +13,7 @@ use libring::{
 use tokio::task::JoinSet;
 
 use crate::command::status::procs::Procs;
+use crate::command::status::queues::Queues;
 use crate::exit::{Code, Stop};
 use crate::output;
 use crate::output::events::{self, Names};
@@ -37,6 +38,8 @@ pub(crate) struct Report {
     /// without transactions.
     pub(crate) transactions: Option<Vec<OpenTransactions>>,
     pub(crate) procs: Option<Procs>,
+    /// `None` if the members run a release without job queues.
+    pub(crate) queues: Option<Queues>,
     /// The disk usage of each member that reports it.
     pub(crate) disk: BTreeMap<MemberId, libring::DiskUsage>,
     pub(crate) zones: Arc<Zones>,
@@ -92,6 +95,7 @@ impl Report {
         let (asked, time) = (node.clone(), time_limit / 3);
         let transactions = tokio::spawn(async move { asked.open_transactions(time).await });
         let procs = tokio::spawn(Procs::of(node.clone(), time, lists_all_procs));
+        let queues = tokio::spawn(Queues::of(node.clone(), time));
         let listed = node.members();
         let names = Names::of(&listed);
         let ids: Vec<MemberId> = listed.iter().filter(|it| is_asked(it)).map(|it| it.id).collect();
@@ -121,13 +125,18 @@ impl Report {
         let contended = tokio::time::timeout(EXTRA, contended).await;
         let contended = contended.ok().and_then(|asked| asked.ok()?.ok());
         let transactions = transactions.await.ok().and_then(Result::ok);
+        let procs = procs.await.ok().flatten();
+        // The shards have now had their time to respond. In a cluster of an older release, this
+        // query can wait until its deadline.
+        let queues = tokio::time::timeout(QUEUES_EXTRA, queues).await;
         Self {
             members,
             shards,
             behind,
             contended,
             transactions,
-            procs: procs.await.ok().flatten(),
+            procs,
+            queues: queues.ok().and_then(|asked| asked.ok()?),
             disk: BTreeMap::new(),
             zones: node.zones(),
             names,
@@ -318,6 +327,7 @@ impl Report {
         }));
         problems.extend(self.shard_problems());
         problems.extend(self.procs.iter().flat_map(Procs::problems));
+        problems.extend(self.queues.iter().flat_map(Queues::problems));
         problems
     }
 
@@ -510,6 +520,8 @@ const SECOND_LOOK: Duration = Duration::from_millis(500);
 
 /// The extra time for which a report waits for optional data.
 const EXTRA: Duration = Duration::from_millis(300);
+/// The same for the list of queues, which may have many pages.
+const QUEUES_EXTRA: Duration = Duration::from_secs(1);
 
 /// Merges the members' statuses. A shard's leader is the member that claims leadership in the
 /// highest known term: a member that is cut off may still claim leadership in an older term.
@@ -654,6 +666,7 @@ pub(crate) mod tests {
             contended: None,
             transactions: None,
             procs: None,
+            queues: None,
             disk: BTreeMap::new(),
             zones: Arc::default(),
             names: Names::of(&members),

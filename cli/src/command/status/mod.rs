@@ -3,6 +3,7 @@
 pub(super) mod health;
 pub(super) mod in_doubt;
 mod procs;
+mod queues;
 mod zones;
 
 use std::io::{self, IsTerminal};
@@ -109,8 +110,13 @@ impl Report {
         let open = Open::of(self.transactions.as_deref().unwrap_or_default(), all);
         let (tables, hidden) = open.text(if all { usize::MAX } else { SHOWN });
         text.push_str(&(tables + &more(hidden)));
+        if let Some(queues) = &self.queues {
+            let (table, hidden) = queues.text(if all { usize::MAX } else { SHOWN });
+            text.push_str(&(table + &more(hidden)));
+        }
         if let Some(procs) = &self.procs {
-            let (table, hidden) = procs.text(if all { usize::MAX } else { SHOWN });
+            let (table, hidden) =
+                procs.text(if all { usize::MAX } else { SHOWN }, self.queues.as_ref());
             text.push_str(&(table + &more(hidden)));
         }
         text.push_str(&self.contended(all));
@@ -293,6 +299,9 @@ impl Report {
         }
         if let Some(procs) = &self.procs {
             report["procs"] = procs.json();
+        }
+        if let Some(queues) = &self.queues {
+            report["queues"] = queues.json();
         }
         report
     }

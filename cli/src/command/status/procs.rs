@@ -5,6 +5,7 @@ use std::time::Duration;
 use libring::{GroupId, Node, ProcStatus};
 use serde_json::{Value, json};
 
+use super::queues::Queues;
 use crate::command::topic::{is_full, json_of_proc, table_of_procs};
 use crate::output;
 
@@ -64,11 +65,16 @@ impl Procs {
         lines
     }
 
-    /// Formats up to `most` procs that have unfinished records. Also returns the number omitted.
-    pub(crate) fn text(&self, most: usize) -> (String, usize) {
-        let shown = &self.behind[..most.min(self.behind.len())];
-        let table = (!shown.is_empty()).then(|| format!("\n{}", table_of_procs(shown)));
-        (table.unwrap_or_default(), self.behind_count.saturating_sub(shown.len()))
+    /// Formats up to `most` procs that have unfinished records, apart from those of `queues`. Also
+    /// returns the number omitted.
+    pub(crate) fn text(&self, most: usize, queues: Option<&Queues>) -> (String, usize) {
+        let is_queue =
+            |it: &ProcStatus| queues.is_some_and(|all| all.has(&it.info.topic, &it.info.name));
+        let others = self.behind.iter().filter(|proc| !is_queue(proc));
+        let shown: Vec<ProcStatus> = others.take(most).cloned().collect();
+        let of_queues = queues.map_or(0, Queues::count_behind);
+        let table = (!shown.is_empty()).then(|| format!("\n{}", table_of_procs(&shown)));
+        (table.unwrap_or_default(), self.behind_count.saturating_sub(shown.len() + of_queues))
     }
 
     /// The disabled procs, then the other procs that have unfinished records.

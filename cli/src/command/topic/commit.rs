@@ -60,7 +60,7 @@ impl Commit {
 
     pub(super) async fn run(&self, node: &Node, json: bool) -> Result<(), Stop> {
         if self.is_stdin() {
-            let mut commits = input::read_stdin(self.whole);
+            let mut commits = input::read_stdin(self.whole, "record");
             while let Some(bodies) = commits.recv().await {
                 self.commit(node, bodies?, json).await?;
             }

@@ -10,11 +10,12 @@ use crate::exit::{self, Code, Stop, say};
 use crate::flags::limits::value_bytes;
 
 /// Reads stdin on a thread, and yields the record bodies for one commit at a time. Lines that
-/// arrive together share a commit, and a complete line never waits for more input.
-pub(super) fn read_stdin(whole: bool) -> mpsc::Receiver<Result<Vec<Bytes>, Stop>> {
+/// arrive together share a commit, and a complete line never waits for more input. `noun` names a
+/// record in the prompt.
+pub(crate) fn read_stdin(whole: bool, noun: &str) -> mpsc::Receiver<Result<Vec<Bytes>, Stop>> {
     let (commits, taken) = mpsc::channel(1);
     if io::stdin().is_terminal() {
-        exit::aside("Type the records. Ctrl-D ends them.");
+        exit::aside(&format!("Type the {noun}s. Ctrl-D ends them."));
     }
     thread::spawn(move || {
         let give = |bodies| drop(commits.blocking_send(Ok(bodies)));

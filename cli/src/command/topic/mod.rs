@@ -2,12 +2,12 @@
 //! workers.
 
 mod commit;
-mod input;
-mod options;
+pub(crate) mod input;
+pub(crate) mod options;
 mod procs;
-mod record;
+pub(crate) mod record;
 pub(crate) mod typos;
-mod work;
+pub(crate) mod work;
 
 pub(crate) use procs::{is_full, json_of as json_of_proc, table as table_of_procs};
 

@@ -43,7 +43,7 @@ pub(super) struct ProcFlags {
 
 /// A timeout in nanoseconds; `None` means never.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Timeout(pub(super) Option<u64>);
+pub(crate) struct Timeout(pub(crate) Option<u64>);
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Then {
@@ -84,12 +84,12 @@ impl ProcFlags {
     }
 }
 
-pub(super) fn parse_timeout(text: &str) -> Result<Timeout, String> {
+pub(crate) fn parse_timeout(text: &str) -> Result<Timeout, String> {
     Ok(Timeout(if text == "never" { None } else { Some(nanos(parse_duration(text)?)) }))
 }
 
 /// Parses `MIN..MAX`, a single duration (a constant delay), or `none`.
-fn parse_backoff(text: &str) -> Result<Backoff, String> {
+pub(crate) fn parse_backoff(text: &str) -> Result<Backoff, String> {
     if text == "none" {
         return Ok(Backoff::default());
     }

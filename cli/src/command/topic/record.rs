@@ -23,7 +23,7 @@ pub(super) fn json_of_record(log: &Log, headers: &Headers) -> Value {
 
 /// Adds headers to a JSON object. UTF-8 values go in the field `headers`. All other values go in
 /// the field `headers_hex`, in hexadecimal. A field that would be empty is omitted.
-pub(super) fn put_headers(object: &mut Map<String, Value>, headers: &Headers) {
+pub(crate) fn put_headers(object: &mut Map<String, Value>, headers: &Headers) {
     for (name, value) in headers.iter() {
         let (field, value) = match str::from_utf8(value) {
             Ok(text) => ("headers", String::from(text)),

@@ -1,4 +1,5 @@
-//! Warns about arguments of `ring topic commit` that were probably meant as part of a flag.
+//! Warns about arguments of `ring topic commit` and `ring queue add` that were probably meant as
+//! part of a flag.
 //!
 //! Every loose word is a record, so `--delay 30 m` appends the record `m`. Any text is a valid
 //! record, so these are not errors.
@@ -9,8 +10,15 @@ use clap::ArgMatches;
 
 use crate::flags::time::is_time_or_unit;
 
-/// Returns a warning about the first suspicious body in the arguments of `commit`.
-pub(crate) fn warning(commit: &ArgMatches) -> Option<String> {
+/// Returns a warning about the first suspicious body on a command line.
+pub(crate) fn warning(all: &ArgMatches) -> Option<String> {
+    let (command, verbs) = all.subcommand()?;
+    let (verb, commit) = verbs.subcommand()?;
+    let (effect, own_flag) = match (command, verb) {
+        ("topic", "commit") => ("appended as a record", None),
+        ("queue", "add") => ("added as a job", Some("key")),
+        _ => return None,
+    };
     let bodies: Vec<&OsString> = commit.get_many("body")?.collect();
     let indices: Vec<usize> = commit.indices_of("body")?.collect();
     let follows = |flag: &str, index: usize| {
@@ -18,7 +26,7 @@ pub(crate) fn warning(commit: &ArgMatches) -> Option<String> {
     };
     bodies.iter().zip(&indices).enumerate().find_map(|(position, (body, &index))| {
         let body = body.to_string_lossy();
-        let flag = VALUED.into_iter().find(|flag| follows(flag, index));
+        let flag = VALUED.into_iter().chain(own_flag).find(|flag| follows(flag, index));
         let is_time = flag.is_some_and(|flag| TIMES.contains(&flag)) && is_time_or_unit(&body);
         let remedy = match flag {
             _ if has_typographic_dash(&body) => String::from("a flag begins with two hyphens, --"),
@@ -28,7 +36,7 @@ pub(crate) fn warning(commit: &ArgMatches) -> Option<String> {
             }
             _ => return None,
         };
-        Some(format!("warning: {body:?} is appended as a record; {remedy}"))
+        Some(format!("warning: {body:?} is {effect}; {remedy}"))
     })
 }
 
@@ -53,7 +61,7 @@ mod tests {
     fn warning_of(line: &str) -> Option<String> {
         let words = format!("ring topic commit jobs {line}");
         let all = args::matches(words.split(' ').map(OsString::from).collect()).expect(line);
-        warning(all.subcommand_matches("topic")?.subcommand_matches("commit")?)
+        warning(&all)
     }
 
     #[test]

@@ -1,4 +1,5 @@
 //! `ring topic work`: runs a command for each record of a proc (durable consumer).
+//! `ring queue work` runs the same worker.
 //!
 //! The library's worker loop claims the records and keeps the claims open. A command takes time to
 //! stop, and must have exited before its record is released, so this file aborts that loop only
@@ -58,8 +59,19 @@ pub(super) struct Work {
     command: Vec<OsString>,
 }
 
+/// What a worker claims.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Kind {
+    Records,
+    /// The jobs of a queue. A command can postpone its job by this time.
+    Jobs {
+        postpone: Duration,
+    },
+}
+
 /// The state that the runs of a worker share.
 struct Worker {
+    kind: Kind,
     node: Node,
     proc: Proc,
     command: Vec<OsString>,
@@ -80,15 +92,27 @@ enum Phase {
     Aborting,
 }
 
-/// Runs the worker until a signal arrives or an error ends it.
 pub(super) async fn run(node: &Node, common: &Common, args: &Work) -> Result<(), Stop> {
-    raise_descriptor_limit();
     let prepared = prepare(node, args).await?;
+    run_prepared(node, common, prepared, Kind::Records, &args.command, args.until_done).await
+}
+
+/// Runs a worker until a signal arrives or an error ends it.
+pub(crate) async fn run_prepared(
+    node: &Node,
+    common: &Common,
+    prepared: Prepared,
+    kind: Kind,
+    command: &[OsString],
+    until_done: bool,
+) -> Result<(), Stop> {
+    raise_descriptor_limit();
     let mut signals = Signals::new()?.with_hangup()?;
     let worker = Arc::new(Worker {
+        kind,
         node: node.clone(),
         proc: prepared.procs()[0].clone(),
-        command: args.command.clone(),
+        command: command.to_vec(),
         environment: Environment::new(common),
         phase: watch::Sender::new(Phase::Working),
         running: watch::Sender::new(()),
@@ -102,7 +126,7 @@ pub(super) async fn run(node: &Node, common: &Common, args: &Work) -> Result<(),
         pending().await
     };
     let result = tokio::select! {
-        result = worker.serve(prepared, args.until_done) => result,
+        result = worker.serve(prepared.wait_for_cancelled_runs(), until_done) => result,
         never = signalled => never,
     };
     // Closing the node releases the claims that were granted to the cancelled calls.
@@ -136,7 +160,7 @@ async fn prepare(node: &Node, args: &Work) -> Result<Prepared, Stop> {
     }
     args.options.apply(&topic, &args.proc).await.map_err(failed)?;
     let prepared = node.prepare_work(&args.proc, settings).await;
-    Ok(prepared.map_err(|failure| failed(failure.error))?.wait_for_cancelled_runs())
+    prepared.map_err(|failure| failed(failure.error))
 }
 
 /// Fails if the proc belongs to another topic. Lookup errors are ignored here, because creating the
@@ -233,7 +257,7 @@ impl Worker {
         run.finish(outcome, |it| drop(report.send(it)));
         drop(running);
         if let Ok(Report::NotAcked(error)) = reported.await {
-            say(&format!("record {id} may be delivered again: {}", explain(&error)));
+            say(&format!("{} {id} may be delivered again: {}", self.noun(), explain(&error)));
         }
         result
     }
@@ -247,7 +271,7 @@ impl Worker {
         let record = &delivery.claimed.logs[0];
         let job = Job {
             command: &self.command,
-            variables: self.environment.of(delivery),
+            variables: self.environment.of(run, self.kind),
             stdin: &record.body,
             reserve: Reserve::new(period, None).expect("the default grace period fits"),
             kept_bytes: ERROR_BYTES_MAX,
@@ -265,7 +289,7 @@ impl Worker {
         let reason = match (code, reason) {
             (Some(0), _) => return Ok(Outcome::Succeeded(Vec::new())),
             (Some(_), _) if is_stdout_closed() => {
-                say(&format!("stdout is closed: record {} is released", record.id));
+                say(&format!("stdout is closed: {} {} is released", self.noun(), record.id));
                 return Err(Stop::Unread);
             }
             (Some(code), _) if self.was_stopped_too(code).await => return Ok(Outcome::Released),
@@ -273,8 +297,20 @@ impl Worker {
             (None, Some(reason)) => format!("the command was stopped: {reason}"),
             (None, None) => return Ok(Outcome::Released),
         };
-        say(&format!("record {} failed: {reason}", record.id));
-        Ok(Outcome::Failed { error: error_text(&reason, &stderr), delay: None })
+        let error = error_text(&reason, &stderr);
+        let (outcome, verb) = match (self.kind, code) {
+            (Kind::Jobs { postpone }, Some(EX_TEMPFAIL)) => {
+                return Ok(Outcome::Postponed(postpone));
+            }
+            (Kind::Jobs { .. }, Some(EX_DATAERR)) => {
+                (Outcome::FailedPermanently { error }, "failed permanently")
+            }
+            (Kind::Jobs { .. } | Kind::Records, _) => {
+                (Outcome::Failed { error, delay: None }, "failed")
+            }
+        };
+        say(&format!("{} {} {verb}: {reason}", self.noun(), record.id));
+        Ok(outcome)
     }
 
     /// Whether a command died of a stop signal that this process has received too. A supervisor may
@@ -294,7 +330,21 @@ impl Worker {
     }
 
     fn failed(&self, error: &Error) -> Stop {
-        refused("work on proc", self.proc.name().as_bytes(), error)
+        let queue = self.proc.topic().name();
+        match (self.kind, error) {
+            (Kind::Records, _) => refused("work on proc", self.proc.name().as_bytes(), error),
+            (Kind::Jobs { .. }, Error::Topic(TopicError::NoProc)) => {
+                Stop::new(Code::No, format!("the queue \"{queue}\" was destroyed"))
+            }
+            (Kind::Jobs { .. }, _) => refused("work on queue", queue.as_bytes(), error),
+        }
+    }
+
+    fn noun(&self) -> &'static str {
+        match self.kind {
+            Kind::Records => "record",
+            Kind::Jobs { .. } => "job",
+        }
     }
 }
 
@@ -327,6 +377,9 @@ fn error_text(reason: &str, stderr: &[u8]) -> String {
     }
 }
 
+/// The exit codes of sysexits.h with which a command makes its job dead, and postpones it.
+const EX_DATAERR: u8 = 65;
+const EX_TEMPFAIL: u8 = 75;
 /// The duration of one long poll.
 const LONG_WAIT: Duration = Duration::from_secs(30);
 /// The guard divides this time if claims have no timeout.

@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::queues::{self, Target};
 use super::shown::{Content, Hex};
 use super::{ACTIONS_MAX, Console, keys, locks, overview, topics};
 use crate::exit::{Code, Stop};
@@ -22,6 +23,12 @@ enum Read {
     Partitions { prefix: String, after: Option<String> },
     Keys { partition: String, prefix: Hex, from: Option<Hex> },
     Key { partition: String, key: Hex },
+    Queues { prefix: String, from: Option<usize> },
+    Queue { target: Target },
+    Jobs { target: Target, state: String, from: Option<String> },
+    Job { target: Target, id: String },
+    QueueKeys { target: Target, from: Option<Hex> },
+    Schedules { target: Target, from: Option<Hex> },
     Topics { prefix: String, after: Option<String> },
     Records { topic: String, before: Option<u64> },
     Procs { topic: Option<String>, after: Option<(String, String)> },
@@ -36,6 +43,9 @@ enum Read {
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 enum Write {
     Key { partition: String, key: Hex, revision: u64, value: Content },
+    PauseQueue { target: Target, paused: bool },
+    RetryJob { target: Target, id: String },
+    RemoveJob { target: Target, id: String },
     Resume { topic: String, proc: String },
     Replay { topic: String, proc: Option<String> },
     Member { name: String, runs: bool },
@@ -75,6 +85,15 @@ async fn read(console: &Console, call: Read) -> Result<Value, Stop> {
         Read::Partitions { prefix, after } => keys::partitions(node, &prefix, after).await,
         Read::Keys { partition, prefix, from } => keys::list(node, &partition, prefix, from).await,
         Read::Key { partition, key } => keys::get(node, &partition, key).await,
+        Read::Queues { prefix, from } => {
+            let sample = console.sampler.sample(node, console.deadline).await;
+            queues::list(&sample.report, &prefix, from.unwrap_or(0))
+        }
+        Read::Queue { target } => queues::status(node, target.into()).await,
+        Read::Jobs { target, state, from } => queues::jobs(node, target.into(), &state, from).await,
+        Read::Job { target, id } => queues::job(node, target.into(), &id).await,
+        Read::QueueKeys { target, from } => queues::keys(node, target.into(), from).await,
+        Read::Schedules { target, from } => queues::schedules(node, target.into(), from).await,
         Read::Topics { prefix, after } => topics::list(node, &prefix, after).await,
         Read::Records { topic, before } => topics::records(node, &topic, before).await,
         Read::Procs { topic, after } => topics::procs(node, topic, after).await,
@@ -109,6 +128,9 @@ async fn write(console: &Console, call: Write) -> Result<Value, Stop> {
         Write::Key { partition, key, revision, value } => {
             keys::replace(node, &partition, key, revision, value).await
         }
+        Write::PauseQueue { target, paused } => queues::pause(node, target.into(), paused).await,
+        Write::RetryJob { target, id } => queues::retry(node, target.into(), &id).await,
+        Write::RemoveJob { target, id } => queues::remove(node, target.into(), &id).await,
         Write::Resume { topic, proc } => topics::resume(node, &topic, &proc).await,
         Write::Replay { topic, proc } => topics::replay(node, &topic, proc.as_deref()).await,
         Write::Remove { name } => {

@@ -7,7 +7,7 @@
 //! | `guard` | the checks of `Host`, `Origin` and the token |
 //! | `api` | the calls of the page, and their errors |
 //! | `overview` | health, members, shards and the hash ring |
-//! | `keys`, `topics`, `locks` | the views of data, and their actions |
+//! | `keys`, `queues`, `topics`, `locks` | the views of data, and their actions |
 //! | `listing` | one sorted page from all shards |
 //! | `shown` | bytes in JSON |
 //!
@@ -19,6 +19,7 @@ mod keys;
 mod listing;
 mod locks;
 mod overview;
+mod queues;
 mod server;
 mod shown;
 mod topics;
@@ -49,7 +50,8 @@ pub(crate) struct Ui {
     /// Port of the page, on 127.0.0.1 [default: any free port]
     #[arg(long)]
     port: Option<u16>,
-    /// Let the page edit keys, resume procs and replay dead letters
+    /// Let the page edit keys, pause queues, retry and remove jobs, resume procs and replay dead
+    /// letters
     #[arg(long)]
     allow_writes: bool,
 }

@@ -148,6 +148,7 @@ pub(super) async fn json(console: &Console, node: &Node) -> Value {
         })
     });
     page["counters"] = counters.collect();
+    page["queues"] = report.queues.as_ref().map(|queues| queues.json_of_sums()).into();
     page["at_ms"] = json!(sample.at_ms);
     page["cluster"] = console.target.cluster.as_str().into();
     page["allows_writes"] = console.allows_writes.into();

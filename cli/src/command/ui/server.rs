@@ -105,7 +105,7 @@ fn respond(result: Result<(&'static str, Bytes), Problem>) -> Response<Full<Byte
 }
 
 /// The page's files, by path. They contain no data, so they need no token.
-const FILES: [(&str, &str, &str); 12] = [
+const FILES: [(&str, &str, &str); 13] = [
     ("/", "text/html; charset=utf-8", include_str!("assets/index.html")),
     ("/icon.svg", "image/svg+xml", include_str!("assets/icon.svg")),
     ("/style.css", "text/css; charset=utf-8", include_str!("assets/style.css")),
@@ -117,6 +117,7 @@ const FILES: [(&str, &str, &str); 12] = [
     ("/locks.js", SCRIPT, include_str!("assets/locks.js")),
     ("/overview.js", SCRIPT, include_str!("assets/overview.js")),
     ("/parts.js", SCRIPT, include_str!("assets/parts.js")),
+    ("/queues.js", SCRIPT, include_str!("assets/queues.js")),
     ("/topics.js", SCRIPT, include_str!("assets/topics.js")),
 ];
 const SCRIPT: &str = "text/javascript; charset=utf-8";

@@ -1,15 +1,18 @@
-//! The environment variables of the commands of `ring topic work`.
+//! The environment variables of the commands of `ring topic work` and `ring queue work`.
 
 use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
 use std::path::{self, PathBuf};
 
-use libring::Headers;
+use libring::work::Run;
+use libring::{Headers, Job};
 use ring_core::call::Delivery;
 use ring_core::shard::command::show_name;
 use serde_json::Map;
 
+use super::Kind;
 use crate::command::topic::record::put_headers;
 use crate::exit::say;
 use crate::flags::Common;
@@ -47,7 +50,8 @@ impl Environment {
     }
 
     /// The changes for the command of one claim.
-    pub(super) fn of(&self, Delivery { claimed, headers, .. }: &Delivery) -> Variables {
+    pub(super) fn of(&self, run: &Run, kind: Kind) -> Variables {
+        let Delivery { claimed, headers, .. } = run.delivery();
         let (mut all, mut exact, id) = (self.0.clone(), Map::new(), claimed.logs[0].id);
         let headers = headers.first().cloned().unwrap_or_default();
         for (variable, values) in by_variable(&headers) {
@@ -71,8 +75,28 @@ impl Environment {
             ("RING_HEADERS", text::json_text(&exact.into())),
         ];
         all.extend(own.map(|(name, value)| (name.into(), Some(value.into()))));
+        if let Kind::Jobs { .. } = kind {
+            all.extend(of_job(&claimed.token.topic, Job::of(run)));
+        }
         all
     }
+}
+
+/// The variables of a job. One without a value is removed, since this worker may have inherited it.
+fn of_job(queue: &[u8], job: Job) -> Variables {
+    let occurrence = job.scheduled_at.map(|at| humantime::format_rfc3339_millis(at).to_string());
+    let all: [(&str, Option<Vec<u8>>); 7] = [
+        ("RING_QUEUE", Some(queue.into())),
+        ("RING_JOB_ID", Some(job.id.to_string().into())),
+        ("RING_JOB_KEY", job.key.map(Vec::from)),
+        ("RING_JOB_PRIORITY", Some(job.priority.to_string().into())),
+        ("RING_JOB_ATTEMPT", Some(job.attempt.to_string().into())),
+        ("RING_JOB_SCHEDULE", job.schedule.map(Vec::from)),
+        ("RING_JOB_SCHEDULED_AT", occurrence.map(Vec::from)),
+    ];
+    // A NUL byte would keep the command from starting.
+    let valid = |value: Vec<u8>| (!value.contains(&0)).then(|| OsString::from_vec(value));
+    all.into_iter().map(|(name, value)| (name.into(), value.and_then(valid))).collect()
 }
 
 /// The values of the headers, by the name of their variable.

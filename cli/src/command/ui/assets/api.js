@@ -18,6 +18,7 @@
  *   shards: Shard[], placement: Placed[], moves: string[], directory: {moving: number} | null,
  *   ring: (number | null)[], allows_writes: boolean, zones: {summary: string} | null,
  *   probe: {median_ms: number | null, failure: string | null}, counters: Counters[],
+ *   queues: {count: number, waiting: number, dead: number, unanswered_shards: number[]} | null,
  *   dev: {states: Record<string, string>, is_durable: boolean} | null}} Overview
  * @typedef {{key: string, label: string, value: Content, revision: number}} KeyRow
  * @typedef {{label: string, value: Content | null, revision: number, expires: string}} Key
@@ -27,6 +28,18 @@
  * @typedef {{topic: string, name: string, status: string, shared: boolean, lag: number,
  *   pending: number, retries: number, reclaims: number, oldest_age_ms: number | null,
  *   dead_letter: string | null, dead_letters: number | null, has_more_letters: boolean}} Proc
+ * @typedef {'delayed' | 'waiting' | 'running' | 'retrying' | 'dead' | 'completed'} JobState
+ * @typedef {{queue: string, proc: string, paused: boolean, counts: Record<JobState, number>,
+ *   totals: {completed: number, failed: number}, wait_ms: number | null, schedules: number,
+ *   options: {attempts: number | null, keep_completed_ms: number,
+ *   per_key: {concurrency: number}}}} Queue
+ * @typedef {{id: string, ms: number, state: JobState, key: string | null, priority: number,
+ *   attempts: number, last_error: string | null, due_ms: number | null, schedule: string | null,
+ *   payload: Content, headers: [string, string][]}} Job
+ * @typedef {{key: string, paused: boolean, waiting: number, running: number, retrying: number,
+ *   limits: {concurrency: number}, rate: string, overrides: string[]}} QueueKey
+ * @typedef {{name: string, rule: string, key: string | null, payload: string, added: number,
+ *   skipped: number, next_ms: number | null, last_job: string | null}} Schedule
  * @typedef {{holder: string, value: string, token: number, left_ms: number}} Holder
  * @typedef {{name: string, kind: string, permits: number | null, held: number, waiting: number,
  *   holders: Holder[]}} Lock
@@ -44,6 +57,8 @@
  * @typedef {{overview: Overview, partitions: Page<string>, keys: Page<KeyRow>, key: Key,
  *   topics: Page<Topic>, procs: Page<Proc>, worst_procs: Page<Proc> & {total: number},
  *   records: Page<TopicRecord> & {topic: Topic | null, dead_letters?: number | null},
+ *   queues: Page<Queue>, queue: Queue | null, jobs: Page<Job>, job: Page<Job>,
+ *   queue_keys: Page<QueueKey>, schedules: Page<Schedule>,
  *   locks: Page<Lock>, lock: Lock | null,
  *   transactions: Page<LockedKey> & {in_doubt: InDoubt[], prepared: number}}} Reads
  */

@@ -7,6 +7,7 @@ import { keys } from './keys.js';
 import { locks, transactions } from './locks.js';
 import { TONES, observe, overview } from './overview.js';
 import { button, clock, empty, feedback, href, prose, route } from './parts.js';
+import { queues } from './queues.js';
 import { procs, topics } from './topics.js';
 
 /**
@@ -18,6 +19,7 @@ import { procs, topics } from './topics.js';
 const VIEWS = [
   ['overview', 'Overview', 'M8 2a6 6 0 1 0 6 6H8zM10.5 2.5a5 5 0 0 1 3 3h-3z', overview],
   ['keys', 'Keys', 'M7.5 8.5 13.5 2.5M11.5 4.5l2 2M8.5 11a3 3 0 1 1 0-.1', keys],
+  ['queues', 'Queues', 'M2.5 9.5v4h11v-4M5 10.5h6M5 7.5h6M5 4.5h6', queues],
   ['topics', 'Topics', 'M2.5 4h11M2.5 8h11M2.5 12h7', topics],
   ['procs', 'Procs', 'M3 4l4 4-4 4M9 4l4 4-4 4', procs],
   ['locks', 'Locks', 'M3.5 7.5h9v6h-9zM5.5 7.5V5a2.5 2.5 0 0 1 5 0v2.5', locks],

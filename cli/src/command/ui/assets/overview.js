@@ -5,7 +5,7 @@ import { read } from './api.js';
 import { WINDOW_MS, chart, colour, ring, share } from './charts.js';
 import { h } from './dom.js';
 import {
-  action, badge, card, clock, count, empty, number, prose, size, sliced, span, table,
+  action, badge, card, clock, count, empty, href, number, prose, size, sliced, span, table,
 } from './parts.js';
 
 /** @import {Counters, Member, Overview, Placed, Shard} from './api.js' */
@@ -107,14 +107,23 @@ export function overview() {
 }
 
 /** @param {Overview} overview */
-function health({ state, summary, problems, problems_omitted: omitted, zones }) {
+function health({ state, summary, problems, problems_omitted: omitted, zones, queues }) {
   const items = [...problems, ...(omitted ? [`and ${omitted} more: see \`ring status\``] : [])];
   return h('section.health', { class: TONES[state], 'aria-label': 'Health' },
     h('p', {}, h('strong.state', {}, state), prose(summary.slice(state.length))),
     zones && h('p', {}, prose(zones.summary)),
+    queues && queues.count > 0 && jobs(queues),
     items.length > 0 && h('details', {},
       h('summary', {}, count(problems.length + omitted, 'problem')),
       h('ul', {}, items.map((text) => h('li', {}, prose(text))))));
+}
+
+/** @param {NonNullable<Overview['queues']>} sums */
+function jobs({ count: queues, waiting, dead, unanswered_shards: silent }) {
+  return h('p.jobs', {}, h('a', { href: href('queues') }, count(queues, 'queue')),
+    `: ${count(waiting, 'waiting job')}, `,
+    h('span', { class: dead > 0 && 'alarm' }, count(dead, 'dead job')),
+    silent.length > 0 && `, without ${count(silent.length, 'shard')} that did not respond`);
 }
 
 /** @param {Overview} overview */

@@ -1,0 +1,111 @@
+//! `ring queue add`.
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use clap::Args;
+use libring::{Bytes, JobOptions, Node};
+use ring_core::shard::topic::job::command::JOBS_MAX;
+use serde_json::json;
+
+use super::{Name, bytes_of};
+use crate::command::topic::input;
+use crate::exit::{self, Code, Stop, say};
+use crate::flags::time::parse_duration;
+use crate::flags::write::RecordFlags;
+use crate::output;
+
+#[derive(Debug, Args)]
+#[command(
+    mut_arg("header", |arg| arg.help("A header of each job; may be given several times")),
+    mut_arg("delay", |arg| arg.help("Delay the jobs by this time")),
+    mut_arg("at", |arg| arg.help("Delay the jobs until a date, like 2030-01-31T08:00:00Z"))
+)]
+pub(super) struct Add {
+    #[command(flatten)]
+    name: Name,
+    /// The payloads of jobs that are added atomically; with none or `-`, each line of stdin is
+    /// added as it arrives
+    #[arg(value_name = "PAYLOAD", allow_negative_numbers = true)]
+    body: Vec<OsString>,
+    /// Add all of stdin as one job, byte for byte
+    #[arg(long)]
+    whole: bool,
+    /// The key of the jobs. By default the jobs of a key run one at a time, in order
+    #[arg(long)]
+    key: Option<OsString>,
+    /// From -5 to 5; higher runs first [default: 0]
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    priority: Option<i8>,
+    #[command(flatten)]
+    record: RecordFlags,
+    /// Add nothing if the queue has recently had an addition with this deduplication key
+    #[arg(long, value_name = "TEXT")]
+    dedupe: Option<OsString>,
+    /// How long the queue remembers --dedupe, at most 24h [default: 10m]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "dedupe")]
+    dedupe_window: Option<Duration>,
+}
+
+impl Add {
+    /// Checks the flags, and returns the options of each job.
+    pub(super) fn options(&self) -> Result<JobOptions, Stop> {
+        let usage = |text| Err(Stop::new(Code::Usage, text));
+        if self.whole && !self.is_stdin() {
+            return usage("--whole reads stdin, and cannot be used with a PAYLOAD");
+        }
+        if self.dedupe.is_some() && self.is_stdin() && !self.whole {
+            return usage(
+                "--dedupe covers one addition, and the lines of stdin take several: give the \
+                 payloads as arguments, or use --whole",
+            );
+        }
+        let options = self.record.options().map_err(|e| Stop::call("--header", &e.into()))?;
+        let options = self.key.iter().map(bytes_of).fold(options.into(), JobOptions::key);
+        let options = self.priority.into_iter().fold(options, JobOptions::priority);
+        let options = self.dedupe.iter().map(bytes_of).fold(options, JobOptions::dedupe);
+        Ok(self.dedupe_window.into_iter().fold(options, JobOptions::dedupe_window))
+    }
+
+    pub(super) async fn run(&self, node: &Node, json: bool) -> Result<(), Stop> {
+        if self.is_stdin() {
+            let mut batches = input::read_stdin(self.whole, "job");
+            while let Some(batch) = batches.recv().await {
+                for payloads in batch?.chunks(JOBS_MAX) {
+                    self.add(node, payloads, json).await?;
+                }
+            }
+            return Ok(());
+        }
+        if self.body.iter().any(|body| body == "-") {
+            say("warning: `-` among other payloads is a hyphen; alone, it reads stdin");
+        }
+        self.add(node, &self.body.iter().map(bytes_of).collect::<Vec<_>>(), json).await
+    }
+
+    fn is_stdin(&self) -> bool {
+        self.body.is_empty() || self.body == ["-"]
+    }
+
+    async fn add(&self, node: &Node, payloads: &[Bytes], json: bool) -> Result<(), Stop> {
+        let (queue, options) = (self.name.handle(node), self.options()?);
+        let jobs = payloads.iter().map(|payload| (payload.clone(), options.clone()));
+        let added = queue.add_many(jobs).await.map_err(self.name.failed("add to"))?;
+        if added.is_duplicate && !json {
+            exit::aside("(a duplicate: nothing was added, and the ids are the first addition's)");
+        }
+        let line = |id: String| match (json, &self.dedupe) {
+            (false, _) => id + "\n",
+            (true, None) => format!("{}\n", json!({ "id": id })),
+            (true, Some(_)) => {
+                format!("{}\n", json!({ "id": id, "duplicate": added.is_duplicate }))
+            }
+        };
+        let lines: String = added.ids.iter().map(ToString::to_string).map(line).collect();
+        match output::write(lines.as_bytes()) {
+            // A closed stdout must not cause the rest of the input to be lost.
+            Err(Stop::Unread) => Ok(()),
+            result => result,
+        }
+    }
+}

@@ -1,0 +1,364 @@
+//! `ring queue`: adds, inspects and runs the jobs of a queue.
+//!
+//! The library reads a missing queue as an empty one. The command reports it instead, because the
+//! name is probably mistyped.
+
+mod add;
+mod configure;
+mod schedule;
+pub(crate) mod show;
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use libring::{Bytes, Error, JobFilter, JobState, LogId, Node, QueueStatus, WorkerOptions};
+use serde_json::{Value, json};
+
+use crate::command::topic::options::{Timeout, parse_timeout};
+use crate::command::topic::work::{self, Kind};
+use crate::connect::connect;
+use crate::exit::{Code, Stop, say};
+use crate::flags::time::parse_ttl;
+use crate::flags::{Common, DEADLINE};
+use crate::{output, text};
+
+/// `ring queue`.
+#[derive(Debug, Args)]
+pub(crate) struct Queue {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// Show all queues with the number of jobs in each state
+    List,
+    /// Show the counts and the options of a queue
+    Status(Name),
+    /// Create a queue, or change the given options of a queue or of one key
+    Configure(configure::Configure),
+    /// Add jobs and print their ids
+    Add(add::Add),
+    /// Run a command for each job
+    Work(Work),
+    /// Print jobs, one on each line
+    Jobs(Jobs),
+    /// Show one job
+    Job(OneJob),
+    /// Make a delayed or retrying job due now, or restart a dead job
+    #[command(override_usage = "ring queue retry [OPTIONS] <QUEUE> <ID|--dead>")]
+    Retry {
+        #[command(flatten)]
+        name: Name,
+        /// The id that `add` printed
+        #[arg(required_unless_present = "dead", value_parser = parse_id)]
+        id: Option<LogId>,
+        /// Restart all dead jobs
+        #[arg(long, conflicts_with = "id")]
+        dead: bool,
+    },
+    /// Remove a job that is not running
+    Remove(OneJob),
+    /// Show the keys that have unfinished jobs, limits of their own, or a pause
+    Keys(Name),
+    /// Start no more jobs; running jobs finish, and jobs can still be added
+    Pause(Scope),
+    /// End a pause
+    Resume(Scope),
+    /// Remove the limits and the pause of one key
+    Reset {
+        #[command(flatten)]
+        name: Name,
+        /// The key
+        #[arg(long)]
+        key: OsString,
+    },
+    /// Remove all jobs, and cancel those that are running; options and schedules stay
+    Clear(Name),
+    /// Remove a queue with its jobs, options and schedules
+    Destroy(Name),
+    /// Create or replace a schedule, which adds a job at each occurrence
+    Schedule(schedule::Schedule),
+    /// Remove a schedule; the jobs that it has added stay
+    Unschedule {
+        #[command(flatten)]
+        name: Name,
+        /// The schedule's name
+        schedule: String,
+    },
+    /// Show the schedules of a queue
+    Schedules(Name),
+}
+
+/// Identifies a queue.
+#[derive(Debug, Args)]
+pub(crate) struct Name {
+    /// The queue
+    pub(crate) queue: String,
+    /// The queue's shared proc, to adopt an existing one or to add a second one to the topic
+    /// [default: queue:QUEUE]
+    #[arg(long)]
+    pub(crate) proc: Option<String>,
+}
+
+#[derive(Debug, Args)]
+struct Scope {
+    #[command(flatten)]
+    name: Name,
+    /// Only the jobs of this key
+    #[arg(long)]
+    key: Option<OsString>,
+}
+
+#[derive(Debug, Args)]
+struct OneJob {
+    #[command(flatten)]
+    name: Name,
+    /// The id that `add` printed
+    #[arg(value_parser = parse_id)]
+    id: LogId,
+}
+
+#[derive(Debug, Args)]
+struct Jobs {
+    #[command(flatten)]
+    scope: Scope,
+    /// Only the jobs in this state: delayed, waiting, running, retrying, dead or completed
+    #[arg(long)]
+    state: Option<JobState>,
+    /// Stop after N jobs
+    #[arg(long, value_name = "N")]
+    limit: Option<u64>,
+}
+
+#[derive(Debug, Args)]
+struct Work {
+    #[command(flatten)]
+    name: Name,
+    /// Maximum number of commands at a time [default: 16]
+    #[arg(long, value_name = "N")]
+    concurrency: Option<usize>,
+    /// Time after which a command is stopped and its attempt fails, or "never" [default: 1h]
+    #[arg(long, value_name = "TIME", value_parser = parse_timeout)]
+    max_run_time: Option<Timeout>,
+    /// Delay of a job whose command exits with code 75
+    #[arg(long, value_name = "TIME", value_parser = parse_ttl, default_value = "1m")]
+    postpone: Duration,
+    /// Exit when no job is waiting, running or retrying
+    #[arg(long)]
+    until_done: bool,
+    /// The command, with its arguments. It gets the payload on stdin, and RING_QUEUE, RING_JOB_ID,
+    /// RING_JOB_KEY, RING_JOB_ATTEMPT and RING_JOB_SCHEDULE in its environment. Exit code 0
+    /// completes the job, 65 makes it dead, 75 postpones it, and any other is a failed attempt
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+}
+
+/// Runs a subcommand of `ring queue`.
+pub(crate) async fn run(common: &Common, args: &Queue) -> Result<(), Stop> {
+    if let Verb::Add(add) = &args.verb {
+        drop(add.options()?); // Report usage errors before connecting.
+    }
+    output::report::show_topic_warnings();
+    let (node, json) = (&connect(common, common.timeout_or(DEADLINE)).await?, common.json);
+    let done = match &args.verb {
+        Verb::List => return list(node, json).await,
+        Verb::Status(name) => {
+            let status = name.status(node).await?;
+            return output::emit(json, || show::status(&status), || show::json_of_queue(&status));
+        }
+        Verb::Add(add) => return add.run(node, json).await,
+        Verb::Work(work) => return work.run(node, common).await,
+        Verb::Jobs(jobs) => return jobs.print(node, json).await,
+        Verb::Job(OneJob { name, id }) => {
+            let job = name.existing(node).await?.get(*id).await.map_err(name.failed("read of"))?;
+            let job = job.ok_or_else(|| name.no_job(*id))?;
+            return output::emit(json, || show::job(&job), || show::json_of_job(&job));
+        }
+        Verb::Keys(name) => {
+            let keys = name.existing(node).await?.keys().await.map_err(name.failed("keys of"))?;
+            let value = || json!({ "keys": keys.iter().map(show::json_of_key).collect::<Value>() });
+            return output::emit(json, || show::keys(&keys), value);
+        }
+        Verb::Schedules(name) => return schedule::list(node, name, json).await,
+        Verb::Retry { name, id, .. } => {
+            let count = match id {
+                Some(id) => name.retry(node, *id).await.map(|()| 1),
+                None => {
+                    name.existing(node).await?.retry_dead().await.map_err(name.failed("retry in"))
+                }
+            }?;
+            return output::emit(
+                json,
+                || format!("retried {count}"),
+                || json!({ "retried": count }),
+            );
+        }
+        Verb::Configure(configure) => configure.run(node).await.map(|()| "configured"),
+        Verb::Remove(OneJob { name, id }) => name.remove(node, *id).await.map(|()| "removed"),
+        Verb::Pause(scope) => scope.pause(node).await.map(|()| "paused"),
+        Verb::Resume(scope) => scope.resume(node).await.map(|()| "resumed"),
+        Verb::Reset { name, key } => {
+            let key = name.existing(node).await?.key(bytes_of(key));
+            key.reset().await.map(|()| "reset").map_err(name.failed("reset of a key of"))
+        }
+        Verb::Clear(name) => {
+            let queue = name.existing(node).await?;
+            queue.clear().await.map(|()| "cleared").map_err(name.failed("clear of"))
+        }
+        Verb::Destroy(name) => {
+            let existed = name.handle(node).destroy().await.map_err(name.failed("destroy of"))?;
+            existed.then_some("destroyed").ok_or_else(|| name.missing())
+        }
+        Verb::Schedule(schedule) => schedule.run(node).await.map(|()| "scheduled"),
+        Verb::Unschedule { name, schedule } => {
+            schedule::remove(node, name, schedule).await.map(|()| "unscheduled")
+        }
+    }?;
+    output::emit(json, || String::from(done), || json!({ done: true }))
+}
+
+async fn list(node: &Node, json: bool) -> Result<(), Stop> {
+    let all = node.queues().await.map_err(|e| Stop::call("list of queues", &e))?;
+    let value = || json!({ "queues": all.iter().map(show::json_of_queue).collect::<Value>() });
+    output::emit(json, || show::queues(&all), value)
+}
+
+impl Name {
+    pub(crate) fn handle(&self, node: &Node) -> libring::Queue {
+        self.proc.iter().fold(node.queue(&self.queue), |queue, proc| queue.with_proc(proc))
+    }
+
+    /// Fails if the queue does not exist.
+    pub(crate) async fn existing(&self, node: &Node) -> Result<libring::Queue, Stop> {
+        self.status(node).await.map(|_| self.handle(node))
+    }
+
+    pub(crate) async fn status(&self, node: &Node) -> Result<QueueStatus, Stop> {
+        let status = self.handle(node).status().await.map_err(self.failed("status of"))?;
+        status.ok_or_else(|| self.missing())
+    }
+
+    /// Fails unless the job was delayed, retrying or dead.
+    pub(crate) async fn retry(&self, node: &Node, id: LogId) -> Result<(), Stop> {
+        let queue = self.existing(node).await?;
+        if queue.retry(id).await.map_err(self.failed("retry in"))? {
+            return Ok(());
+        }
+        let job = queue.get(id).await.map_err(self.failed("read of"))?;
+        let state = job.ok_or_else(|| self.no_job(id))?.state;
+        let text = format!("job {id} is {state}: only a delayed, retrying or dead job is retried");
+        Err(Stop::new(Code::No, text))
+    }
+
+    /// Fails if the job does not exist.
+    pub(crate) async fn remove(&self, node: &Node, id: LogId) -> Result<(), Stop> {
+        let removed = self.existing(node).await?.remove(id).await;
+        let removed = removed.map_err(self.failed(&format!("removal of job {id} from")))?;
+        if removed { Ok(()) } else { Err(self.no_job(id)) }
+    }
+
+    pub(crate) fn failed(&self, call: &str) -> impl Fn(Error) -> Stop {
+        move |error| Stop::call(&format!("{call} {}", self.describe()), &error)
+    }
+
+    fn missing(&self) -> Stop {
+        Stop::new(Code::No, format!("no {}: `ring queue list` shows all queues", self.describe()))
+    }
+
+    fn no_job(&self, id: LogId) -> Stop {
+        let text = format!(
+            "no job {id} in {}: it has ended and is no longer kept, was removed, or belongs to \
+             another queue",
+            self.describe()
+        );
+        Stop::new(Code::No, text)
+    }
+
+    fn describe(&self) -> String {
+        let queue = output::show(self.queue.as_bytes());
+        match &self.proc {
+            Some(proc) => {
+                format!("queue \"{queue}\" with proc \"{}\"", output::show(proc.as_bytes()))
+            }
+            None => format!("queue \"{queue}\""),
+        }
+    }
+}
+
+impl Scope {
+    async fn pause(&self, node: &Node) -> Result<(), Stop> {
+        let (queue, failed) = (self.name.handle(node), self.name.failed("pause of"));
+        let is_new = queue.status().await.map_err(&failed)?.is_none();
+        match &self.key {
+            Some(key) => queue.key(bytes_of(key)).pause().await,
+            None => queue.pause().await,
+        }
+        .map_err(failed)?;
+        if is_new {
+            say(&format!("warning: the {} did not exist, and was created", self.name.describe()));
+        }
+        Ok(())
+    }
+
+    async fn resume(&self, node: &Node) -> Result<(), Stop> {
+        let queue = self.name.existing(node).await?;
+        match &self.key {
+            Some(key) => queue.key(bytes_of(key)).resume().await,
+            None => queue.resume().await,
+        }
+        .map_err(self.name.failed("resume of"))
+    }
+}
+
+impl Jobs {
+    /// Prints the jobs, with one write for each page.
+    async fn print(&self, node: &Node, json: bool) -> Result<(), Stop> {
+        let Scope { name, key } = &self.scope;
+        let queue = name.existing(node).await?;
+        let filter = self.state.into_iter().fold(JobFilter::new(), JobFilter::state);
+        let filter = key.iter().map(bytes_of).fold(filter, JobFilter::key);
+        let (mut next, mut left) = (Some(Default::default()), self.limit.unwrap_or(u64::MAX));
+        while let Some(from) = next.filter(|_| left > 0) {
+            let page = queue.job_page(&filter, from, left.try_into().unwrap_or(u32::MAX)).await;
+            let page = page.map_err(name.failed("jobs of"))?;
+            let lines = page.jobs.iter().map(|job| match json {
+                true => text::json_text(&show::json_of_job(job)) + "\n",
+                false => show::job_line(job) + "\n",
+            });
+            output::write(lines.collect::<String>().as_bytes())?;
+            (next, left) =
+                (page.next, left.saturating_sub(ring_core::ids::len_u64(page.jobs.len())));
+        }
+        Ok(())
+    }
+}
+
+impl Work {
+    async fn run(&self, node: &Node, common: &Common) -> Result<(), Stop> {
+        let (queue, failed) = (self.name.handle(node), self.name.failed("work on"));
+        let options =
+            self.concurrency.into_iter().fold(WorkerOptions::new(), WorkerOptions::concurrency);
+        let limit =
+            self.max_run_time.map(|limit| limit.0.map_or(Duration::MAX, Duration::from_nanos));
+        let options = limit.into_iter().fold(options, WorkerOptions::max_run_time);
+        if self.until_done && queue.status().await.map_err(&failed)?.is_none() {
+            say(&format!("the {} does not exist: check its name", self.name.describe()));
+        }
+        let prepared = queue.prepare_work(&options).await.map_err(failed)?;
+        let kind = Kind::Jobs { postpone: self.postpone };
+        work::run_prepared(node, common, prepared, kind, &self.command, self.until_done).await
+    }
+}
+
+pub(crate) fn parse_id(text: &str) -> Result<LogId, &'static str> {
+    let parts = text.trim().split_once('-');
+    let id =
+        parts.and_then(|(ms, seq)| Some(LogId { ms: ms.parse().ok()?, seq: seq.parse().ok()? }));
+    id.ok_or("not the id of a job, like 1767225600000-7")
+}
+
+fn bytes_of(word: &OsString) -> Bytes {
+    Bytes::copy_from_slice(word.as_encoded_bytes())
+}

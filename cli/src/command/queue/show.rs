@@ -1,0 +1,310 @@
+//! Formats queues, jobs, keys and schedules as text and as JSON.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use libring::{
+    JobInfo, JobState, KeyLimits, KeyStatus, QueueOptions, QueueStatus, Rate, Recurrence,
+    ScheduleStatus,
+};
+use ring_core::shard::command::show_name;
+use ring_core::shard::topic::job::command::default_proc;
+use serde_json::{Map, Value, json};
+
+use crate::command::topic::record::put_headers;
+use crate::output::{self, show};
+
+/// A table of queues. It has the column PROC only if a queue has a proc of its own choice.
+pub(crate) fn queues(all: &[QueueStatus]) -> String {
+    let has_procs = all.iter().any(|queue| own_proc(queue).is_some());
+    let row = |queue: &QueueStatus| {
+        let mut row = vec![show(&queue.name), state(queue.is_paused)];
+        row.extend(JobState::ALL.map(|state| queue.counts.of(state).to_string()));
+        row.push(or_dash(wait(queue).map(output::span)));
+        row.push(queue.schedules.to_string());
+        row.extend(has_procs.then(|| show(&queue.proc)));
+        row
+    };
+    let head = "QUEUE STATE DELAYED WAITING RUNNING RETRYING DEAD COMPLETED WAIT SCHEDULES";
+    table(&format!("{head}{}", if has_procs { " PROC" } else { "" }), all.iter().map(row))
+}
+
+pub(super) fn status(queue: &QueueStatus) -> String {
+    let QueueStatus { options, totals, .. } = queue;
+    let counts = JobState::ALL.map(|state| format!("{} {state}", queue.counts.of(state)));
+    let totals = format!(
+        "{} completed, {} failed attempts, {} dead, {} skipped occurrences",
+        totals.completed, totals.failed, totals.dead, totals.skipped
+    );
+    let backoff = match options.backoff {
+        (_, Duration::ZERO) => String::from("none"),
+        (min, max) => format!("{}..{}", exact(min), exact(max)),
+    };
+    fields([
+        ("queue", Some(show(&queue.name))),
+        ("proc", own_proc(queue)),
+        ("state", Some(state(queue.is_paused))),
+        ("jobs", Some(counts.join(", "))),
+        ("totals", Some(totals)),
+        ("longest wait", wait(queue).map(output::span)),
+        ("schedules", Some(queue.schedules.to_string())),
+        ("next occurrence", queue.next_occurrence_ms.map(output::date)),
+        ("attempts", Some(options.attempts.map_or("unlimited".into(), |it| it.to_string()))),
+        ("backoff", Some(backoff)),
+        ("jitter", Some(jitter(options).to_string())),
+        ("stall-timeout", Some(exact(options.stall_timeout))),
+        ("max-running", Some(options.max_running.to_string())),
+        ("rate", Some(rate(options.rate))),
+        ("per-key-concurrency", Some(options.per_key.concurrency.to_string())),
+        ("per-key-rate", Some(rate(options.per_key.rate))),
+        ("keep-dead", Some(exact(options.keep_dead))),
+        ("keep-completed", Some(exact(options.keep_completed))),
+        ("dead-letter topic", options.dead_letter.as_deref().map(show)),
+    ])
+}
+
+pub(crate) fn json_of_queue(queue: &QueueStatus) -> Value {
+    let QueueStatus { options, totals, .. } = queue;
+    let counts = JobState::ALL.map(|state| (state.to_string(), queue.counts.of(state).into()));
+    let (min, max) = options.backoff;
+    json!({
+        "queue": show_name(&queue.name),
+        "proc": show_name(&queue.proc),
+        "paused": queue.is_paused,
+        "counts": Map::from_iter(counts),
+        "totals": {
+            "completed": totals.completed,
+            "failed": totals.failed,
+            "dead": totals.dead,
+            "skipped": totals.skipped,
+        },
+        "wait_ms": wait(queue).map(|time| time.as_millis()),
+        "schedules": queue.schedules,
+        "next_occurrence_ms": queue.next_occurrence_ms,
+        "options": {
+            "attempts": options.attempts,
+            "backoff": { "min_ms": min.as_millis(), "max_ms": max.as_millis() },
+            "jitter": jitter(options),
+            "stall_timeout_ms": options.stall_timeout.as_millis(),
+            "max_running": options.max_running,
+            "rate": json_of_rate(options.rate),
+            "per_key": json_of_limits(options.per_key),
+            "keep_dead_ms": options.keep_dead.as_millis(),
+            "keep_completed_ms": options.keep_completed.as_millis(),
+            "dead_letter": options.dead_letter.as_deref().map(show_name),
+        },
+    })
+}
+
+/// A job on one line: its id, state and payload, and `NAME=VALUE` for each of its details, all
+/// separated by tabs.
+pub(super) fn job_line(job: &JobInfo) -> String {
+    let details = details(job).filter_map(|(name, value)| Some(format!("\t{name}={}", value?)));
+    format!("{}\t{}\t{}{}", job.id, job.state, show(&job.payload), details.collect::<String>())
+}
+
+pub(super) fn job(job: &JobInfo) -> String {
+    let first = [("id", Some(job.id.to_string())), ("state", Some(job.state.to_string()))];
+    let headers = job.headers.iter().map(|(name, value)| {
+        ("header", Some(format!("{}={}", show(name.as_bytes()), show(value))))
+    });
+    let payload = ("payload", Some(show(&job.payload)));
+    fields(first.into_iter().chain(details(job)).chain(headers).chain([payload]))
+}
+
+fn details(job: &JobInfo) -> impl Iterator<Item = (&'static str, Option<String>)> {
+    let date = |time: Option<SystemTime>| time.map(millis).map(output::date);
+    let text = |text: &Option<String>| text.as_ref().map(|text| show(text.as_bytes()));
+    [
+        ("key", job.key.as_deref().map(show)),
+        ("priority", (job.priority != 0).then(|| job.priority.to_string())),
+        ("attempts", (job.attempts > 0).then(|| job.attempts.to_string())),
+        ("due", date(job.due_at)),
+        ("schedule", text(&job.schedule)),
+        ("occurrence", date(job.scheduled_at)),
+        ("error", text(&job.last_error)),
+    ]
+    .into_iter()
+}
+
+pub(super) fn json_of_job(job: &JobInfo) -> Value {
+    let mut object = Map::new();
+    output::put_bytes(&mut object, "payload", &job.payload);
+    put_headers(&mut object, &job.headers);
+    with_key(object, job.key.as_deref(), json_of_job_state(job))
+}
+
+/// The fields of a job other than its key, payload and headers.
+pub(crate) fn json_of_job_state(job: &JobInfo) -> Value {
+    json!({
+        "id": job.id.to_string(),
+        "state": job.state.name(),
+        "priority": job.priority,
+        "attempts": job.attempts,
+        "last_error": job.last_error,
+        "due_ms": job.due_at.map(millis),
+        "schedule": job.schedule,
+        "scheduled_ms": job.scheduled_at.map(millis),
+    })
+}
+
+pub(super) fn keys(all: &[KeyStatus]) -> String {
+    let row = |key: &KeyStatus| {
+        let mut row = vec![show(&key.key), state(key.is_paused)];
+        row.extend([key.waiting, key.running, key.retrying].map(|count| count.to_string()));
+        row.extend([key.limits.concurrency.to_string(), rate(key.limits.rate)]);
+        let overrides = overrides(key);
+        row.push(or_dash((!overrides.is_empty()).then(|| overrides.join(","))));
+        row
+    };
+    table("KEY STATE WAITING RUNNING RETRYING CONCURRENCY RATE OVERRIDES", all.iter().map(row))
+}
+
+pub(crate) fn json_of_key(key: &KeyStatus) -> Value {
+    let rest = json!({
+        "paused": key.is_paused,
+        "waiting": key.waiting,
+        "running": key.running,
+        "retrying": key.retrying,
+        "limits": json_of_limits(key.limits),
+        "overrides": overrides(key),
+    });
+    with_key(Map::new(), Some(&key.key), rest)
+}
+
+/// The names of the limits that a key overrides.
+fn overrides(KeyStatus { overrides, .. }: &KeyStatus) -> Vec<&'static str> {
+    let all = [overrides.concurrency.and(Some("concurrency")), overrides.rate.and(Some("rate"))];
+    all.into_iter().flatten().collect()
+}
+
+pub(super) fn schedules(all: &[ScheduleStatus]) -> String {
+    let row = |schedule: &ScheduleStatus| {
+        vec![
+            show(&schedule.name),
+            or_dash(schedule.next_ms.map(output::date)),
+            schedule.added.to_string(),
+            schedule.skipped.to_string(),
+            or_dash(schedule.last_job.map(|id| id.to_string())),
+            or_dash(schedule.spec.key.as_deref().map(show)),
+            rule(&schedule.spec.rule),
+        ]
+    };
+    table("SCHEDULE NEXT ADDED SKIPPED LAST-JOB KEY RULE", all.iter().map(row))
+}
+
+pub(super) fn json_of_schedule(schedule: &ScheduleStatus) -> Value {
+    let spec = &schedule.spec;
+    let mut rest = json!({
+        "name": show_name(&schedule.name),
+        "cron": null,
+        "time_zone": null,
+        "every_ms": null,
+        "priority": spec.priority,
+        "overlap": spec.overlap,
+        "next_ms": schedule.next_ms,
+        "last_job": schedule.last_job.map(|id| id.to_string()),
+        "added": schedule.added,
+        "skipped": schedule.skipped,
+    });
+    if let Recurrence::Cron { expression, time_zone } = &spec.rule {
+        (rest["cron"], rest["time_zone"]) = (json!(expression), json!(time_zone));
+    } else if let Recurrence::Every(ms) = spec.rule {
+        rest["every_ms"] = ms.into();
+    }
+    let mut object = Map::new();
+    output::put_bytes(&mut object, "payload", &schedule.payload);
+    with_key(object, spec.key.as_deref(), rest)
+}
+
+pub(crate) fn rule(rule: &Recurrence) -> String {
+    match rule {
+        Recurrence::Cron { expression, time_zone } => format!("{expression} ({time_zone})"),
+        Recurrence::Every(ms) => format!("every {}", exact(Duration::from_millis(*ms))),
+        other => format!("{other:?}"),
+    }
+}
+
+/// A rate in the syntax of `--rate`.
+pub(crate) fn rate(rate: Option<Rate>) -> String {
+    let Some(rate @ Rate { limit, per, burst, .. }) = rate else { return String::from("none") };
+    let period = exact(per);
+    let unit = period.strip_prefix('1').filter(|rest| rest.starts_with(char::is_alphabetic));
+    let text = format!("{limit}/{}", unit.unwrap_or(&period));
+    if rate == Rate::new(limit, per) { text } else { format!("{text},burst={burst}") }
+}
+
+fn json_of_limits(limits: KeyLimits) -> Value {
+    json!({ "concurrency": limits.concurrency, "rate": json_of_rate(limits.rate) })
+}
+
+fn json_of_rate(rate: Option<Rate>) -> Value {
+    let of =
+        |it: Rate| json!({ "limit": it.limit, "per_ms": it.per.as_millis(), "burst": it.burst });
+    rate.map(of).into()
+}
+
+/// Joins two objects, and adds `key` or `key_hex`.
+fn with_key(mut object: Map<String, Value>, key: Option<&[u8]>, rest: Value) -> Value {
+    match key {
+        Some(key) => output::put_bytes(&mut object, "key", key),
+        None => drop(object.insert("key".into(), Value::Null)),
+    }
+    if let Value::Object(rest) = rest {
+        object.extend(rest);
+    }
+    object.into()
+}
+
+/// The queue's proc, unless it has the default name.
+pub(crate) fn own_proc(queue: &QueueStatus) -> Option<String> {
+    (queue.proc != default_proc(&queue.name)).then(|| show(&queue.proc))
+}
+
+/// The time since a moment in milliseconds since 1970, by this machine's clock.
+pub(crate) fn since(ms: u64) -> Duration {
+    UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(Duration::from_millis(ms))
+}
+
+fn wait(queue: &QueueStatus) -> Option<Duration> {
+    queue.waiting_since_ms.map(since)
+}
+
+fn jitter(options: &QueueOptions) -> f64 {
+    f64::from(options.jitter) / 1000.0
+}
+
+fn millis(time: SystemTime) -> u64 {
+    let time = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    time.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+/// Formats a duration in the largest unit that divides it.
+fn exact(time: Duration) -> String {
+    let ms = time.as_millis();
+    let units = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000)];
+    match units.into_iter().find(|(_, length)| ms.is_multiple_of(*length)) {
+        _ if ms == 0 => String::from("0s"),
+        Some((unit, length)) => format!("{}{unit}", ms / length),
+        None => format!("{ms}ms"),
+    }
+}
+
+fn state(is_paused: bool) -> String {
+    String::from(if is_paused { "paused" } else { "active" })
+}
+
+fn or_dash(text: Option<String>) -> String {
+    text.unwrap_or_else(|| String::from("-"))
+}
+
+fn table(head: &str, rows: impl Iterator<Item = Vec<String>>) -> String {
+    output::table(&head.split(' ').collect::<Vec<_>>(), rows.collect()).trim_end().to_owned()
+}
+
+/// One line for each field that has a value.
+fn fields(all: impl IntoIterator<Item = (&'static str, Option<String>)>) -> String {
+    let all: Vec<_> = all.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
+    let width = all.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
+    let lines = all.iter().map(|(name, value)| format!("{name:width$}  {value}"));
+    lines.collect::<Vec<_>>().join("\n")
+}

@@ -1,0 +1,176 @@
+//! Job queues with their jobs, keys and schedules.
+
+use libring::{
+    Action, Bytes, Error, Failure, JobCursor, JobFilter, JobInfo, LogId, Node, Refused, Reply,
+    ScheduleStatus, TopicAction, TopicAnswer, TopicQuery,
+};
+use ring_core::shard::topic::job::query::{JobAnswer, JobQuery};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::oneshot;
+
+use super::PAGE_ROWS;
+use super::listing::Listing;
+use super::shown::{self, Hex};
+use crate::command::queue::{Name, parse_id, show};
+use crate::command::status::health::Report;
+use crate::exit::{Code, Stop};
+use crate::output;
+
+/// A queue's name, and its proc unless that is the default one.
+#[derive(Debug, Deserialize)]
+pub(super) struct Target(String, Option<String>);
+
+/// One page of the queues with a prefix, sorted by name. `from` is the number of queues before it.
+pub(super) fn list(report: &Report, prefix: &str, from: usize) -> Result<Value, Stop> {
+    let text = "the cluster does not list its queues: all members must run release 0.4.0 or later";
+    let queues = report.queues.as_ref().ok_or_else(|| Stop::new(Code::Refused, text))?;
+    let rows = queues.all.iter().filter(|queue| queue.name.starts_with(prefix.as_bytes()));
+    let rows = rows.skip(from).take(PAGE_ROWS + 1).collect();
+    let mut page = Listing { rows, unanswered: queues.unanswered.clone() };
+    let next = page.cut().map(|_| json!(from.saturating_add(PAGE_ROWS)));
+    Ok(page.json(page.rows.iter().copied().map(show::json_of_queue).collect(), next))
+}
+
+/// The status of a queue, or null if it does not exist.
+pub(super) async fn status(node: &Node, name: Name) -> Result<Value, Stop> {
+    let status = name.handle(node).status().await.map_err(name.failed("status of"))?;
+    Ok(status.as_ref().map(show::json_of_queue).into())
+}
+
+/// One page of the jobs in a state.
+pub(super) async fn jobs(
+    node: &Node,
+    name: Name,
+    state: &str,
+    from: Option<String>,
+) -> Result<Value, Stop> {
+    let invalid = |refused: Refused| name.failed("jobs of")(refused.into());
+    let (queue, filter) =
+        (name.handle(node), JobFilter::new().state(state.parse().map_err(invalid)?));
+    let from = from.map(|from| from.parse::<JobCursor>()).transpose().map_err(invalid)?;
+    let (mut rows, mut next) = (Vec::new(), Some(from.unwrap_or_default()));
+    for _ in 0..READS_MAX {
+        let Some(from) = next.filter(|_| rows.is_empty()) else { break };
+        let page = queue.job_page(&filter, from, JOBS_MAX).await.map_err(name.failed("jobs of"))?;
+        (rows, next) = (page.jobs.iter().map(json_of_job).collect(), page.next);
+    }
+    Ok(json!({ "rows": rows, "next": next.map(|next| next.to_string()) }))
+}
+
+/// A page with the job of this id. Text that is not an id matches no job.
+pub(super) async fn job(node: &Node, name: Name, id: &str) -> Result<Value, Stop> {
+    let job = match parse_id(id) {
+        Ok(id) => name.handle(node).get(id).await.map_err(name.failed("read of"))?,
+        Err(_) => None,
+    };
+    Ok(json!({ "rows": job.iter().map(json_of_job).collect::<Value>(), "next": null }))
+}
+
+/// One page of keys.
+pub(super) async fn keys(node: &Node, name: Name, from: Option<Hex>) -> Result<Value, Stop> {
+    let (queue, limit) = (name.handle(node), u32::try_from(PAGE_ROWS).unwrap_or(u32::MAX));
+    let (mut keys, mut next) = (Vec::new(), Some(from.map(|from| from.0).unwrap_or_default()));
+    for _ in 0..READS_MAX {
+        let Some(from) = next.clone().filter(|_| keys.is_empty()) else { break };
+        let page = queue.key_page(from, limit).await.map_err(name.failed("keys of"))?;
+        (keys, next) = (page.keys, page.next);
+    }
+    let rows = keys.iter().map(|key| {
+        let mut row = show::json_of_key(key);
+        (row["key"], row["rate"]) =
+            (shown::label(&key.key).into(), show::rate(key.limits.rate).into());
+        row
+    });
+    Ok(json!({ "rows": rows.collect::<Value>(), "next": next.as_deref().map(output::hex) }))
+}
+
+/// One page of schedules.
+pub(super) async fn schedules(node: &Node, name: Name, from: Option<Hex>) -> Result<Value, Stop> {
+    let from = from.map(|from| from.0).unwrap_or_default();
+    let page = schedule_page(node, &name, from).await;
+    let (all, next) = page.map_err(name.failed("schedules of"))?;
+    let next = all.get(PAGE_ROWS).map(|first| first.name.clone()).or(next);
+    let rows = all.iter().take(PAGE_ROWS).map(|schedule| {
+        json!({
+            "name": shown::label(&schedule.name),
+            "rule": show::rule(&schedule.spec.rule),
+            "key": schedule.spec.key.as_deref().map(shown::label),
+            "payload": shown::label(&schedule.payload),
+            "next_ms": schedule.next_ms,
+            "last_job": schedule.last_job.map(|id| id.to_string()),
+            "added": schedule.added,
+            "skipped": schedule.skipped,
+        })
+    });
+    Ok(json!({ "rows": rows.collect::<Value>(), "next": next.as_deref().map(output::hex) }))
+}
+
+/// `Queue::schedules` would read all schedules with their payloads at each refresh.
+async fn schedule_page(
+    node: &Node,
+    name: &Name,
+    from: Bytes,
+) -> Result<(Vec<ScheduleStatus>, Option<Bytes>), Error> {
+    let proc = Bytes::from(name.handle(node).proc().name().to_owned());
+    let query = TopicQuery::Job { name: proc, query: JobQuery::Schedules { from } };
+    let action = Action::Topic(TopicAction::Ask { query, shard: None });
+    let (done, reply) = oneshot::channel();
+    node.submit(&name.queue, action, None, move |_, result| drop(done.send(result)))?;
+    let reply = reply.await.unwrap_or(Err(Refused::Halted.into()))?;
+    if let Reply::TopicAnswer(answer) = reply {
+        if let TopicAnswer::Refused(error) = *answer {
+            return Err(error.into());
+        }
+        if let TopicAnswer::Job(answer) = *answer
+            && let JobAnswer::Schedules { schedules, next } = *answer
+        {
+            return Ok((schedules, next));
+        }
+    }
+    Err(Failure::Malformed.into())
+}
+
+pub(super) async fn pause(node: &Node, name: Name, is_paused: bool) -> Result<Value, Stop> {
+    // A pause would create a queue that has been destroyed since the page was drawn.
+    let queue = name.existing(node).await?;
+    match is_paused {
+        true => queue.pause().await.map_err(name.failed("pause of"))?,
+        false => queue.resume().await.map_err(name.failed("resume of"))?,
+    }
+    Ok(json!({}))
+}
+
+pub(super) async fn retry(node: &Node, name: Name, id: &str) -> Result<Value, Stop> {
+    name.retry(node, valid_id(id)?).await.map(|()| json!({}))
+}
+
+pub(super) async fn remove(node: &Node, name: Name, id: &str) -> Result<Value, Stop> {
+    name.remove(node, valid_id(id)?).await.map(|()| json!({}))
+}
+
+fn valid_id(id: &str) -> Result<LogId, Stop> {
+    parse_id(id).map_err(|problem| Stop::new(Code::Usage, problem))
+}
+
+fn json_of_job(job: &JobInfo) -> Value {
+    let mut row = show::json_of_job_state(job);
+    row["ms"] = job.id.ms.into();
+    row["key"] = job.key.as_deref().map(shown::label).into();
+    row["payload"] = shown::content(&job.payload, PAYLOAD_BYTES_MAX);
+    row["headers"] = job.headers.iter().map(|(name, it)| json!([name, shown::label(it)])).collect();
+    row
+}
+
+impl From<Target> for Name {
+    fn from(Target(queue, proc): Target) -> Self {
+        Self { queue, proc }
+    }
+}
+
+/// The maximum number of jobs on a page.
+const JOBS_MAX: u32 = 20;
+/// A shard's page can be empty and still have a successor. This many are read to find a row.
+const READS_MAX: usize = 16;
+/// The length up to which a payload is shown.
+const PAYLOAD_BYTES_MAX: usize = 2 << 10;

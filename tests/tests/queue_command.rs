@@ -1,0 +1,221 @@
+//! `ring queue`, the queues in `ring status`, and the metrics of queues.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+
+use libring::{Bytes, Data, Job, JobError, JobOptions, Node, Options, WorkerOptions};
+use serde_json::{Value, json};
+use tests::PATIENCE;
+use tests::members::Members;
+use tests::program::{Exit, Program};
+
+struct Cluster(Members);
+
+impl Cluster {
+    fn start() -> Self {
+        let mut members = Members::new(1, 2).with_metrics();
+        members.start_all();
+        Self(members)
+    }
+
+    /// Runs a subcommand of `ring queue`.
+    fn run(&self, words: &str) -> Exit {
+        self.0.run(&["queue"].into_iter().chain(words.split(' ')).collect::<Vec<_>>())
+    }
+
+    fn text(&self, words: &str) -> String {
+        self.run(words).ok().trim_end().into()
+    }
+
+    fn json(&self, words: &str) -> Value {
+        serde_json::from_str(&self.text(&format!("{words} --json"))).expect("one line of JSON")
+    }
+
+    /// Starts a worker of the queue `q` that runs `script`.
+    fn work(&self, flags: &str, script: &str) -> Program {
+        let mut command = self.0.calling(&[0], &["queue", "work", "q"]);
+        command.args(flags.split_whitespace()).args(["--", "sh", "-c", script]);
+        command.env("RING_JOB_KEY", "inherited");
+        Program::spawn(command)
+    }
+}
+
+#[test]
+fn exit_codes_complete_fail_and_postpone_jobs() {
+    let cluster = Cluster::start();
+    cluster.run("configure q --attempts 2 --backoff none").ok();
+    let (done, flaky) = (cluster.text("add q 0 --priority 1"), cluster.text("add q 1 --key k"));
+    let dead = cluster.text("add q 65 --key \x1b[2J --priority -1");
+    let script = r#"read code; printf 'bad\033[2J' >&2
+        echo "$RING_QUEUE $RING_JOB_ID ${RING_JOB_KEY-none} $RING_JOB_ATTEMPT $RING_JOB_PRIORITY"
+        exit $code"#;
+    let exit = cluster.work("--concurrency 1 --until-done", script).wait_exit();
+    let expected = [
+        format!("q {done} none 1 1"),
+        format!("q {flaky} k 1 0"),
+        format!("q {flaky} k 2 0"),
+        format!("q {dead} \x1b[2J 1 -1"),
+    ];
+    let lines: BTreeSet<&str> = exit.ok().lines().collect();
+    assert_eq!(lines, expected.iter().map(String::as_str).collect());
+    assert!(exit.stderr.contains(&format!("job {dead} failed permanently")), "{exit:?}");
+
+    let job = cluster.json(&format!("job q {dead}"));
+    let fields = ["state", "key", "payload", "last_error"].map(|name| job[name].clone());
+    assert_eq!(fields, ["dead", "\x1b[2J", "65", "exit code 65: bad\x1b[2J"]);
+    for words in [&format!("job q {dead}"), "jobs q --state dead", "jobs q --json"] {
+        let text = cluster.text(words);
+        assert!(!text.contains('\x1b') && text.contains("[2J"), "{text:?}");
+    }
+    let line = format!("{flaky}\tdead\t1\tkey=k\tattempts=2\terror=exit code 1: bad\\u{{1b}}[2J");
+    assert_eq!(cluster.text("jobs q --key k"), line);
+
+    let status = cluster.0.run(&["status", "--timeout", "60s"]);
+    let row = status.ok().lines().skip_while(|line| !line.starts_with("QUEUE")).nth(1);
+    let row: Vec<&str> = row.expect("a table of queues").split_whitespace().collect();
+    assert_eq!(row, ["q", "active", "0", "0", "0", "0", "2", "0", "-", "0"]);
+    let metrics = cluster.0.metrics(0);
+    assert_eq!(metrics[r#"ring_queue_jobs{queue="q",state="dead"}"#], 2);
+    let totals = ["completed_jobs", "failed_attempts", "dead_jobs"];
+    let totals = totals.map(|name| metrics[&format!("ring_queue_{name}_total{{queue=\"q\"}}")]);
+    assert_eq!(totals, [1, 3, 2]);
+
+    cluster.run(&format!("job q {done}")).refused(1, &["no job", "no longer kept"]);
+    assert_eq!(cluster.text("retry q --dead"), "retried 2");
+    cluster.run(&format!("retry q {dead}")).refused(1, &["is waiting"]);
+    assert_eq!(cluster.text(&format!("remove q {dead}")), "removed");
+    cluster.run(&format!("remove q {dead}")).refused(1, &["no job"]);
+
+    // With one command at a time, the second job starts after the first has been postponed.
+    let last = cluster.text("add q 0 --priority -5");
+    let script = r#"read code; [ $code = 1 ] && exit 75; echo started; sleep 600 & wait"#;
+    let worker = cluster.work("--concurrency 1 --postpone 1h", script);
+    drop(worker.wait_line("started"));
+    cluster.run(&format!("remove q {last}")).refused(5, &["running"]);
+    let job = cluster.json(&format!("job q {flaky}"));
+    assert_eq!((&job["state"], &job["attempts"]), (&json!("retrying"), &json!(0)));
+    let added_ms: u64 = flaky.split('-').next().and_then(|ms| ms.parse().ok()).expect("an id");
+    assert!(job["due_ms"].as_u64() > Some(added_ms + 3_600_000), "{job}");
+    assert_eq!(cluster.text("destroy q"), "destroyed");
+    let exit = worker.wait_exit();
+    assert!(exit.code == Some(1) && exit.stderr.contains("\"q\" was destroyed"), "{exit:?}");
+}
+
+#[test]
+fn options_keys_and_pauses_are_set_and_shown() {
+    let cluster = Cluster::start();
+    for words in ["status q", "jobs q", "resume q", "clear q", "destroy q", "retry q --dead"] {
+        cluster.run(words).refused(1, &["no queue \"q\""]);
+    }
+    let flags = "--attempts unlimited --backoff 2s..1m --jitter 0.5 --stall-timeout 1m \
+                 --max-running 7 --per-key-concurrency 2 --per-key-rate 3/m,burst=2 --keep-dead 1d";
+    cluster.run(&format!("configure q {flags}")).ok();
+    cluster.run("configure q --rate 5/s --keep-completed 1h").ok();
+    let options = json!({
+        "attempts": null,
+        "backoff": { "min_ms": 2000, "max_ms": 60_000 },
+        "jitter": 0.5,
+        "stall_timeout_ms": 60_000,
+        "max_running": 7,
+        "rate": { "limit": 5, "per_ms": 1000, "burst": 1 },
+        "per_key": { "concurrency": 2, "rate": { "limit": 3, "per_ms": 60_000, "burst": 2 } },
+        "keep_dead_ms": 86_400_000,
+        "keep_completed_ms": 3_600_000,
+        "dead_letter": null,
+    });
+    assert_eq!(cluster.json("status q")["options"], options);
+    cluster.run("configure q --jitter 2").refused(5, &["jitter"]);
+    cluster.run("configure q --key a --attempts 1").refused(2, &["--attempts"]);
+    cluster.run("configure q --concurrency 1").refused(2, &["--key"]);
+    cluster.run("add q x --priority 6").refused(5, &["priority"]);
+    cluster.run("job q 17").refused(2, &["id of a job"]);
+
+    cluster.run("configure q --key a\x1b --concurrency 4 --rate none").ok();
+    cluster.run("pause q --key a\x1b").ok();
+    let keys = cluster.text("keys q");
+    let row: Vec<&str> = keys.lines().skip(1).flat_map(str::split_whitespace).collect();
+    assert_eq!(row, [r"a\u{1b}", "paused", "0", "0", "0", "4", "none", "concurrency,rate"]);
+    cluster.run("reset q --key a\x1b").ok();
+    assert_eq!(cluster.json("keys q"), json!({ "keys": [] }));
+
+    // More lines arrive at once than one call may add.
+    let file = cluster.0.dir().join("lines");
+    fs::write(&file, "x\n".repeat(1001)).expect("the temporary directory can be written");
+    let input = File::open(&file).expect("just written").into();
+    let add = Program::spawn_with_input(cluster.0.calling(&[0], &["queue", "add", "q"]), input);
+    assert_eq!(cluster.text("pause q"), "paused");
+    assert_eq!(add.wait_exit().ok().lines().count(), 1001);
+    assert_eq!(cluster.text("jobs q --limit 300").lines().count(), 300);
+    let status = cluster.0.run(&["status", "--timeout", "60s", "--json"]);
+    let status: Value = serde_json::from_str(status.ok()).expect("JSON");
+    let queues = &status["queues"];
+    assert_eq!((&queues["waiting"], &queues["busy"][0]["paused"]), (&json!(1001), &json!(true)));
+    assert!(!status["problems"].to_string().contains("queue"), "{status}");
+    cluster.run("clear q").ok();
+    cluster.run("resume q").ok();
+    let queue = &cluster.json("list")["queues"][0];
+    assert_eq!((&queue["counts"]["waiting"], &queue["paused"]), (&json!(0), &json!(false)));
+}
+
+#[test]
+fn a_schedule_adds_jobs_for_a_worker() {
+    let cluster = Cluster::start();
+    let cron = |expression: &str, zone: &str| {
+        let words = ["queue", "schedule", "q", "daily", "x", "--time-zone", zone, "--cron"];
+        cluster.0.run(&[&words[..], &[expression]].concat())
+    };
+    cron("0 9 * *", "UTC").refused(5, &["0 9 * *"]);
+    cron("0 9 * * *", "Europe/Parts").refused(5, &["Europe/Parts"]);
+    cron("0 9 1 1 *", "Europe/Paris").ok();
+    cluster.run("schedule q tick x").refused(2, &["--cron"]);
+    cluster.run("schedule q tick hello --every 1s --key k").ok();
+    let script = "echo job $(cat) $RING_JOB_KEY $RING_JOB_SCHEDULE $RING_JOB_SCHEDULED_AT";
+    let line = cluster.work("", script).wait_line("job hello k tick 2");
+    assert!(line.ends_with(".000Z"), "{line}");
+
+    assert_eq!(cluster.text("unschedule q tick"), "unscheduled");
+    cluster.run("unschedule q tick").refused(1, &["no schedule \"tick\""]);
+    let all = cluster.json("schedules q")["schedules"].clone();
+    assert_eq!((&all[0]["cron"], &all[1]), (&json!("0 9 1 1 *"), &Value::Null));
+    assert!(cluster.text("schedules q").ends_with("0 9 1 1 * (Europe/Paris)"));
+}
+
+#[tokio::test]
+async fn each_queue_has_its_own_series_up_to_a_limit() {
+    let listen = Some(String::from("127.0.0.1:0"));
+    let options = Options { data: Data::Memory, listen, shards: 2, ..Options::default() };
+    let node = Node::open(options).await.expect("a cluster of one");
+    let queue = node.queue::<Bytes>("{a\"\\}q");
+    let second = queue.clone().with_proc("audit");
+    queue.add(Bytes::new()).await.expect("the queue is created");
+    second.pause().await.expect("the second queue is created");
+    queue.add_with(Bytes::new(), JobOptions::new().key("secret")).await.expect("it is added");
+    let handler = |_: Job| async { Ok::<_, JobError>(()) };
+    let worker = queue.work(WorkerOptions::new(), handler).await.expect("the worker starts");
+    node.wait_for_procs(&[queue.proc().name()], PATIENCE).await.expect("the jobs complete");
+    worker.stop().await;
+
+    let text = node.metrics_text().await.expect("the node is open");
+    for line in [
+        r#"ring_queue_paused{queue="{a\"\\}q"} 0"#,
+        r#"ring_queue_paused{queue="{a\"\\}q",proc="audit"} 1"#,
+        r#"ring_queue_wait_seconds{queue="{a\"\\}q",proc="audit"} 0"#,
+        r#"ring_queue_jobs{queue="{a\"\\}q",proc="audit",state="waiting"} 2"#,
+        r#"ring_queue_completed_jobs_total{queue="{a\"\\}q"} 2"#,
+        r#"ring_job_run_seconds_count{queue="{a\"\\}q"} 2"#,
+    ] {
+        assert!(text.lines().any(|it| it == line), "no {line} in:\n{text}");
+    }
+    assert!(!text.contains("secret"), "{text}");
+
+    let mut created = tokio::task::JoinSet::new();
+    for number in 0..1010 {
+        let queue = node.queue::<Bytes>(&format!("q{number}"));
+        created.spawn(async move { queue.add(Bytes::new()).await.expect("the queue is created") });
+    }
+    created.join_all().await;
+    let text = node.metrics_text().await.expect("the node is open");
+    let paused = text.lines().filter(|line| line.starts_with("ring_queue_paused{"));
+    assert_eq!((paused.clone().count(), paused.collect::<BTreeSet<_>>().len()), (1000, 1000));
+    node.close().await.expect("the node closes");
+}
