@@ -88,10 +88,10 @@ pub struct Transactions;
 #[doc = include_str!("../../docs/guide/topics.md")]
 pub struct Topics;
 
-/// The worker pool of the page about job queues.
+/// The worker pool of the page about shared procs.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/guide/queues.md")]
-pub struct Queues;
+#[doc = include_str!("../../docs/guide/procs.md")]
+pub struct SharedProcs;
 
 /// The example of the key-value guide.
 #[cfg(doctest)]

@@ -37,6 +37,11 @@ fn the_commands_of_the_queue_guide_work() {
 }
 
 #[test]
+fn the_commands_of_the_guide_to_shared_procs_work() {
+    type_page("docs/guide/procs.md");
+}
+
+#[test]
 fn every_command_of_the_command_line_page_works() {
     type_page("docs/reference/cli.md");
 }

@@ -92,8 +92,22 @@ test('the rate limiter of the key-value guide counts a call', async (t) => {
   assert.equal(await run(t, programsOf('docs/guide/kv.md')[1]), 'call 1 of 100\n');
 });
 
-test('the workers of the queue guide finish both jobs', async (t) => {
-  const [program, ...others] = programsOf('docs/guide/queues.md');
+test('the programs of the queue guide print the documented output', async (t) => {
+  const [first, hooks, payments, simulation, ...others] = programsOf('docs/guide/queues.md');
+  assert.equal(others.length, 0);
+  assert.equal(await run(t, first), 'mail to ada, attempt 1\n');
+  const lines = (await run(t, hooks)).split('\n');
+  /** @param {string} word */
+  const having = (word) => lines.filter((line) => line.includes(word));
+  assert.deepEqual(having('delivered'), ['delivered fraud', 'delivered created', 'delivered paid']);
+  assert.deepEqual(having('globex'), ['failed for globex: gone', 'globex created is dead']);
+  assert.equal(having('is completed').length, 3);
+  assert.equal(await run(t, payments), 'revenue: 250\n');
+  assert.equal(await run(t, `${simulation}console.log('passed');`), 'passed\n');
+});
+
+test('the workers of the guide to shared procs finish both jobs', async (t) => {
+  const [program, ...others] = programsOf('docs/guide/procs.md');
   assert.equal(others.length, 0);
   assert.deepEqual((await run(t, program)).split('\n').sort(), ['', 'remind ada', 'welcome ada']);
 });

@@ -91,12 +91,22 @@ def test_the_simulations_of_the_readme_and_the_testing_guide() -> None:
     assert "AssertionError: a card was charged twice\nreplay: RING_SEED=" in failing.stdout
 
 
-def test_the_workers_of_the_guide_to_job_queues() -> None:
+def test_the_programs_of_the_guide_to_job_queues() -> None:
     page = (CHECKOUT / "docs/guide/queues.md").read_text()
-    queue, shutdown = map(run_python, programs_of(page))
+    ends = [run_python(program) for program in programs_of(page)]
+    assert [(ended.returncode, ended.stderr) for ended in ends] == [(0, "")] * 4
+    first, hooks, payments, _ = (ended.stdout for ended in ends)
+    assert (first, payments) == ("mail to ada, attempt 1\n", "revenue: 250\n")
+    assert re.findall("delivered (.*)", hooks) == ["fraud", "created", "paid"]
+    assert re.findall(".*globex.*", hooks) == ["failed for globex: gone", "globex created is dead"]
+    assert hooks.count("is completed") == 3
+
+
+def test_the_workers_of_the_guide_to_shared_procs() -> None:
+    page = (CHECKOUT / "docs/guide/procs.md").read_text()
+    [queue] = map(run_python, programs_of(page))
     assert sorted(queue.stdout.splitlines()) == ["remind ada", "welcome ada"]
     assert (queue.returncode, queue.stderr.count("ConnectionError: the mail server")) == (0, 2)
-    assert (shutdown.stdout, shutdown.stderr) == ("finished report\n", "")
 
 
 @pytest.mark.parametrize(
