@@ -59,6 +59,51 @@ fn the_judge_rejects_each_kind_of_violation() {
         ("has 0 outputs", vec![commit(), ok(1, json!([]))]),
         ("no put has succeeded", vec![]),
     ];
+    assert_complaints(cases);
+}
+
+#[test]
+fn the_judge_rejects_each_kind_of_violation_of_a_queue() {
+    // The call `n` adds the job whose `seq` is `n`.
+    let call = |n: u64| json!({"event": "call", "id": n, "call": {"add": {"key": 0, "is_delayed": false}}});
+    let ok = |n: u64| json!({"event": "ok", "id": n, "result": [[n]]});
+    let failed = json!({"event": "failed", "id": 1, "is_unknown": false, "error": ""});
+    let attempt = |n: u64, claim: u64, charged: u64| json!({"event": "attempt", "call": n, "seq": n, "claim": claim, "charged": charged});
+    let run = |n: u64, claim: u64| attempt(n, claim, 0);
+    let tick =
+        |n: u64| json!({"event": "attempt", "occurrence": 9, "seq": n, "claim": n, "charged": 0});
+    let event = |name: &str, claim: u64| json!({"event": name, "claim": claim});
+    let end = |claim: u64| event("finishing", claim);
+    let outcomes = |effects: Value, dead: Value| json!({"event": "outcomes", "effects": effects, "dead": dead});
+    let effects = |effects: Value| outcomes(effects, json!([]));
+    let both = |runs: &[Value], claims: [u64; 2]| {
+        let effects = effects(json!([[1, claims[0]], [2, claims[1]]]));
+        [&[call(1), ok(1), call(2), ok(2)], runs, &[effects]].concat()
+    };
+    let calm = |runs: &[Value]| [vec![json!({"event": "calm"})], both(runs, [2, 3])].concat();
+    let retried = [attempt(1, 2, 1), end(2), run(2, 3), end(3)];
+    let cases = [
+        ("no outcomes", vec![call(1)]),
+        ("has run as 0 jobs", vec![call(1), ok(1), effects(json!([]))]),
+        ("has run as 1 jobs", vec![call(1), failed, run(1, 1), end(1), effects(json!([[1, 1]]))]),
+        ("has 0 outcomes", vec![call(1), run(1, 1), effects(json!([]))]),
+        ("has 2 outcomes", vec![call(1), run(1, 1), end(1), effects(json!([[1, 1], [1, 1]]))]),
+        ("has 2 outcomes", vec![call(1), run(1, 1), end(1), outcomes(json!([[1, 1]]), json!([1]))]),
+        ("its last attempt", vec![call(1), run(1, 1), outcomes(json!([]), json!([1]))]),
+        ("its last attempt", both(&[run(1, 1), end(1), run(1, 2), end(2), run(2, 3)], [1, 3])),
+        ("two jobs at once", both(&[run(1, 1), run(2, 2), end(1), end(2)], [1, 2])),
+        ("two jobs at once", both(&[run(1, 1), run(1, 3), end(3), run(2, 2), end(2)], [3, 2])),
+        ("out of order", both(&[run(2, 1), end(1), run(1, 2), end(2)], [2, 1])),
+        ("an occurrence", vec![tick(1), end(1), tick(2), end(2), effects(json!([[1, 1], [2, 2]]))]),
+        ("is charged", calm(&retried)),
+        ("is charged", calm(&[&[run(1, 1), event("postponed", 1)], &retried[..]].concat())),
+        // This journal passes the checks of a queue.
+        ("no put has succeeded", calm(&[&[run(1, 1)], &retried[..]].concat())),
+    ];
+    assert_complaints(cases);
+}
+
+fn assert_complaints(cases: impl IntoIterator<Item = (&'static str, Vec<Value>)>) {
     for (expected, events) in cases {
         let found = complaint(&events);
         assert!(found.contains(expected), "{expected:?} is not in {found:?}");

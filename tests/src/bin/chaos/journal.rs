@@ -48,10 +48,33 @@ pub(crate) enum Event {
     Run { id: u64, life: u64, job: u64, charged: u64 },
     /// The handler has ended.
     Ran { id: u64 },
+    /// A queue's handler begins.
+    Attempt(Attempt),
+    /// The handler is about to complete its job, or to make it dead.
+    Finishing { claim: u64 },
+    /// The handler postpones its job.
+    Postponed { claim: u64 },
+    /// The results of a queue at the end: the `seq` and the claim of each effect, and the `seq` of
+    /// each dead job.
+    Outcomes { effects: Vec<(u64, u64)>, dead: Vec<u64> },
     /// From here on the only faults are clean closes and stalled applications.
     Calm,
     /// The bodies in the output topic at the end.
     Output { jobs: Vec<u64> },
+}
+
+#[derive(Clone, Copy, Debug, Deserialize)]
+pub(crate) struct Attempt {
+    /// The number of the claim. The shard grants claims in the order of their numbers.
+    pub(crate) claim: u64,
+    /// The second part of the job's id.
+    pub(crate) seq: u64,
+    /// The call that has added the job, unless a schedule has.
+    pub(crate) call: Option<u64>,
+    /// The time for which a schedule has added the job.
+    pub(crate) occurrence: Option<u64>,
+    /// The job's number of failed attempts.
+    pub(crate) charged: u64,
 }
 
 /// The comments give each call's result.
@@ -68,6 +91,8 @@ pub(crate) enum Call {
     Request(bool),
     /// `[]`
     Commit,
+    /// Adds a job to a queue. Each key is ordered. `[[seq]]`
+    Add { key: Option<u64>, is_delayed: bool },
 }
 
 /// The number of handlers that a processor may run at once.

@@ -3,6 +3,8 @@
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "each check reads its own events")]
 
+mod queue;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use sim::check::history::{Done, Key, Op, Recorder};
@@ -22,6 +24,7 @@ pub(crate) fn check(entries: &[Entry]) -> Found {
     check_requests(entries, &calls)?;
     check_runs(entries, &calls)?;
     check_output(entries, &calls)?;
+    queue::check(entries, &calls)?;
     check_progress(entries, &calls)
 }
 
@@ -109,7 +112,7 @@ fn check_histories(entries: &[Entry], Calls(calls): &Calls<'_>) -> Found {
                     );
                 }
             }
-            (_, Call::Request(_) | Call::Commit) => {}
+            (_, Call::Request(_) | Call::Commit | Call::Add { .. }) => {}
         }
     }
     let history = keys.history();
@@ -281,13 +284,17 @@ fn check_progress(entries: &[Entry], Calls(calls): &Calls<'_>) -> Found {
                 Call::Append(..) => "append",
                 Call::Request(_) => "request",
                 Call::Commit => "commit",
+                Call::Add { .. } => "add",
             },
             Event::Change { .. } => "change",
+            Event::Attempt(attempt) if attempt.occurrence.is_some() => "occurrence",
             Event::Held { name, left: 1.., .. } => name,
             _ => continue,
         });
     }
     let all = ["put", "get", "append", "request", "commit", "change", "lock", "permit", "election"];
-    let missing = all.into_iter().find(|kind| !seen.contains(kind));
+    let has_queue = entries.iter().any(|entry| matches!(entry.event, Event::Outcomes { .. }));
+    let of_queue = ["add", "occurrence"].into_iter().filter(|_| has_queue);
+    let missing = all.into_iter().chain(of_queue).find(|kind| !seen.contains(kind));
     missing.map_or(Ok(()), |kind| Err(format!("no {kind} has succeeded after the chaos")))
 }

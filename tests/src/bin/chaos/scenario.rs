@@ -142,6 +142,7 @@ async fn check_remains(nodes: &[Node], journal: &Journal) {
     let worker = life.start_worker().await.unwrap();
     node.wait_for_procs(&["work"], seconds(300)).await.unwrap();
     worker.stop().await;
+    life.finish_queue().await.unwrap();
     for key in 0..KEYS {
         assert!(life.get(key).await, "a key cannot be read");
         assert!(life.append(key, (key + 1) % KEYS).await, "a list is still locked");
@@ -157,7 +158,7 @@ async fn check_remains(nodes: &[Node], journal: &Journal) {
     journal.record(Event::Output { jobs: output.iter().map(|job| number(&job.body)).collect() });
 }
 
-async fn until(problem: &str, is_done: impl AsyncFn() -> bool) {
+pub(crate) async fn until(problem: &str, is_done: impl AsyncFn() -> bool) {
     for _ in 0..600 {
         if is_done().await {
             return;

@@ -1,5 +1,7 @@
 //! What a Rust program does during one life.
 
+mod queue;
+
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -49,6 +51,8 @@ impl Life {
             self.repeat(300, async || self.request().await),
             self.repeat(4000, async || self.commit().await),
             self.process(),
+            self.repeat(8000, async || self.add_job().await),
+            self.work_on_queue(),
         );
     }
 
