@@ -179,6 +179,21 @@ static void a_member_without_io_runs_a_work_queue(ring_core_t *core) {
   CHECK_STATUS(ring_core_submit(core, now, &op, NULL), RING_UNSUPPORTED);
 }
 
+static void a_member_without_io_adds_jobs(ring_core_t *core) {
+  ring_op_t op = new_op(RING_OP_JOB_ADD, 0, "", "mail");
+  op.partition = ring_text("jobs");
+  ring_event_t ev = drive(core, op);
+  CHECK(ring_event_log_count(&ev) == 1);
+  ring_proc_t own = ring_proc(op.partition, ring_text("queue:jobs"));
+  own.flags = RING_PROC_EXISTING;
+  ev = drive(core, with_proc(RING_OP_CLAIM, &own));
+  ring_bytes_t rest = ring_logs(&ev);
+  ring_log_t one;
+  CHECK(ring_log_next(&rest, &one) && one.body.len == 4 && memcmp(one.body.ptr, "mail", 4) == 0);
+  op.op = RING_OP_QUEUE_STATUS;
+  CHECK_STATUS(ring_core_submit(core, now, &op, NULL), RING_UNSUPPORTED);
+}
+
 static void a_member_without_io_takes_the_wall_clock(void) {
   const uint64_t wall = 1800000000000;
   ring_core_options_t options = {.size = sizeof options, .shards = 2, .seed = 1, .now_ns = now};
@@ -195,6 +210,7 @@ static void a_member_without_io_takes_the_wall_clock(void) {
   ring_op_t range = new_op(RING_OP_RANGE, 0, "", "");
   CHECK_STATUS(ring_core_submit(core, now, &range, NULL), RING_UNSUPPORTED);
   a_member_without_io_runs_a_work_queue(core);
+  a_member_without_io_adds_jobs(core);
   ring_core_free(core);
 }
 

@@ -49,6 +49,7 @@ programs! {
     errors: ["DIR", "ADDRESS"], valgrind: false;
     fork: [], valgrind: false;
     forked: ["DIR", "ADDRESS"], valgrind: false;
+    jobs: [], valgrind: false;
     kv: ["DIR"], valgrind: false;
     limits: [], valgrind: false;
     log: ["DIR", "ADDRESS"], valgrind: true;
@@ -190,6 +191,7 @@ fn what_the_documents_show_works() {
     assert_eq!(exit.ok(), "apple is red\npear is green\nplum is blue\n");
 
     place.type_program(include_str!("../../docs/reference/c.md"), "## Quick start");
+    place.type_program(include_str!("../../docs/reference/c.md"), "## Job queues");
     place.type_program(include_str!("../../docs/reference/c.md"), "## Backups");
     place.type_program(include_str!("../../docs/guide/requests.md"), "## In C");
     let (lock, _) = block(include_str!("../../docs/guide/semaphores.md"), "c");
@@ -208,7 +210,7 @@ fn what_the_documents_show_works() {
     let simulation = place.compile(&place.write("simulation.c", simulation), "c99", "simulation");
     let exit = Program::spawn(place.command(&[&*simulation.to_string_lossy()])).wait_exit();
     assert_eq!(exit.ok(), "written without m2\n");
-    let (queue, _) = block(include_str!("../../docs/guide/queues.md"), "c");
+    let (queue, _) = block(include_str!("../../docs/guide/procs.md"), "c");
     let queue = place.compile(&place.write("queue.c", queue), "c99", "queue");
     let exit = Program::spawn(place.command(&[&*queue.to_string_lossy()])).wait_exit();
     let mut sent: Vec<&str> = exit.ok().lines().collect();

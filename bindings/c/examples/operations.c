@@ -449,8 +449,7 @@ static void work_queue(void) {
   succeed(op);
 }
 
-/* A counter that expires an hour after its first increment. */
-/* A worker loop that runs one job and stops. */
+/* A worker loop that processes one record and stops. */
 static void worker(void) {
   ring_proc_t proc = ring_proc(ring_text("fruit"), ring_text("press"));
   proc.flags = RING_PROC_SHARED;
@@ -476,6 +475,114 @@ static void worker(void) {
   }
 }
 
+/* An operation on the job queue "orders". */
+static ring_op_t on_orders(uint16_t code, const char *key, const ring_arg_t *args, size_t n_args) {
+  ring_op_t op = ring_op(code);
+  op.partition = ring_text("orders");
+  op.key = ring_text(key);
+  op.args = args;
+  op.n_args = n_args;
+  return op;
+}
+
+/* Counts the records of a list, page by page. */
+static size_t count_listed(ring_op_t op) {
+  size_t count = 0;
+  ring_record_t record;
+  for (ring_event_t page = call(op);;) {
+    for (ring_bytes_t rest = ring_records(&page); ring_record_next(&rest, &record);) count++;
+    op.key = ring_event_cursor(&page);
+    if (op.key.len == 0) {
+      release(page);
+      return count;
+    }
+    ring_event_t next = call(op);
+    release(page);
+    page = next;
+  }
+}
+
+static void queue_options(void) {
+  ring_arg_t options[] = {ring_arg(RING_ARG_ATTEMPTS, 3), ring_arg(RING_ARG_KEY_RATE_LIMIT, 5),
+                          ring_arg(RING_ARG_KEY_RATE_PER, 1000000000)};
+  succeed(on_orders(RING_OP_QUEUE_CONFIGURE, "", options, 3));
+  succeed(on_orders(RING_OP_QUEUE_PAUSE, "", NULL, 0));
+  succeed(on_orders(RING_OP_QUEUE_RESUME, "", NULL, 0));
+  succeed(on_orders(RING_OP_QUEUE_STATUS, "", NULL, 0)); /* `data` is JSON */
+  must(succeed(ring_op(RING_OP_QUEUE_LIST)) == 1, "there is one queue");
+
+  ring_arg_t four = ring_arg(RING_ARG_KEY_CONCURRENCY, 4);
+  succeed(on_orders(RING_OP_QUEUE_KEY_CONFIGURE, "ada", &four, 1));
+  succeed(on_orders(RING_OP_QUEUE_KEY_PAUSE, "ada", NULL, 0));
+  succeed(on_orders(RING_OP_QUEUE_KEY_RESUME, "ada", NULL, 0));
+  must(count_listed(on_orders(RING_OP_QUEUE_KEYS, "", NULL, 0)) == 1, "one key has overrides");
+  succeed(on_orders(RING_OP_QUEUE_KEY_RESET, "ada", NULL, 0));
+}
+
+/* Runs one job, and reports a failure that no retry can repair. */
+static void fail_one_job(void) {
+  ring_op_t stop = ring_op(RING_OP_WORK_STOP);
+  stop.target = begin(on_orders(RING_OP_QUEUE_WORK, "", NULL, 0), 71);
+  for (int ended = 0; !ended;) {
+    ring_event_t event = next_event();
+    ended = event.kind == RING_EV_DONE && event.tag == 71;
+    if (event.kind == RING_EV_RUN) {
+      ring_arg_t failure[] = {ring_arg_bytes(RING_ARG_ERROR, ring_text("sold out")), ring_arg(RING_ARG_PERMANENT, 1)};
+      ring_op_t op = ring_op(RING_OP_RUN_BEGIN);
+      op.target = event.id;
+      ring_event_t begun = call(op);
+      if (begun.status == RING_OK) {
+        succeed(stop);
+        op.op = RING_OP_RUN_FINISH;
+        op.args = failure;
+        op.n_args = 2;
+        succeed(op);
+      }
+      release(begun);
+    }
+    release(event);
+  }
+}
+
+static void jobs(void) {
+  ring_arg_t options[] = {ring_arg_bytes(RING_ARG_KEY, ring_text("ada")), ring_arg(RING_ARG_PRIORITY, 1)};
+  ring_op_t op = on_orders(RING_OP_JOB_ADD, "", options, 2);
+  op.value = ring_text("cherries");
+  ring_event_t done = call(op);
+  ring_log_id_t added = ring_event_log_id(&done, 0);
+  release(done);
+  char id[48];
+  snprintf(id, sizeof id, "%llu-%llu", (unsigned long long)added.ms, (unsigned long long)added.seq);
+  fail_one_job();
+
+  done = call(on_orders(RING_OP_JOB_GET, id, NULL, 0));
+  ring_bytes_t rest = ring_records(&done);
+  ring_record_t record;
+  must(ring_record_next(&rest, &record) && is(ring_job(&record).last_error, "sold out"), "the job's error");
+  release(done);
+  ring_arg_t dead = ring_arg_bytes(RING_ARG_STATE, ring_text("dead"));
+  must(count_listed(on_orders(RING_OP_JOB_LIST, "", &dead, 1)) == 1, "one job is dead");
+
+  succeed(on_orders(RING_OP_QUEUE_PAUSE, "", NULL, 0));
+  must(succeed(on_orders(RING_OP_JOB_RETRY, id, NULL, 0)) == 1, "the job waits again");
+  must(succeed(on_orders(RING_OP_JOB_RETRY_DEAD, "", NULL, 0)) == 0, "no other job is dead");
+  must(succeed(on_orders(RING_OP_JOB_REMOVE, id, NULL, 0)) == 1, "the job is removed");
+  succeed(on_orders(RING_OP_QUEUE_CLEAR, "", NULL, 0));
+}
+
+/* Adds a job on each working day at 09:00 in Paris. */
+static void recurring_job(void) {
+  ring_arg_t rule[] = {ring_arg_bytes(RING_ARG_CRON, ring_text("0 9 * * 1-5")),
+                       ring_arg_bytes(RING_ARG_TIME_ZONE, ring_text("Europe/Paris"))};
+  ring_op_t op = on_orders(RING_OP_SCHEDULE_SET, "breakfast", rule, 2);
+  op.value = ring_text("oranges");
+  succeed(op);
+  must(count_listed(on_orders(RING_OP_SCHEDULE_LIST, "", NULL, 0)) == 1, "there is one schedule");
+  must(succeed(on_orders(RING_OP_SCHEDULE_REMOVE, "breakfast", NULL, 0)) == 1, "the schedule is removed");
+  must(succeed(on_orders(RING_OP_QUEUE_DESTROY, "", NULL, 0)) == 1, "the queue is removed");
+}
+
+/* A counter that expires an hour after its first increment. */
 static void counter(void) {
   ring_op_t op = on_key(RING_OP_INCREMENT, "sold", "");
   op.amount = 3;
@@ -541,6 +648,9 @@ int main(void) {
   schedule();
   work_queue();
   worker();
+  queue_options();
+  jobs();
+  recurring_job();
   counter();
   many_keys();
   replication();
