@@ -7,6 +7,7 @@ const { once } = require('node:events');
 const readline = require('node:readline');
 const { HandlerError, open } = require('../index.js');
 const { BACKUP_CALLS } = require('./conform-backups.js');
+const { JOB_CALLS } = require('./conform-jobs.js');
 const { KEY_CALLS, expiryOf, rangeOf } = require('./conform-keys.js');
 const { TOPIC_CALLS, recordOf } = require('./conform-topics.js');
 
@@ -591,6 +592,7 @@ const CALLS = {
   txn_commit: ['transaction.commit', async ({ t }) => void (await t.commit())],
   ...KEY_CALLS,
   ...TOPIC_CALLS,
+  ...JOB_CALLS,
   ...BACKUP_CALLS,
   leave: ['node.leave', ({ node }) => node.leave()],
   tell_to_leave: [
