@@ -136,9 +136,8 @@ test('dead jobs are listed in pages, retried and removed', async (t) => {
   assert.deepEqual([await queue.remove(ids[1]), await queue.remove(ids[1])], [true, false]);
   assert.equal(await queue.get(ids[1]), undefined);
   assert.equal(await queue.retryDead(), 298);
-  // A claim that the node has read ahead counts as running.
   const { counts, totals } = (await queue.status()) ?? assert.fail();
-  assert.deepEqual([counts.waiting + counts.running, counts.dead, totals.dead], [299, 0, 300]);
+  assert.deepEqual([counts.waiting, counts.dead, totals.dead], [299, 0, 300]);
 });
 
 test('`configure` changes only the given options', async (t) => {

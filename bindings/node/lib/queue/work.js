@@ -96,7 +96,7 @@ async function work(target, handler, options) {
     console.error('libring: queue %s:', job ? `${name}, job ${job.id}` : name, error);
   const { concurrency, maxRunTime, restartAfter, onError } = check.options(options, OPTIONS);
   const runners = runnersOf(handler, false, restartAfter);
-  if (concurrency !== undefined) check.integer('concurrency', concurrency);
+  if (concurrency !== undefined) check.positive('concurrency', concurrency);
   const args = [...target.args, ...loopArgs(handler, concurrency, maxRunTime)];
   /** @type {import('../loop.js').Role} */
   const role = {
