@@ -128,6 +128,10 @@ impl Demand {
 
     pub(super) fn leave(&mut self, place: Place) {
         self.waiting.remove(&place);
+        // The waiting query may outlast its worker, and must then claim nothing.
+        if self.waiting.is_empty() && self.idle.is_some() {
+            self.ahead = 0;
+        }
     }
 
     fn is_unused(&self) -> bool {
