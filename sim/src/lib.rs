@@ -6,6 +6,7 @@
 //! | 0 | [`check`] | histories of client operations, and their checkers |
 //! | 0 | [`explore`] | exhaustive search of the states of a few Raft replicas, within bounds |
 //! | 0 | [`gossip`] | many SWIM failure detectors on a simulated network of their own |
+//! | 1 | [`jobs`] | random trials of the queues of one shard, against a model |
 //! | 1 | [`world`] | simulated machines, disks, clocks and network, and the processes on them |
 //! | 1 | [`oracle`] | invariants over the live state of all members, and the reference model |
 //! | 1 | [`coverage`] | coverage points: rare states that runs should reach |
@@ -27,6 +28,7 @@ pub mod cluster;
 pub mod coverage;
 pub mod explore;
 pub mod gossip;
+pub mod jobs;
 pub mod oracle;
 mod panics;
 pub mod plan;

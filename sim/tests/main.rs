@@ -10,6 +10,7 @@ mod cluster;
 mod explore;
 mod failovers;
 mod gossip;
+mod jobs;
 mod planted;
 mod replay;
 mod sharing;

@@ -9,6 +9,7 @@ mod common {
 
 mod chaos;
 mod churn;
+mod jobs;
 mod leases;
 mod limits;
 mod mixed;

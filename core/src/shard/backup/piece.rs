@@ -155,6 +155,16 @@ impl Intake {
 }
 
 impl Piece {
+    /// Reads and validates a whole shard as one piece. Only for the simulator.
+    ///
+    /// # Errors
+    /// The store is damaged.
+    #[doc(hidden)]
+    pub fn of_shard(view: &impl View, state: &StoreState) -> Result<Self, StoreError> {
+        let (pairs, _) = read_pairs(view, (state.group, state.epoch), &[], usize::MAX)?;
+        Intake::default().accept(state.group, pairs, &mut Contents::default()).map_err(StoreError)
+    }
+
     /// Returns the shard.
     #[must_use]
     pub fn shard(&self) -> GroupId {

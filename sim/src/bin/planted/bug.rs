@@ -23,6 +23,8 @@ pub(crate) enum Suite {
     Swarm(&'static str),
     /// Random trials of small clusters of failure detectors.
     Gossip,
+    /// Random trials of the job queues of one shard.
+    Jobs,
     /// The simulator's scripted failovers, each of which runs 20 seeds.
     Failovers,
     /// Core's unit tests, for behaviour that the simulator does not reach.
@@ -210,7 +212,7 @@ fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-const SUITES: [(&str, Suite); 14] = [
+const SUITES: [(&str, Suite); 15] = [
     ("steady", Suite::Swarm("--steady")),
     ("churn", Suite::Swarm("--churn")),
     ("replicas", Suite::Swarm("--replicas")),
@@ -223,6 +225,7 @@ const SUITES: [(&str, Suite); 14] = [
     ("production", Suite::Swarm("--production")),
     ("limits", Suite::Swarm("--mixed --small-limits")),
     ("gossip", Suite::Gossip),
+    ("jobs", Suite::Jobs),
     ("failovers", Suite::Failovers),
     ("core", Suite::Core),
 ];

@@ -100,6 +100,7 @@ fn cargo_args(suite: Suite) -> &'static [&'static str] {
     match suite {
         Suite::Swarm(_) => &["build", "-p", "sim", "--bin", "swarm"],
         Suite::Gossip => &["build", "-p", "sim", "--bin", "gossip"],
+        Suite::Jobs => &["build", "-p", "sim", "--bin", "jobs"],
         Suite::Failovers => &["test", "-p", "sim", "--test", "simulation", "--no-run"],
         Suite::Core => &["test", "-p", "ring-core", "--lib", "--no-run"],
     }

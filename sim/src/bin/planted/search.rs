@@ -49,7 +49,7 @@ impl<'a> Search<'a> {
                 tests.sort_by_cached_key(|test| !bug.has_recorded(test));
                 search(&bug.id, tests.into_iter(), run)
             }
-            Suite::Swarm(_) | Suite::Gossip => {
+            Suite::Swarm(_) | Suite::Gossip | Suite::Jobs => {
                 search(&bug.id, seeds(bug, self.first, self.seeds), run)
             }
         }

@@ -1,0 +1,198 @@
+//! Checks each start of a job against the guarantees. Priority and fairness are checked only while
+//! the shard has no overdue work.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use ring_core::ids::{len_u64, len_usize};
+use ring_core::shard::topic::job::options::Rate;
+use ring_core::shard::topic::job::query::JobState;
+use ring_core::time::nanos;
+
+use super::Checked;
+use super::queue::{Clock, Job, Queue};
+
+/// A key, or `None` for the jobs without one.
+type Source = Option<Bytes>;
+
+/// The starts under one rate.
+#[derive(Debug, Default)]
+pub(super) struct Meter {
+    rate: Option<Rate>,
+    /// The starts since the rate was last changed.
+    starts: Vec<u64>,
+    /// The latest time at which the starts so far would have ended if they were evenly spaced.
+    busy_until: u64,
+}
+
+/// For each source that can start a job: its priority, and the starts at that priority since then.
+#[derive(Debug, Default)]
+pub(super) struct Turns(BTreeMap<Source, (i8, Vec<Source>)>);
+
+impl Queue {
+    /// Checks the first job of a claim, and marks all its jobs as running.
+    pub(super) fn start(&mut self, seqs: &[u64], clock: Clock, is_busy: bool) -> Checked {
+        for seq in seqs {
+            let job = self.jobs.get(seq);
+            let waits = job.is_some_and(|job| job.state == JobState::Waiting);
+            ensure!(waits, "OUTCOME: job {seq} was granted, but is {job:?}");
+            let is_plain = job.is_some_and(|job| job.key().is_none() && job.priority() == 0);
+            ensure!(is_plain || seqs.len() == 1, "LIMIT: job {seq} was granted in a batch");
+            ensure!(job.is_some_and(|it| *it.due.start() <= clock.now), "TIMER: {job:?} is early");
+        }
+        let job = &self.jobs[&seqs[0]];
+        let source = job.key().cloned();
+        ensure!(!self.is_paused, "PAUSE: the paused queue started {job:?}");
+        let running = self.running() + seqs.len();
+        ensure!(running <= len_usize(self.options.max_running.into()), "LIMIT: {running} jobs run");
+        if let Some(key) = &source {
+            self.check_key(key, job, is_busy)?;
+        }
+        if !is_busy {
+            let waiting = self.of_key(source.as_ref()).filter(|job| job.state == JobState::Waiting);
+            let highest = waiting.map(Job::priority).max().filter(|_| source.is_some());
+            self.check_turn(&source, highest.unwrap_or(job.priority()))?;
+        }
+        for meter in BTreeSet::from([None, source.clone()]) {
+            let rate = self.rate_of(&meter);
+            let meter = self.meters.entry(meter).or_default();
+            seqs.iter().try_for_each(|_| meter.start(rate, clock.now))?;
+        }
+        seqs.iter().for_each(|seq| self.job(*seq).enter(JobState::Running, clock));
+        self.turns.0.remove(&source);
+        self.note_readiness(clock, is_busy);
+        Ok(())
+    }
+
+    /// Whether a `Take` must grant a claim.
+    pub(super) fn can_start(&self, clock: Clock) -> bool {
+        !self.is_paused
+            && self.running() < len_usize(self.options.max_running.into())
+            && self.is_allowed(&None, clock)
+            && !self.turns.0.is_empty()
+    }
+
+    /// Finds the sources that can start a job. Call it after every change.
+    pub(super) fn note_readiness(&mut self, clock: Clock, is_busy: bool) {
+        for source in self.meters.keys().cloned().collect::<Vec<Source>>() {
+            let rate = self.rate_of(&source);
+            self.meters.entry(source).or_default().follow(rate, (!is_busy).then_some(clock.now));
+        }
+        let sources: BTreeSet<Source> = self.jobs.values().map(|job| job.key().cloned()).collect();
+        let mut before = std::mem::take(&mut self.turns.0);
+        for source in sources.into_iter().filter(|_| !is_busy) {
+            let Some(priority) = self.ready_priority(&source, clock) else { continue };
+            let kept = before.remove(&source).filter(|(its, _)| *its == priority);
+            self.turns.0.insert(source, kept.unwrap_or((priority, Vec::new())));
+        }
+    }
+
+    fn check_key(&self, key: &Bytes, job: &Job, is_busy: bool) -> Checked {
+        let ((limits, is_paused), all) = (self.limits(key), self.of_key(Some(key)));
+        ensure!(!is_paused, "PAUSE: a paused key started {job:?}");
+        let running = all.clone().filter(|job| job.state == JobState::Running).count();
+        ensure!(
+            len_u64(running) < limits.concurrency.into(),
+            "LIMIT: {running} ran beside {job:?}"
+        );
+        if limits.concurrency == 1 && all.clone().any(holds_key) {
+            ensure!(job.has_started, "ORDER: {job:?} overtook a job that has started");
+            return Ok(());
+        }
+        for other in all.filter(|other| other.state == JobState::Waiting) {
+            let is_indexed = !is_busy || *other.waits_from.end() < u64::MAX;
+            let is_earlier = other.waits_from.end() < job.waits_from.start()
+                || (other.is_fresh && job.is_fresh && other.record.id < job.record.id);
+            let rank = |job: &Job| (job.priority(), job.has_started);
+            let is_first = (is_indexed && rank(other) > rank(job))
+                || (rank(other) == rank(job) && !job.has_started && is_earlier);
+            ensure!(!is_first, "ORDER: {job:?} overtook {other:?}");
+        }
+        Ok(())
+    }
+
+    fn check_turn(&mut self, source: &Source, priority: i8) -> Checked {
+        for (other, (its, starts)) in &mut self.turns.0 {
+            ensure!(
+                *its <= priority,
+                "PRIORITY: {source:?} started at {priority}, before {other:?}"
+            );
+            if other == source || *its < priority {
+                continue;
+            }
+            let is_unfair = match (source, other) {
+                (Some(_), Some(_)) => starts.contains(source),
+                (Some(_), None) => !starts.is_empty(),
+                (None, _) => starts.last() == Some(source),
+            };
+            ensure!(!is_unfair, "FAIR: {other:?} has waited for {starts:?} and {source:?}");
+            starts.push(source.clone());
+        }
+        Ok(())
+    }
+
+    fn ready_priority(&self, source: &Source, clock: Clock) -> Option<i8> {
+        let all = self.of_key(source.as_ref());
+        let waiting = all.clone().filter(|job| job.state == JobState::Waiting);
+        let mut waiting = waiting.filter(|job| *job.due.end() <= clock.now);
+        let highest = waiting.clone().map(Job::priority).max();
+        let Some(key) = source else { return highest };
+        let (limits, is_paused) = self.limits(key);
+        let running = all.clone().filter(|job| job.state == JobState::Running).count();
+        let is_bound = limits.concurrency == 1 && all.clone().any(holds_key);
+        let can_start = !is_paused
+            && len_u64(running) < limits.concurrency.into()
+            && waiting.any(|job| job.has_started || !is_bound)
+            && self.is_allowed(source, clock);
+        highest.filter(|_| can_start)
+    }
+
+    fn is_allowed(&self, meter: &Source, clock: Clock) -> bool {
+        let limit = self.rate_of(meter).zip(self.meters.get(meter));
+        limit.is_none_or(|(rate, meter)| {
+            meter.busy_until <= clock.now + interval(rate) * u64::from(rate.burst - 1)
+        })
+    }
+
+    fn rate_of(&self, meter: &Source) -> Option<Rate> {
+        meter.as_ref().map_or(self.options.rate, |key| self.limits(key).0.rate)
+    }
+
+    fn running(&self) -> usize {
+        self.jobs.values().filter(|job| job.state == JobState::Running).count()
+    }
+}
+
+impl Meter {
+    fn start(&mut self, rate: Option<Rate>, now: u64) -> Checked {
+        self.follow(rate, None);
+        let Some(rate) = rate else { return Ok(()) };
+        self.starts.push(now);
+        self.busy_until = self.busy_until.max(now) + interval(rate);
+        let within = |span: u64| len_u64(self.starts.iter().filter(|at| now - **at < span).count());
+        let (recent, at_once) = (within(nanos(rate.per)), within(1));
+        let holds = recent < u64::from(rate.limit + rate.burst) && at_once <= rate.burst.into();
+        ensure!(holds, "RATE: {rate:?} allowed starts at {:?}", self.starts);
+        Ok(())
+    }
+
+    /// A changed rate has taken effect by `settled`.
+    fn follow(&mut self, rate: Option<Rate>, settled: Option<u64>) {
+        if std::mem::replace(&mut self.rate, rate) != rate {
+            self.starts.clear();
+        }
+        if let Some(now) = settled {
+            let most = rate.map_or(0, |rate| now + interval(rate) * u64::from(rate.burst));
+            self.busy_until = self.busy_until.min(most);
+        }
+    }
+}
+
+/// Whether a job keeps the other jobs of an ordered key from starting.
+fn holds_key(job: &Job) -> bool {
+    job.has_started && matches!(job.state, JobState::Waiting | JobState::Retrying)
+}
+
+fn interval(rate: Rate) -> u64 {
+    nanos(rate.per).div_ceil(rate.limit.into())
+}

@@ -1,0 +1,389 @@
+//! Applies each command to the model, and checks its outcome.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ring_core::ids::{len_u64, len_usize};
+use ring_core::shard::command::{Command, Outcome};
+use ring_core::shard::topic::command::{
+    Due, Ending, Grant, ProcOp, ProcStep, TopicCommand, TopicError, TopicOp, TopicOutcome,
+};
+use ring_core::shard::topic::id::{ClaimId, LogId, Offset};
+use ring_core::shard::topic::job::command::{JobCommand, JobFailure, NewJob};
+use ring_core::shard::topic::job::query::{JobDetails, JobState};
+use ring_core::shard::topic::query::LastFailure;
+use ring_core::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
+
+use super::queue::{Claim, Clock, Queue, Record};
+use super::shard::Replica;
+use super::{Checked, PROCS, SECOND};
+
+#[derive(Debug, Default)]
+pub(super) struct Oracle {
+    /// Every record, by `seq`. `first` is the first that the shard retains.
+    pub(super) log: Vec<Record>,
+    pub(super) first: u64,
+    pub(super) queues: BTreeMap<&'static str, Queue>,
+    /// The operation of each prepared transaction, with its timestamp and its first id.
+    pub(super) prepared: BTreeMap<TxnId, (TopicOp<Bytes>, Placed)>,
+    pub(super) clock: Clock,
+    /// Whether the shard has overdue work.
+    pub(super) is_busy: bool,
+}
+
+type Placed = Option<(u64, LogId)>;
+
+impl Oracle {
+    /// Begins an entry. Returns the number of claims that time out.
+    pub(super) fn pass_time(&mut self, now: u64, wall_ms: u64) -> usize {
+        self.clock = Clock { now, wall_ms, entry: self.clock.entry + 2 };
+        let claims =
+            self.queues.iter().flat_map(|(proc, it)| it.claims.iter().map(move |it| (*proc, it)));
+        let overdue = claims.filter(|(_, (_, claim))| claim.ends <= now);
+        let overdue: Vec<_> =
+            overdue.map(|(proc, (id, _))| (proc, *id, self.is_acking(*id))).collect();
+        for &(proc, id, is_locked) in &overdue {
+            let queue = self.queues.get_mut(proc).expect("it has a claim");
+            match queue.claims.get_mut(&id).filter(|_| is_locked) {
+                Some(claim) => claim.ends = now + SECOND,
+                None => {
+                    queue.fail(id, JobFailure::Retry(None), Some(LastFailure::TimedOut), self.clock)
+                }
+            }
+        }
+        overdue.len()
+    }
+
+    /// Returns the number of jobs that the command has changed.
+    pub(super) fn on_command(
+        &mut self,
+        command: &Command<Bytes>,
+        outcome: &Outcome,
+        replica: &mut Replica,
+    ) -> Checked<usize> {
+        self.clock.entry += 1;
+        let (records, unexpected) =
+            (self.log.len(), || format!("OUTCOME: {outcome:?} for {command:?}"));
+        let claims: usize = self.queues.values().map(|queue| queue.claims.len()).sum();
+        let is_expected = match (command, outcome) {
+            (_, Outcome::Skipped) => self.may_skip(command),
+            (Command::Job { name, command, .. }, Outcome::Topic(outcome)) => {
+                self.on_job(proc_named(name), command, *outcome, replica)?
+            }
+            (Command::Proc { name, step, .. }, Outcome::Topic(outcome)) => {
+                self.on_step(proc_named(name), *step, *outcome, replica)?
+            }
+            (Command::Topic { command, .. }, Outcome::Topic(outcome)) => {
+                self.on_topic(command, *outcome)?
+            }
+            (Command::Transaction(step), _) => self.on_transaction(step, outcome)?,
+            _ => false,
+        };
+        ensure!(is_expected, "{}", unexpected());
+        let now_claimed: usize = self.queues.values().map(|queue| queue.claims.len()).sum();
+        Ok(self.log.len() - records + claims.abs_diff(now_claimed))
+    }
+
+    pub(super) fn on_restore(&mut self) {
+        for queue in self.queues.values_mut() {
+            for id in queue.claims.keys().copied().collect::<Vec<ClaimId>>() {
+                queue.release(id, self.clock);
+            }
+            queue.note_readiness(self.clock, true);
+        }
+    }
+
+    /// Appends records, which every queue receives. Only the queue `own` indexes them at once.
+    pub(super) fn append(
+        &mut self,
+        own: &str,
+        first: LogId,
+        jobs: Vec<(Bytes, JobDetails)>,
+    ) -> Checked {
+        ensure!(first.seq == len_u64(self.log.len()), "OUTCOME: a job got {first}");
+        let is_locked = self.prepared.values().any(|(op, _)| matches!(op, TopicOp::Add { .. }));
+        ensure!(!is_locked, "OUTCOME: {first} was added before a prepared addition");
+        let is_plain = jobs.iter().all(|(_, details)| *details == JobDetails::default());
+        for (place, (body, details)) in (0..).zip(jobs) {
+            let record = Record { id: first.plus(place), body, details };
+            for (proc, queue) in &mut self.queues {
+                queue.is_catching_up |= *proc != own && !is_plain;
+                queue.add(&record, self.clock);
+            }
+            self.log.push(record);
+        }
+        Ok(())
+    }
+
+    /// A command may meet a prepared transaction, or name a job that is not indexed yet.
+    fn may_skip(&self, command: &Command<Bytes>) -> bool {
+        !self.prepared.is_empty()
+            || matches!(command,
+                Command::Job { name, command: JobCommand::Retry(_) | JobCommand::Remove(_), .. }
+                    if self.queues.get(proc_named(name)).is_some_and(|queue| queue.is_catching_up))
+    }
+
+    fn is_acking(&self, claim: ClaimId) -> bool {
+        let ends =
+            |op: &_| matches!(op, TopicOp::Proc { op: ProcOp::End { id, .. }, .. } if *id == claim);
+        self.prepared.values().any(|(op, _)| ends(op))
+    }
+
+    fn refusal_of_queue(&self, proc: &str, creates: bool) -> Option<TopicError> {
+        match self.queues.contains_key(proc) {
+            true => None,
+            false if !creates => Some(TopicError::NoProc),
+            false => {
+                (proc == PROCS[0] && !self.queues.is_empty()).then_some(TopicError::HasWorkers)
+            }
+        }
+    }
+
+    fn open(&mut self, proc: &'static str) -> &mut Queue {
+        self.queues.entry(proc).or_insert_with(|| {
+            let mut queue = Queue::default();
+            queue.reset(&self.log[len_usize(self.first)..], self.clock);
+            queue.is_catching_up = !queue.jobs.is_empty();
+            queue
+        })
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other commands are those of schedules")]
+    fn on_job(
+        &mut self,
+        proc: &'static str,
+        command: &JobCommand<Bytes>,
+        outcome: TopicOutcome,
+        replica: &mut Replica,
+    ) -> Checked<bool> {
+        if let Some(error) = self.refusal_of_queue(proc, command.creates()) {
+            return Ok(outcome == TopicOutcome::Refused(error));
+        }
+        let clock = self.clock;
+        let is_locked = matches!(command, JobCommand::Finish { id, .. } if self.is_acking(*id));
+        let queue = self.open(proc);
+        let state_of = |id: &LogId| {
+            queue.jobs.get(&id.seq).filter(|it| it.record.id == *id).map(|it| it.state)
+        };
+        let expected = match command {
+            JobCommand::Add { jobs, .. } => {
+                let TopicOutcome::Published(receipt) = outcome else { return Ok(false) };
+                self.append(proc, receipt.first, details_of(jobs, clock.wall_ms))?;
+                outcome
+            }
+            JobCommand::Configure { settings, paused, .. } => {
+                queue.configure(settings);
+                queue.is_paused = paused.unwrap_or(queue.is_paused);
+                TopicOutcome::Done
+            }
+            JobCommand::Finish { id, .. } if !queue.claims.contains_key(id) => {
+                return Ok(matches!(outcome, TopicOutcome::Refused(_)));
+            }
+            JobCommand::Finish { id, failure, error } => {
+                queue.fail(*id, *failure, Some(LastFailure::Error(error.clone())), clock);
+                return Ok(outcome == TopicOutcome::Done && !is_locked);
+            }
+            JobCommand::Retry(id) => {
+                let is_retried = matches!(
+                    state_of(id),
+                    Some(JobState::Delayed | JobState::Retrying | JobState::Dead)
+                );
+                if is_retried {
+                    queue.job(id.seq).enter(JobState::Waiting, clock);
+                }
+                TopicOutcome::Changed(is_retried)
+            }
+            JobCommand::Remove(id) => match state_of(id) {
+                Some(JobState::Running) => TopicOutcome::Refused(TopicError::Running),
+                found => {
+                    TopicOutcome::Changed(found.and_then(|_| queue.jobs.remove(&id.seq)).is_some())
+                }
+            },
+            JobCommand::SetKey { key, settings, paused } => {
+                let (old, is_paused) = queue.overrides.entry(key.clone()).or_default();
+                (old.concurrency, old.rate) =
+                    (settings.concurrency.or(old.concurrency), settings.rate.or(old.rate));
+                *is_paused = paused.unwrap_or(*is_paused);
+                queue.overrides.retain(|_, it| *it != Default::default());
+                TopicOutcome::Done
+            }
+            JobCommand::ResetKey(key) => {
+                TopicOutcome::Changed(queue.overrides.remove(key).is_some())
+            }
+            _ => return self.on_schedule(proc, command, outcome, replica),
+        };
+        Ok(outcome == expected)
+    }
+
+    fn on_step(
+        &mut self,
+        proc: &'static str,
+        step: ProcStep,
+        outcome: TopicOutcome,
+        replica: &mut Replica,
+    ) -> Checked<bool> {
+        let Some(queue) = self.queues.get(proc) else {
+            return Ok(outcome == TopicOutcome::Refused(TopicError::NoProc));
+        };
+        let unlocked = queue.claims.iter().filter(|(id, _)| !self.is_acking(**id));
+        let unlocked: Vec<(ClaimId, u64)> =
+            unlocked.map(|(id, claim)| (*id, claim.holder)).collect();
+        let (clock, queue) = (self.clock, self.open(proc));
+        match (step, outcome) {
+            (ProcStep::Take { holder, claims, .. }, TopicOutcome::Granted(grant)) => {
+                self.on_grant(proc, (holder, claims), grant, replica)?;
+            }
+            (ProcStep::Release { holder, .. }, TopicOutcome::Done) => {
+                let held = unlocked.into_iter().filter(|(_, its)| *its == holder);
+                held.for_each(|(id, _)| queue.release(id, clock));
+            }
+            (ProcStep::Extend { id, time }, _) => {
+                let Some(claim) = queue.claims.get_mut(&id) else {
+                    return Ok(matches!(outcome, TopicOutcome::Refused(_)));
+                };
+                claim.ends = claim.ends.max(clock.now + time);
+                return Ok(outcome == TopicOutcome::Done);
+            }
+            (ProcStep::Take { .. } | ProcStep::Release { .. }, _) => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    fn on_grant(
+        &mut self,
+        proc: &'static str,
+        (holder, requested): (u64, u32),
+        grant: Grant,
+        replica: &mut Replica,
+    ) -> Checked {
+        let (clock, is_busy, queue) = (self.clock, self.is_busy, self.open(proc));
+        let claims = replica.granted(proc, grant);
+        ensure!(u32::try_from(claims.len()) == Ok(grant.claims), "VIEW: {grant:?} has {claims:?}");
+        for (id, claim, details) in claims {
+            let seqs: Vec<u64> = claim.page.logs.iter().map(|log| log.id.seq).collect();
+            queue.start(&seqs, clock, is_busy)?;
+            for log in &claim.page.logs {
+                let job = &queue.jobs[&log.id.seq];
+                let is_same = (log.id, &log.body, claim.attempts)
+                    == (job.record.id, &job.record.body, job.attempts);
+                ensure!(
+                    is_same && job.has_details(&details),
+                    "VIEW: {job:?} was granted as {claim:?}, {details:?}"
+                );
+            }
+            queue
+                .claims
+                .insert(id, Claim { seqs, holder, ends: clock.now + queue.options.stall_timeout });
+        }
+        ensure!(grant.claims == requested || !queue.can_start(clock), "WAKE: {grant:?} is short");
+        Ok(())
+    }
+
+    fn on_topic(&mut self, command: &TopicCommand<Bytes>, outcome: TopicOutcome) -> Checked<bool> {
+        if let (TopicCommand::Commit { bodies }, TopicOutcome::Appended(first)) = (command, outcome)
+        {
+            self.append(
+                "",
+                first,
+                bodies.iter().map(|body| (body.clone(), JobDetails::default())).collect(),
+            )?;
+        }
+        Ok(*command != TopicCommand::Delete
+            || outcome != TopicOutcome::Done
+            || self.queues.is_empty())
+    }
+
+    fn on_transaction(
+        &mut self,
+        step: &TransactionCommand<Bytes>,
+        outcome: &Outcome,
+    ) -> Checked<bool> {
+        if let TransactionCommand::Resolve { txn, commits } = step {
+            let resolved = self.prepared.remove(txn).filter(|_| *commits);
+            return resolved.map_or(Ok(()), |(op, placed)| self.commit(&op, placed)).map(|()| true);
+        }
+        let (TransactionCommand::Transact { ops } | TransactionCommand::Prepare { ops, .. }) = step
+        else {
+            return Ok(false);
+        };
+        let [Op::Topic { op, .. }] = &ops[..] else { return Ok(false) };
+        let refusal = self.refusal(op);
+        if let Outcome::Transaction(TransactionOutcome::Refused(error)) = outcome {
+            let is_ended = matches!(error, TopicError::Acked | TopicError::NoClaim);
+            return Ok(refusal == Some(if is_ended { TopicError::Fenced } else { *error }));
+        }
+        if *outcome == Outcome::Transaction(TransactionOutcome::Locked) || refusal.is_some() {
+            return Ok(*outcome == Outcome::Transaction(TransactionOutcome::Locked));
+        }
+        let placed = if let Outcome::Placed { wall_ms, ids } = outcome {
+            Some((*wall_ms, ids[0]))
+        } else {
+            None
+        };
+        if let TransactionCommand::Prepare { txn, .. } = step {
+            self.prepared.insert(*txn, (op.clone(), placed));
+        } else {
+            self.commit(op, placed)?;
+        }
+        Ok(true)
+    }
+
+    fn refusal(&self, op: &TopicOp<Bytes>) -> Option<TopicError> {
+        if let TopicOp::Add { name, .. } = op {
+            return self.refusal_of_queue(proc_named(name), true);
+        }
+        let TopicOp::Proc { name, op } = op else { return None };
+        let Some(queue) = self.queues.get(proc_named(name)) else {
+            return Some(TopicError::NoProc);
+        };
+        if let ProcOp::End { id, .. } = op {
+            return (!queue.claims.contains_key(id)).then_some(TopicError::Fenced);
+        }
+        let has_copy = queue.jobs.range(..self.first).any(|(_, job)| !job.state.is_finished());
+        (*op == ProcOp::Seek(Offset::All) && has_copy).then_some(TopicError::Collected)
+    }
+
+    fn commit(&mut self, op: &TopicOp<Bytes>, placed: Placed) -> Checked {
+        if let (TopicOp::Add { name, jobs, .. }, Some((ms, first))) = (op, placed) {
+            self.open(proc_named(name));
+            return self.append(proc_named(name), first, details_of(jobs, ms));
+        }
+        ensure!(self.refusal(op).is_none(), "OUTCOME: the prepared {op:?} can no longer commit");
+        let TopicOp::Proc { name, op } = op else { return Ok(()) };
+        let (clock, proc) = (self.clock, proc_named(name));
+        let queue = self.queues.get_mut(proc).expect("the operation was allowed");
+        if let ProcOp::End { id, ending } = *op {
+            match ending {
+                Ending::Ack | Ending::Bury => queue.complete(id, clock),
+                Ending::Return => queue.release(id, clock),
+                Ending::Fail { delay } => queue.fail(id, JobFailure::Retry(delay), None, clock),
+            }
+        } else if let ProcOp::Seek(offset) = op {
+            let first =
+                if *offset == Offset::Live { self.log.len() } else { len_usize(self.first) };
+            queue.reset(&self.log[first..], clock);
+        } else if let ProcOp::Configure { options, .. } = op {
+            queue.options.max_attempts = options.max_reclaims.unwrap_or(queue.options.max_attempts);
+        } else if *op == ProcOp::Destroy {
+            self.queues.remove(proc);
+        }
+        Ok(())
+    }
+}
+
+fn details_of(jobs: &[NewJob<Bytes>], ms: u64) -> Vec<(Bytes, JobDetails)> {
+    let details = |job: &NewJob<Bytes>| {
+        let mut details = JobDetails::default();
+        (details.key, details.priority) = (job.key.clone(), job.priority);
+        details.due_ms = job.due.map(|due| match due {
+            Due::After(delay) => ms + delay,
+            Due::At(at) => at,
+        });
+        (job.body.clone(), details)
+    };
+    jobs.iter().map(details).collect()
+}
+
+fn proc_named(name: &[u8]) -> &'static str {
+    PROCS[usize::from(name != PROCS[0].as_bytes())]
+}

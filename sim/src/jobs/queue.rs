@@ -1,0 +1,268 @@
+//! The model of one queue: a list of jobs, without lines, timers or counts.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use ring_core::shard::topic::id::{ClaimId, LogId};
+use ring_core::shard::topic::job::command::JobFailure;
+use ring_core::shard::topic::job::options::{KeyLimits, KeySettings, QueueSettings, Rate};
+use ring_core::shard::topic::job::query::{JobDetails, JobState, JobTotals};
+use ring_core::shard::topic::query::LastFailure;
+use ring_core::time::nanos;
+
+use super::SECOND;
+use super::grants::{Meter, Turns};
+use super::schedules::Schedule;
+
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    pub(super) jobs: BTreeMap<u64, Job>,
+    pub(super) claims: BTreeMap<ClaimId, Claim>,
+    pub(super) options: Options,
+    pub(super) is_paused: bool,
+    /// The settings of keys, and whether they are paused.
+    pub(super) overrides: BTreeMap<Bytes, (KeySettings, bool)>,
+    pub(super) totals: JobTotals,
+    pub(super) schedules: BTreeMap<Bytes, Schedule>,
+    /// The starts of each key, and under `None` those of the whole queue.
+    pub(super) meters: BTreeMap<Option<Bytes>, Meter>,
+    pub(super) turns: Turns,
+    /// Whether the shard may not have indexed all jobs yet.
+    pub(super) is_catching_up: bool,
+    /// Whether the current entry has changed the options, which may start a pass over the keys.
+    pub(super) has_changed_options: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Record {
+    pub(super) id: LogId,
+    pub(super) body: Bytes,
+    pub(super) details: JobDetails,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Job {
+    pub(super) record: Record,
+    pub(super) state: JobState,
+    pub(super) attempts: u32,
+    pub(super) has_started: bool,
+    /// When it entered its state.
+    pub(super) since: u64,
+    /// The entries in which it may have begun to wait.
+    pub(super) waits_from: RangeInclusive<u64>,
+    /// Whether it has waited since it was added.
+    pub(super) is_fresh: bool,
+    /// When a retry is due. A plain job that failed in a batch is listed as waiting meanwhile.
+    pub(super) due: RangeInclusive<u64>,
+    /// Whether retention may have passed it.
+    pub(super) may_be_copied: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Claim {
+    pub(super) seqs: Vec<u64>,
+    pub(super) holder: u64,
+    pub(super) ends: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Options {
+    pub(super) max_attempts: u32,
+    pub(super) limits_attempts: bool,
+    backoff: (u64, u64),
+    jitter: u64,
+    pub(super) stall_timeout: u64,
+    pub(super) max_running: u32,
+    pub(super) rate: Option<Rate>,
+    per_key: KeyLimits,
+    keep_dead: u64,
+    keep_completed: u64,
+}
+
+/// The clocks of the current entry, and its number.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Clock {
+    pub(super) now: u64,
+    pub(super) wall_ms: u64,
+    pub(super) entry: u64,
+}
+
+impl Queue {
+    pub(super) fn add(&mut self, record: &Record, clock: Clock) {
+        let is_delayed = record.details.due_ms.is_some();
+        let latest = if self.is_catching_up { u64::MAX } else { clock.entry };
+        let job = Job {
+            record: record.clone(),
+            state: if is_delayed { JobState::Delayed } else { JobState::Waiting },
+            attempts: 0,
+            has_started: false,
+            since: clock.now,
+            waits_from: clock.entry..=latest,
+            is_fresh: !is_delayed,
+            due: 0..=0,
+            may_be_copied: false,
+        };
+        self.jobs.insert(record.id.seq, job);
+    }
+
+    /// Starts again with these records, as after a seek.
+    pub(super) fn reset(&mut self, records: &[Record], clock: Clock) {
+        (self.jobs, self.claims, self.meters, self.turns) = Default::default();
+        self.is_catching_up = true;
+        records.iter().for_each(|record| self.add(record, clock));
+    }
+
+    pub(super) fn configure(&mut self, settings: &QueueSettings) {
+        self.has_changed_options = true;
+        let options = &mut self.options;
+        if let Some(attempts) = settings.attempts {
+            options.limits_attempts = attempts.is_some();
+            options.max_attempts = attempts.unwrap_or(options.max_attempts);
+        }
+        options.backoff = settings.backoff.map_or(options.backoff, |it| (nanos(it.0), nanos(it.1)));
+        options.jitter = settings.jitter.map_or(options.jitter, u64::from);
+        options.stall_timeout = settings.stall_timeout.map_or(options.stall_timeout, nanos);
+        options.max_running = settings.max_running.unwrap_or(options.max_running);
+        options.rate = settings.rate.unwrap_or(options.rate);
+        options.per_key = settings.per_key.over(options.per_key);
+        options.keep_dead = settings.keep_dead.map_or(options.keep_dead, nanos);
+        options.keep_completed = settings.keep_completed.map_or(options.keep_completed, nanos);
+    }
+
+    /// The limits of a key, and whether it is paused.
+    pub(super) fn limits(&self, key: &Bytes) -> (KeyLimits, bool) {
+        let (settings, is_paused) = self.overrides.get(key).copied().unwrap_or_default();
+        (settings.over(self.options.per_key), is_paused)
+    }
+
+    pub(super) fn of_key<'a>(
+        &'a self,
+        key: Option<&'a Bytes>,
+    ) -> impl Iterator<Item = &'a Job> + Clone {
+        self.jobs.values().filter(move |job| job.key() == key)
+    }
+
+    /// When a dead or completed job is removed.
+    pub(super) fn expiry(&self, job: &Job) -> u64 {
+        let is_dead = job.state == JobState::Dead;
+        job.since + if is_dead { self.options.keep_dead } else { self.options.keep_completed }
+    }
+
+    pub(super) fn complete(&mut self, id: ClaimId, clock: Clock) {
+        let seqs = self.claims.remove(&id).map_or(Vec::new(), |claim| claim.seqs);
+        for &seq in &seqs {
+            self.totals.completed += 1;
+            self.end(
+                seq,
+                JobState::Completed,
+                self.options.keep_completed > 0 && seqs.len() == 1,
+                clock,
+            );
+        }
+    }
+
+    pub(super) fn release(&mut self, id: ClaimId, clock: Clock) {
+        for seq in self.claims.remove(&id).into_iter().flat_map(|claim| claim.seqs) {
+            self.job(seq).enter(JobState::Waiting, clock);
+        }
+    }
+
+    pub(super) fn fail(
+        &mut self,
+        id: ClaimId,
+        failure: JobFailure,
+        error: Option<LastFailure>,
+        clock: Clock,
+    ) {
+        let Some(Claim { seqs, .. }) = self.claims.remove(&id) else { return };
+        let delay = if let JobFailure::Retry(delay) = failure { delay } else { None };
+        let [seq] = seqs[..] else {
+            let due = self.due_after(delay, 1, clock);
+            for seq in seqs {
+                self.job(seq).enter(JobState::Waiting, clock);
+                self.job(seq).due = due.clone();
+            }
+            return;
+        };
+        if let JobFailure::Postponed(delay) = failure {
+            let is_ordered =
+                self.jobs[&seq].key().is_some_and(|key| self.limits(key).0.concurrency == 1);
+            self.job(seq).has_started = is_ordered;
+            return self.retry_at(seq, self.due_after(Some(delay), 0, clock), clock);
+        }
+        let job = self.job(seq);
+        (job.attempts, job.record.details.last_error) = (job.attempts + 1, error);
+        let attempts = job.attempts;
+        self.totals.failed += 1;
+        let is_exhausted = self.options.limits_attempts && attempts >= self.options.max_attempts;
+        if is_exhausted || failure == JobFailure::Permanent {
+            self.totals.dead += 1;
+            return self.end(seq, JobState::Dead, self.options.keep_dead > 0, clock);
+        }
+        self.retry_at(seq, self.due_after(delay, attempts, clock), clock);
+    }
+
+    pub(super) fn job(&mut self, seq: u64) -> &mut Job {
+        self.jobs.get_mut(&seq).expect("the oracle has the job")
+    }
+
+    fn due_after(&self, delay: Option<u64>, attempts: u32, clock: Clock) -> RangeInclusive<u64> {
+        let (min, max) = self.options.backoff;
+        let backoff = (1..attempts).fold(min, |delay, _| max.min(delay * 2));
+        let shortest = backoff - backoff / 1000 * self.options.jitter;
+        clock.now + delay.unwrap_or(shortest)..=clock.now + delay.unwrap_or(backoff)
+    }
+
+    fn retry_at(&mut self, seq: u64, due: RangeInclusive<u64>, clock: Clock) {
+        let job = self.job(seq);
+        job.enter(
+            if *due.end() > clock.now { JobState::Retrying } else { JobState::Waiting },
+            clock,
+        );
+        job.due = due;
+    }
+
+    fn end(&mut self, seq: u64, state: JobState, is_kept: bool, clock: Clock) {
+        self.job(seq).enter(state, clock);
+        if !is_kept {
+            self.jobs.remove(&seq);
+        }
+    }
+}
+
+impl Job {
+    pub(super) fn key(&self) -> Option<&Bytes> {
+        self.record.details.key.as_ref()
+    }
+
+    pub(super) fn priority(&self) -> i8 {
+        self.record.details.priority
+    }
+
+    pub(super) fn enter(&mut self, state: JobState, clock: Clock) {
+        if (self.state, state) == (JobState::Dead, JobState::Waiting) {
+            (self.attempts, self.has_started) = (0, false);
+        }
+        self.has_started |= state == JobState::Running;
+        (self.state, self.since, self.due) = (state, clock.now, 0..=0);
+        (self.waits_from, self.is_fresh) = (clock.entry..=clock.entry, false);
+    }
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            max_attempts: 10,
+            limits_attempts: true,
+            backoff: (SECOND, 600 * SECOND),
+            jitter: 200,
+            stall_timeout: 10 * SECOND,
+            max_running: 10_000,
+            rate: None,
+            per_key: KeyLimits::default(),
+            keep_dead: 30 * 86_400 * SECOND,
+            keep_completed: 0,
+        }
+    }
+}

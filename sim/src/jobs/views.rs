@@ -1,0 +1,278 @@
+//! Compares what a replica's queries show with the model.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use ring_core::ids::{len_u64, len_usize};
+use ring_core::rng::Rng;
+use ring_core::shard::topic::id::LogId;
+use ring_core::shard::topic::job::query::{
+    JobAnswer, JobCursor, JobDetails, JobQuery, JobRecord, JobState,
+};
+use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
+
+use super::oracle::Oracle;
+use super::queue::{Job, Queue};
+use super::shard::Replica;
+use super::{Checked, PROCS, SECOND, bytes};
+
+impl Oracle {
+    /// Adopts the background work of an entry, unless it has come too early.
+    pub(super) fn observe(&mut self, replica: &mut Replica) -> Checked {
+        let clock = self.clock;
+        for (proc, queue) in &mut self.queues {
+            let listed = replica.list(proc, None, None)?;
+            let is_listed = |seq: &u64| listed.iter().any(|job| job.id.seq == *seq);
+            for seq in
+                queue.jobs.keys().copied().filter(|seq| !is_listed(seq)).collect::<Vec<u64>>()
+            {
+                let job = &queue.jobs[&seq];
+                ensure!(job.state.is_finished(), "VIEW: {job:?} is lost");
+                ensure!(queue.expiry(job) <= clock.now, "TIMER: {job:?} has expired early");
+                queue.jobs.remove(&seq);
+            }
+            for found in listed.iter().filter(|found| found.state == JobState::Waiting) {
+                let Some(job) = queue.jobs.get_mut(&found.id.seq) else { continue };
+                if matches!(job.state, JobState::Delayed | JobState::Retrying) {
+                    ensure!(
+                        job.is_due(clock.wall_ms, *job.due.start() <= clock.now),
+                        "TIMER: {job:?} is early"
+                    );
+                    job.enter(JobState::Waiting, clock);
+                }
+            }
+            queue.note_due_times(&listed, clock.wall_ms);
+        }
+        self.note_background(replica)
+    }
+
+    /// Checks that all due work is done, unless the shard has reported that it is not.
+    pub(super) fn check_timers(&mut self) -> Checked {
+        let clock = self.clock;
+        for queue in self.queues.values_mut() {
+            for job in queue.jobs.values().filter(|_| !self.is_busy) {
+                let is_late = (job.state.is_finished() && queue.expiry(job) <= clock.now)
+                    || job.is_due(clock.wall_ms, *job.due.end() <= clock.now);
+                ensure!(!is_late, "TIMER: {job:?} is overdue at {clock:?}");
+            }
+            queue.note_readiness(clock, self.is_busy);
+        }
+        Ok(())
+    }
+
+    pub(super) fn end_entry(&mut self, replica: &mut Replica) -> Checked {
+        let was_idle = !self.is_busy && self.queues.values().all(|queue| !queue.is_catching_up);
+        let has_pass = self
+            .queues
+            .values_mut()
+            .fold(false, |any, it| any | std::mem::take(&mut it.has_changed_options));
+        let is_behind = replica.news.as_ref().is_some_and(|news| news.jobs.due == Some(0));
+        ensure!(!is_behind || !was_idle || has_pass, "FAIR: a queue has not indexed its own jobs");
+        let has_delays =
+            |queue: &Queue| queue.jobs.values().any(|job| job.state == JobState::Delayed);
+        for (proc, queue) in self.queues.iter_mut().filter(|(_, queue)| has_delays(queue)) {
+            queue.note_due_times(
+                &replica.list(proc, Some(JobState::Delayed), None)?,
+                self.clock.wall_ms,
+            );
+        }
+        self.note_background(replica)?;
+        self.check_timers()?;
+        for (proc, queue) in &self.queues {
+            let waits = replica.has_waiting_poll(proc);
+            ensure!(
+                !waits || !queue.can_start(self.clock),
+                "WAKE: a poll waits for {:?}",
+                queue.turns
+            );
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_views(&self, replica: &mut Replica, rng: &mut Rng) -> Checked {
+        for proc in PROCS {
+            let Some(queue) = self.queues.get(proc) else {
+                ensure!(replica.job_query(proc, JobQuery::Status).is_none(), "VIEW: {proc} exists");
+                continue;
+            };
+            queue.check_list(&replica.list(proc, None, None)?, |_| true)?;
+            queue.check_status(proc, replica)?;
+            if let Some(record) = self.log.get(len_usize(rng.below(len_u64(self.log.len()) + 1))) {
+                let id = LogId { ms: record.id.ms + rng.below(4) / 3, ..record.id };
+                let (found, _) = replica.page(proc, JobQuery::Get(id))?;
+                queue.check_list(&found, |job| job.record.id == id)?;
+            }
+            if queue.is_catching_up {
+                continue;
+            }
+            let state = JobState::ALL.get(len_usize(rng.below(7))).copied();
+            let key = rng.chance(1, 3).then(|| bytes("a"));
+            let mut found = replica.list(proc, state, key.as_ref())?;
+            found.sort_by_key(|job| job.id);
+            queue.check_list(&found, |job| {
+                state.is_none_or(|it| it == job.state)
+                    && (key.is_none() || key.as_ref() == job.key())
+            })?;
+            queue.check_keys(proc, replica)?;
+        }
+        Ok(())
+    }
+
+    /// Notes how far retention and indexing have come.
+    fn note_background(&mut self, replica: &mut Replica) -> Checked {
+        self.first = replica.first_retained().unwrap_or(len_u64(self.log.len()));
+        self.is_busy = replica.is_busy(self.clock.wall_ms);
+        for queue in self.queues.values_mut() {
+            queue.is_catching_up &= self.is_busy;
+            for (seq, job) in &mut queue.jobs {
+                let may_stay = job.state == JobState::Delayed || job.state.is_finished();
+                job.may_be_copied |= may_stay && self.clock.now >= job.since + 60 * SECOND;
+                ensure!(
+                    *seq >= self.first || job.may_be_copied,
+                    "RETAIN: the log has lost {job:?}"
+                );
+                if !self.is_busy {
+                    job.waits_from =
+                        *job.waits_from.start()..=self.clock.entry.min(*job.waits_from.end());
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Queue {
+    /// A job is due no earlier than its indexing.
+    fn note_due_times(&mut self, listed: &[JobRecord], wall_ms: u64) {
+        for found in listed.iter().filter(|found| found.details.due_ms == Some(wall_ms)) {
+            if let Some(job) = self.jobs.get_mut(&found.id.seq) {
+                job.record.details.due_ms = job.record.details.due_ms.max(Some(wall_ms));
+            }
+        }
+    }
+
+    fn check_list(&self, found: &[JobRecord], is_listed: impl Fn(&Job) -> bool) -> Checked {
+        let expected: Vec<&Job> = self.jobs.values().filter(|job| is_listed(job)).collect();
+        let (ours, theirs) =
+            (expected.iter().map(|job| job.record.id), found.iter().map(|job| job.id));
+        ensure!(
+            ours.clone().eq(theirs.clone()),
+            "VIEW: the jobs {:?} were listed as {:?}",
+            ours.map(|id| id.seq).collect::<Vec<_>>(),
+            theirs.map(|id| id.seq).collect::<Vec<_>>()
+        );
+        for (job, found) in expected.into_iter().zip(found) {
+            let is_same = (job.state, job.attempts, &job.record.body)
+                == (found.state, found.attempts, &found.payload);
+            ensure!(
+                is_same && job.has_details(&found.details),
+                "VIEW: {job:?} was shown as {found:?}"
+            );
+        }
+        Ok(())
+    }
+
+    fn check_status(&self, proc: &str, replica: &mut Replica) -> Checked {
+        let Some(JobAnswer::Queues { queues, .. }) = replica.job_query(proc, JobQuery::Status)
+        else {
+            return Err(format!("VIEW: {proc} is missing"));
+        };
+        let (status, options) = (&queues[0], &self.options);
+        let attempts = options.limits_attempts.then_some(options.max_attempts);
+        let expected = (self.is_paused, self.totals, attempts, options.rate);
+        let found = (status.is_paused, status.totals, status.options.attempts, status.options.rate);
+        ensure!(found == expected, "VIEW: {expected:?} was shown as {status:?}");
+        let count = |state| len_u64(self.jobs.values().filter(|job| job.state == state).count());
+        let (expected, found) =
+            (JobState::ALL.map(count), JobState::ALL.map(|it| status.counts.of(it)));
+        // A delayed job counts as waiting until it is indexed.
+        let is_close = self.is_catching_up
+            && expected[2..] == found[2..]
+            && expected[0] + expected[1] == found[0] + found[1];
+        ensure!(
+            expected == found || is_close,
+            "VIEW: the counts {expected:?} were shown as {found:?}"
+        );
+        let answer = replica.query(TopicQuery::Inspect { name: bytes(proc) });
+        let is_same = matches!(&answer, TopicAnswer::Status(it) if it.info.lag == found[1..4].iter().sum::<u64>());
+        ensure!(is_same, "VIEW: {found:?} was shown to an old client as {answer:?}");
+        Ok(())
+    }
+
+    fn check_keys(&self, proc: &str, replica: &mut Replica) -> Checked {
+        let (mut found, mut next) = (Vec::new(), Some(Bytes::new()));
+        while let Some(from) = next.take()
+            && let Some(JobAnswer::Keys { keys, next: rest }) =
+                replica.job_query(proc, JobQuery::Keys { from, limit: 200 })
+        {
+            found.extend(keys.into_iter().map(|it| {
+                (it.key, [it.waiting, it.running, it.retrying], (it.limits, it.is_paused))
+            }));
+            next = rest;
+        }
+        let names: BTreeSet<&Bytes> =
+            self.jobs.values().filter_map(Job::key).chain(self.overrides.keys()).collect();
+        let expected = names.into_iter().map(|key| {
+            let count =
+                |state| len_u64(self.of_key(Some(key)).filter(|job| job.state == state).count());
+            (
+                key.clone(),
+                [JobState::Waiting, JobState::Running, JobState::Retrying].map(count),
+                self.limits(key),
+            )
+        });
+        let expected: Vec<_> =
+            expected.filter(|it| it.1 != [0; 3] || self.overrides.contains_key(&it.0)).collect();
+        ensure!(found == expected, "VIEW: the keys {expected:?} were listed as {found:?}");
+        Ok(())
+    }
+}
+
+impl Job {
+    pub(super) fn has_details(&self, found: &JobDetails) -> bool {
+        let mut expected = self.record.details.clone();
+        if self.state != JobState::Delayed {
+            expected.due_ms = found.due_ms.filter(|_| self.state == JobState::Retrying);
+        }
+        expected == *found
+    }
+
+    fn is_due(&self, wall_ms: u64, is_retry_due: bool) -> bool {
+        (self.state == JobState::Delayed && self.record.details.due_ms <= Some(wall_ms))
+            || (self.state == JobState::Retrying && is_retry_due)
+    }
+}
+
+impl Replica {
+    /// Reads all pages of a list of jobs.
+    ///
+    /// # Errors
+    /// The queue does not exist, or its list does not end.
+    pub fn list(
+        &mut self,
+        proc: &str,
+        state: Option<JobState>,
+        key: Option<&Bytes>,
+    ) -> Checked<Vec<JobRecord>> {
+        let (mut all, mut next) = (Vec::new(), Some(JobCursor::default()));
+        while let Some(from) = next {
+            let query = JobQuery::Jobs { state, key: key.cloned(), from, until: None, limit: 200 };
+            let jobs;
+            (jobs, next) = self.page(proc, query)?;
+            ensure!(next != Some(from), "VIEW: the list does not get past {from}");
+            all.extend(jobs);
+        }
+        Ok(all)
+    }
+
+    fn page(
+        &mut self,
+        proc: &str,
+        query: JobQuery,
+    ) -> Checked<(Vec<JobRecord>, Option<JobCursor>)> {
+        let Some(JobAnswer::Jobs { jobs, next, .. }) = self.job_query(proc, query) else {
+            return Err(format!("VIEW: {proc} is missing"));
+        };
+        Ok((jobs, next))
+    }
+}

@@ -1,0 +1,8 @@
+//! More trials of job queues than the quick suite runs.
+
+#[test]
+fn every_trial_passes() {
+    for seed in 100..400 {
+        assert_eq!(sim::jobs::trial(seed), Ok(()), "replay with: jobs --seed {seed} --trials 1");
+    }
+}
