@@ -140,7 +140,10 @@ for (const [name, output] of Object.entries({
   kv: 'ada: programmer\nalan: logician\nthe session has expired\n',
   lock: 'visits: 3\n',
   pipeline: 'HELLO WORLD HELLO AGAIN\n',
-  queue: 'sent: ada@example.org, alan@example.org\nfailed 3 times: nobody is not an address\n',
+  webhooks:
+    'acme 1: completed, last error: status 500\n' +
+    'acme 2: completed, last error: none\n' +
+    'globex 1: dead, last error: status 410\n',
 })) {
   test(`the example ${name} prints its results`, async () => {
     const example = path.resolve(__dirname, `../examples/${name}.js`);

@@ -206,7 +206,7 @@ test('wrong arguments are explained', async () => {
 });
 
 test('the examples run unchanged, and end', async () => {
-  for (const name of ['kv', 'lock', 'pipeline', 'queue', 'upring', 'borough', 'clusterluck']) {
+  for (const name of ['kv', 'lock', 'pipeline', 'upring', 'borough', 'clusterluck']) {
     const file = path.join(__dirname, '..', 'examples', `${name}.js`);
     const program = new Function('require', 'console', fs.readFileSync(file, 'utf8'));
     /** @type {string[]} */

@@ -112,10 +112,15 @@ def test_the_workers_of_the_guide_to_shared_procs() -> None:
 @pytest.mark.parametrize(
     ("name", "output"),
     [
-        ("jobs", "welcome, ada\nreminder, ada\nfailed: LookupError: no address for bob\n"),
         ("kv", "ada: programmer\nalan: logician\nthe session has expired\n"),
         ("lock", "visits: 3\n"),
         ("pipeline", "HELLO WORLD HELLO AGAIN\n"),
+        (
+            "webhooks",
+            "acme 1: completed, last error: ConnectionError: status 500\n"
+            "acme 2: completed, last error: none\n"
+            "globex 1: dead, last error: libring.PermanentError: status 410\n",
+        ),
     ],
 )
 def test_the_examples(name: str, output: str) -> None:

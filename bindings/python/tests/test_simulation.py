@@ -307,7 +307,7 @@ def test_wrong_arguments_are_explained() -> None:
         simulate(lambda _: asyncio.Event().wait(), limit=60)
 
 
-@pytest.mark.parametrize("name", ["jobs", "kv", "pipeline"])
+@pytest.mark.parametrize("name", ["kv", "pipeline"])
 def test_an_example_runs_unchanged(name: str) -> None:
     main = runpy.run_path(str(Path(__file__).parent.parent / "examples" / f"{name}.py"))["main"]
     simulate(lambda _: main(), seeds=3)
