@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Final, TypeAlias
 
 from conform_backups import BACKUP_CALLS, backup_call
+from conform_jobs import JOB_CALLS, job, job_call, queue_of
 from conform_topics import TOPIC_CALLS, topic_call
 
 import libring
@@ -583,6 +584,10 @@ async def txn_append(host: Host, args: Args) -> None:
     host.transaction.append(args.text("topic"), args.data("body"), **args.record())
 
 
+async def txn_add(host: Host, args: Args) -> None:
+    host.transaction.add(queue_of(host.node, args), args.data("body"), **job(args))
+
+
 async def txn_ack(host: Host, args: Args) -> None:
     host.transaction.ack(args.text("token"))
 
@@ -673,6 +678,7 @@ CALLS: Final[dict[str, tuple[str, Run]]] = {
     "txn_expect_held": ("transaction.expect_held", txn_expect_held),
     "txn_expect_held_as": ("transaction.expect_held_as", txn_expect_held_as),
     "txn_append": ("transaction.append", txn_append),
+    "txn_add": ("transaction.add", txn_add),
     "txn_ack": ("transaction.ack", txn_ack),
     "txn_commit": ("transaction.commit", txn_commit),
     "leave": ("node.leave", leave),
@@ -695,11 +701,17 @@ async def answer(line: str) -> Pairs | None:
     args = Args(words)
     if call == "calls":
         spelled = [(name, spelling) for name, (spelling, _) in CALLS.items()]
-        return [("open", "libring.open"), *spelled, *TOPIC_CALLS.items(), *BACKUP_CALLS.items()]
+        return [
+            ("open", "libring.open"),
+            *spelled,
+            *(TOPIC_CALLS | JOB_CALLS | BACKUP_CALLS).items(),
+        ]
     if call == "open":
         return await open_node(args)
     if call in TOPIC_CALLS:
         return await topic_call(call, hosts[args.text("on")].node, args)
+    if call in JOB_CALLS:
+        return await job_call(call, hosts[args.text("on")].node, args)
     if call in BACKUP_CALLS:
         return await backup_call(call, hosts[args.text("on")].node, args)
     run = STEPS[call] if call in STEPS else CALLS[call][1]

@@ -1,7 +1,6 @@
 """The public API under chaos. `chaos judge` checks the journal of each run.
 
 tests/src/bin/chaos in the checkout defines the journal, and has the same scenario in Rust.
-The effects of keyed jobs are checked here.
 RING_SEEDS sets the number of seeds.
 """
 
@@ -58,6 +57,7 @@ class Life:
 
     def __init__(self, run: Run, node: libring.Node) -> None:
         self.run, self.node, self.id = run, node, next(run.ids)
+        self.queue: libring.Queue[int | None] = node.queue("tasks")
         self.is_closing = False
 
     @property
@@ -72,7 +72,7 @@ class Life:
             (2, self.hold_lease),
             (2, self.hold_by_name),
             (4, self.commit),
-            (6, self.add_letter),
+            (6, self.add_job),
         ]
         if is_client:
             steps += [(0.3, self.request), (0.2, self.process)]
@@ -162,7 +162,7 @@ class Life:
         await self.run.call("commit", commit)
 
     async def process(self) -> None:
-        async with self.worker(), self.letter_worker():
+        async with self.worker(), self.queue_worker():
             while self.is_active:
                 await asyncio.sleep(0.2)
 
@@ -194,36 +194,57 @@ class Life:
         finally:
             self.run.record("ran", id=id)
 
-    async def add_letter(self) -> None:
-        """Adds a job that has its position in its key as its payload."""
-        key = str(random.randrange(KEYS))
-        async with self.node.transaction() as t:
-            position = int(await t.get("added", key) or 0)
-            t.put("added", key, str(position + 1))
-            t.add(self.node.queue("letters"), position, key=key)
+    async def add_job(self) -> None:
+        key, is_delayed = random.choice([None, *range(KEYS)]), random.random() < 0.25
+        options: dict[str, Any] = {
+            "key": None if key is None else str(key),
+            "delay": random.uniform(0, 5) if is_delayed else None,
+        }
+
+        async def add(id: int) -> Result:
+            if random.random() < 0.5:
+                return [[(await self.queue.add(id, **options)).seq]]
+            t = self.node.transaction()
+            t.add(self.queue, id, **options)
+            return [[added.seq for added in await t.commit()]]
+
+        await self.run.call({"add": {"key": key, "is_delayed": is_delayed}}, add)
 
     @asynccontextmanager
-    async def letter_worker(self) -> AsyncIterator[None]:
-        letters = self.node.queue("letters")
-        await letters.configure(attempts=None, backoff=(0.2, 1), stall_timeout=2)
-        async with letters.work(self.deliver, max_run_time=3, on_error=lambda *_: None):
+    async def queue_worker(self) -> AsyncIterator[None]:
+        await self.queue.configure(attempts=None, backoff=(1, 1), stall_timeout=2)
+        await self.queue.schedule("tick", None, every=8, overlap=True)
+        async with self.queue.work(self.attempt, max_run_time=3, on_error=lambda *_: None):
             yield
 
-    async def deliver(self, job: libring.Job[int]) -> None:
-        """Some attempts fail, before or after their commit, and some commit too late."""
-        luck = random.randrange(12)
-        if luck < 3:
-            raise [KeyError(), libring.Retry(0.5), libring.Postpone(0.5)][luck]
+    async def attempt(self, job: libring.Job[int | None]) -> None:
+        """Some attempts postpone their job, some fail, and some outlast their run time."""
+        claim, luck = int(job.token.split(".")[1]), random.randrange(20)
+        occurrence = job.scheduled_at and int(job.scheduled_at.timestamp())
+        details = {"call": job.data, "occurrence": occurrence, "charged": job.attempt - 1}
+        self.run.record("attempt", claim=claim, seq=job.id.seq, **details)
+        if luck >= 17:
+            self.run.record("postponed", claim=claim)
+            raise libring.Postpone(0.5)
+        await asyncio.sleep(5 if luck == 0 else luck / 50)
+        if luck <= 2:
+            raise libring.Retry(0.5) if luck == 1 else RuntimeError("bad luck")
+        self.run.record("finishing", claim=claim)
         if luck == 3:
-            with suppress(asyncio.CancelledError):
-                await asyncio.sleep(4)
-            await asyncio.sleep(2)
+            raise libring.PermanentError("very bad luck")
         async with self.node.transaction() as t:
-            key = str(job.key)
-            t.put("delivered", key, (await t.get("delivered", key) or b"") + b" %d" % job.data)
+            t.append("effects", [job.id.seq, claim])
             t.ack(job)
-        if luck == 4:
-            raise KeyError
+
+    async def finish_queue(self) -> None:
+        """Runs the remaining jobs, and records the outcomes of all."""
+        async with self.queue_worker(), asyncio.timeout(300):
+            await self.queue.unschedule("tick")
+            while any(job.state != "dead" for job in await self.queue.jobs().to_list()):
+                await asyncio.sleep(0.5)
+        dead = [job.id.seq async for job in self.queue.jobs()]
+        effects = [record.json() async for record in self.node.topic("effects").range()]
+        self.run.record("outcomes", effects=effects, dead=dead)
 
 
 async def open_node(name: str) -> libring.Node:
@@ -279,17 +300,6 @@ async def observe(run: Run, node: libring.Node) -> None:
             run.record("observed", token=leader.token)
 
 
-async def check_letters(life: Life) -> None:
-    """Checks that each job has had its effect exactly once, in the order of its key."""
-    node, letters = life.node, life.node.queue("letters")
-    async with life.letter_worker(), asyncio.timeout(300):
-        while (status := await letters.status()) and status.counts != libring.JobCounts():
-            await asyncio.sleep(0.5)
-    added = {it.key: [*range(int(it.value))] async for it in node.partition("added").scan()}
-    delivered = node.partition("delivered").scan()
-    assert added and added == {it.key: [*map(int, it.value.split())] async for it in delivered}
-
-
 async def check_remains(run: Run) -> None:
     """Checks that no node renews or waits for anything, and records the final state."""
     async with await open_node("check") as node:
@@ -300,7 +310,7 @@ async def check_remains(run: Run) -> None:
         life = Life(run, node)
         async with life.worker():
             await node.wait_for_procs("work", timeout=300)
-        await check_letters(life)
+        await life.finish_queue()
         for key in range(KEYS):
             assert await life.get(key) and await life.append(key, (key + 1) % KEYS)
         await until("a call is left in a node", lambda: all(idle() for idle in run.idle.values()))

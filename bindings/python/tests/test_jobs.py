@@ -123,7 +123,6 @@ async def test_jobs_are_retried_and_removed_by_id() -> None:
         first, *_ = await queue.add_many(["permanent"] * 3)
         async with queue.work(job_handlers.obey_in_task, on_error=lambda *_: None):
             await until_counts(queue, dead=3)
-        await queue.pause()  # the node reads ahead even after its worker has stopped
         assert [await queue.retry(first) for _ in range(2)] == [True, False]
         assert (await stored(queue, first)).attempts == 0
         assert await queue.retry_dead() == 2
@@ -133,7 +132,6 @@ async def test_jobs_are_retried_and_removed_by_id() -> None:
         late = await queue.add("late", at=due)
         assert (await stored(queue, late)).due_at == due
         assert await queue.retry(late)
-        await queue.resume()
         worker = await queue.work(hang)
         await until_counts(queue, running=3)
         with pytest.raises(libring.Running):

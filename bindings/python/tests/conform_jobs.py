@@ -1,0 +1,236 @@
+"""The calls of conform.py for job queues."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import astuple
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Final
+
+from conform_topics import present
+
+import libring
+from libring import Job, NewJob, Node, Queue, Rate
+
+if TYPE_CHECKING:
+    from conform import Args, Pairs
+
+# The Python name of each call.
+JOB_CALLS: Final = {
+    "job_add": "queue.add",
+    "job_add_many": "queue.add_many",
+    "job_get": "queue.get",
+    "jobs": "queue.jobs",
+    "job_retry": "queue.retry",
+    "job_retry_dead": "queue.retry_dead",
+    "job_remove": "queue.remove",
+    "work": "queue.work",
+    "worker_ended": "worker.ended",
+    "queue_configure": "queue.configure",
+    "queue_status": "queue.status",
+    "queues": "node.queues",
+    "queue_pause": "queue.pause",
+    "queue_resume": "queue.resume",
+    "queue_clear": "queue.clear",
+    "queue_destroy": "queue.destroy",
+    "queue_keys": "queue.keys",
+    "key_configure": "key.configure",
+    "key_pause": "key.pause",
+    "key_resume": "key.resume",
+    "key_reset": "key.reset",
+    "schedule_set": "queue.schedule",
+    "schedule_remove": "queue.unschedule",
+    "schedules": "queue.schedules",
+}
+
+
+async def job_call(call: str, node: Node, args: Args) -> Pairs | None:
+    if call == "queues":
+        return [("queue", (it.name, it.proc)) for it in await node.queues()]
+    queue, id, body = queue_of(node, args), args.text("id"), args.data("body")
+    match call:
+        case "job_add":
+            return [("id", str(await queue.add(body, dedupe=args.get("dedupe"), **job(args))))]
+        case "job_add_many":
+            jobs = [
+                NewJob(it, key=key or None, priority=int(n)) for it, key, n in args.parts("job")
+            ]
+            return [("id", str(id)) for id in await queue.add_many(jobs)]
+        case "job_get":
+            return described(found) if (found := await queue.get(id)) else None
+        case "jobs":
+            state: Any = args.text("state") or None
+            listed = queue.jobs(state=state, key=args.get("key"))
+            return [("job", (it.data, it.state)) async for it in listed]
+        case "job_retry":
+            return [("retried", await queue.retry(id))]
+        case "job_retry_dead":
+            return [("retried", await queue.retry_dead())]
+        case "job_remove":
+            return [("removed", await queue.remove(id))]
+        case "work":
+            return await work(node, queue, args)
+        case "worker_ended":
+            worker = await queue.work(lambda _: None)
+            await queue.destroy()
+            if error := await worker.ended():
+                raise error
+        case "queue_configure":
+            await queue.configure(**settings(args))
+        case "queue_status":
+            if status := await queue.status():
+                return options(status.options) if args.has("options") else counts(status)
+        case "queue_pause" | "queue_resume" | "queue_clear":
+            await getattr(queue, call.removeprefix("queue_"))()
+        case "queue_destroy":
+            return [("existed", await queue.destroy())]
+        case "queue_keys":
+            return [pair for key in await queue.keys().to_list() for pair in key_status(key)]
+        case "key_configure":
+            await queue.key(args.data("key")).configure(**key_settings(args))
+        case "key_pause" | "key_resume" | "key_reset":
+            await getattr(queue.key(args.data("key")), call.removeprefix("key_"))()
+        case "schedule_set":
+            await queue.schedule(args.text("name"), body, **schedule(args))
+        case "schedule_remove":
+            return [("removed", await queue.unschedule(args.text("name")))]
+        case _:
+            return [pair for it in await queue.schedules() for pair in schedule_status(it)]
+    return None
+
+
+async def work(node: Node, queue: Queue[bytes], args: Args) -> Pairs:
+    does, reports = args.text("does"), asyncio.Queue[list[tuple[str, Any]]]()
+
+    async def handle(job: Job[bytes]) -> None:
+        report = [
+            *present(job=job.data, attempt=job.attempt, key=job.key, priority=job.priority or None),
+            *present(error=job.last_error),
+            *present(schedule=job.schedule and (job.schedule, to_ms(job.scheduled_at))),
+            *(("header", header) for header in job.headers.items()),
+        ]
+        if does == "remove":
+            try:
+                await queue.remove(job.id)
+            except libring.RingError as error:
+                report.append(("refused", error.name.removeprefix("RING_").lower()))
+        elif does == "ack":
+            async with node.transaction() as t:
+                t.put("acked", job.data, "yes")
+                t.ack(job)
+        reports.put_nowait(report)
+        if does in FAILURES:
+            raise FAILURES[does]
+
+    concurrency = args.number("concurrency") if args.has("concurrency") else 1
+    async with queue.work(handle, concurrency=concurrency, on_error=lambda *_: None):
+        return [pair for _ in range(args.number("count") or 1) for pair in await reports.get()]
+
+
+def queue_of(node: Node, args: Args) -> Queue[bytes]:
+    codec = libring.Codec[bytes](bytes, bytes)
+    return node.queue(args.text("queue"), proc=args.text("proc") or None, codec=codec)
+
+
+def job(args: Args) -> dict[str, Any]:
+    return {"key": args.get("key"), "priority": args.number("priority"), **args.record()}
+
+
+def schedule(args: Args) -> dict[str, Any]:
+    return {
+        "cron": args.text("cron") or None,
+        "time_zone": args.text("time_zone") or None,
+        "every": args.seconds("every_ms"),
+        "key": args.get("key"),
+        "priority": args.number("priority"),
+        "overlap": args.has("overlap"),
+    }
+
+
+def settings(args: Args) -> dict[str, Any]:
+    times = ["stall_timeout", "keep_dead", "keep_completed"]
+    given = dict(present(**{name: args.seconds(f"{name}_ms") for name in times}))
+    given |= present(max_running=args.number("max_running"), per_key=key_settings(args))
+    if args.has("attempts"):
+        given["attempts"] = None if args.text("attempts") == "none" else args.id("attempts")
+    if args.has("backoff_min_ms"):
+        given["backoff"] = args.seconds("backoff_min_ms"), args.seconds("backoff_max_ms")
+    if args.has("jitter_percent"):
+        given["jitter"] = args.id("jitter_percent") / 100
+    return given | rate_setting(args, "rate")
+
+
+def key_settings(args: Args) -> dict[str, Any]:
+    given = dict(present(concurrency=args.number("key_concurrency")))
+    return given | rate_setting(args, "key_rate")
+
+
+def rate_setting(args: Args, name: str) -> dict[str, Any]:
+    return {"rate": to_rate(*args.parts(name)[0])} if args.has(name) else {}
+
+
+def to_rate(limit: bytes, per_ms: bytes = b"", *burst: bytes) -> Rate | None:
+    return None if limit == b"none" else Rate(int(limit), int(per_ms) / 1000, *map(int, burst))
+
+
+def described(job: libring.JobInfo[bytes]) -> Pairs:
+    yield from present(job=(job.data, job.state), id=str(job.id), attempts=job.attempts)
+    yield from present(key=job.key, priority=job.priority or None, error=job.last_error)
+    yield from present(due=to_ms(job.due_at))
+    yield from (("header", header) for header in job.headers.items())
+
+
+def counts(status: libring.QueueStatus) -> Pairs:
+    totals = astuple(status.totals)[:3]
+    return present(paused=status.paused, counts=astuple(status.counts), totals=totals)
+
+
+def options(found: libring.QueueOptions) -> Pairs:
+    return present(
+        attempts=found.attempts,
+        backoff=tuple(map(to_ms, found.backoff)),
+        jitter_percent=round(found.jitter * 100),
+        stall_timeout_ms=to_ms(found.stall_timeout),
+        max_running=found.max_running,
+        rate=rate(found.rate),
+        **limits(found.per_key),
+        keep_dead_ms=to_ms(found.keep_dead),
+        keep_completed_ms=to_ms(found.keep_completed),
+    )
+
+
+def key_status(key: libring.KeyStatus) -> Pairs:
+    counts = key.waiting, key.running, key.retrying
+    return present(key=key.key, counts=counts, paused=key.paused, **limits(key.limits))
+
+
+def schedule_status(found: libring.ScheduleStatus[bytes]) -> Pairs:
+    return present(
+        schedule=(found.name, found.data),
+        cron=found.cron and (found.cron, found.time_zone),
+        every_ms=to_ms(found.every),
+        key=found.key,
+        priority=found.priority or None,
+        overlap=found.overlap,
+    )
+
+
+def limits(found: libring.KeySettings) -> dict[str, Any]:
+    return {"key_concurrency": found["concurrency"], "key_rate": rate(found["rate"])}
+
+
+def rate(found: Any) -> object:
+    return found and (found.limit, to_ms(found.per), found.burst)
+
+
+def to_ms(time: datetime | float | None) -> int | None:
+    seconds = time.timestamp() if isinstance(time, datetime) else time
+    return None if seconds is None else round(seconds * 1000)
+
+
+FAILURES: Final = {
+    "fail": RuntimeError("no luck"),
+    "retry": libring.Retry(0, "busy"),
+    "permanent": libring.PermanentError("gone"),
+    "postpone": libring.Postpone(3600),
+}
