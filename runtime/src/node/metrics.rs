@@ -184,7 +184,7 @@ fn value_of(limit: &Limit, options: &Options) -> u64 {
 
 impl Metrics {
     /// Formats the metrics in the Prometheus text exposition format, version 0.0.4.
-    /// [`Node::metrics_text`](crate::Node::metrics_text) adds latencies, job queues and the version.
+    /// [`Node::metrics_text`](crate::Node::metrics_text) adds latencies, queues and the version.
     #[must_use]
     pub fn to_prometheus(&self) -> String {
         let mut text = Text::default();
