@@ -78,7 +78,7 @@ enum What {
     Transactions(TurnsArguments),
     /// Topics and procs, compared with puts and JetStream.
     Topics(TurnsArguments),
-    /// Shared procs, compared with JetStream; waiting records; increments.
+    /// Shared procs, compared with JetStream; waiting records; increments; jobs.
     Queues(QueuesArguments),
     /// How fast the simulator is.
     Sim,
@@ -200,11 +200,20 @@ struct TurnsArguments {
 
 #[derive(clap::Args)]
 struct QueuesArguments {
-    #[arg(default_values = ["workers", "waiting", "increment", "payments"])]
+    #[arg(default_values = ["workers", "waiting", "increment", "payments", "jobs"])]
     parts: Vec<queues::Part>,
     /// Jobs in one run.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     jobs: Option<u64>,
+    /// Scheduled records, delayed jobs, and waiting jobs of one key.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    backlog: Option<u64>,
+    /// Dead jobs, retrying jobs, and keys.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    small_backlog: Option<u64>,
+    /// Run this `ring` binary as members, instead of building one.
+    #[arg(long)]
+    ring: Option<PathBuf>,
     #[arg(long)]
     rounds: Option<NonZeroUsize>,
 }
@@ -454,7 +463,9 @@ impl Common {
             parts: given.parts.clone(),
             rounds: given.rounds.map_or(self.pick(3, 1), NonZeroUsize::get),
             jobs: given.jobs.unwrap_or(self.pick(30_000, 2_000)),
-            scheduled: self.pick(1_000_000, 10_000),
+            scheduled: given.backlog.unwrap_or(self.pick(1_000_000, 10_000)),
+            small_backlog: given.small_backlog.unwrap_or(self.pick(100_000, 1_000)),
+            ring: given.ring.clone(),
             // A proc (durable consumer) stops delivering new records once 100,000 records are
             // claimed or await a retry, so stay below that number.
             retries: self.pick(99_000, 1_000),

@@ -5,7 +5,7 @@
 //! processes a fixed number of no-op jobs that were committed earlier. Workers claim one job at a
 //! time. The run ends when the response to the last ack arrives. The parts `workers` and `waiting`
 //! consist of such runs. The part `increment` compares increments of one key with puts to 10,000
-//! keys of the same partition.
+//! keys of the same partition. The part `jobs` compares a `Queue` with a shared processor.
 //!
 //! In `workers`, JetStream has a stream and a pull consumer with three replicas each, and syncs
 //! every write. Each ack is explicit and confirmed. Workers of both systems either request each
@@ -14,6 +14,7 @@
 //! Not measured: a network, failing jobs, commits during a run.
 
 mod jetstream;
+mod jobs;
 mod payments;
 mod waiting;
 
@@ -47,6 +48,11 @@ pub(crate) struct Plan {
     /// The number of scheduled records and the number of pending retries in the part `waiting`.
     pub(crate) scheduled: u64,
     pub(crate) retries: u64,
+    /// The part `jobs` has backlogs of `scheduled` jobs. Those that take longer to build have this
+    /// size: dead jobs, retrying jobs and keys.
+    pub(crate) small_backlog: u64,
+    /// The command to run as members, instead of one that is built from this source.
+    pub(crate) ring: Option<PathBuf>,
     /// The duration of one measurement of `increment`. The part `waiting` measures idle CPU time
     /// for four times this duration.
     pub(crate) window: Duration,
@@ -65,6 +71,8 @@ pub(crate) enum Part {
     Increment,
     /// Transactions that pay into one account, by increment and by read and write.
     Payments,
+    /// A queue with keys, rates and backlogs, compared with a shared processor.
+    Jobs,
 }
 
 /// How workers get their jobs.
@@ -95,10 +103,10 @@ struct Counter(Partition);
 
 /// Runs the benchmark.
 pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
-    let ring = cluster::ring::build()?;
+    let ring = plan.ring.clone().map_or_else(cluster::ring::build, Ok)?;
     let mut section = Section {
         name: String::from("queues"),
-        title: String::from("shared procs, waiting records and increments"),
+        title: String::from("shared procs, waiting records, increments and jobs"),
         about: vec![format!(
             "Three server processes on one disk, one client process with {WORKERS} workers or \
              callers; every write is synced. Medians of {} alternating rounds. A run has {} empty \
@@ -115,6 +123,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
                 Part::Workers => workers(plan, &ring, &mut section).await,
                 Part::Waiting => waiting::run(plan, &ring, &mut section).await,
                 Part::Payments => payments::run(plan, &ring, &mut section).await,
+                Part::Jobs => jobs::run(plan, &ring, &mut section).await,
                 Part::Increment => increment(plan, &ring, &mut section).await,
             }
         })?;
