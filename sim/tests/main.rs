@@ -13,6 +13,5 @@ mod gossip;
 mod jobs;
 mod planted;
 mod replay;
-mod sharing;
 mod topics;
 mod transactions;

@@ -7,11 +7,14 @@ mod common {
     pub(crate) mod seeds;
 }
 
+mod backups;
 mod chaos;
 mod churn;
 mod jobs;
 mod leases;
 mod limits;
 mod mixed;
+mod reach;
 mod restarts;
+mod sharing;
 mod torn;

@@ -3,7 +3,7 @@
 use sim::coverage::CoveragePoint;
 use sim::plan::Plan;
 
-use crate::common::plans::{pass_and_reach, pass_until_reached};
+use crate::reach::{pass_and_reach, pass_until_reached};
 
 /// Members restart one by one as each becomes ready, and no write fails.
 #[test]

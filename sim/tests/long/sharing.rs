@@ -3,7 +3,7 @@
 use sim::coverage::CoveragePoint;
 use sim::plan::Plan;
 
-use crate::common::plans::pass_and_reach;
+use crate::reach::pass_and_reach;
 
 /// Calls that share a name or a token overlap on one node and on several, and every caller gets the
 /// outcome of its own call.
