@@ -1,4 +1,4 @@
-//! A job queue: a pool of workers, a delayed job, a retry, and a dead letter.
+//! A job queue: jobs in order by key, a delayed job, a retry, and a dead job.
 //!
 //! Run it with `cargo run -p libring --example queue`.
 
@@ -7,10 +7,8 @@
 use std::error::Error;
 use std::time::Duration;
 
-use libring::{
-    Bytes, Claim, CommitOptions, Data, HandlerError, Headers, Node, Offset, Options, ProcSettings,
-    ProcessorSettings,
-};
+use libring::{Data, Job, JobError, JobOptions, JobState, Node, Offset, Options};
+use libring::{QueueSettings, WorkerOptions};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -19,43 +17,45 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 async fn run() -> Result<(), Box<dyn Error>> {
     let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await?;
+    let (emails, backoff) = (node.queue::<String>("emails"), Duration::from_millis(10));
+    emails.configure(QueueSettings::new().attempts(3).backoff(backoff, backoff * 10)).await?;
 
-    // After its third failure, a job moves to the topic `emails-dead`.
-    let backoff = Duration::from_millis(10);
-    let retries = ProcSettings::new().max_reclaims(3).backoff(backoff, backoff * 10);
-    let pool = ProcessorSettings::new(&["emails"]).to(&["sent"]).shared().proc(retries);
-    let workers = node.processor_with("mail", pool.concurrency(64), send).await?;
+    // The jobs of a key run one at a time, in order, even if they fail.
+    let ada = JobOptions::new().key("ada@example.com");
+    let empty = emails.add_with(String::new(), ada.clone()).await?;
+    emails.add_with("Welcome".into(), ada.clone()).await?;
+    let later = ada.delay(Duration::from_millis(100)).dedupe("reminder-17");
+    let reminder = emails.add_with("Reminder".into(), later.clone()).await?;
+    assert_eq!(emails.add_with("Reminder".into(), later).await?, reminder);
 
-    let emails = node.topic("emails");
-    emails.commit_all(["ada@example.com", "no address"]).await?;
-    let later = CommitOptions::new().delay(Duration::from_millis(100)).dedupe("reminder-17");
-    emails.commit_with("grace@example.com", later.clone()).await?;
-    assert!(emails.commit_with("grace@example.com", later).await?.is_duplicate);
+    let sender = node.clone();
+    let options = WorkerOptions::new().on_error(|id, error| println!("job {id} failed: {error}"));
+    let worker = emails.work(options, move |job| send(sender.clone(), job)).await?;
 
-    for record in node.topic("sent").tail(Offset::All).await?.limit(2).collect().await? {
-        println!("sent to {}", str::from_utf8(&record.body)?);
-    }
-    let mut dead = node.topic("emails-dead").tail(Offset::All).await?;
-    let (letter, headers) = dead.next_with_headers().await?.expect("a tail has no end");
-    let error = str::from_utf8(headers.get(Headers::DEAD_ERROR).unwrap_or_default())?;
-    assert_eq!(letter.body, "no address");
-    println!("gave up on {:?}: {error}", letter.body);
+    let sent = node.topic("sent").tail(Offset::All).await?.limit(2).collect().await?;
+    assert_eq!([&sent[0].body, &sent[1].body], ["Welcome", "Reminder"]);
+    let dead = emails.get(empty).await?.expect("a dead job is kept for 30 days");
+    assert_eq!((dead.state, dead.last_error.as_deref()), (JobState::Dead, Some("no text")));
+    println!("sent {} emails, and job {} is dead", sent.len(), dead.id);
 
-    workers.stop().await;
+    worker.stop().await;
     node.close().await?;
     Ok(())
 }
 
 /// Stands in for a mail server that refuses the first attempt of every job.
-async fn send(job: Claim) -> Result<Vec<Bytes>, HandlerError> {
-    let address = job.logs[0].body.clone();
-    if !address.contains(&b'@') {
-        return Err(HandlerError::new(1, "not an address"));
+async fn send(node: Node, job: Job<String>) -> Result<(), JobError> {
+    if job.data.is_empty() {
+        return Err(JobError::permanent("no text"));
     }
-    if job.reclaims == 0 {
-        return Err(HandlerError::new(2, "the server is busy"));
+    if job.attempt == 1 {
+        return Err(JobError::new("the server is busy"));
     }
-    Ok(vec![address])
+    // The record is appended exactly once, because its transaction also completes the job.
+    let transaction = node.transaction();
+    transaction.append("sent", job.data);
+    transaction.ack(&job.token);
+    Ok(transaction.commit().await?)
 }
 
 #[test]
