@@ -1,6 +1,6 @@
 //! Random trials of the queues of one shard. A trial feeds entries to two replicas without a
 //! network, so that a seed takes milliseconds. It mixes jobs with transactions, seeks, retention,
-//! restores, restarts, snapshots, two procs, old clients, changed limits, and leaders with their own
+//! restores, restarts, snapshots, two procs, old clients, new limits, and leaders with their own
 //! clocks and zone rules. The oracle keeps a plain list of jobs, and recomputes everything from it.
 //!
 //! | check | what holds |

@@ -25,8 +25,8 @@ pub(super) struct Schedule {
     pub(super) spec: CronSpec,
     body: Bytes,
     next_ms: Option<u64>,
-    /// The last occurrence, and whether it belonged to the current rule. A clock error of over a day
-    /// clears it.
+    /// The last occurrence, and whether it belonged to the current rule. A clock error of over a
+    /// day clears it.
     pub(super) last: Option<(u64, bool)>,
     /// Whether `next_ms` belongs to an earlier rule.
     is_inherited: bool,

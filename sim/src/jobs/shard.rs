@@ -1,5 +1,5 @@
-//! The two replicas of a trial. The leader applies each entry by itself and answers the queries. The
-//! follower applies entries in batches, restarts, and receives snapshots.
+//! The two replicas of a trial. The leader applies each entry by itself and answers the queries.
+//! The follower applies entries in batches, restarts, and receives snapshots.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;

@@ -54,8 +54,8 @@ impl<T: Payload> Queue<T> {
         added.ids.first().copied().map_or_else(|| wrong(&Reply::Committed), Ok)
     }
 
-    /// Adds up to 1,000 jobs atomically. A deduplication key covers the whole call, so the jobs that
-    /// have one must agree on it.
+    /// Adds up to 1,000 jobs atomically. A deduplication key covers the whole call, so the jobs
+    /// that have one must agree on it.
     ///
     /// # Errors
     /// The same as [`Queue::add_with`].

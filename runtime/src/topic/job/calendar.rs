@@ -65,7 +65,7 @@ impl Zones {
 
     fn find(self, name: &str) -> Option<TimeZone> {
         static BUNDLED: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
-        // The system's directory also has links to the host's own zone, which differs among members.
+        // The system's directory also links to the host's own zone, which differs among members.
         let bundled = BUNDLED.get(name).ok().filter(|zone| !zone.is_unknown());
         let is_portable = bundled.is_some() || name.contains('/');
         let system = (matches!(self, Self::System) && is_portable).then(|| tz::db().get(name).ok());
@@ -73,8 +73,8 @@ impl Zones {
     }
 }
 
-/// An earlier leader may have had other zone rules. A search for a fixed local time therefore begins
-/// only when this member's rules show the local time of `after` too.
+/// An earlier leader may have had other zone rules. A search for a fixed local time therefore
+/// begins only when this member's rules show the local time of `after` too.
 fn start_of_search(after: Moment, zone: &TimeZone, is_fixed: bool) -> Option<Timestamp> {
     let start = Timestamp::from_second((after.ms / 1000).try_into().ok()?).ok()?;
     let Some(offset) = after.offset.filter(|_| is_fixed) else { return Some(start) };

@@ -68,7 +68,7 @@ type OnError = Arc<dyn Fn(LogId, &str) + Send + Sync>;
 pub struct Worker(Processor);
 
 impl<T: Payload> Queue<T> {
-    /// Runs `handler` on the queue's jobs, as tasks of the current tokio runtime. A job is completed
+    /// Runs `handler` on the queue's jobs, as tasks of the current tokio runtime. A job completes
     /// when its handler returns `Ok`. A panic, or a payload that cannot be decoded, is a failed
     /// attempt. The handler's future is dropped if its job is lost to another worker, or after
     /// `max_run_time`.
@@ -225,8 +225,8 @@ impl Worker {
         self.0.stop_within(limit).await;
     }
 
-    /// Waits until the worker has stopped by itself, because its queue was destroyed or its node has
-    /// stopped, and returns the cause.
+    /// Waits until the worker has stopped by itself, because its queue was destroyed or its node
+    /// has stopped, and returns the cause.
     pub async fn ended(&mut self) -> Error {
         self.0.ended().await
     }

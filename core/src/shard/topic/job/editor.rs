@@ -1,5 +1,5 @@
-//! Changes the rows of one queue. Every change of a job goes through [`Editor::move_job`], and every
-//! change of a key ends in [`Editor::settle`], so no path can leave a key blocked.
+//! Changes the rows of one queue. Every change of a job goes through [`Editor::move_job`], and
+//! every change of a key ends in [`Editor::settle`], so no path can leave a key blocked.
 
 use alloc::collections::BTreeMap;
 use core::mem;

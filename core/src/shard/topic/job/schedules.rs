@@ -42,7 +42,7 @@ impl Cron {
 }
 
 impl<V: View> Applier<'_, V> {
-    /// An unchanged rule keeps its times, so that every process may set the schedule when it starts.
+    /// An unchanged rule keeps its times, so that every process may set the schedule at startup.
     pub(super) fn set_cron(
         &mut self,
         key: CronKey,
