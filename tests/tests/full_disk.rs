@@ -5,7 +5,9 @@ use std::fs::File;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-use libring::{Error, Failure, Node, Partition};
+use libring::{
+    Bytes, Error, Failure, JobOptions, LogId, Node, Partition, Queue, Schedule, WorkerOptions,
+};
 use ring_core::rng::Rng;
 use tests::PATIENCE;
 use tests::disks::Disk;
@@ -31,11 +33,15 @@ fn full_volumes_refuse_writes_until_they_are_emptied() {
     let client = runtime.block_on(members.client());
     for round in 0..setting("RING_FILLS", 2) {
         let began = Instant::now();
+        let queue: Queue = client.queue("jobs").with_deadline(PATIENCE);
+        let job = queue.add_with(Bytes::new(), JobOptions::new().delay(DAY));
+        let job = runtime.block_on(job).expect("the disks have room");
         let counts =
             runtime.block_on(each_writer(|writer| fill(partition(&client, writer), round)));
         let bytes = counts.iter().sum::<u64>() * VALUE_BYTES;
         assert!(bytes > volume / 3, "only {bytes} B fit");
         assert!((0..3).any(|k| members.metrics(k)["ring_disk_free_bytes"] < volume / 4));
+        runtime.block_on(use_and_destroy(&queue, job));
 
         // Every other round kills all members at once.
         for k in (0..3).filter(|&k| round % 2 == 1 || round % 3 == k) {
@@ -142,6 +148,33 @@ async fn fill(partition: Partition, round: u64) -> u64 {
     count
 }
 
+/// Checks that full disks refuse only those calls on a queue that store more.
+async fn use_and_destroy(queue: &Queue, delayed: LogId) {
+    let is_refused = |result: Result<(), Error>| match result {
+        Ok(()) => false,
+        Err(Error::Failed(Failure::DiskFull(_))) => true,
+        Err(error) => panic!("{error}"),
+    };
+    let (began, later) = (Instant::now(), JobOptions::new().delay(DAY));
+    // A compaction can free some room, so repeat the calls until they lie between two refusals.
+    for number in 0.. {
+        assert!(began.elapsed() < PATIENCE, "the full disks accept jobs or schedules");
+        if !is_refused(queue.add_with(value(0, number).into(), later.clone()).await.map(drop)) {
+            continue;
+        }
+        let worker = queue.work(WorkerOptions::new(), |_| async { Ok(()) }).await;
+        worker.expect("a worker needs no room").stop().await;
+        queue.pause().await.expect("a pause needs no room");
+        queue.remove(delayed).await.expect("a removal needs no room");
+        if is_refused(queue.schedule("daily", Schedule::every(DAY), Bytes::new()).await) {
+            break;
+        }
+    }
+    assert_eq!(queue.get(delayed).await, Ok(None));
+    assert!(queue.status().await.expect("reads need no room").is_some_and(|it| it.is_paused));
+    assert_eq!(queue.destroy().await, Ok(true));
+}
+
 /// Checks that exactly the acknowledged keys exist, and deletes them.
 async fn empty(partition: Partition, round: u64, count: u64) {
     for key in 0..=count {
@@ -179,4 +212,5 @@ fn setting(name: &str, default: u64) -> u64 {
     env::var(name).map_or(default, |text| text.parse().expect("the setting is a number"))
 }
 
+const DAY: Duration = Duration::from_secs(86_400);
 const VALUE_BYTES: u64 = 32 << 10;

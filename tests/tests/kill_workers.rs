@@ -1,5 +1,7 @@
 //! A job queue whose workers and members are killed: each job takes effect exactly once.
 
+mod tasks;
+
 use std::collections::BTreeMap;
 use std::env;
 use std::process::Command;
@@ -10,9 +12,12 @@ use tests::PATIENCE;
 use tests::members::Members;
 use tests::program::Program;
 
+use self::tasks::Tasks;
+
 /// Kills one of three workers and one of four members with SIGKILL, `RING_CYCLES` times (3 by
 /// default). Then a worker is suspended until its claim on a job has timed out, and the shard of
 /// the dead-letter topic loses its majority. Every second worker uses a single connection.
+/// The same workers also run the [`Tasks`].
 #[tokio::test(flavor = "multi_thread")]
 async fn each_job_takes_effect_once_while_workers_and_members_are_killed() {
     let cycles = env::var("RING_CYCLES").map_or(3, |text| text.parse().expect("a number"));
@@ -22,6 +27,7 @@ async fn each_job_takes_effect_once_while_workers_and_members_are_killed() {
         queue.kill_once(cycle, &mut workers[cycle % 3]).await;
     }
     queue.drain().await;
+    queue.tasks.check().await;
 
     let [first, second, third] = workers;
     second.kill();
@@ -37,6 +43,7 @@ async fn each_job_takes_effect_once_while_workers_and_members_are_killed() {
 struct Queue {
     members: Members,
     client: Node,
+    tasks: Tasks,
     /// The partition to which the jobs write their effects. `dead` is the dead-letter topic.
     effects: String,
     dead: String,
@@ -83,6 +90,7 @@ impl Queue {
             .on_max_reclaims(OnMaxReclaims::DeadLetter(dead.clone().into()));
         client.topic("jobs").proc_with("work", settings).create().await.expect("all run");
         Self {
+            tasks: Tasks::start(&client, &effects).await,
             members,
             client,
             effects,
@@ -116,7 +124,8 @@ impl Queue {
             let jobs: Vec<_> =
                 jobs.map(|(n, kind)| format!("{kind}/{cycle}/{batch}.{n}")).collect();
             self.sent.extend(jobs.clone());
-            tokio::spawn(send(self.client.topic("jobs"), jobs))
+            let (jobs, tasks) = (send(self.client.topic("jobs"), jobs), self.tasks.add_batch());
+            tokio::spawn(async { tokio::join!(tasks, jobs).0 })
         };
         while !worker.output().contains(&format!("/{cycle}/")) {
             assert!(began.elapsed() < PATIENCE, "the worker gets no job: {}", worker.output());

@@ -12,11 +12,22 @@
 //! | `poison` | always fails |
 //! | `slow` | outlasts the timeout of the worker's claim on the job |
 //! | `stale` | the first attempt tries to commit only after a later attempt has committed |
+//!
+//! It also works on the queue `{jobs}tasks`. Each of these jobs appends its payload, or its
+//! occurrence, to the topic `{PARTITION}done`, in one transaction with its ack.
+//!
+//! | a job whose payload ends with | behaviour |
+//! |---|---|
+//! | `flaky` | fails once |
+//! | `early` | is postponed until it is 100 ms old |
+//! | `slow` | takes 50 ms |
 
 use std::io::Write;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use libring::{
-    Bytes, Claim, Error, Failure, HandlerError, Node, Options, ProcessorSettings, Range, TopicError,
+    Bytes, Claim, Error, Failure, HandlerError, Job, JobError, Node, Options, ProcessorSettings,
+    Range, TopicError, WorkerOptions,
 };
 
 #[tokio::main]
@@ -29,16 +40,44 @@ async fn main() {
     let options = Options { name, client: true, single_connection, join, ..Options::default() };
     let node = Node::open(options).await.expect("the members are running");
     let (own, settings) = (node.clone(), ProcessorSettings::new(&["jobs"]).shared());
+    let (tasks, done) = (node.queue("{jobs}tasks"), format!("{{{partition}}}done"));
     let handler = move |claim| handle(own.clone(), partition.clone(), claim);
-    // A shard's new leader may itself have just restarted, and still be replaying its WAL.
-    let mut processor = loop {
-        match node.processor_with("work", settings.clone(), handler.clone()).await {
-            Err(Error::Failed(Failure::Deadline | Failure::OutcomeUnknown)) => say("no leader yet"),
-            started => break started.expect("the proc's options are valid"),
-        }
-    };
+    let mut processor =
+        start(async || node.processor_with("work", settings.clone(), handler.clone()).await).await;
+    let (own, options) = (node.clone(), WorkerOptions::new().on_error(|_, _| ()));
+    let handler = move |job| handle_task(own.clone(), done.clone(), job);
+    let mut worker = start(async || tasks.work(options.clone(), handler.clone()).await).await;
     say("ready");
-    panic!("the processor has ended: {}", processor.ended().await);
+    tokio::select! {
+        error = processor.ended() => panic!("the processor has ended: {error}"),
+        error = worker.ended() => panic!("the worker has ended: {error}"),
+    }
+}
+
+/// A shard's new leader may itself have just restarted, and still be replaying its WAL.
+async fn start<T>(attempt: impl AsyncFn() -> Result<T, Error>) -> T {
+    loop {
+        match attempt().await {
+            Err(Error::Failed(Failure::Deadline | Failure::OutcomeUnknown)) => say("no leader yet"),
+            started => return started.expect("the options are valid"),
+        }
+    }
+}
+
+async fn handle_task(node: Node, done: String, job: Job<String>) -> Result<(), JobError> {
+    let (added, pause) = (UNIX_EPOCH + Duration::from_millis(job.id.ms), Duration::from_millis(50));
+    match job.data.rsplit('/').next() {
+        Some("flaky") if job.attempt == 1 => return Err(JobError::new("flaky")),
+        Some("early") if SystemTime::now() < added + 2 * pause => {
+            return Err(JobError::postpone(pause));
+        }
+        Some("slow") => tokio::time::sleep(pause).await,
+        _ => {}
+    }
+    let transaction = node.transaction();
+    transaction.append(&done, job.scheduled_at.map_or(job.data, |at| format!("tick/{at:?}")));
+    transaction.ack(&job.token);
+    Ok(transaction.commit().await?)
 }
 
 async fn handle(node: Node, partition: String, claim: Claim) -> Result<Vec<Bytes>, HandlerError> {

@@ -1,9 +1,13 @@
 //! A cluster is upgraded member by member.
 
 use super::*;
-use crate::call::{KeyAction, SemaphoreAction, TransactionAction};
+use crate::call::{KeyAction, SemaphoreAction, TopicAction, TransactionAction};
 use crate::ids::Boot;
 use crate::shard::kv::command::{Expiry, KeyCommand};
+use crate::shard::topic::command::TopicOp;
+use crate::shard::topic::job::command::{JobCommand, NewJob};
+use crate::shard::topic::job::query::JobQuery;
+use crate::shard::topic::query::TopicQuery;
 use crate::shard::transaction::command::Op;
 use crate::wire::message::Refusal;
 
@@ -66,6 +70,32 @@ fn key_calls_of_version_6_fail_in_a_cluster_of_version_5() {
     let commit = Action::Transaction(TransactionAction::Commit { ops });
     for action in actions.map(Action::Key).into_iter().chain([commit]) {
         assert_eq!(cluster.call(0, action), Err(Failure::Older));
+    }
+}
+
+#[test]
+fn queue_calls_fail_in_a_cluster_of_version_6() {
+    let mut cluster = Cluster::start(3);
+    cluster.net.old.insert(2);
+    cluster.net.old_version = Some(6);
+    cluster.run(SECOND * 10);
+
+    let (name, jobs) = (|| Bytes::from("queue:mail"), || Vec::from([NewJob::default()]));
+    let commands = [
+        JobCommand::Add { jobs: jobs(), dedupe: None },
+        JobCommand::Configure { settings: Default::default(), paused: Some(true), creates: true },
+        JobCommand::RemoveCron(Bytes::from("daily")),
+    ];
+    let writes = commands.map(|command| Action::Topic(TopicAction::Job { name: name(), command }));
+    let query = TopicQuery::Job { name: name(), query: JobQuery::Status };
+    let status = Action::Topic(TopicAction::Ask { query, shard: None });
+    let op = TopicOp::Add { ms: None, name: name(), jobs: jobs() };
+    let ops = Vec::from([Op::Topic { topic: Bytes::from("mail"), op }]);
+    let commit = Action::Transaction(TransactionAction::Commit { ops });
+    for action in writes.into_iter().chain([status, commit]) {
+        let request = cluster.submit(0, "mail", action);
+        cluster.run(SECOND);
+        assert_eq!(cluster.members[0].replies.get(&request), Some(&Err(Failure::Older)));
     }
 }
 
