@@ -12,6 +12,7 @@
 //! | [`membership`] | the failure detector |
 //! | [`world`] | helper: the disk, store and peers of the member under test |
 //! | [`topics`] | helper: generators of operations on topics and their consumers |
+//! | [`jobs`] | helper: generators of operations on queues |
 //! | [`keys`] | helper: generators of key operations with an expiry, and of counters |
 //! | [`datagrams`] | the decryption of datagrams |
 
@@ -19,6 +20,7 @@ pub mod datagrams;
 pub mod entries;
 pub mod frames;
 pub mod handshake;
+pub mod jobs;
 pub mod keys;
 pub mod log_recovery;
 pub mod membership;

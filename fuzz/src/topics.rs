@@ -18,13 +18,16 @@ use ring_core::shard::topic::options::Backoff;
 use ring_core::shard::topic::query::{Idle, TopicQuery};
 use ring_core::shard::transaction::command::Op;
 
+use crate::jobs;
+
 /// Generates a topic write outside a transaction, or an operation on the claims of a proc (durable
 /// consumer).
 pub fn command(u: &mut Unstructured<'_>) -> Result<Command<Bytes>> {
-    if u.ratio(1, 3)? {
-        return Ok(Command::Proc { topic: name(u)?, name: name(u)?, step: step(u)? });
-    }
-    Ok(Command::Topic { topic: name(u)?, command: write(u)? })
+    Ok(match u.int_in_range(0..=4)? {
+        0 => Command::Proc { topic: name(u)?, name: name(u)?, step: step(u)? },
+        1 | 2 => Command::Topic { topic: name(u)?, command: write(u)? },
+        _ => Command::Job { topic: name(u)?, name: name(u)?, command: jobs::command(u)? },
+    })
 }
 
 /// Generates a topic operation of a transaction.
@@ -35,6 +38,7 @@ pub fn op(u: &mut Unstructured<'_>) -> Result<Op<Bytes>> {
         3 => TopicOp::Register(name(u)?),
         4 => TopicOp::Unregister(name(u)?),
         5 => TopicOp::Publish { ms: optional(u, 8)?, number: number(u, 3)?, records: records(u)? },
+        6 => TopicOp::Add { ms: optional(u, 8)?, name: name(u)?, jobs: jobs::jobs(u)? },
         _ => TopicOp::Proc { name: name(u)?, op: proc_op(u)? },
     };
     Ok(Op::Topic { topic: name(u)?, op })
@@ -47,7 +51,7 @@ pub fn query(u: &mut Unstructured<'_>) -> Result<Query> {
 
 /// Generates an application's topic call.
 pub fn action(u: &mut Unstructured<'_>) -> Result<TopicAction> {
-    Ok(match u.int_in_range(0..=7)? {
+    Ok(match u.int_in_range(0..=8)? {
         0 => TopicAction::Write(write(u)?),
         1 => TopicAction::Ask { query: question(u)?, shard: None },
         2 => TopicAction::Proc { name: name(u)?, op: proc_op(u)? },
@@ -65,6 +69,7 @@ pub fn action(u: &mut Unstructured<'_>) -> Result<TopicAction> {
             delay: optional(u, TIME)?.map(Duration::from_nanos),
             error: u.arbitrary()?,
         },
+        7 => TopicAction::Job { name: name(u)?, command: jobs::command(u)? },
         _ => {
             let time = Duration::from_nanos(number(u, TIME)?);
             TopicAction::Extend { name: name(u)?, id: claim(u)?, time }
@@ -91,7 +96,7 @@ fn step(u: &mut Unstructured<'_>) -> Result<ProcStep> {
 }
 
 /// Generates a claim id, for either a serial or a shared proc.
-fn claim(u: &mut Unstructured<'_>) -> Result<ClaimId> {
+pub(crate) fn claim(u: &mut Unstructured<'_>) -> Result<ClaimId> {
     Ok(ClaimId { proc: number(u, 2)? | *u.choose(&[0, 1 << 63])?, number: number(u, 3)? })
 }
 
@@ -170,7 +175,7 @@ fn proc_op(u: &mut Unstructured<'_>) -> Result<ProcOp<Bytes>> {
 
 fn question(u: &mut Unstructured<'_>) -> Result<TopicQuery> {
     let known = *u.choose(&[None, Some(Idle::Nothing), Some(Idle::Disabled)])?;
-    Ok(match u.int_in_range(0..=15)? {
+    Ok(match u.int_in_range(0..=19)? {
         0 => TopicQuery::Range {
             from: bound(u)?,
             to: bound(u)?,
@@ -200,7 +205,8 @@ fn question(u: &mut Unstructured<'_>) -> Result<TopicQuery> {
         12 => TopicQuery::InspectAll { after: name(u)? },
         13 => TopicQuery::Claims { name: name(u)?, first: claim(u)?, claims: count(u)? },
         14 => TopicQuery::LastAttempt { name: name(u)?, id: claim(u)? },
-        _ => TopicQuery::Schedule,
+        15 => TopicQuery::Schedule,
+        _ => TopicQuery::Job { name: name(u)?, query: jobs::query(u)? },
     })
 }
 
@@ -247,14 +253,14 @@ pub(crate) fn count(u: &mut Unstructured<'_>) -> Result<u32> {
     Ok(u32::try_from(number(u, 3)?).unwrap_or(u32::MAX))
 }
 
-fn rarely<'a, T>(
+pub(crate) fn rarely<'a, T>(
     u: &mut Unstructured<'a>,
     generate: impl FnOnce(&mut Unstructured<'a>) -> Result<T>,
 ) -> Result<Option<T>> {
     u.ratio(1, 3)?.then(|| generate(u)).transpose()
 }
 
-fn optional(u: &mut Unstructured<'_>, max: u64) -> Result<Option<u64>> {
+pub(crate) fn optional(u: &mut Unstructured<'_>, max: u64) -> Result<Option<u64>> {
     u.arbitrary::<bool>()?.then(|| number(u, max)).transpose()
 }
 
