@@ -462,8 +462,16 @@ static void holds(void) {
   ring_cq_t *cq = new_queue();
   ring_op_t op = ask(1, "later", "body");
   op.timeout_ns = SECONDS / 5;
-  submit(node, cq, op);
-  give_back(done(cq, 1, RING_TIMEOUT));
+  /* The caller repeats a refused request. If the deadline passes during an attempt, it cannot know
+   * that this attempt is refused too. */
+  ring_status_t status = RING_OUTCOME_UNKNOWN;
+  for (int i = 0; i < 20 && status == RING_OUTCOME_UNKNOWN; i++) {
+    submit(node, cq, op);
+    ring_event_t ended = take(cq, RING_EV_DONE, 1);
+    status = ended.status;
+    give_back(ended);
+  }
+  CHECK_STATUS(status, RING_TIMEOUT);
   submit(node, cq, ask(2, "later", "body"));
   ring_id_t handler = handle(node, cq, 10, "later", 1);
   op = new_op(RING_OP_SERVE, 3, "", "");
