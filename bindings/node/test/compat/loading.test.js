@@ -23,7 +23,7 @@ for (const name of MODULES) {
     /** @type {string[]} */
     const files = JSON.parse(output.toString());
     const folders = new Set(files.map((file) => path.relative(PACKAGE, path.dirname(file))));
-    assert.deepEqual(folders, new Set(['', 'lib', 'compat/shared', `compat/${name}`]));
+    assert.deepEqual(folders, new Set(['', 'lib', 'lib/queue', 'compat/shared', `compat/${name}`]));
   });
 }
 
