@@ -41,14 +41,18 @@ async function run(t, program) {
   return out;
 }
 
-/** Returns a port that was free a moment ago. @returns {Promise<number>} */
+/**
+ * Returns the first of three consecutive ports that were free a moment ago. They lie below the
+ * range from which the system gives ports to the connections of other tests.
+ * @returns {Promise<number>}
+ */
 async function findPort() {
-  const server = net.createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = /** @type {net.AddressInfo} */ (server.address());
-  server.close();
-  await once(server, 'close');
-  return port;
+  for (let first = 10_000 + (process.pid % 3000) * 3; ; first += 3) {
+    const servers = [0, 1, 2].map((n) => net.createServer().listen(first + n, '127.0.0.1'));
+    const results = await Promise.allSettled(servers.map((it) => once(it, 'listening')));
+    await Promise.all(servers.map((it) => new Promise((resolve) => it.close(resolve))));
+    if (results.every(({ status }) => status === 'fulfilled')) return first;
+  }
 }
 
 test('the quick start prints the documented output', async (t) => {
@@ -211,9 +215,11 @@ test('the client of the manual connects to `ring dev`', async (t) => {
     '--data',
     path.join(data, 'dev'),
   ]);
+  const exited = once(dev, 'exit');
+  dev.stderr.on('data', (chunk) => t.diagnostic(String(chunk)));
   t.after(async () => {
     dev.kill('SIGINT');
-    await once(dev, 'exit');
+    await exited;
     fs.rmSync(data, { recursive: true });
   });
   for await (const line of readline.createInterface({ input: dev.stdout }))
