@@ -293,4 +293,4 @@ impl core::error::Error for Denied {}
 /// The variant number of `Command::Backup` on the wire.
 const BACKUP_VARIANT: u32 = 9;
 /// The number of variants of `Command`.
-const COMMAND_VARIANTS: u32 = 12;
+const COMMAND_VARIANTS: u32 = 13;
