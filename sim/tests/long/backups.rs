@@ -17,7 +17,7 @@ fn every_seed_with_backups_passes() {
             true
         });
     }
-    let wanted = [
+    let required = [
         CoveragePoint::BackupTaken,
         CoveragePoint::BackupByClient,
         CoveragePoint::BackupRepeated,
@@ -42,5 +42,5 @@ fn every_seed_with_backups_passes() {
         CoveragePoint::HeirClaims,
         CoveragePoint::HeirSchedule,
     ];
-    assert!(table.missed().all(|rare| !wanted.contains(&rare)), "{table}");
+    assert!(table.missed().all(|rare| !required.contains(&rare)), "{table}");
 }
