@@ -17,9 +17,10 @@ mod blocks;
 mod direct;
 pub(crate) mod space;
 pub(crate) mod torn_end;
+mod unlinked;
 mod volume;
 
-use std::fs::{self, OpenOptions};
+use std::fs::OpenOptions;
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -43,6 +44,7 @@ use crate::sys::time;
 use blocks::Blocks;
 use direct::DirectFile;
 use space::Gauge;
+use unlinked::Unlinked;
 
 #[derive(Debug)]
 pub(crate) enum WalTask {
@@ -65,7 +67,8 @@ pub(crate) async fn run(
             if let Some(disk) = gauge.read(|| writer.disk.space()) {
                 let _: Result<(), Closed> = shared.inbox.put_here(Item::Disk(disk), 0);
             }
-            let until = [keep_until, gauge.deadline()].into_iter().flatten().min();
+            let free_at = writer.disk.free_removed();
+            let until = [keep_until, gauge.deadline(), free_at].into_iter().flatten().min();
             if tasks.next(&mut taken, until).await == Taken::Closed {
                 break;
             }
@@ -117,6 +120,11 @@ pub(crate) trait Disk: Send {
 
     /// The size of the disk, if it is known.
     fn space(&self) -> Option<DiskSpace> {
+        None
+    }
+
+    /// Frees a part of the removed segments' space. Returns when to call this again.
+    fn free_removed(&mut self) -> Option<Instant> {
         None
     }
 }
@@ -249,11 +257,12 @@ impl<D: Disk> Writer<D> {
 pub(crate) struct Files {
     dir: PathBuf,
     fd_retry: FdRetry,
+    unlinked: Unlinked,
 }
 
 impl Files {
     pub(crate) fn of(dir: &Path, fd_retry: FdRetry) -> Self {
-        Self { dir: dir.to_path_buf(), fd_retry }
+        Self { dir: dir.to_path_buf(), fd_retry, unlinked: Unlinked::default() }
     }
 
     /// Makes the recovered bytes durable. A killed process can leave bytes that are readable but
@@ -278,6 +287,12 @@ impl Files {
         sync_directory(&self.dir).map_err(OpenError::directory(&self.dir, "sync"))
     }
 
+    /// Runs an operation on the directory. While descriptors are lacking, closes the removed
+    /// segments and retries.
+    fn with_descriptor<T>(&mut self, open: impl Fn(&Path) -> io::Result<T>) -> io::Result<T> {
+        self.fd_retry.run(|| open(&self.dir).inspect_err(|_| self.unlinked.clear()))
+    }
+
     fn path(&self, segment: SegmentId) -> PathBuf {
         self.dir.join(wal::segment_name(segment))
     }
@@ -288,8 +303,8 @@ impl Disk for Files {
 
     fn create(&mut self, segment: SegmentId) -> io::Result<DirectFile> {
         let path = self.path(segment);
-        let create = || OpenOptions::new().create_new(true).write(true).open(&path);
-        self.fd_retry.run(create).map(DirectFile::new)
+        let create = |_: &Path| OpenOptions::new().create_new(true).write(true).open(&path);
+        self.with_descriptor(create).map(DirectFile::new)
     }
 
     fn write(&mut self, open: &mut DirectFile, bytes: &[u8], offset: u64) -> io::Result<()> {
@@ -307,15 +322,18 @@ impl Disk for Files {
     fn sync_names(&mut self) -> io::Result<()> {
         // Only opening the directory can fail for lack of a descriptor. A failed sync is not
         // repeated.
-        self.fd_retry.run(|| sync_directory(&self.dir))
+        self.with_descriptor(sync_directory)
     }
 
     fn remove(&mut self, below: SegmentId) -> io::Result<()> {
         // Oldest first, so that a crash leaves no gap.
-        let ids = self.fd_retry.run(|| segment_ids(&self.dir))?;
+        let ids = self.with_descriptor(segment_ids)?;
         for id in ids.into_iter().filter(|id| *id < below) {
-            fs::remove_file(self.path(id))?;
+            self.unlinked.remove(&self.path(id))?;
             tracing::debug!(segment = id.0, "WAL segment removed");
+        }
+        if self.space().is_some_and(space::is_short) {
+            self.unlinked.clear();
         }
         Ok(())
     }
@@ -329,6 +347,10 @@ impl Disk for Files {
 
     fn space(&self) -> Option<DiskSpace> {
         space::measure(&self.dir)
+    }
+
+    fn free_removed(&mut self) -> Option<Instant> {
+        self.unlinked.step(time::now())
     }
 }
 

@@ -37,9 +37,14 @@ impl Gauge {
             return None;
         }
         let disk = measure();
-        self.last = disk.map(|disk| (now, disk.free_bytes < 4 * disk.reserve_bytes()));
+        self.last = disk.map(|disk| (now, is_short(disk)));
         disk
     }
+}
+
+/// Whether the free space is close to the reserve.
+pub(super) fn is_short(disk: DiskSpace) -> bool {
+    disk.free_bytes < 4 * disk.reserve_bytes()
 }
 
 /// The size of the file system that holds `dir`, if the system reports one.

@@ -1,4 +1,5 @@
 use std::collections::BTreeMap;
+use std::fs;
 use std::sync::Arc;
 
 use ring_core::ids::{Boot, len_u64, len_usize};
