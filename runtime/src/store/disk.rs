@@ -36,6 +36,8 @@ pub(crate) struct DiskStore {
     /// Whether the writes so far end at a batch boundary, where the memtable may be frozen.
     whole: bool,
     early: Cell<EarlyFlush>,
+    /// When the last memtable was frozen.
+    frozen_at: Cell<Instant>,
     /// The numbers of keys and bytes written since the store was opened.
     written: (u64, u64),
     /// How many of those keys were deleted.
@@ -77,6 +79,7 @@ impl DiskStore {
             room: MEMTABLE_BYTES,
             whole: true,
             early: Cell::new(EarlyFlush::None),
+            frozen_at: Cell::new(Instant::now()),
             written: (0, 0),
             deleted: 0,
             ranged: RefCell::default(),
@@ -157,11 +160,13 @@ impl DiskStore {
     /// frozen memtable.
     fn freeze(&self, most: usize) -> Result<SyncNumber, StoreError> {
         assert!(self.whole, "recent writes are frozen after a whole batch");
+        let bytes = self.recent.borrow().held();
         let recent = self.recent.borrow_mut().take();
         self.flusher.narrow(&mut self.ranged.borrow_mut());
         if recent.is_empty() {
             return Ok(self.flusher.frozen());
         }
+        self.flusher.note_load(bytes, self.frozen_at.replace(Instant::now()).elapsed());
         self.flusher.freeze(recent, most)
     }
 }

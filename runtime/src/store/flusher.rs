@@ -7,8 +7,10 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::time::Instant;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
+use ring_core::ids::len_u64;
 use ring_core::store::{StoreError, SyncNumber};
 
 use super::compactor::{self, Orders};
@@ -82,6 +84,15 @@ impl Flusher {
     /// The frozen memtables and the tables: all data except the active memtable.
     pub(super) fn levels(&self) -> Arc<Levels> {
         Arc::clone(&self.state.lock().levels)
+    }
+
+    /// Notes that the next memtable received `bytes` in `time`. Tables are synced in steps only
+    /// while the load is moderate and both threads keep up, so that the steps cost no throughput.
+    pub(super) fn note_load(&self, bytes: usize, time: Duration) {
+        let levels = self.levels();
+        let keeps_up = levels.frozen.is_empty() && levels.tables.unmerged() < 2 * L0_RUNS;
+        let is_moderate = time >= Duration::from_millis(len_u64(bytes) / MODERATE_BYTES_PER_MS);
+        self.tables.files.syncs_in_steps.store(keeps_up && is_moderate, Ordering::Relaxed);
     }
 
     /// Queues a memtable for flushing. Blocks while `most` or more memtables are already queued.
@@ -290,6 +301,7 @@ impl State {
     }
 }
 
+const MODERATE_BYTES_PER_MS: u64 = 16 << 10;
 /// Flushes stop at this number of unmerged runs, because a read must visit every run.
 const UNMERGED_MAX: usize = 24;
 /// At this number of runs no flush is possible, so a merge is tried regardless of free space.
@@ -298,7 +310,6 @@ pub(super) const RUNS_MAX: usize = UNMERGED_MAX + POSTPONED_MAX;
 #[cfg(test)]
 mod tests {
     use std::path::Path;
-    use std::time::Duration;
 
     use bytes::Bytes;
 
@@ -351,6 +362,21 @@ mod tests {
             assert!(std::time::Instant::now() < deadline, "the runs are not merged");
             state = flusher.changed.wait(state, Some(deadline));
         }
+    }
+
+    #[test]
+    fn tables_are_synced_in_steps_only_under_a_moderate_load_without_a_backlog() {
+        let dir = tempfile::tempdir().unwrap();
+        let flusher = Flusher::new(tables(dir.path()), Box::new(|| ()));
+        let syncs_in_steps = |millis| {
+            flusher.note_load(16 << 20, Duration::from_millis(millis));
+            flusher.tables.files.syncs_in_steps.load(Ordering::Relaxed)
+        };
+        assert!(syncs_in_steps(2000));
+        assert!(!syncs_in_steps(500));
+
+        add_run(&flusher, 0);
+        assert!(!syncs_in_steps(2000));
     }
 
     #[test]

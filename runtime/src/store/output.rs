@@ -12,7 +12,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use lsm_tree::table::Writer;
 use lsm_tree::{
@@ -32,6 +32,9 @@ pub(super) struct Files {
     pub(super) seqnos: SequenceNumberCounter,
     /// The size in bytes at which a table is finished and the next one begins.
     pub(super) table_bytes: u64,
+    /// Whether a table is synced after every [`SYNC_BYTES`]. One sync of a whole table is faster,
+    /// but the WAL's syncs wait behind it for tens of milliseconds.
+    pub(super) syncs_in_steps: AtomicBool,
     cache: Arc<Cache>,
     descriptors: Arc<DescriptorTable>,
     /// Whether filters and indexes are pinned in memory. Without pinning, each read would reload
@@ -47,6 +50,7 @@ impl Files {
             ids: SequenceNumberCounter::default(),
             seqnos: SequenceNumberCounter::default(),
             table_bytes: TABLE_BYTES,
+            syncs_in_steps: AtomicBool::new(false),
             cache: Arc::new(Cache::with_capacity_bytes(CACHE_BYTES)),
             descriptors: Arc::new(DescriptorTable::new(Shares::now().tables())),
             pins,
@@ -166,7 +170,7 @@ impl<'a> Output<'a> {
             Some(values) => values,
             None => self.values.insert((entry.key.seqno, self.files.create()?)),
         };
-        table.write(entry, false)
+        table.write(self.files, entry, false)
     }
 
     /// Syncs all tables.
@@ -213,7 +217,7 @@ impl<'a> Output<'a> {
             Some(table) => table,
             None => self.keys.insert(files.create()?),
         };
-        table.write(entry, ends_block)
+        table.write(files, entry, ends_block)
     }
 
     fn take_room(&mut self, entry: &InternalValue) -> io::Result<()> {
@@ -237,7 +241,13 @@ struct Unfinished {
 }
 
 impl Unfinished {
-    fn write(&mut self, entry: InternalValue, ends_block: bool) -> lsm_tree::Result<()> {
+    fn write(
+        &mut self,
+        files: &Files,
+        entry: InternalValue,
+        ends_block: bool,
+    ) -> lsm_tree::Result<()> {
+        let steps = self.bytes / SYNC_BYTES;
         self.bytes += weight(&entry);
         if ends_block {
             self.set_block_bytes(1);
@@ -245,6 +255,13 @@ impl Unfinished {
         self.writer.as_mut().expect("only `finish` takes the writer").write(entry)?;
         if ends_block {
             self.set_block_bytes(BLOCK_BYTES);
+        }
+        if self.bytes / SYNC_BYTES > steps
+            && files.syncs_in_steps.load(Ordering::Relaxed)
+            && let Some(path) = &self.path
+        {
+            // The writer does not expose its file.
+            fs::File::open(path)?.sync_data()?;
         }
         Ok(())
     }
@@ -326,4 +343,5 @@ pub(super) const ENTRY_BYTES: usize = 8;
 const TABLE_BYTES: u64 = 16 << 20;
 /// The free space is checked after this many bytes.
 const CHECK_BYTES: u64 = 512 << 10;
+const SYNC_BYTES: u64 = 512 << 10;
 const CACHE_BYTES: u64 = 4 << 20;
