@@ -5,6 +5,7 @@
 //! | [`ids`], [`time`], [`rng`] | 0 | identifiers, instants, and the seeded RNG |
 //! | [`config`] | 0 | a node's configuration and limits |
 //! | [`bounded`] | 0 | bounds on the length of decoded lists |
+//! | `encoding` | 0 | postcard encoding into vectors |
 //! | [`error`] | 0 | the error for a rejected call |
 //! | `caps` | 0 | constants that the simulator can lower |
 //! | `outstanding` | 0 | counts of unfinished work, for the simulator |
@@ -52,6 +53,7 @@ pub mod call;
 pub mod caps;
 pub mod config;
 pub mod disk;
+mod encoding;
 pub mod error;
 pub mod event;
 pub mod ids;

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use super::Node;
 use super::disk::Admission;
 use crate::disk::DiskFull;
+use crate::encoding::encode;
 use crate::ids::{GroupId, MemberId, Seq, SessionId};
-use crate::router::encode;
 use crate::shard::PAYLOAD_VERSION;
 use crate::shard::command::{Command, version_of};
 use crate::time::Instant;
@@ -66,7 +66,7 @@ impl Node {
                 }
                 Admission::Refuse(full) => {
                     refused.get_or_insert((Vec::new(), full)).0.push(command.0);
-                    command.1 = Bytes::from(encode(&Command::Skip));
+                    command.1 = Bytes::from(encode(&Command::<Bytes>::Skip));
                 }
             }
             let group = self.groups.get_mut(&id).expect("this member leads the group");

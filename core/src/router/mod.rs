@@ -36,6 +36,7 @@ use bytes::Bytes;
 use crate::call::{Failure, Reply};
 use crate::caps::Caps;
 use crate::config::{Limits, Timers};
+use crate::encoding::encode;
 use crate::ids::{CursorId, GroupId, MemberId, RequestId, Seq, len_u64};
 use crate::io::Output;
 use crate::outstanding::Outstanding;
@@ -45,7 +46,6 @@ use crate::time::Instant;
 use crate::wire::message::{MemberStatus, Message};
 pub(crate) use query::KnownGroup;
 use query::{Cursor, PendingQuery};
-pub(crate) use route::encode;
 use route::{Lane, Route, Session};
 
 /// The router's view of the reachable members and replicas.

@@ -7,7 +7,6 @@ use core::ops::RangeInclusive;
 use core::time::Duration;
 
 use bytes::Bytes;
-use postcard::ser_flavors::Size;
 
 use super::{AT_ONCE, At, PAUSE, Reach, Router, choose_replica};
 use crate::call::{Failure, Reply};
@@ -465,13 +464,6 @@ impl Route {
         }
         parts
     }
-}
-
-pub(crate) fn encode(command: &Command<Bytes>) -> Vec<u8> {
-    // Computing the size first is cheaper than growing the vector.
-    let size = postcard::serialize_with_flavor(command, Size::default());
-    let encoded = size.and_then(|size| postcard::to_extend(command, Vec::with_capacity(size)));
-    encoded.expect("encoding to memory cannot fail")
 }
 
 fn reply_of(outcome: Outcome) -> Result<Reply, Failure> {

@@ -23,12 +23,16 @@ use super::state::State;
 use super::topic::Budget;
 use super::transaction::LockCheck;
 use super::{key, partition};
+use crate::encoding::append;
 use crate::ids::{SessionId, len_u64};
 use crate::raft::message::{Entry, EntryBody, Membership};
 use crate::store::{StoreError, View};
 
 /// The newest payload version that this library applies. It also applies all earlier versions.
 pub const PAYLOAD_VERSION: u8 = 7;
+
+/// Room for the digest input of a small entry.
+const TRAIL_BYTES: usize = 512;
 
 /// A fatal apply error: the store failed, or this library cannot decode an entry. The member halts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,7 +92,8 @@ pub(super) struct Applier<'a, V> {
 
 impl<'a, V: View> Applier<'a, V> {
     pub(super) fn new(state: &'a mut State, view: &'a V, pending: &'a mut Pending) -> Self {
-        let (outcomes, gone, trail) = Default::default();
+        let (outcomes, gone) = Default::default();
+        let trail = Vec::with_capacity(TRAIL_BYTES);
         let (wall_ms, has_hidden_keys, budget) = (0, false, Budget::of_entry(&state.caps));
         Self { state, view, pending, wall_ms, has_hidden_keys, budget, outcomes, gone, trail }
     }
@@ -282,6 +287,5 @@ impl<'a, V: View> Applier<'a, V> {
 
 /// Appends an encoded value to the digest input.
 pub(super) fn note(trail: &mut Vec<u8>, what: &impl serde::Serialize) {
-    *trail =
-        postcard::to_extend(what, core::mem::take(trail)).expect("encoding to memory cannot fail");
+    append(trail, what);
 }

@@ -23,6 +23,7 @@ use super::topic::query::{TopicAnswer, TopicQuery};
 use super::transaction::command::{Op, OpenTransactions, TransactionCommand, TransactionOutcome};
 use super::ttl::Life;
 use crate::bounded::{self, CHANGES_MAX, MEMBERS_MAX, PAGE_KEYS_MAX};
+use crate::encoding::encode;
 use crate::ids::{CursorId, GroupId, LogIndex, MemberId, Revision, Seq, SessionId, Term};
 
 /// The data of a shard's Raft entry: all items that the leader has collected since its previous
@@ -46,16 +47,10 @@ impl<B: AsRef<[u8]> + Serialize> Payload<B> {
     /// Encodes the entry's data, with the leader's wall clock from version 4 on.
     #[must_use]
     pub fn encode(&self, wall_ms: u64) -> Bytes {
-        let length = |item: &Item<B>| match item {
-            Item::Command { command, .. } => command.as_ref().len() + 16,
-            Item::Open { .. } => 21,
-        };
-        let room = Vec::with_capacity(24 + self.items.iter().map(length).sum::<usize>());
-        let data = match self.version {
-            ..4 => postcard::to_extend(self, room),
-            4.. => postcard::to_extend(&(self, wall_ms), room),
-        };
-        Bytes::from(data.expect("encoding to memory cannot fail"))
+        Bytes::from(match self.version {
+            ..4 => encode(self),
+            4.. => encode(&(self, wall_ms)),
+        })
     }
 }
 

@@ -14,6 +14,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash64;
 
+use crate::encoding::encode;
 use crate::ids::Revision;
 
 /// For each slot, a revision after which none of its partitions has changed.
@@ -40,7 +41,7 @@ impl LastChanges {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("encoding to memory cannot fail")
+        encode(self)
     }
 
     /// Records a change. Revisions must not decrease.

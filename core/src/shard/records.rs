@@ -10,6 +10,8 @@ use core::ops::Deref;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::encoding::encode;
+
 /// All records of one kind. After the group's prefix, a record's store key consists of the byte
 /// `MACHINE` (which identifies the state machine), the byte `KIND`, and the postcard-encoded `K`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -59,8 +61,7 @@ impl<const MACHINE: u8, const KIND: u8, K: Ord + Clone + Serialize, V: Serialize
     /// that changed since the last call.
     pub(super) fn write(&mut self, put: &mut impl FnMut(Vec<u8>, Option<Vec<u8>>)) {
         for key in mem::take(&mut self.changed).into_iter().chain(mem::take(&mut self.added)) {
-            let suffix = [&[MACHINE, KIND], &encode(&key)[..]].concat();
-            put(suffix, self.all.get(&key).map(encode));
+            put(encode(&(MACHINE, KIND, &key)), self.all.get(&key).map(encode));
         }
     }
 }
@@ -77,10 +78,6 @@ impl<const MACHINE: u8, const KIND: u8, K, V> Deref for Records<MACHINE, KIND, K
     fn deref(&self) -> &Self::Target {
         &self.all
     }
-}
-
-pub(super) fn encode(what: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(what).expect("encoding to memory cannot fail")
 }
 
 /// Decodes a value, accepting only the canonical form that `encode` writes. A record whose key had

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::command::Outcome;
 use super::state::COUNTER_MAX;
 use crate::caps::{Cap, Caps};
+use crate::encoding::encode;
 use crate::ids::{Seq, SessionId, len_u64};
 
 /// Limits that must be equal on all replicas of a group, because the replicas would otherwise apply
@@ -79,7 +80,7 @@ impl Session {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("encoding to memory cannot fail")
+        encode(self)
     }
 
     fn reply(&self, seq: Seq) -> Option<&Outcome> {

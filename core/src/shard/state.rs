@@ -22,6 +22,7 @@ use super::transaction::{Record, Transactions};
 use super::ttl::Endings;
 use super::{key, semaphore};
 use crate::caps::Caps;
+use crate::encoding::encode;
 use crate::ids::{Epoch, GroupId, LogIndex, Revision, SessionId, Term, Token};
 use crate::raft::message::Membership;
 use crate::store::{StoreError, StoreState, View};
@@ -76,7 +77,7 @@ impl Meta {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("encoding to memory cannot fail")
+        encode(self)
     }
 }
 

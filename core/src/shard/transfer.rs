@@ -28,6 +28,7 @@ use super::task::StoreDone;
 use super::topic::{self, TopicRecord};
 use super::transaction::Record;
 use super::ttl::Endings;
+use crate::encoding::{append, encode};
 use crate::ids::{Epoch, GroupId, LogIndex, Revision, SessionId, SnapshotId, Token};
 use crate::outstanding::Outstanding;
 use crate::store::{Store, StoreError, StoreState, View};
@@ -187,7 +188,7 @@ impl<V: View> Sending<V> {
             digest: self.state.digest,
             chain: self.chain,
         };
-        postcard::to_allocvec(&head).expect("encoding to memory cannot fail")
+        encode(&head)
     }
 }
 
@@ -217,9 +218,7 @@ impl Filling {
                 stopped_at = Some(full.to_vec());
                 return false;
             }
-            let pair = (Raw(suffix), Raw(value));
-            let pair = postcard::to_extend(&pair, core::mem::take(data));
-            *data = pair.expect("encoding to memory cannot fail");
+            encode_pair(data, suffix, value);
             true
         })?;
         let (next, filled) = match (stopped_at, paused) {
@@ -475,8 +474,7 @@ impl Serialize for Raw<'_> {
 }
 
 pub(super) fn encode_pair(data: &mut Vec<u8>, suffix: &[u8], value: &[u8]) {
-    let pair = postcard::to_extend(&(Raw(suffix), Raw(value)), core::mem::take(data));
-    *data = pair.expect("encoding to memory cannot fail");
+    append(data, &(Raw(suffix), Raw(value)));
 }
 
 pub(super) fn decode_pair(data: &[u8]) -> Result<(Pair<'_>, &[u8]), String> {
@@ -491,7 +489,7 @@ mod tests {
     fn the_head_is_frozen() {
         let head =
             Head { version: 1, group: GroupId(2), index: LogIndex(300), digest: 1, chain: 128 };
-        let bytes = postcard::to_allocvec(&head).expect("encoding to memory cannot fail");
+        let bytes = encode(&head);
         assert_eq!(bytes, [1, 2, 0xac, 2, 1, 0x80, 1]);
     }
 }

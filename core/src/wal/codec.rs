@@ -20,6 +20,7 @@
 use alloc::vec::Vec;
 use core::fmt;
 
+use crate::encoding::{append, encoded_len};
 use crate::ids::{LogSeq, SegmentId, len_u64, len_usize};
 use crate::wal::record::{Batch, Opening, Record};
 
@@ -257,7 +258,7 @@ impl Iterator for Records<'_> {
 
 /// The number of bytes that a WAL record adds to a batch, computed without encoding it.
 pub(super) fn record_len(record: &Record) -> u64 {
-    4 + len_u64(postcard::experimental::serialized_size(record).expect(INFALLIBLE))
+    4 + len_u64(encoded_len(record))
 }
 
 /// The length in bytes of a batch whose WAL records take `records` bytes.
@@ -268,7 +269,7 @@ pub(super) fn batch_len(records: u64) -> u64 {
 fn encode_record(record: &Record, out: &mut Vec<u8>) {
     let start = out.len();
     out.extend_from_slice(&[0; 4]);
-    postcard::serialize_with_flavor(record, Append(out)).expect(INFALLIBLE);
+    append(out, record);
     let len = u32::try_from(out.len() - start - 4).expect("the WAL limits batch sizes");
     out[start..start + 4].copy_from_slice(&len.to_le_bytes());
 }
@@ -282,27 +283,6 @@ fn decode_record(bytes: &[u8]) -> Result<(Record, &[u8]), &'static str> {
         Ok((record, [])) => Ok((record, rest)),
         Ok(_) => Err("trailing bytes in a record"),
         Err(_) => Err("a record cannot be decoded"),
-    }
-}
-
-/// Lets postcard append to a reused buffer.
-struct Append<'a>(&'a mut Vec<u8>);
-
-impl postcard::ser_flavors::Flavor for Append<'_> {
-    type Output = ();
-
-    fn try_extend(&mut self, data: &[u8]) -> postcard::Result<()> {
-        self.0.extend_from_slice(data);
-        Ok(())
-    }
-
-    fn try_push(&mut self, data: u8) -> postcard::Result<()> {
-        self.0.push(data);
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<()> {
-        Ok(())
     }
 }
 
@@ -328,7 +308,6 @@ const VERSION: u16 = 1;
 const FLAG_OPENS: u16 = 1;
 const FLAG_PREVIOUS: u16 = 2;
 const FLAG_OPENS_AFTER: u16 = FLAG_OPENS | FLAG_PREVIOUS;
-const INFALLIBLE: &str = "encoding a WAL record into memory cannot fail";
 
 #[cfg(test)]
 mod tests;

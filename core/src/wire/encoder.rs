@@ -13,6 +13,7 @@ use super::frame::{
 use super::message::Message;
 use super::payloads::{LONG_BYTES, long_payloads};
 use super::tunnel::Tunneled;
+use crate::encoding::extend;
 use crate::ids::len_usize;
 use crate::raft::message::Body;
 
@@ -334,7 +335,7 @@ impl Flavor for Tail<'_> {
             self.end -= data.len();
             self.offsets.push(self.bytes.len());
         } else {
-            self.bytes.extend_from_slice(data);
+            extend(self.bytes, data);
         }
         Ok(())
     }

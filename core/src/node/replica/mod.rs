@@ -11,6 +11,7 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use self::blocked::Blocked;
+use crate::encoding::encode;
 use crate::ids::{
     GroupId, LogIndex, LogSeq, MemberId, ReadId, ReplicaId, Seq, SessionId, Term, len_u64,
 };
@@ -311,7 +312,7 @@ impl Group {
         };
         // From version 6 the entry carries the wall-clock time, which scheduled records need.
         let data = match self.version {
-            ..6 => postcard::to_allocvec(&payload).expect("encoding to memory cannot fail").into(),
+            ..6 => encode(&payload).into(),
             6.. => payload.encode(now.wall_ms),
         };
         // Raft refuses the entry during a leadership transfer. The next heartbeat retries.

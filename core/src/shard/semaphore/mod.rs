@@ -32,6 +32,7 @@ use serde::{Deserialize, Serialize};
 use self::command::{HOLDERS_MAX, Holder, Kind, PLACE, SemaphoreAnswer, SemaphoreInfo, Want};
 use super::key::NAME_MAX;
 use crate::caps::{Cap, Caps};
+use crate::encoding::encode;
 use crate::ids::{Token, len_u64};
 
 /// The maximum number of holders and waiters of one name.
@@ -109,7 +110,7 @@ impl Row {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let mut bytes = postcard::to_allocvec(self).expect("encoding to memory cannot fail");
+        let mut bytes = encode(self);
         bytes.extend(self.calls.iter().flat_map(|call| call.to_le_bytes()));
         bytes.extend(self.is_provisional.then_some(1));
         bytes
@@ -249,10 +250,7 @@ impl Semaphores {
             put(Some(token), self.rows.get(&token).map(Row::encode));
         }
         if mem::replace(&mut self.last_written, self.last) != self.last {
-            put(
-                None,
-                Some(postcard::to_allocvec(&self.last).expect("encoding to memory cannot fail")),
-            );
+            put(None, Some(encode(&self.last)));
         }
     }
 

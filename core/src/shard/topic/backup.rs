@@ -8,9 +8,9 @@ use super::id::is_subscription;
 use super::queue::{Retry, Row};
 use super::shared::names;
 use super::{Extras, Head, TopicRecord, Topics};
+use crate::encoding::encode;
 use crate::shard::backup::Found;
 use crate::shard::key;
-use crate::shard::records::encode;
 
 impl Topics {
     /// Ends all claims and subscriptions. `raise` moves a counter above every value that callers

@@ -22,12 +22,11 @@ use super::id::{LogId, Position};
 use super::query::{Log, RecordPage};
 use crate::bounded;
 use crate::caps::{Cap, Caps};
+use crate::encoding::{append, encode};
 use crate::ids::len_u64;
-use crate::shard::apply::note;
 use crate::shard::command::show_name;
 use crate::shard::key;
 use crate::shard::pending::Pending;
-use crate::shard::records::encode;
 use crate::shard::state::COUNTER_MAX;
 use crate::store::{StoreError, View};
 
@@ -87,16 +86,16 @@ impl<V: View> Blocks<'_, V> {
             let header = Header { first, lengths, header_lengths: Vec::new() };
             first.id.seq += len_u64(block.len());
             first.before += len_u64(header.lengths.iter().sum());
-            let room = Vec::with_capacity(40 + 3 * block.len());
-            let header =
-                postcard::to_extend(&header, room).expect("encoding to memory cannot fail");
-            let (mut parts, mut trailer) = (Vec::from([&header[..]]), Vec::new());
+            let header = encode(&header);
+            let mut trailer = Vec::new();
+            let mut parts = Vec::with_capacity(2 * block.len() + 2);
+            parts.push(&header[..]);
             if block_headers.iter().all(|its| its.is_empty()) {
                 parts.extend_from_slice(block);
             } else {
                 for (&its, &body) in block_headers.iter().zip(block) {
                     parts.extend([its, body]);
-                    note(&mut trailer, &its.len());
+                    append(&mut trailer, &its.len());
                 }
             }
             parts.push(&trailer);

@@ -14,11 +14,12 @@ use super::command::{DEDUPE_KEY_BYTES_MAX, Dedupe, Receipt};
 use super::id::{ScheduleId, is_topic};
 use super::{is_default, or_default};
 use crate::caps::Cap;
+use crate::encoding::encode;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::key;
 use crate::shard::partition::damaged;
 use crate::shard::pending::Pending;
-use crate::shard::records::{decode, encode};
+use crate::shard::records::decode;
 use crate::shard::state::State;
 use crate::store::{StoreError, View};
 

@@ -11,11 +11,12 @@ use bytes::Bytes;
 
 use super::id::is_topic;
 use super::{Head, Topics};
+use crate::encoding::encode;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::key;
 use crate::shard::partition::damaged;
 use crate::shard::pending::Pending;
-use crate::shard::records::{decode, encode};
+use crate::shard::records::decode;
 use crate::shard::state::State;
 use crate::store::{StoreError, View};
 

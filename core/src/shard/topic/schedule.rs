@@ -17,12 +17,12 @@ use super::id::ScheduleId;
 use super::ops::end_lock;
 use super::{Head, Topics};
 use crate::caps::{Cap, Caps};
+use crate::encoding::encode;
 use crate::ids::{Revision, len_u64};
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::backup::first_number;
 use crate::shard::key;
 use crate::shard::partition::damaged;
-use crate::shard::records::encode;
 use crate::shard::state::State;
 use crate::store::View;
 

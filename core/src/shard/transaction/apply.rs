@@ -18,6 +18,7 @@ use super::command::{
 use super::locks::{Claim, Name, Span, is_name};
 use super::records::{Decision, Part, RESERVED_BYTES};
 use crate::caps::Cap;
+use crate::encoding::encode;
 use crate::ids::{Revision, SessionId, len_u64};
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::command::{Command, Outcome};
@@ -25,7 +26,7 @@ use crate::shard::kv::command::Expiry;
 use crate::shard::partition::{KEY_BYTES_MAX, VALUE_BYTES_MAX, damaged, is_expected};
 use crate::shard::topic::command::{APPENDS_MAX, LOGS_MAX, ProcOp, TopicCommand, TopicOp};
 use crate::shard::ttl::{self, End, ExpiryRefusal};
-use crate::shard::{key, records, topic};
+use crate::shard::{key, topic};
 use crate::store::View;
 
 /// The result of checking a plain write against the locks.
@@ -112,7 +113,7 @@ impl<V: View> Applier<'_, V> {
         // Store the `Prepare` with the timestamps that `place` assigned, so that the commit gives
         // its records the same ids that this step returns.
         let is_placed = !ids.is_empty() && matches!(command, TransactionCommand::Prepare { .. });
-        let placed = is_placed.then(|| records::encode(&Command::Transaction(command.clone())));
+        let placed = is_placed.then(|| encode(&Command::Transaction(command.clone())));
         let outcome = self.step(command, session, placed.as_deref().unwrap_or(encoded))?;
         let succeeds =
             matches!(outcome, TransactionOutcome::Prepared | TransactionOutcome::Committed);
@@ -242,7 +243,7 @@ impl<V: View> Applier<'_, V> {
         }
         let evaluated = sums.as_puts(ops).map(|ops| {
             let prepare = TransactionCommand::Prepare { txn, patience: timeout, ops };
-            Bytes::from(records::encode(&Command::Transaction(prepare)))
+            Bytes::from(encode(&Command::Transaction(prepare)))
         });
         let command = evaluated.unwrap_or_else(|| Bytes::copy_from_slice(encoded));
         let part = Part { since: self.state.meta.stamp, command };

@@ -8,9 +8,9 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use super::*;
+use crate::encoding::encode;
 use crate::shard::backup::Found;
 use crate::shard::command::Command;
-use crate::shard::records::encode;
 use crate::shard::transaction::command::{Op, TransactionCommand, TxnId};
 use crate::store::{MemoryStore, Store};
 

@@ -2,8 +2,8 @@
 //! wire tests cover the queries.
 
 use super::*;
+use crate::encoding::encode;
 use crate::shard::command::version_of;
-use crate::shard::records::encode;
 use crate::shard::topic::command::ProcOp::*;
 
 #[track_caller]

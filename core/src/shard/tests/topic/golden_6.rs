@@ -1,8 +1,8 @@
 //! Golden bytes of the topic encodings of entry version 6, in the Raft log and in the store.
 
 use super::*;
+use crate::encoding::encode;
 use crate::shard::command::version_of;
-use crate::shard::records::encode;
 
 /// One of each command that needs version 6, with its encoding.
 fn commands() -> Vec<(Command<Bytes>, &'static [u8])> {

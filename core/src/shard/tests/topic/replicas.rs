@@ -7,10 +7,10 @@ use core::time::Duration;
 use proptest::prelude::*;
 
 use super::*;
+use crate::encoding::encode;
 use crate::registry::genesis::{Founder, Genesis};
 use crate::shard::backup::{Contents, Intake, Resharder, restore_shards};
 use crate::shard::kv::command::Expiry;
-use crate::shard::records::encode;
 use crate::shard::transaction::command::PREPARE_TIMEOUT_MAX;
 use crate::shard::transfer::encode_pair;
 use crate::store::WriteBatch;
