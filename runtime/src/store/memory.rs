@@ -42,6 +42,11 @@ impl Store for VolumeStore {
         self.map.write(batch)
     }
 
+    /// Only a sync saves the store, and the worker writes a whole batch before each sync.
+    fn wants_whole(&self) -> bool {
+        false
+    }
+
     fn sync(&mut self) -> Result<(), StoreError> {
         if let Some(mount) = &self.volume {
             mount.with(|volume| volume.store = self.map.clone());
