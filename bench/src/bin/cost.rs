@@ -34,13 +34,13 @@ enum Kind {
 
 /// Each kind, with its name and its allocations per call, which are the same in every profile.
 const KINDS: [(Kind, &str, f64); 7] = [
-    (Kind::Put, "put", 44.5),
-    (Kind::PutInMember, "put-in-member", 73.5),
+    (Kind::Put, "put", 26.8),
+    (Kind::PutInMember, "put-in-member", 39.4),
     (Kind::Get, "get", 13.2),
-    (Kind::Lock, "lock", 154.4),
-    (Kind::Transaction, "transaction", 249.8),
-    (Kind::Request, "request", 25.2),
-    (Kind::Job, "job", 154.7),
+    (Kind::Lock, "lock", 69.1),
+    (Kind::Transaction, "transaction", 126.0),
+    (Kind::Request, "request", 22.2),
+    (Kind::Job, "job", 96.8),
 ];
 
 type Problem = Box<dyn std::error::Error>;

@@ -176,8 +176,8 @@ impl Raft {
             .iter()
             .take_while(|entry| self.log.term_at(entry.index) == Some(entry.term))
             .count();
-        let fresh = entries.split_off(known);
-        if let Some(first) = fresh.first() {
+        entries.drain(..known);
+        if let Some(first) = entries.first() {
             if self.log.term_at(first.index.prev()).is_none_or(|before| before > first.term) {
                 let what = "an append whose first new entry has a lower term than its predecessor";
                 fx.faults.push((sender.member, what));
@@ -187,10 +187,10 @@ impl Raft {
             if first.index <= self.log.last_index() {
                 self.log.truncate_from(first.index);
             }
-            for entry in &fresh {
+            for entry in &entries {
                 self.log.push(entry.clone());
             }
-            self.record_entries(fresh, fx);
+            self.record_entries(entries, fx);
         }
         self.commit = self.commit.max(commit.min(last_new));
         self.forget_overtaken();

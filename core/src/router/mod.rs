@@ -224,15 +224,17 @@ impl Router {
         out: &mut Vec<Output>,
     ) {
         self.expire(now, out);
-        let mut active = core::mem::take(&mut self.active);
-        active.retain(|&lane, due| {
-            if *due > now {
-                return true;
-            }
-            self.drive_route(now, lane, reach, send);
-            self.routes[&lane].due(now).map(|next| *due = next).is_some()
-        });
-        self.active = active;
+        if self.active.values().any(|due| *due <= now) {
+            let mut active = core::mem::take(&mut self.active);
+            active.retain(|&lane, due| {
+                if *due > now {
+                    return true;
+                }
+                self.drive_route(now, lane, reach, send);
+                self.routes[&lane].due(now).map(|next| *due = next).is_some()
+            });
+            self.active = active;
+        }
         while let Some(&(due, id)) = self.query_due.first() {
             if due > now {
                 break;

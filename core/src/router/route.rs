@@ -246,7 +246,7 @@ impl Router {
         };
         route.used = now;
         route.retry_at = route.retry_at.max(now + self.timers.retry);
-        let mut done: Vec<(RequestId, Result<Reply, Failure>)> = Vec::new();
+        let mut done = Vec::with_capacity(outcomes.len());
         let mut resend_from = None;
         let mut expired = false;
         for (seq, outcome) in outcomes {

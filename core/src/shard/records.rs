@@ -32,8 +32,10 @@ impl<const MACHINE: u8, const KIND: u8, K: Ord + Clone + Serialize, V: Serialize
 
     pub(super) fn insert(&mut self, key: K, value: V) {
         let is_new = self.all.insert(key.clone(), value).is_none();
-        if !self.changed.contains(&key) && !self.added.contains(&key) {
-            if is_new { &mut self.added } else { &mut self.changed }.insert(key);
+        if is_new && !self.changed.contains(&key) {
+            self.added.insert(key);
+        } else if !is_new && !self.added.contains(&key) {
+            self.changed.insert(key);
         }
     }
 
