@@ -1,8 +1,8 @@
 //! Frees the blocks of removed segments in steps.
 //!
 //! A file system that discards freed blocks can take over 100 ms to free a segment. The WAL would
-//! write nothing meanwhile, and all replicas remove their segments at about the same time. A removed
-//! segment therefore stays open, and is truncated a little between batches.
+//! write nothing meanwhile, and all replicas remove their segments at about the same time. A
+//! removed segment therefore stays open, and is truncated a little between batches.
 
 use std::fs::{self, File};
 use std::io;
