@@ -31,9 +31,9 @@ struct Timed {
 }
 
 /// Runs the benchmark with `bytes` of values.
-pub(crate) fn run(data: &Path, bytes: u64) -> Result<Section, String> {
-    let (ring, dir) = (cluster::ring::build()?, Directory::new(data, "backup")?);
-    let mut servers = cluster::ring::start(&ring, dir.path())?;
+pub(crate) fn run(ring: &Path, data: &Path, bytes: u64) -> Result<Section, String> {
+    let dir = Directory::new(data, "backup")?;
+    let mut servers = cluster::ring::start(ring, dir.path())?;
     let [file, copy, new] =
         ["file", "copy", "new"].map(|name| dir.path().join(name).display().to_string());
     let (ring, address) = (ring.display().to_string(), servers.addresses[0].clone());

@@ -30,14 +30,18 @@ impl Use for Nothing {
 }
 
 /// Waits for `settle`, and then measures for `watch`.
-pub(crate) fn run(data: &Path, settle: Duration, watch: Duration) -> Result<Section, String> {
+pub(crate) fn run(
+    ring: &Path,
+    data: &Path,
+    settle: Duration,
+    watch: Duration,
+) -> Result<Section, String> {
     let mut notes = Vec::new();
-    let ring = cluster::ring::build()?;
     let all = [System::Ring, System::Etcd, System::Redis];
     let mut running: Vec<(System, Servers, Directory)> = Vec::new();
     for system in cluster::available(&all, &mut notes) {
         let dir = Directory::new(data, &format!("idle-{}", system.name()))?;
-        let (servers, ()) = cluster::with_client(system, &ring, dir.path(), Nothing)?;
+        let (servers, ()) = cluster::with_client(system, ring, dir.path(), Nothing)?;
         running.push((system, servers, dir));
     }
     thread::sleep(settle);

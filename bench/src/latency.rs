@@ -11,7 +11,7 @@
 //!
 //! Not measured: loss, jitter, limited bandwidth, and servers with their own CPUs.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use ring_core::rng::Rng;
@@ -37,9 +37,6 @@ pub(crate) struct Arguments {
     /// MiB of values for each system and round-trip time. The first merge begins at 128.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     mib: Option<u32>,
-    /// Run this `ring` binary as members, instead of building one.
-    #[arg(long)]
-    ring: Option<PathBuf>,
 }
 
 /// The results at one round-trip time.
@@ -51,12 +48,16 @@ struct Measured {
     single: [f64; 2],
 }
 
-pub(crate) fn run(given: &Arguments, default_mib: u32, data: &Path) -> Result<Section, String> {
+pub(crate) fn run(
+    given: &Arguments,
+    default_mib: u32,
+    ring: &Path,
+    data: &Path,
+) -> Result<Section, String> {
     let mut notes = Vec::new();
-    let ring = given.ring.clone().map_or_else(ring::build, Ok)?;
     let has_etcd = !cluster::available(&[System::Etcd], &mut notes).is_empty();
     let mib = given.mib.unwrap_or(default_mib);
-    let setup = Setup { ring: &ring, data, has_etcd, mib, rate: given.rate };
+    let setup = Setup { ring, data, has_etcd, mib, rate: given.rate };
     let runtime = Runtime::new().map_err(|e| format!("no runtime: {e}"))?;
 
     let quantiles = ["p50 ms", "p99 ms", "p99.9 ms", "max ms"];

@@ -109,13 +109,12 @@ type Cores = [f64; 2];
 /// The CPU use of a cluster in each turn, without and with a held lock.
 type Held = Vec<[Cores; 2]>;
 
-pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
+pub(crate) fn run(plan: &Plan, ring: &Path) -> Result<Section, String> {
     let mut notes = Vec::new();
-    let ring = cluster::ring::build()?;
     let results = cluster::beside(System::Etcd, plan.rounds, &mut notes, |system, round| {
-        run_round(plan, system, &ring, round)
+        run_round(plan, system, ring, round)
     })?;
-    let (changed, held) = run_one_lock(plan, &ring)?;
+    let (changed, held) = run_one_lock(plan, ring)?;
     Ok(section(plan, &results, &changed, &held, notes))
 }
 

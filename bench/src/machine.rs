@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::thread;
 
 use serde::{Deserialize, Serialize};
@@ -18,6 +19,9 @@ pub(crate) struct Machine {
     /// The one-minute load average before the benchmark. A high value means that other processes
     /// were running.
     load_average: String,
+    /// The installed peers, each with its version.
+    #[serde(default)]
+    peers: Vec<String>,
 }
 
 impl Machine {
@@ -34,6 +38,7 @@ impl Machine {
             kernel: first(read("/proc/sys/kernel/osrelease")),
             filesystem: filesystem(data, &read("/proc/self/mountinfo")),
             load_average: first(read("/proc/loadavg")),
+            peers: PEERS.into_iter().filter_map(version_of).collect(),
         }
     }
 
@@ -45,12 +50,21 @@ impl Machine {
             "\nThe machine was busy with other work: only ratios are meaningful, and disk \
              latencies include scheduling delays.\n"
         };
+        let peers = if self.peers.is_empty() { "none".into() } else { self.peers.join(", ") };
         format!(
             "Machine: {} cores of {}, {} MiB of memory, Linux {}; data on {}; load average before \
-             the run {}.\n{busy}",
+             the run {}.\nPeers: {peers}.\n{busy}",
             self.cores, self.cpu, self.memory_mib, self.kernel, self.filesystem, self.load_average
         )
     }
+}
+
+/// The name and version of a program, if it is installed.
+fn version_of(program: &str) -> Option<String> {
+    let output = Command::new(program).arg("--version").output().ok()?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let version = text[text.find(char::is_numeric)?..].split_whitespace().next()?;
+    Some(format!("{program} {version}"))
 }
 
 /// The value of the first line of the form `name: value`.
@@ -77,6 +91,7 @@ fn filesystem(path: &Path, mounts: &str) -> String {
     holding.max_by_key(|(len, _)| *len).map_or_else(|| String::from("?"), |(_, text)| text)
 }
 
+const PEERS: [&str; 3] = ["etcd", "nats-server", "redis-server"];
 /// The load average at which the report marks the machine as busy.
 const BUSY: f64 = 1.0;
 

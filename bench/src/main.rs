@@ -58,6 +58,9 @@ struct Common {
     /// Fewer and shorter rounds.
     #[arg(long, global = true)]
     short: bool,
+    /// Run this `ring` as members [default: a `dist` build of this source]
+    #[arg(long, global = true, value_name = "FILE")]
+    ring: Option<PathBuf>,
     /// Where to make data directories: on the file system to measure.
     #[arg(long, global = true, value_name = "DIR",
         default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/bench-data"))]
@@ -224,9 +227,6 @@ struct QueuesArguments {
     /// Dead jobs, retrying jobs, and keys.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     small_backlog: Option<u64>,
-    /// Run this `ring` binary as members, instead of building one.
-    #[arg(long)]
-    ring: Option<PathBuf>,
     #[arg(long)]
     rounds: Option<NonZeroUsize>,
 }
@@ -356,19 +356,23 @@ impl Common {
                 rounds: self.pick(5, 3),
                 data,
             })?,
-            Benchmark::Cluster(given) => cluster::run(&self.cluster(given))?,
-            Benchmark::Latency(given) => latency::run(given, self.pick(160, 8), &data)?,
+            Benchmark::Cluster(given) => cluster::run(&self.cluster(given), &self.ring()?)?,
+            Benchmark::Latency(given) => {
+                latency::run(given, self.pick(160, 8), &self.ring()?, &data)?
+            }
             Benchmark::Cost { program, profiles } => {
                 cost::run(program.as_deref(), profiles.as_deref(), &data)?
             }
-            Benchmark::Locks(given) => locks::run(&self.locks(given))?,
-            Benchmark::Transactions(given) => transactions::run(&self.turns(given, 0.8))?,
-            Benchmark::Topics(given) => topics::run(&self.turns(given, 1.5))?,
-            Benchmark::Queues(given) => queues::run(&self.queues(given))?,
-            Benchmark::Backup { mib } => {
-                backup::run(&data, mib.unwrap_or(self.pick(10_240, 512)) << 20)?
+            Benchmark::Locks(given) => locks::run(&self.locks(given), &self.ring()?)?,
+            Benchmark::Transactions(given) => {
+                transactions::run(&self.turns(given, 0.8), &self.ring()?)?
             }
-            Benchmark::Scale(given) => scale::run(given, data)?,
+            Benchmark::Topics(given) => topics::run(&self.turns(given, 1.5), &self.ring()?)?,
+            Benchmark::Queues(given) => queues::run(&self.queues(given), &self.ring()?)?,
+            Benchmark::Backup { mib } => {
+                backup::run(&self.ring()?, &data, mib.unwrap_or(self.pick(10_240, 512)) << 20)?
+            }
+            Benchmark::Scale(given) => scale::run(given, self.ring()?, data)?,
             Benchmark::Sim => simulator::run(self.pick(40, 10))?,
             Benchmark::Ring => ring::run(&ring::Plan {
                 members: vec![3, 10, 100, 1000],
@@ -392,20 +396,17 @@ impl Common {
                 member_periods: self.pick(200_000, 50_000),
             }),
             Benchmark::Idle => {
-                idle::run(&data, seconds(self.pick(10.0, 5.0)), seconds(self.pick(30.0, 10.0)))?
+                let [settle, watch] = self.pick([10.0, 30.0], [5.0, 10.0]).map(seconds);
+                idle::run(&self.ring()?, &data, settle, watch)?
             }
             Benchmark::Recovery { mib } => recovery::run(&recovery::Plan {
                 log_bytes: mib.unwrap_or(self.pick(1024, 256)) << 20,
                 rounds: self.pick(3, 1),
                 data,
             })?,
-            Benchmark::Move { mib, kills } => moving::run(&moving::Plan {
-                moved_bytes: mib.unwrap_or(self.pick(1024, 128)) << 20,
-                callers: 64,
-                window: seconds(self.pick(10.0, 5.0)),
-                kills: kills.unwrap_or(self.pick(10, 3)),
-                data,
-            })?,
+            Benchmark::Move { mib, kills } => {
+                moving::run(&self.moving(*mib, *kills), &self.ring()?)?
+            }
             Benchmark::All
             | Benchmark::Report { .. }
             | Benchmark::RunServer { .. }
@@ -417,6 +418,24 @@ impl Common {
             }
         };
         Ok(Some(section))
+    }
+
+    fn ring(&self) -> Result<PathBuf, String> {
+        match &self.ring {
+            Some(ring) if ring.is_file() => Ok(ring.clone()),
+            Some(ring) => Err(format!("--ring: {} is not a file", ring.display())),
+            None => process::build("ring-cli", "ring"),
+        }
+    }
+
+    fn moving(&self, mib: Option<u64>, kills: Option<usize>) -> moving::Plan {
+        moving::Plan {
+            moved_bytes: mib.unwrap_or(self.pick(1024, 128)) << 20,
+            callers: 64,
+            window: Duration::from_secs(self.pick(10, 5)),
+            kills: kills.unwrap_or(self.pick(10, 3)),
+            data: self.data.clone(),
+        }
     }
 
     fn cluster(&self, given: &ClusterArguments) -> cluster::Plan {
@@ -466,7 +485,6 @@ impl Common {
             jobs: given.jobs.unwrap_or(self.pick(30_000, 2_000)),
             scheduled: given.backlog.unwrap_or(self.pick(1_000_000, 10_000)),
             small_backlog: given.small_backlog.unwrap_or(self.pick(100_000, 1_000)),
-            ring: given.ring.clone(),
             // A proc stops delivering new records once 100,000 records are claimed or await a
             // retry, so stay below that number.
             retries: self.pick(99_000, 1_000),

@@ -50,18 +50,17 @@ pub(crate) struct Plan {
     pub(crate) data: PathBuf,
 }
 
-pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
-    let ring = cluster::ring::build()?;
+pub(crate) fn run(plan: &Plan, ring: &Path) -> Result<Section, String> {
     let dir = Directory::new(&plan.data, "move")?;
     let runtime = Runtime::new().map_err(|e| e.to_string())?;
-    let mut servers = cluster::ring::start(&ring, dir.path())?;
+    let mut servers = cluster::ring::start(ring, dir.path())?;
     let (moved, outages) = runtime.block_on(async {
         let client = connect(&mut servers).await?;
         // The fourth member gets a replica of three quarters of the shards.
         let held = fill(&client, plan.moved_bytes * 4 / 3).await?;
         come_to_rest(&servers).await;
-        let moved = join(plan, &ring, dir.path(), &mut servers, &client, &held).await?;
-        let outages = kills(plan, &ring, dir.path(), &mut servers, &client).await?;
+        let moved = join(plan, ring, dir.path(), &mut servers, &client, &held).await?;
+        let outages = kills(plan, ring, dir.path(), &mut servers, &client).await?;
         client.close().await.map_err(|e| e.to_string())?;
         Ok::<_, String>((moved, outages))
     })?;

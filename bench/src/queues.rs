@@ -51,8 +51,6 @@ pub(crate) struct Plan {
     /// The part `jobs` has backlogs of `scheduled` jobs. Those that take longer to build have this
     /// size: dead jobs, retrying jobs and keys.
     pub(crate) small_backlog: u64,
-    /// The command to run as members, instead of one that is built from this source.
-    pub(crate) ring: Option<PathBuf>,
     /// The duration of one measurement of `increment`. The part `waiting` measures idle CPU time
     /// for four times this duration.
     pub(crate) window: Duration,
@@ -101,8 +99,7 @@ struct Worker(Proc);
 
 struct Counter(Partition);
 
-pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
-    let ring = plan.ring.clone().map_or_else(cluster::ring::build, Ok)?;
+pub(crate) fn run(plan: &Plan, ring: &Path) -> Result<Section, String> {
     let mut section = Section {
         name: String::from("queues"),
         title: String::from("shared procs, waiting records, increments and jobs"),
@@ -119,11 +116,11 @@ pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
     for part in &plan.parts {
         Runtime::new().map_err(|e| format!("no runtime: {e}"))?.block_on(async {
             match part {
-                Part::Workers => workers(plan, &ring, &mut section).await,
-                Part::Waiting => waiting::run(plan, &ring, &mut section).await,
-                Part::Payments => payments::run(plan, &ring, &mut section).await,
-                Part::Jobs => jobs::run(plan, &ring, &mut section).await,
-                Part::Increment => increment(plan, &ring, &mut section).await,
+                Part::Workers => workers(plan, ring, &mut section).await,
+                Part::Waiting => waiting::run(plan, ring, &mut section).await,
+                Part::Payments => payments::run(plan, ring, &mut section).await,
+                Part::Jobs => jobs::run(plan, ring, &mut section).await,
+                Part::Increment => increment(plan, ring, &mut section).await,
             }
         })?;
     }

@@ -46,9 +46,8 @@ impl Caller for Work {
     }
 }
 
-pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
+pub(crate) fn run(plan: &Plan, ring: &Path) -> Result<Section, String> {
     let mut notes = Vec::new();
-    let ring = cluster::ring::build()?;
     let (mut disk, mut woken) = (Vec::new(), Vec::new());
     let results = cluster::beside(System::JetStream, plan.rounds, &mut notes, |system, round| {
         let dir = Directory::new(&plan.data, &format!("topics-{}", system.name()))?;
@@ -57,7 +56,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
             if system == System::JetStream {
                 return jetstream::run_round(plan, dir.path(), round).await;
             }
-            let mut servers = cluster::ring::start(&ring, dir.path())?;
+            let mut servers = cluster::ring::start(ring, dir.path())?;
             let addresses = servers.addresses.clone();
             let partitions = if system == System::Spread { SPREAD } else { 1 };
             let open = || Ring::connect(&addresses, partitions);

@@ -70,11 +70,10 @@ impl<C: Transacts> Caller for Writer<C> {
     }
 }
 
-pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
+pub(crate) fn run(plan: &Plan, ring: &Path) -> Result<Section, String> {
     let mut notes = Vec::new();
-    let ring = cluster::ring::build()?;
     let results = cluster::beside(System::Etcd, plan.rounds, &mut notes, |system, round| {
-        run_round(plan, system, &ring, round)
+        run_round(plan, system, ring, round)
     })?;
     let (rates, figures) = cluster::rates(&results);
     notes.extend(GOALS.map(|goal| format!("Goal: {goal}.")));

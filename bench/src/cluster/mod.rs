@@ -143,7 +143,7 @@ impl System {
         }
         let path = std::env::var_os("PATH").unwrap_or_default();
         let found = std::env::split_paths(&path).any(|dir| dir.join(program).exists());
-        (!found).then(|| format!("{program} is not installed: run bench/peers.sh"))
+        (!found).then(|| format!("{program} is not on the path: see bench/peers.sh"))
     }
 }
 

@@ -1,6 +1,6 @@
 //! libring: three `ring serve` processes, and a client in this process.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,13 +10,8 @@ use ring_core::ring::shard_of;
 
 use super::load::Client;
 use super::{Servers, key_name, relays_to};
-use crate::process::{self, Server, free_ports};
+use crate::process::{Server, free_ports};
 use crate::transactions::Transacts;
-
-/// Builds `ring` from this source, so that it cannot be stale, and returns its path.
-pub(crate) fn build() -> Result<PathBuf, String> {
-    process::build("ring-cli", "ring")
-}
 
 /// Starts three members with all defaults.
 pub(crate) fn start(ring: &Path, dir: &Path) -> Result<Servers, String> {

@@ -65,11 +65,11 @@ struct Row {
 /// The measurements of all rounds, keyed by load and contender number.
 type Results = BTreeMap<(Row, usize), Vec<Measured>>;
 
-pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
+pub(crate) fn run(plan: &Plan, ring: &Path) -> Result<Section, String> {
     let (rows, mut notes) = (plan.rows(), Vec::new());
     let widest = rows.iter().max_by_key(|row| (row.clients, row.callers));
     let widest = *widest.ok_or("--clients: must be between 1 and the value of --callers")?;
-    let contenders = plan.contenders(&ring::build()?, &mut notes)?;
+    let contenders = plan.contenders(ring, &mut notes)?;
     let mut running = Vec::new();
     for (number, contender) in contenders.iter().enumerate() {
         let started = contender.start(plan, number, widest);

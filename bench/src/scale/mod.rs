@@ -25,7 +25,6 @@ use tokio::time::timeout;
 
 use self::bounds::Verdict;
 use self::rig::{Figures, Outcome, Rig};
-use crate::cluster;
 use crate::process::Directory;
 use crate::report::{Columns, Section, show};
 
@@ -38,9 +37,6 @@ pub(crate) struct Arguments {
     /// Tiny sizes and short waits: shows that the parts run. The figures mean nothing.
     #[arg(long)]
     quick: bool,
-    /// Measure this `ring` [default: a `dist` build of this source]
-    #[arg(long, value_name = "FILE")]
-    ring: Option<PathBuf>,
 }
 
 /// A load at a size `n`.
@@ -117,11 +113,7 @@ fn names() -> Vec<&'static str> {
     ["bounds", "dimensions"].into_iter().chain(bounds).chain(dimensions).collect()
 }
 
-pub(crate) fn run(given: &Arguments, data: PathBuf) -> Result<Section, String> {
-    let ring = given.ring.clone().map_or_else(cluster::ring::build, Ok)?;
-    if !ring.is_file() {
-        return Err(format!("--ring: {} is not a file", ring.display()));
-    }
+pub(crate) fn run(given: &Arguments, ring: PathBuf, data: PathBuf) -> Result<Section, String> {
     let mut run = Run { ring, data, quick: given.quick, notes: Vec::new(), figures: Vec::new() };
     let is_selected = |kind: &str, name: &str| {
         given.parts.is_empty() || given.parts.iter().any(|part| part == kind || part == name)
