@@ -1,36 +1,16 @@
 #!/usr/bin/env bash
-# Installs the systems that `bench cluster` and `bench requests` compare libring with: etcd, redis
-# and nats-server. For Debian and its derivatives.
-#
-# The benchmark starts its own servers, and the system services of these packages would disturb it.
-# So the script stops and disables the service of each package that it installs.
+# Unpacks the newest packaged etcd, nats-server and Redis under target/, and prints the directory
+# that holds them: PATH=$(bench/peers.sh):$PATH. Needs Debian and micromamba.
 set -euo pipefail
+root=$(cd "$(dirname "$0")/.." && pwd)
+. "$root/bindings/dist/tools.sh"
 
-missing=()
-command -v etcd > /dev/null || missing+=(etcd-server)
-command -v redis-server > /dev/null || missing+=(redis-server)
-command -v nats-server > /dev/null || missing+=(nats-server)
-
-if [ ${#missing[@]} -eq 0 ]; then
-  echo "nothing to install"
-else
-  if [ "$(id -u)" -ne 0 ]; then
-    echo "missing: ${missing[*]}; run this script as root to install them" >&2
-    exit 1
-  fi
-  apt-get update
-  DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends "${missing[@]}"
-  if [ -d /run/systemd/system ]; then
-    for package in "${missing[@]}"; do
-      case $package in
-        etcd-server) systemctl disable --now etcd ;;
-        redis-server) systemctl disable --now redis-server ;;
-        nats-server) systemctl disable --now nats-server ;;
-      esac
-    done
-  fi
-fi
-
-etcd --version | head -n 1
-redis-server --version
-nats-server --version
+{
+  # These two are written in Go, and also run with the C library of a stable release.
+  cached etcd from_debian "$(dpkg --print-architecture)" sid etcd-server
+  cached nats from_debian "$(dpkg --print-architecture)" sid nats-server
+  cached redis from_conda redis-server
+} >&2
+mkdir -p "$tools/peers"
+ln -sf "$tools"/{etcd/usr/bin/etcd,nats/usr/*bin/nats-server,redis/bin/redis-server} "$tools/peers"
+echo "$tools/peers"

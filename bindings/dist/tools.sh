@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2034
-# The platforms of a release, and the pinned tools that build it. Sourced by `build` and by
-# tests/packages/dist, after they set `root` to the checkout.
+# The platforms of a release, and the pinned tools that build it. Sourced by `build`,
+# tests/packages/dist and bench/peers.sh, after they set `root` to the checkout.
 
 PLATFORMS=(linux-x64-gnu linux-arm64-gnu linux-x64-musl)
 GLIBC=2.17
@@ -16,7 +16,7 @@ out=$root/dist
 version=$(sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' "$root/Cargo.toml")
 
 fail() {
-  echo "make dist: $*" >&2
+  echo "$0: $*" >&2
   exit 1
 }
 
@@ -59,6 +59,26 @@ from_conda() {
   wants micromamba "it installs $* from conda-forge (https://mamba.readthedocs.io)"
   micromamba create --quiet --yes --override-channels --channel conda-forge \
     --prefix "${*: -1}" "${@:1:$#-1}"
+}
+
+# from_debian ARCHITECTURE SUITE PACKAGE DIR: unpacks a package and its dependencies.
+from_debian() {
+  local state=$4/apt mirror deb
+  mkdir -p "$state/lists/partial" "$state/archives/partial"
+  touch "$state/status"
+  # shellcheck disable=SC2016
+  mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)
+  echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $2 main" > "$state/list"
+  local apt=(
+    apt-get -qq -o "APT::Architecture=$1" -o "APT::Architectures=$1" -o "Dir::State=$state"
+    -o "Dir::State::status=$state/status" -o "Dir::Cache=$state" -o "Dir::Etc::SourceList=$state/list"
+    -o Dir::Etc::SourceParts=- -o Debug::NoLocking=1
+  )
+  "${apt[@]}" update
+  "${apt[@]}" install --download-only --no-install-recommends "$3"
+  for deb in "$state"/archives/*.deb; do dpkg-deb --extract "$deb" "$4"; done
+  rm -rf "$state"
+  [ -e "$4/lib" ] || ln -s usr/lib "$4/lib"
 }
 
 # from_pypi PACKAGE... DIR

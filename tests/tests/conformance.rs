@@ -255,22 +255,29 @@ fn c(test: &str) -> Option<(tempfile::TempDir, Command)> {
     }
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
     let (source, binary) = (root().join("tests/c/conform.c"), dir.path().join("conform"));
-    compile(&["cc"], &source, "c99", &binary, (&libraries(), "ring"));
-    Some((dir, Command::new(binary)))
+    let folder = env::var_os("RING_CONFORM_LIB_DIR").map_or_else(libraries, PathBuf::from);
+    compile(&["cc"], &source, "c99", &binary, (&folder, "ring"));
+    let mut command = Command::new(binary);
+    command.env("LD_LIBRARY_PATH", folder); // Cargo's value would select cargo's library.
+    Some((dir, command))
 }
 
-/// The command for the Node.js driver, which uses the package in this checkout.
+/// The command for the Node.js driver: `RING_CONFORM_JS`, or else the one in this checkout.
 fn node(test: &str) -> Option<Command> {
     if Command::new("node").arg("--version").output().is_err() {
         skip(test, "no Node.js (node)");
         return None;
+    }
+    let mut command = Command::new("node");
+    if let Some(driver) = env::var_os("RING_CONFORM_JS") {
+        command.arg(driver).env_remove("LD_LIBRARY_PATH");
+        return Some(command);
     }
     // An addon from an earlier build has its own copy of the library of that time.
     let mut build = Command::new("node");
     build.arg(root().join("bindings/node/build.js")).arg("--if-needed");
     let built = build.env("RING_LIB_DIR", libraries()).output().expect("Node.js has just run");
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
-    let mut command = Command::new("node");
     command.arg(root().join("bindings/node/test/conform.js")).env("RING_LIB_DIR", libraries());
     Some(command)
 }
@@ -286,7 +293,7 @@ fn python(test: &str) -> Option<Command> {
         return None;
     }
     let mut command = Command::new(python);
-    command.arg(root().join("bindings/python/tests/conform.py"));
+    command.arg(root().join("bindings/python/tests/conform.py")).env_remove("LD_LIBRARY_PATH");
     Some(command)
 }
 
