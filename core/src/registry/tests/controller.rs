@@ -410,3 +410,15 @@ fn the_number_of_replicas_is_stored_behind_the_table() {
         assert_eq!(Table::decode(&stored(2, tail)), Err("the registry is damaged"));
     }
 }
+
+#[test]
+fn the_stored_form_of_zones_is_frozen() {
+    let table = Table::of_genesis(&genesis(3, 2));
+    let body = postcard::to_allocvec(&table).unwrap();
+    let bytes = [&[3][..], &body, b"\x01\x01\x05", b"\x07\x01\x02\x01z"].concat();
+
+    let Stored { replication, zones, .. } = Stored::decode(&bytes).unwrap();
+    assert_eq!(replication, Some(Replication { serial: 1, replicas: 5 }));
+    assert_eq!((zones.version(), zones.of(MemberId(2))), (7, Some("z")));
+    assert_eq!(table.encode_all(replication, &zones), bytes);
+}

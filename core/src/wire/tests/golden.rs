@@ -6,6 +6,7 @@ mod semaphore;
 mod topic;
 mod transaction;
 mod tunnel;
+mod version_7;
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -572,6 +573,7 @@ fn all() -> Vec<Golden> {
         topic::questions(),
         topic::answers(),
         tunnel::tunnels(),
+        version_7::all(),
     ];
     [handshakes(), raft_logs(), raft_rest(), sessions(), questions()]
         .concat()

@@ -3,6 +3,7 @@
 mod bench_6;
 mod golden;
 mod golden_6;
+mod golden_7;
 mod lifetime;
 mod locks;
 mod logs;
