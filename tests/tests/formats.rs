@@ -5,6 +5,8 @@
 //! the current format. Run that command once, when the format is frozen. From format 5 on, `N.ring`
 //! is a backup written by that commit.
 
+mod format_7;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -15,7 +17,6 @@ use libring::{
     CommitOptions, Data, Error, Expiry, Headers, Holder, Log, Node, Options, ProcSettings, Range,
     SemaphoreError, Ttl,
 };
-use ring_core::shard::PAYLOAD_VERSION;
 use tempfile::TempDir;
 
 /// The directory holds a semaphore with a holder, a lock, keys with a TTL of years, and the data of
@@ -126,26 +127,24 @@ async fn format_5_opens_whole_and_its_backup_is_restored() {
 /// `6.ring` is a backup of the same data.
 #[tokio::test]
 async fn format_6_opens_whole_and_its_backup_is_restored() -> Result<(), Error> {
-    if std::env::var_os("RING_WRITE_FORMAT").is_some() {
-        write_6().await;
-    }
     let dir = unpacked(6);
     for (options, is_restored) in original_and_restored(6, dir.path()).await {
         let node = Node::open(options).await.expect("the node opens");
         for name in COPIES {
-            let keys = node.partition(name);
-            assert!(keys.get("large").await?.is_some_and(|found| found.value == LARGE));
-            assert_eq!((keys.increment("counter", 1).await?, keys.get("old").await?), (43, None));
-            assert!(matches!(keys.ttl("counter").await?, Some(Ttl::Left(left)) if left > DAY / 2));
-            assert_eq!(node.semaphore(name, None).read().await?.active == 0, is_restored);
-            check_queue(&node, name, is_restored).await?;
+            check_keys_and_queue(&node, name, is_restored).await?;
         }
         node.close().await.expect("the node closes");
     }
     Ok(())
 }
 
-async fn check_queue(node: &Node, name: &str, is_restored: bool) -> Result<(), Error> {
+async fn check_keys_and_queue(node: &Node, name: &str, is_restored: bool) -> Result<(), Error> {
+    let keys = node.partition(name);
+    assert!(keys.get("large").await?.is_some_and(|found| found.value == LARGE));
+    assert_eq!((keys.increment("counter", 1).await?, keys.get("old").await?), (43, None));
+    assert!(matches!(keys.ttl("counter").await?, Some(Ttl::Left(left)) if left > DAY / 2));
+    assert_eq!(node.semaphore(name, None).read().await?.active == 0, is_restored);
+
     let topic = node.topic(name);
     let repeated = topic.commit_with("again", CommitOptions::new().dedupe("once")).await?;
     assert!(repeated.is_duplicate);
@@ -211,23 +210,6 @@ async fn resharded(file: &Path, dir: &Path, shards: u32) -> Options {
     options(dir)
 }
 
-async fn write_6() {
-    assert_eq!(PAYLOAD_VERSION, 6, "a later format has files of its own");
-    let dir = tempfile::tempdir().expect("the temporary directory can be written");
-    let node = Node::open(options(dir.path())).await.expect("the node opens");
-    for name in COPIES {
-        write_keys_and_queue(&node, name).await.expect("the writes succeed");
-        if name == COPIES[0] {
-            node.compact(node.whoami(), |_| ()).await.expect("the compaction succeeds");
-        }
-    }
-    node.backup(backup_file(6), Control::default()).await.expect("the backup succeeds");
-    // The node is idle and still open, so the archive holds what a crash would leave.
-    let mut tar = Command::new("tar");
-    tar.arg("-czf").arg(archive(6)).arg("-C").arg(dir.path()).arg(".");
-    assert!(tar.status().expect("tar is installed").success());
-}
-
 /// Writes each kind of data that format 6 added, under one name.
 async fn write_keys_and_queue(node: &Node, name: &str) -> Result<(), Error> {
     let keys = node.partition(name);
@@ -252,6 +234,12 @@ async fn write_keys_and_queue(node: &Node, name: &str) -> Result<(), Error> {
     }
     claims[1].reclaim_with(Some(DAY), None).await?;
     claims[2].ack().await
+}
+
+fn pack(format: u8, dir: &Path) {
+    let mut tar = Command::new("tar");
+    tar.arg("-czf").arg(archive(format)).arg("-C").arg(dir).arg(".");
+    assert!(tar.status().expect("tar is installed").success());
 }
 
 /// A copy of a directory of this format.
