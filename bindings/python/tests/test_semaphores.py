@@ -105,7 +105,7 @@ async def test_a_block_is_cancelled_when_its_lease_is_lost() -> None:
         events = client.events()
         was_cancelled = False
         with pytest.raises(LeaseLost):
-            async with client.lock("door", lease=0.3) as lease:
+            async with client.lock("door", lease=3) as lease:
                 try:
                     # The cancellation may arrive before `take_away` returns.
                     await take_away(member, "door", lease)
@@ -132,7 +132,7 @@ async def test_the_outcome_of_a_block_depends_on_how_it_handles_a_lost_lease() -
     async with member_and_client() as (member, client):
 
         async def lose(end: Callable[[], object]) -> None:
-            async with client.lock("door", lease=0.3) as lease:
+            async with client.lock("door", lease=3) as lease:
                 await take_away(member, "door", lease)
                 try:
                     await asyncio.Event().wait()
@@ -145,7 +145,7 @@ async def test_the_outcome_of_a_block_depends_on_how_it_handles_a_lost_lease() -
         with pytest.raises(KeyError):
             await lose(fail)
         with pytest.raises(LeaseLost):
-            async with client.lock("door", lease=0.3) as lease:
+            async with client.lock("door", lease=3) as lease:
                 await take_away(member, "door", lease)
                 try:
                     await lease.lost()

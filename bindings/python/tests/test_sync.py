@@ -217,7 +217,7 @@ def test_a_block_reports_a_lost_lease_when_it_exits() -> None:
         sync.open(client=True, join=address) as client,
     ):
         went_on = False
-        with pytest.raises(LeaseLost), client.lock("door", lease=0.3) as lease:
+        with pytest.raises(LeaseLost), client.lock("door", lease=6) as lease:
             assert member.semaphore("door").release(lease.holder, lease.token)
             lease.lost()
             assert not lease.is_held
