@@ -84,7 +84,7 @@ NAPI_MODULE_INIT() {
     const char *name;
     double value;
   } constants[] = {
-#define CONSTANT(name) {#name, name},
+#define CONSTANT(name) {#name, (double)(name)},
 #include "constants.h"
   };
   napi_value numbers, value;
