@@ -60,7 +60,7 @@ impl Machine {
 }
 
 /// The name and version of a program, if it is installed.
-fn version_of(program: &str) -> Option<String> {
+pub(crate) fn version_of(program: &str) -> Option<String> {
     let output = Command::new(program).arg("--version").output().ok()?;
     let text = String::from_utf8_lossy(&output.stdout);
     let version = text[text.find(char::is_numeric)?..].split_whitespace().next()?;

@@ -4,7 +4,6 @@
 use std::collections::HashMap;
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +15,7 @@ use tokio::time::{sleep, timeout};
 use super::{COMMIT, CONSUME, COUNT, PROCS, SMALL, WARMUP};
 use crate::cluster::load::{Caller, Span};
 use crate::cluster::{self, Measured, Place, Servers};
+use crate::machine::version_of;
 use crate::process::{Server, free_ports};
 use crate::requests::nats::{self, Message, Outgoing};
 use crate::transactions::Plan;
@@ -38,11 +38,9 @@ pub(crate) struct Requester {
 
 /// The server's version, if it is new enough to sync every write.
 pub(crate) fn version() -> Option<String> {
-    let output = Command::new("nats-server").arg("--version").output().ok()?;
-    let text = String::from_utf8(output.stdout).ok()?;
-    let version = text.trim().rsplit_once('v')?.1;
-    let numbers: Vec<u32> = version.split('.').map_while(|part| part.parse().ok()).collect();
-    (numbers[..] >= [2, 10][..]).then(|| format!("nats-server {version}"))
+    let version = version_of("nats-server")?;
+    let numbers: Vec<u32> = version.split([' ', '.']).flat_map(str::parse).collect();
+    (numbers[..] >= [2, 10][..]).then_some(version)
 }
 
 pub(super) async fn run_round(
