@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::env;
+use std::ffi::OsString;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -270,7 +271,7 @@ fn node(test: &str) -> Option<Command> {
     }
     let mut command = Command::new("node");
     if let Some(driver) = env::var_os("RING_CONFORM_JS") {
-        command.arg(driver).env_remove("LD_LIBRARY_PATH");
+        command.arg(driver).env("LD_LIBRARY_PATH", library_path_without_cargo());
         return Some(command);
     }
     // An addon from an earlier build has its own copy of the library of that time.
@@ -293,8 +294,15 @@ fn python(test: &str) -> Option<Command> {
         return None;
     }
     let mut command = Command::new(python);
-    command.arg(root().join("bindings/python/tests/conform.py")).env_remove("LD_LIBRARY_PATH");
+    command.arg(root().join("bindings/python/tests/conform.py"));
+    command.env("LD_LIBRARY_PATH", library_path_without_cargo());
     Some(command)
+}
+
+/// Cargo's directories would replace a package's library. An interpreter may need the others.
+fn library_path_without_cargo() -> OsString {
+    let (path, built) = (env::var_os("LD_LIBRARY_PATH").unwrap_or_default(), libraries());
+    env::join_paths(env::split_paths(&path).filter(|folder| !folder.starts_with(&built))).unwrap()
 }
 
 fn root() -> &'static Path {
