@@ -34,8 +34,9 @@ swarm:
 	cargo run --release -p sim --bin swarm -- --seeds $(N) --jobs 2
 
 # Checks that the planted bugs are detected, all or some: make planted BUGS="R2 W6"
+# Selecting a test enables the dev-dependencies, so that the build of `cargo test` is reused.
 planted:
-	cargo build --workspace --bin planted
+	cargo build --workspace --bin planted --test public_paths
 	$(or $(CARGO_TARGET_DIR),target)/debug/planted $(BUGS)
 
 # Generates include/ring.h and include/ring.cdef.h from the sources of ffi.

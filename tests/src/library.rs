@@ -29,10 +29,10 @@ fn build_libraries() -> PathBuf {
     };
     let mut cargo = Command::new(env!("CARGO"));
     cargo
-        // Build the whole workspace. Building only the libraries would select other features of
-        // their dependencies, and recompile half of the workspace.
+        // Other features of dependencies than in `cargo test` would recompile half of the
+        // workspace. So select the workspace, and one test, which enables the dev-dependencies.
         .args(["build", "--quiet", "--workspace", "--exclude", "sim", "--lib", "--bin", "ring"])
-        .args(["--profile", profile, "--target-dir"])
+        .args(["--test", "public_paths", "--profile", profile, "--target-dir"])
         .arg(built.parent().expect("the target directory"))
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
     let status = cargo.status().expect("cargo can be started");
