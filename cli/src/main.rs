@@ -54,6 +54,11 @@ use crate::command::{
 use crate::exit::{Code, Stop};
 use crate::flags::limits;
 
+/// musl's allocator takes one lock for all threads. The library keeps its host's allocator.
+#[cfg(target_env = "musl")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     let mut words = std::env::args_os();
     let result = match words.next().is_some_and(|name| name == guard::NAME) {
