@@ -14,14 +14,15 @@ const { open } = require('../index.js');
 /** @typedef {import('../index.js').Options} Options */
 
 /**
- * Opens a single-member cluster in memory.
+ * Opens a single-member cluster in memory. The node keeps the process alive, so that a test can
+ * wait for one of its events with no call in flight.
  * @param {TestContext} t
  * @param {Options} [options]
  */
 async function openOne(t, options) {
   const node = await open({ memory: true, shards: 4, ...options });
   t.after(() => node.close());
-  return node;
+  return node.ref();
 }
 
 /**
