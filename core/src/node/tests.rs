@@ -20,6 +20,7 @@ mod failover_budget;
 mod membership;
 mod names;
 mod offers;
+mod placements;
 mod readiness;
 mod registry;
 mod requests;
@@ -68,7 +69,8 @@ struct Member {
 }
 
 impl Member {
-    fn new(node: Node, worker: Worker<MemoryStore>) -> Self {
+    fn new(mut node: Node, worker: Worker<MemoryStore>) -> Self {
+        node.place_with(placements::cached);
         Self {
             node,
             outbox: Outbox::new(),
