@@ -3,6 +3,7 @@
 use std::env;
 use std::fs::File;
 use std::io::Write;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use libring::{
@@ -202,10 +203,18 @@ fn partition(client: &Node, writer: usize) -> Partition {
     client.partition(&format!("p{writer}")).with_deadline(WAIT_TIMEOUT)
 }
 
-/// A value that does not compress.
+/// A value that does not compress, and that differs throughout from those of other keys and rounds.
 fn value(round: u64, key: u64) -> Vec<u8> {
-    let mut rng = Rng::new(round << 32 | key);
-    (0..VALUE_BYTES / 8).flat_map(|_| rng.next().to_le_bytes()).collect()
+    // Generating each value would take most of the test's CPU time, because tests are not
+    // optimized.
+    static NOISE: LazyLock<Vec<u8>> = LazyLock::new(|| {
+        let mut rng = Rng::new(1);
+        (0..(OFFSETS + VALUE_BYTES) / 8).flat_map(|_| rng.next().to_le_bytes()).collect()
+    });
+    const OFFSETS: u64 = 1 << 20;
+    let index = |bytes: u64| usize::try_from(bytes).expect("the noise fits in memory");
+    let offset = (round << 14 | key) % OFFSETS;
+    NOISE[index(offset)..index(offset + VALUE_BYTES)].to_vec()
 }
 
 fn setting(name: &str, default: u64) -> u64 {
