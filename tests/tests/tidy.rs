@@ -119,6 +119,10 @@ fn no_retired_word_returns() {
 
 #[test]
 fn no_name_has_a_retired_word() {
+    let mut remedies = BTreeMap::new();
+    for (retired, instead) in RETIRED_IN_NAMES {
+        remedies.extend(retired.split(' ').map(|word| (word, instead)));
+    }
     let mut flaws = BTreeSet::new();
     for file in files() {
         let code = comment_marks(&file).map(|_| without_comments_and_strings(&file, &read(&file)));
@@ -126,11 +130,8 @@ fn no_name_has_a_retired_word() {
         let released = RELEASED_NAMES.iter().flat_map(|names| names.split(' '));
         let text = released.fold(text, |text, name| text.replace(name, " "));
         for name in text.split(|c| !is_in_name(c)).collect::<BTreeSet<_>>() {
-            let words = words_of(name);
-            for (retired, instead) in RETIRED_IN_NAMES {
-                if retired.split(' ').any(|retired| words.iter().any(|word| word == retired)) {
-                    flaws.insert(format!("{file}: `{name}`: write {instead}"));
-                }
+            for instead in words_of(name).iter().filter_map(|word| remedies.get(word.as_str())) {
+                flaws.insert(format!("{file}: `{name}`: write {instead}"));
             }
         }
     }
@@ -270,13 +271,17 @@ fn without_comments_and_strings(file: &str, text: &str) -> String {
         Some("py") => &[("#", "\n", false), ("\"\"\"", "\"\"\"", true), single, double],
         Some(_) | None => &[line, block, single, double, ("`", "`", true)],
     };
+    let mut may_open = [false; 256];
+    kinds.iter().for_each(|(open, ..)| may_open[usize::from(open.as_bytes()[0])] = true);
     let mut code = String::new();
     let mut rest = text;
-    while let Some(next) = rest.chars().next() {
+    while let Some(start) = rest.bytes().position(|byte| may_open[usize::from(byte)]) {
+        code.push_str(&rest[..start]);
+        rest = &rest[start..];
         let Some(&(open, close, spans_lines)) = kinds.iter().find(|kind| rest.starts_with(kind.0))
         else {
-            code.push(next);
-            rest = &rest[next.len_utf8()..];
+            code.push_str(&rest[..1]);
+            rest = &rest[1..];
             continue;
         };
         let mut inside = rest[open.len()..].chars();
@@ -291,7 +296,7 @@ fn without_comments_and_strings(file: &str, text: &str) -> String {
         rest = inside.as_str().strip_prefix(close).unwrap_or(inside.as_str());
         code.push(' ');
     }
-    code
+    code + rest
 }
 
 fn is_in_name(c: char) -> bool {
