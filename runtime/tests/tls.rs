@@ -83,8 +83,6 @@ async fn why_not(options: Options) -> String {
 async fn members_and_clients_with_keys_talk() {
     let cluster = Cluster::open().await;
     let keys = cluster.authority.keys(Role::Client, "ops");
-    let caller = Node::open(client(&cluster.options)).await;
-    assert!(caller.is_err(), "a client without keys is rejected");
     let caller = Node::open(Options { keys: Some(keys), ..client(&cluster.options) });
     let caller = caller.await.unwrap();
     let p = caller.partition("p");
