@@ -302,7 +302,8 @@ fn python(test: &str) -> Option<Command> {
 /// Cargo's directories would replace a package's library. An interpreter may need the others.
 fn library_path_without_cargo() -> OsString {
     let (path, built) = (env::var_os("LD_LIBRARY_PATH").unwrap_or_default(), libraries());
-    env::join_paths(env::split_paths(&path).filter(|folder| !folder.starts_with(&built))).unwrap()
+    env::join_paths(env::split_paths(&path).filter(|folder| !folder.starts_with(&built)))
+        .expect("the parts of a path contain no separator")
 }
 
 fn root() -> &'static Path {
