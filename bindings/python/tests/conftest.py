@@ -60,4 +60,4 @@ def exit_on_hang(stderr: int) -> None:
 
 
 LIMIT = 120  # seconds per coroutine test, enough for a busy machine
-HANG_LIMIT = 300  # seconds for any test, including its fixtures and its cleanup
+HANG_LIMIT = 600  # seconds for any test with its fixtures; a simulation is slow on a busy machine
