@@ -12,6 +12,11 @@ const { PARTITION, decideFate, readFence } = require('./rank.js');
 const MARKER = 'restored/';
 /** In milliseconds: the wait for another member's restore, and the pause between two attempts. */
 const [RESTORE_TIMEOUT, RETRY_PAUSE] = [8000, 500];
+/**
+ * Milliseconds of failed attempts before a warning. An attempt also fails in an ordinary meeting,
+ * if the destination is electing a leader or is itself moving.
+ */
+const WARN_AFTER = 10_000;
 
 class Carrier {
   #host;
@@ -42,9 +47,9 @@ class Carrier {
    * Restores the pending cargos. Resolves after the first attempt, and retries in the background if
    * that failed or the member is stranded.
    * @param {RingNode} node
-   * @param {boolean} [isReported]
+   * @param {number} [warnAt] the time of `performance.now` from which a failure is reported
    */
-  async unload(node, isReported = false) {
+  async unload(node, warnAt = performance.now() + WARN_AFTER) {
     const { opener, signal } = this.#host;
     try {
       for (const cargo of opener.isStranded ? [] : opener.notes.cargo) {
@@ -55,12 +60,14 @@ class Carrier {
       }
     } catch (error) {
       if (signal.aborted || node !== this.#host.node()) return;
-      const text = `data of an earlier cluster is not restored yet (${toError(error).message})`;
-      if (!isReported) this.#host.warn(failure('RING_TIMEOUT', `${text}: retrying`, error));
-      isReported = true;
+      if (performance.now() >= warnAt) {
+        const text = `data of an earlier cluster is not restored yet (${toError(error).message})`;
+        this.#host.warn(failure('RING_TIMEOUT', `${text}: retrying`, error));
+        warnAt = Infinity;
+      }
     }
     if (opener.notes.cargo.length > 0 && node === this.#host.node())
-      setTimeout(() => this.unload(node, isReported), RETRY_PAUSE).unref();
+      setTimeout(() => this.unload(node, warnAt), RETRY_PAUSE).unref();
   }
 
   /**

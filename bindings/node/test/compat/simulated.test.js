@@ -211,3 +211,33 @@ test('the last member waits for a silent one that the registry has forgotten', (
     });
     assert.deepEqual(await sim.on('c', () => c.keys()), ['kept']);
   }));
+
+for (const [failures, warnings] of [
+  [2, 0],
+  [60, 1],
+]) {
+  test(`a restore that fails ${failures} times warns ${warnings} times`, () =>
+    simulate({ seeds: 1 }, async (sim) => {
+      const { CARRY, Keys } = require('./meeting-program.js');
+      let attempts = 0;
+      /** @type {typeof CARRY.restore} */
+      const restore = async (node, keys) => {
+        assert.ok(++attempts > failures, 'injected');
+        await CARRY.restore(node, keys);
+      };
+      const start = (/** @type {string} */ host) =>
+        sim.on(host, async () => {
+          const carry = { ...CARRY, restore };
+          const keys = new Keys('carried', { host, port: PORT, ring: RING, carry });
+          await keys.start();
+          return keys.add(host).then(() => keys);
+        });
+      for (const host of ['a', 'b']) sim.host(host, () => new Promise(() => {}));
+      const [a, b] = [await start('a'), await start('b')];
+      const met = sim.on('a', () => a.meet(addressOf('b')).catch(ignoreRingError));
+      await Promise.all([met, until('the restore is not retried', () => attempts > failures)]);
+      assert.deepEqual(await sim.on('a', () => a.keys()), ['a', 'b']);
+      const texts = [...a.warnings, ...b.warnings].filter((text) => /not restored yet/.test(text));
+      assert.equal(texts.length, warnings);
+    }));
+}
