@@ -33,11 +33,21 @@ after(() => fs.rmSync(root, { recursive: true }));
 function members(t, kind, shared) {
   /** @type {Keys[]} */
   const all = [];
-  t.after(() => Promise.all(all.map((member) => member.close())));
+  /** @type {Set<Keys>} */
+  const onDisk = new Set();
+  // A member in memory hands its replicas over as it closes, so it needs the members on disk.
+  t.after(async () => {
+    const inMemory = all.filter((member) => !onDisk.has(member));
+    await Promise.allSettled(inMemory.map((member) => member.close()));
+    await Promise.all(all.map((member) => member.close()));
+  });
   const defaults = { options: { shards: 2, cluster: t.name }, joinTimeout: 30_000 };
   const make = (/** @type {MemberOptions} */ options = {}) => {
-    all.push(new Keys(kind, { ...defaults, ...shared, ...options }));
-    return all[all.length - 1];
+    const given = { ...defaults, ...shared, ...options };
+    const member = new Keys(kind, given);
+    all.push(member);
+    if (given.directory) onDisk.add(member);
+    return member;
   };
   const start = async (/** @type {MemberOptions} */ options = {}) => {
     const member = make(options);
