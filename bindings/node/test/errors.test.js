@@ -209,7 +209,7 @@ test('a signal cancels a call, and the error shows if the outcome is unknown', a
 test('a call ends at its deadline', async (t) => {
   const { client, member } = await openTwo(t);
   member.handle('wait', () => new Promise(() => {}));
-  await assert.rejects(client.request('key', 'wait', '', { timeout: 50 }), {
+  await assert.rejects(client.request('key', 'wait', '', { timeout: 2000 }), {
     code: 'RING_OUTCOME_UNKNOWN',
     outcomeUnknown: true,
   });

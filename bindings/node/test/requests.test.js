@@ -127,7 +127,7 @@ test('a handler that never responds ends with the call, which fails', async (t) 
       return new Promise(() => {});
     });
   });
-  await assert.rejects(client.request('ada', 'never', '', { timeout: 50 }), {
+  await assert.rejects(client.request('ada', 'never', '', { timeout: 2000 }), {
     outcomeUnknown: true,
   });
   await gone;

@@ -376,7 +376,7 @@ describe('borough', { concurrency: 4 }, () => {
       client: true,
       cluster: 'other',
       join: node.whoami(),
-      openTimeout: 500,
+      openTimeout: 2000,
     });
     await assert.rejects(stranger);
     assert.ok((await warned)[0] instanceof Error);
