@@ -6,7 +6,6 @@ const assert = require('node:assert/strict');
 const { execFile, spawn } = require('node:child_process');
 const { once } = require('node:events');
 const fs = require('node:fs');
-const net = require('node:net');
 const os = require('node:os');
 const path = require('node:path');
 const readline = require('node:readline');
@@ -14,6 +13,7 @@ const { text } = require('node:stream/consumers');
 const { test } = require('node:test');
 const { promisify } = require('node:util');
 const { open } = require('../index.js');
+const { reservePort } = require('./reserve-port.js');
 const { findBuilt, makeFolder } = require('./nodes.js');
 
 const ROOT = path.resolve(__dirname, '../../..');
@@ -39,20 +39,6 @@ async function run(t, program) {
   const [out, err] = await Promise.all([text(child.stdout), text(child.stderr)]);
   assert.equal(err, '');
   return out;
-}
-
-/**
- * Returns the first of three consecutive ports that were free a moment ago. They lie below the
- * range from which the system gives ports to the connections of other tests.
- * @returns {Promise<number>}
- */
-async function findPort() {
-  for (let first = 10_000 + (process.pid % 3000) * 3; ; first += 3) {
-    const servers = [0, 1, 2].map((n) => net.createServer().listen(first + n, '127.0.0.1'));
-    const results = await Promise.allSettled(servers.map((it) => once(it, 'listening')));
-    await Promise.all(servers.map((it) => new Promise((resolve) => it.close(resolve))));
-    if (results.every(({ status }) => status === 'fulfilled')) return first;
-  }
 }
 
 test('the quick start prints the documented output', async (t) => {
@@ -164,7 +150,7 @@ test('the program with a transport prints the documented output', async (t) => {
 
 test('the client of the manual connects to `ring dev`', async (t) => {
   const data = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
-  const port = await findPort();
+  const port = await reservePort();
   const dev = spawn(findBuilt('ring', 'ring-cli'), [
     'dev',
     '--port',

@@ -9,6 +9,7 @@ const { setTimeout: delay } = require('node:timers/promises');
 const { Worker } = require('node:worker_threads');
 const { open } = require('../index.js');
 const { makeFolder, openOne } = require('./nodes.js');
+const { reservePort } = require('./reserve-port.js');
 
 const ANY = '127.0.0.1:0';
 
@@ -25,12 +26,8 @@ async function until(holds) {
   while (!holds()) await delay(10);
 }
 
-/** Returns the address of a member that was just closed. */
 async function freeAddress() {
-  const node = await open({ memory: true, shards: 1, listen: ANY });
-  const address = addressOf(node);
-  await node.close();
-  return address;
+  return `127.0.0.1:${await reservePort()}`;
 }
 
 test('members at port 0 report and register their ports', { timeout: 60_000 }, async (t) => {

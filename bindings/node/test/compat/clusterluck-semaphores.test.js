@@ -14,6 +14,7 @@ const { keepLongHolds } = require('../../compat/clusterluck/long-holds.js');
 const { LONG, storeOf } = require('../../compat/clusterluck/store.js');
 const { open } = require('../../index.js');
 const { openOne } = require('../nodes.js');
+const { reservePort } = require('../reserve-port.js');
 const { HOUR, formed, meet, outcome, start, startRing } = require('./clusterluck-nodes.js');
 const { until } = require('./processes.js');
 
@@ -307,7 +308,11 @@ describe('semaphores and locks', { concurrency: 4 }, () => {
       compress: true,
     };
     const dsm = { disk: true, path: folder, ...obsolete };
-    const [a, b] = await Promise.all([start(t, 'a'), start(t, 'b', { dsm })]);
+    const port = await reservePort();
+    const [a, b] = await Promise.all([
+      start(t, 'a', { port }),
+      start(t, 'b', { dsm, port: port + 1 }),
+    ]);
     t.after(() => fs.rmSync(folder, { recursive: true }));
     await a.create('jobs', 1);
     await a.post('jobs', 'ada');

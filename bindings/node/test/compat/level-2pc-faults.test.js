@@ -9,6 +9,7 @@ const path = require('node:path');
 const { test } = require('node:test');
 const { setTimeout: delay } = require('node:timers/promises');
 const { isLinearizable } = require('./linearizable.js');
+const { reservePort } = require('../reserve-port.js');
 const { Program, ROUNDS, seeded, split, until } = require('./processes.js');
 
 /** @typedef {import('./linearizable.js').Operation} Operation */
@@ -58,9 +59,8 @@ class Cluster {
     const env = { RING_SECRET: 'the same on all' };
     const started = nodes.map(async (node) => {
       const program = new Program(this.#t, file, { args: [`${this.#folder}/${node}`], env });
-      const port = this.programs[node]?.port ?? 0;
-      // An outgoing connection may hold the port for a moment.
-      program.port = await until('its port', () => program.call('listen', port).catch(() => 0));
+      const port = this.programs[node]?.port ?? (await reservePort());
+      program.port = await program.call('listen', port);
       return program;
     });
     const programs = await Promise.all(started);

@@ -10,6 +10,7 @@ const os = require('node:os');
 const path = require('node:path');
 const { describe, test } = require('node:test');
 const { setTimeout: delay } = require('node:timers/promises');
+const { reservePort } = require('../reserve-port.js');
 const { Program, ROUNDS, seeded, settled, split, until } = require('./processes.js');
 
 /** @typedef {import('node:test').TestContext} TestContext */
@@ -29,8 +30,9 @@ function cluster(t, kind, name = randomUUID()) {
   return async (given) => {
     const program = new Program(t, require.resolve('./meeting-program.js'));
     const joinTimeout = given?.base ? 30_000 : 1;
-    const address = await program.call('start', kind, { options, joinTimeout, ...given });
-    return Object.assign(program, { address, port: Number(address.split(':')[1]) });
+    const port = given?.port ?? (await reservePort());
+    const address = await program.call('start', kind, { options, joinTimeout, ...given, port });
+    return Object.assign(program, { address, port: Number(port) });
   };
 }
 
@@ -153,8 +155,8 @@ describe('meetings under faults', { concurrency: 3 }, () => {
       const start = cluster(t, 'carried');
       const root = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
       process.on('exit', () => fs.rmSync(root, { recursive: true, force: true }));
-      const open = (/** @type {number} */ k, port = 0) =>
-        start({ directory: path.join(root, String(k)), port });
+      /** @type {(k: number, port?: number) => Promise<Peer>} */
+      const open = (k, port) => start({ directory: path.join(root, String(k)), port });
       const peers = await Promise.all([0, 1, 2, 3].map((k) => open(k)));
       /** @type {string[]} */
       const added = [];

@@ -4,6 +4,7 @@
 
 const assert = require('node:assert/strict');
 const path = require('node:path');
+const { reservePort } = require('../reserve-port.js');
 const { Program, ROUNDS, seeded, split, until } = require('./processes.js');
 
 /** @typedef {InstanceType<typeof Program> & { address: string }} Node */
@@ -17,6 +18,7 @@ const { Program, ROUNDS, seeded, split, until } = require('./processes.js');
 async function start(t, base, options) {
   const program = new Program(t, path.join(__dirname, 'upring-program.js'));
   const all = { base: base.map((node) => node.address), ring: { timeout: 2000 }, ...options };
+  if (!all.client) all.port ??= await reservePort();
   const address = await program.call('start', all);
   return Object.assign(program, { address, port: Number(address.split(':')[1] ?? 0) });
 }

@@ -8,6 +8,7 @@ const os = require('node:os');
 const path = require('node:path');
 const { describe, test } = require('node:test');
 const upring = require('../../compat/upring/index.js');
+const { reservePort } = require('../reserve-port.js');
 const nodes = require('./upring-nodes.js');
 
 const { boot, bootTwo, close, create, deafAddress, keyOf, outcome, runNode } = nodes;
@@ -52,7 +53,7 @@ describe('upring', { concurrency: 4 }, () => {
   });
 
   test('hashring.port wins over port, and a node may name itself as its base', async (t) => {
-    const first = await boot(t);
+    const first = await boot(t, undefined, { port: await reservePort() });
     const { address: host, port } = first.mymeta().meta.upring;
     await close(first);
     const taken = (await deafAddress(t)).split(':')[1];
