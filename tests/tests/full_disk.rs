@@ -204,6 +204,7 @@ fn partition(client: &Node, writer: usize) -> Partition {
 }
 
 /// A value that does not compress, and that differs throughout from those of other keys and rounds.
+/// Values repeat after 64 rounds, or 16,384 keys.
 fn value(round: u64, key: u64) -> Vec<u8> {
     // Generating each value would take most of the test's CPU time, because tests are not
     // optimized.
