@@ -30,9 +30,8 @@ function cluster(t, kind, name = randomUUID()) {
   return async (given) => {
     const program = new Program(t, require.resolve('./meeting-program.js'));
     const joinTimeout = given?.base ? 30_000 : 1;
-    const port = given?.port ?? (await reservePort());
-    const address = await program.call('start', kind, { options, joinTimeout, ...given, port });
-    return Object.assign(program, { address, port: Number(port) });
+    const address = await program.call('start', kind, { options, joinTimeout, ...given });
+    return Object.assign(program, { address, port: Number(address.split(':')[1]) });
   };
 }
 
@@ -155,9 +154,9 @@ describe('meetings under faults', { concurrency: 3 }, () => {
       const start = cluster(t, 'carried');
       const root = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
       process.on('exit', () => fs.rmSync(root, { recursive: true, force: true }));
-      /** @type {(k: number, port?: number) => Promise<Peer>} */
+      /** @type {(k: number, port: number) => Promise<Peer>} */
       const open = (k, port) => start({ directory: path.join(root, String(k)), port });
-      const peers = await Promise.all([0, 1, 2, 3].map((k) => open(k)));
+      const peers = await Promise.all([0, 1, 2, 3].map(async (k) => open(k, await reservePort())));
       /** @type {string[]} */
       const added = [];
       /** @param {{ code?: string, message: string }} error */
@@ -233,7 +232,8 @@ describe('meetings under faults', { concurrency: 3 }, () => {
   test('a member that restarts without a base is found by its old peers', async (t) => {
     const start = cluster(t, 'stateless');
     const a = await start();
-    const [b, c] = await Promise.all([1, 2].map(() => start({ base: [a.address] })));
+    const ports = [0, await reservePort()];
+    const [b, c] = await Promise.all(ports.map((port) => start({ base: [a.address], port })));
     await united([a, b, c]);
     await c.kill();
     await united([a, b, await start({ port: c.port })]);
