@@ -239,7 +239,8 @@ fn a_lost_close_is_repaired_by_the_next_message() {
     cluster.break_links(|from, to| from == 0 && to != client);
     cluster.run(SECOND * 2);
     cluster.net.loses = None;
-    write_everywhere(&mut cluster, client);
+    // Without the repair, the writes wait until the client abandons its gateway.
+    assert!(write_everywhere(&mut cluster, client) < SECOND);
 }
 
 #[test]

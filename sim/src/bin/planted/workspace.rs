@@ -111,10 +111,11 @@ fn manifest(original: &str) -> String {
 }
 
 const CRATES: [&str; 2] = ["core", "sim"];
-/// What their build needs besides.
-const OTHER_FILES: [&str; 4] = [
+/// The other files that their build and their tests read.
+const OTHER_FILES: [&str; 5] = [
     "Cargo.lock",
     ".cargo/config.toml",
+    "docs/guide/clusters.md",
     "runtime/src/simulation/page.html",
     "runtime/src/simulation/page.js",
 ];
