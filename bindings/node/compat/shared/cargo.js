@@ -13,8 +13,8 @@ const MARKER = 'restored/';
 /** In milliseconds: the wait for another member's restore, and the pause between two attempts. */
 const [RESTORE_TIMEOUT, RETRY_PAUSE] = [8000, 500];
 /**
- * Milliseconds of failed attempts before a warning. An attempt also fails in an ordinary meeting,
- * if the destination is electing a leader or is itself moving.
+ * Milliseconds after a move from which a failed restore causes a warning. An attempt also fails in
+ * an ordinary meeting, if the destination is electing a leader or is itself moving.
  */
 const WARN_AFTER = 10_000;
 
