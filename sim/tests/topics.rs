@@ -1,65 +1,6 @@
-//! Topics and procs under faults. `swarm --topics` runs more seeds.
-
-use sim::coverage::{CoveragePoint, Table};
-use sim::swarm::{Options, Suite, run_plans};
+//! Topics and procs under faults. `long/topics.rs` runs generated plans.
 
 use crate::common;
-
-/// No record is lost or repeated and each effect happens once. The plans must also reach their
-/// coverage points.
-#[test]
-fn every_seed_passes() {
-    let mut table = Table::default();
-    let options = Options { suite: Suite::Topics, ..Options::default() };
-    // Only a cluster of format 5 refuses the calls of job queues, and few plans have one.
-    let plans = (26..).map(|seed| options.plan_of(seed));
-    let older = plans.filter(|plan| plan.releases.members.contains(&5)).take(2);
-    run_plans((0..26).map(|seed| options.plan_of(seed)).chain(older), 2, &options, |report| {
-        assert!(report.passed() && report.unchecked.is_empty(), "{report}");
-        table.add(&report.reached);
-        true
-    });
-    let expected = [
-        CoveragePoint::ClaimAcked,
-        CoveragePoint::ClaimTimedOut,
-        CoveragePoint::ClaimPinned,
-        CoveragePoint::ClaimUndelivered,
-        CoveragePoint::AckRepeated,
-        CoveragePoint::AckFenced,
-        CoveragePoint::LogBuried,
-        CoveragePoint::LogsExpired,
-        CoveragePoint::LogsNeeded,
-        CoveragePoint::TopicAhead,
-        CoveragePoint::ClaimExtended,
-        CoveragePoint::SeekFenced,
-        CoveragePoint::LetterMoved,
-        CoveragePoint::TopicDeleted,
-        CoveragePoint::Deduplicated,
-        CoveragePoint::TookSeveral,
-        CoveragePoint::PendingFull,
-        CoveragePoint::RetryGranted,
-        CoveragePoint::RetryRetained,
-        CoveragePoint::SharedTimedOut,
-        CoveragePoint::SharedPinned,
-        CoveragePoint::AckPassed,
-        CoveragePoint::LetterMovedLate,
-        CoveragePoint::TimedOutAgain,
-        CoveragePoint::DedupeFreed,
-        CoveragePoint::ScheduleAppended,
-        CoveragePoint::ScheduleCancelled,
-        CoveragePoint::CancelledLate,
-        CoveragePoint::ScheduleDeleted,
-        CoveragePoint::Incremented,
-        CoveragePoint::WallTtlRead,
-        CoveragePoint::LeaseEndedInDoubt,
-        CoveragePoint::CallTooNew,
-        CoveragePoint::TxnMoreShards,
-        CoveragePoint::TxnUnknown,
-        CoveragePoint::WriteLocked,
-        CoveragePoint::SnapshotInstalled,
-    ];
-    assert!(table.missed().all(|rare| !expected.contains(&rare)), "{table}");
-}
 
 /// Replays saved plans that once failed:
 ///

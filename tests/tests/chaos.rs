@@ -1,4 +1,4 @@
-//! Runs the Rust API under chaos, and shows that the checker of its journals can fail.
+//! Shows that the checker of the program `chaos` can fail. `make verify` runs the program itself.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -6,12 +6,6 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 
 const CHAOS: &str = env!("CARGO_BIN_EXE_chaos");
-
-#[test]
-fn the_api_keeps_its_promises_under_chaos() {
-    let output = Command::new(CHAOS).arg("1").output().expect("the program was built");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-}
 
 /// The checker's complaint about a journal. Each event follows a millisecond after the one before.
 fn complaint(events: &[Value]) -> String {

@@ -1,5 +1,5 @@
-//! Requests from the command line to real processes. `grow.rs` shows that no request is lost when
-//! members are killed, suspended or restarted.
+//! Requests from the command line to real processes. `long/grow.rs` shows that no request is lost
+//! when members are killed, suspended or restarted.
 
 use libring::{Data, Incoming, Node, Options, Response};
 use tests::members::Members;

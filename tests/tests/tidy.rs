@@ -204,7 +204,9 @@ fn the_library_uses_only_what_a_simulation_can_replay() {
 #[test]
 fn every_test_file_is_compiled() {
     let files = files();
-    for folder in ["runtime/tests/", "sim/tests/", "sim/tests/long/", "tests/tests/"] {
+    for folder in
+        ["runtime/tests/", "sim/tests/", "sim/tests/long/", "tests/tests/", "tests/tests/long/"]
+    {
         let (package, _) = folder.split_once('/').unwrap();
         let manifest = read(&format!("{package}/Cargo.toml"));
         let main = read(&format!("{folder}main.rs"));

@@ -17,4 +17,5 @@ mod mixed;
 mod reach;
 mod restarts;
 mod sharing;
+mod topics;
 mod torn;

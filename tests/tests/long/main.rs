@@ -1,0 +1,6 @@
+//! Tests that keep a cluster of real processes under load for many seconds. `cargo test` runs them
+//! only with `--test long_processes`, as `make verify` does.
+
+mod full_disk;
+mod grow;
+mod zones;
