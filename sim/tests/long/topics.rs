@@ -1,22 +1,18 @@
 //! Topics and procs under faults. `swarm --topics` runs more seeds.
 
-use sim::coverage::{CoveragePoint, Table};
-use sim::swarm::{Options, Suite, run_plans};
+use sim::coverage::CoveragePoint;
+use sim::swarm::{Options, Suite};
+
+use crate::reach::pass_and_reach;
 
 /// No record is lost or repeated and each effect happens once. The plans must also reach their
 /// coverage points.
 #[test]
 fn every_seed_passes() {
-    let mut table = Table::default();
     let options = Options { suite: Suite::Topics, ..Options::default() };
     // Only a cluster of format 5 refuses the calls of job queues, and few plans have one.
     let plans = (26..).map(|seed| options.plan_of(seed));
     let older = plans.filter(|plan| plan.releases.members.contains(&5)).take(2);
-    run_plans((0..26).map(|seed| options.plan_of(seed)).chain(older), 2, &options, |report| {
-        assert!(report.passed() && report.unchecked.is_empty(), "{report}");
-        table.add(&report.reached);
-        true
-    });
     let expected = [
         CoveragePoint::ClaimAcked,
         CoveragePoint::ClaimTimedOut,
@@ -56,5 +52,5 @@ fn every_seed_passes() {
         CoveragePoint::WriteLocked,
         CoveragePoint::SnapshotInstalled,
     ];
-    assert!(table.missed().all(|rare| !expected.contains(&rare)), "{table}");
+    pass_and_reach((0..26).map(|seed| options.plan_of(seed)).chain(older), &expected);
 }
