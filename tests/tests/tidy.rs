@@ -204,13 +204,11 @@ fn the_library_uses_only_what_a_simulation_can_replay() {
 #[test]
 fn every_test_file_is_compiled() {
     let files = files();
-    for folder in
-        ["runtime/tests/", "sim/tests/", "sim/tests/long/", "tests/tests/", "tests/tests/long/"]
-    {
-        let (package, _) = folder.split_once('/').unwrap();
+    let folders = |package| ["", "long/"].map(|sub| (package, format!("{package}/tests/{sub}")));
+    for (package, folder) in ["runtime", "sim", "tests"].into_iter().flat_map(folders) {
         let manifest = read(&format!("{package}/Cargo.toml"));
         let main = read(&format!("{folder}main.rs"));
-        let names = files.iter().filter_map(|file| file.strip_prefix(folder)?.strip_suffix(".rs"));
+        let names = files.iter().filter_map(|file| file.strip_prefix(&folder)?.strip_suffix(".rs"));
         for name in names.filter(|name| *name != "main" && !name.contains('/')) {
             let is_compiled = main.contains(&format!("\nmod {name};"))
                 || manifest.contains(&format!("[[test]]\nname = \"{name}\""));
