@@ -69,6 +69,7 @@ pub const SLOTS: u32 = 1 << 16;
 
 /// The slot of a name.
 #[must_use]
+#[inline]
 pub fn slot_of(name: &[u8]) -> u16 {
     let [high, low, ..] = XxHash64::oneshot(0, name).to_be_bytes();
     u16::from_be_bytes([high, low])

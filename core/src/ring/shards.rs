@@ -55,10 +55,9 @@ impl ShardPlacement {
         if replicas == 0 {
             return Self { replicas: vec![Vec::new(); order.slots.len()] };
         }
-        let zones = by_zone(&members, zone_of);
-        let held = match zones.len() == members.len() {
-            true => hold(&order, vec![replicas; order.shards()]),
-            false => hold_in_zones(&members, &zones, shards, replicas),
+        let held = match by_zone(&members, zone_of) {
+            None => hold(&order, vec![replicas; order.shards()]),
+            Some(zones) => hold_in_zones(&members, &zones, shards, replicas),
         };
         let leaders = lead(&order, &held);
         Self { replicas: line_up(&order, held, &leaders) }

@@ -13,13 +13,20 @@ use crate::ids::{MemberId, len_u64};
 /// is derived from its name, and any other has the id of its only member.
 pub(super) type ByZone = BTreeMap<MemberId, Vec<u16>>;
 
-pub(super) fn by_zone<'a>(all: &[Member], zone_of: impl Fn(MemberId) -> Option<&'a str>) -> ByZone {
+/// Groups the members by zone. Returns `None` unless two members share a zone.
+pub(super) fn by_zone<'a>(
+    all: &[Member],
+    zone_of: impl Fn(MemberId) -> Option<&'a str>,
+) -> Option<ByZone> {
+    if all.iter().all(|member| zone_of(member.id).is_none()) {
+        return None;
+    }
     let id_of = |zone: &str| MemberId::joiner(twox_hash::XxHash64::oneshot(0, zone.as_bytes()));
     let mut zones = ByZone::new();
     for (place, member) in (0..).zip(all) {
         zones.entry(zone_of(member.id).map_or(member.id, id_of)).or_default().push(place);
     }
-    zones
+    (zones.len() < all.len()).then_some(zones)
 }
 
 /// Assigns each shard's replicas, as indexes into `all`.
