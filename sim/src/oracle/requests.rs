@@ -285,7 +285,7 @@ impl Oracle {
             counts.due += u64::from(facts.due.is_some());
             counts.repeated += u64::from(facts.handled.len() > 1);
         }
-        debug_assert!(len_u64(self.requests.all.len()) <= self.requests.next);
+        assert!(len_u64(self.requests.all.len()) <= self.requests.next);
         counts
     }
 }
