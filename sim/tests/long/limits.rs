@@ -66,12 +66,14 @@ fn crowded_reads() -> Plan {
 const SUITES: [Suite; 5] =
     [Suite::Churn, Suite::Leases, Suite::Mixed, Suite::Steady, Suite::Topics];
 
-const SEEDS: [(Suite, u64); 21] = [
+const SEEDS: [(Suite, u64); 23] = [
     (Suite::Churn, 11),
     (Suite::Churn, 16),
+    (Suite::Leases, 0),
     (Suite::Leases, 11),
     (Suite::Leases, 25),
     (Suite::Mixed, 2),
+    (Suite::Mixed, 3),
     (Suite::Mixed, 4),
     (Suite::Mixed, 11),
     (Suite::Mixed, 13),
