@@ -191,13 +191,16 @@ impl Callers {
     }
 
     pub(super) fn check(&self) {
-        let open = || self.requests.values().filter(|asked| !matches!(asked.at, At::Answered(_)));
-        let bytes: usize = open().map(|asked| asked.bytes).sum();
+        let (mut open, mut bytes, mut waiting, mut due) = (0, 0, 0, 0);
+        for asked in self.requests.values().filter(|asked| !matches!(asked.at, At::Answered(_))) {
+            open += 1;
+            bytes += asked.bytes;
+            waiting += usize::from(asked.request.kind != Kind::OneWay);
+            due += usize::from(matches!(asked.at, At::Due(_)));
+        }
         assert_eq!(bytes, self.bytes, "1: the byte count matches the requests");
-        assert_eq!(open().count(), self.deadlines.len(), "2: each has one deadline");
-        let counted = open().filter(|asked| asked.request.kind != Kind::OneWay).count();
-        assert_eq!(counted, self.waiting, "1: `waiting` matches the requests");
-        let due = open().filter(|asked| matches!(asked.at, At::Due(_))).count();
+        assert_eq!(open, self.deadlines.len(), "2: each has one deadline");
+        assert_eq!(waiting, self.waiting, "1: `waiting` matches the requests");
         assert_eq!(due, self.due.len(), "2: each pending attempt is in `due`");
     }
 

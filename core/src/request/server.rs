@@ -112,15 +112,18 @@ impl Server {
 
     /// Asserts the invariants. `answers` is the size in bytes of the queued responses.
     pub(super) fn check(&self, answers: usize) {
-        let held: usize = self.handled.values().map(|handling| handling.bytes).sum();
+        let (mut held, mut running, mut reachable) = (0, 0, 0);
+        for handling in self.handled.values() {
+            held += handling.bytes;
+            running += usize::from(handling.deadline.is_some());
+            reachable += usize::from(handling.caller.is_some());
+        }
         assert_eq!(held + answers, self.bytes, "1: the byte count matches the handlers");
-        let running = self.handled.values().filter(|handling| handling.deadline.is_some()).count();
         assert_eq!(
             (running, running),
             (self.running, self.deadlines.len()),
             "1: one deadline per handler"
         );
-        let reachable = self.handled.values().filter(|handling| handling.caller.is_some()).count();
         assert_eq!(reachable, self.by_number.len(), "1: `by_number` is complete");
     }
 
