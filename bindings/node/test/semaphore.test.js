@@ -3,7 +3,7 @@
 
 const assert = require('node:assert/strict');
 const { spawn } = require('node:child_process');
-const { once } = require('node:events');
+const { EventEmitter, once } = require('node:events');
 const readline = require('node:readline');
 const { test } = require('node:test');
 const { open } = require('../index.js');
@@ -276,9 +276,12 @@ test('closing a node releases its leases and expires its ephemeral keys', async 
   const services = member.partition('services');
   await last.partition('services').put('web', 'here', { whileUp: true });
   const lease = await last.lock('door').acquire({ lease: 600_000 });
-  const run = last.semaphore('jobs', 1).run(() => new Promise(() => {}));
+  // Wait for the work itself: the member shows the permit before the client has received it.
+  const work = new EventEmitter();
+  const started = once(work, 'start');
+  const run = last.semaphore('jobs', 1).run(() => new Promise(() => work.emit('start')));
   const lost = assert.rejects(run, { code: 'RING_NOT_HELD' });
-  await until(member.semaphore('jobs'), (found) => found.active === 1);
+  await started;
   const watch = services.watch();
   await watch.ready();
 
