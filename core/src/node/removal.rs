@@ -58,6 +58,9 @@ impl Node {
 
     /// Repeats the requests that are due, and completes those that the table reflects.
     pub(super) fn drive_removals(&mut self, now: Instant) {
+        if self.removals.0.is_empty() {
+            return;
+        }
         let router = &self.router;
         self.removals.0.retain(|&request, _| router.is_pending(request));
         for (request, mut removal) in self.removals.0.clone() {

@@ -108,6 +108,9 @@ impl Node {
 
     /// Completes the requests that are decided or overdue, and repeats those that are due.
     pub(super) fn drive_replication_calls(&mut self, now: Instant) {
+        if self.replicating.calls.is_empty() {
+            return;
+        }
         for (request, call) in self.replicating.calls.clone() {
             let Call::Sets { deadline, requested, again } = call else { continue };
             let decided = self.replicating.known.filter(|known| known.serial >= requested.serial);

@@ -239,10 +239,10 @@ impl Node {
     }
 
     fn send_heartbeats(&mut self) {
-        for (to, heartbeats) in mem::take(&mut self.heartbeats) {
+        while let Some((to, heartbeats)) = self.heartbeats.pop_first() {
             self.send(to, Message::Beats(heartbeats));
         }
-        for (to, answers) in mem::take(&mut self.heartbeat_responses) {
+        while let Some((to, answers)) = self.heartbeat_responses.pop_first() {
             self.send(to, Message::BeatAnswers(answers));
         }
     }

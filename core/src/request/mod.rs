@@ -650,7 +650,7 @@ impl Requests {
 
     /// Ends all requests and streams because the node has halted.
     pub(crate) fn close(&mut self) {
-        let sides: Vec<Side> = self.streams.sides();
+        let sides: Vec<Side> = self.streams.sides().collect();
         for side in sides {
             self.streams.break_all(side, Broken::Closed, &mut self.effects);
         }

@@ -84,10 +84,10 @@ impl Streams {
     }
 
     /// All sides (callers and handlers of requests) that have open streams.
-    pub(super) fn sides(&self) -> Vec<Side> {
-        let mut sides: Vec<Side> = self.open.keys().map(|stream| stream.side).collect();
-        sides.dedup();
-        sides
+    pub(super) fn sides(&self) -> impl Iterator<Item = Side> {
+        let mut previous = None;
+        let sides = self.open.keys().map(|stream| stream.side);
+        sides.filter(move |&side| previous.replace(side) != Some(side))
     }
 
     fn of(&self, side: Side, first: u16) -> impl Iterator<Item = (StreamId, &Stream)> {
