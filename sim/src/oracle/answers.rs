@@ -42,6 +42,8 @@ pub(super) struct Answers {
     pub(super) count: u32,
     pub(super) caps: Caps,
     pub(super) shards: BTreeMap<GroupId, Shard>,
+    /// Stands for each shard that has applied no entry.
+    empty: Shard,
     known: BTreeMap<GroupId, Known>,
     /// Writes that were reported as definitely failed.
     refused: BTreeSet<(Key, Value)>,
@@ -86,6 +88,10 @@ impl Answers {
     /// The committed state of a group.
     pub(super) fn shard(&self, group: GroupId) -> Option<&Shard> {
         self.shards.get(&group)
+    }
+
+    pub(super) fn shard_or_empty(&self, group: GroupId) -> &Shard {
+        self.shard(group).unwrap_or(&self.empty)
     }
 }
 
@@ -186,8 +192,7 @@ impl Oracle {
         if self.members[member].lost {
             return;
         }
-        let nothing = Shard::default();
-        let shard = self.answers.shards.get(&group).unwrap_or(&nothing);
+        let shard = self.answers.shard_or_empty(group);
         if let Err(problem) = shard.check_read(group, (applied, wall_ms), query, answer) {
             self.fail("TRUTH", format!("{}: {group}: {problem}", name(member)));
         }
@@ -213,8 +218,7 @@ impl Oracle {
             least = self.acknowledged_before(group, since);
             self.on_checked(Deferred::Age);
         }
-        let nothing = Shard::default();
-        let shard = self.answers.shards.get(&group).unwrap_or(&nothing);
+        let shard = self.answers.shard_or_empty(group);
         let transacted = self.transacted_before(op, group, since);
         if let Err(problem) = transacted.and_then(|more| fits(shard, op, done, least.max(more))) {
             let age = age.map(|(_, age)| format!("; its age is {age:?}")).unwrap_or_default();

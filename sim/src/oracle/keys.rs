@@ -108,8 +108,8 @@ impl Oracle {
         Begun(at, least): Begun,
         reply: &Reply,
     ) -> bool {
-        let (group, nothing) = (self.home_of(partition), Shard::default());
-        let shard = self.answers.shard(group).unwrap_or(&nothing);
+        let group = self.home_of(partition);
+        let shard = self.answers.shard_or_empty(group);
         let value = |key: &Bytes, revision| shard.at(partition.as_bytes(), key, revision);
         // A read also shows the transactions that were acknowledged before it began.
         let during = |keys: &[Bytes]| {

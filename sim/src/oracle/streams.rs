@@ -14,7 +14,10 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+use ring_core::ids::{len_u64, len_usize};
 use ring_core::request::{Half, STREAM_WINDOW};
+use ring_core::rng::Rng;
 
 use super::{Oracle, name};
 use crate::world::clock::Nanos;
@@ -31,12 +34,14 @@ pub struct Pipe {
 }
 
 impl Pipe {
-    /// The byte that this direction's writer writes at offset `at`.
+    /// The `len` bytes that this direction's writer writes from offset `at`.
     #[must_use]
-    pub fn byte(self, at: u64) -> u8 {
+    pub fn bytes(self, at: u64, len: usize) -> Bytes {
         let stream = self.number << 17 | u64::from(self.index) << 1 | u64::from(self.upward);
-        let [byte, ..] = (stream << 24 ^ at).wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes();
-        byte
+        let word = |index: u64| Rng::new(stream << 24 ^ index).next().to_le_bytes();
+        let words: Vec<[u8; 8]> = (at / 8..(at + len_u64(len)).div_ceil(8)).map(word).collect();
+        let skipped = len_usize(at % 8);
+        Bytes::from(words.into_flattened()).slice(skipped..skipped + len)
     }
 }
 
@@ -333,5 +338,24 @@ mod tests {
         oracle.on_gave_up(PIPE, Half::Write, 7);
         show(&mut oracle, Half::Read, 7);
         assert_eq!(oracle.violation(), None);
+    }
+
+    #[test]
+    fn the_bytes_depend_on_the_direction_and_the_offset_but_not_on_the_chunks() {
+        let all = PIPE.bytes(0, 40);
+        for at in 0..20 {
+            for len in 0..=20 {
+                assert_eq!(PIPE.bytes(len_u64(at), len), all[at..at + len], "{len} from {at}");
+            }
+            assert_ne!(all[..20], all[at + 1..at + 21], "a gap of {} bytes", at + 1);
+        }
+        let others = [
+            Pipe { number: PIPE.number + 1, ..PIPE },
+            Pipe { index: PIPE.index + 1, ..PIPE },
+            Pipe { upward: !PIPE.upward, ..PIPE },
+        ];
+        for other in others {
+            assert_ne!(other.bytes(0, 1), all[..1], "{other:?}");
+        }
     }
 }

@@ -436,7 +436,7 @@ impl Process {
             }
             // Until the bootstrap is durable, a crash may undo the replicas that this process has
             // created.
-            let exists = self.world.sim.machines[me].state().founded;
+            let exists = lock(&self.machine().state).founded;
             for (group, replica) in view.touched().filter(|_| exists) {
                 let raft = replica.raft();
                 let mut voters = raft.membership().voters.iter();

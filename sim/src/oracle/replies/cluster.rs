@@ -38,8 +38,9 @@ impl Oracle {
         (config, restored): (&Config, &Restored),
         started: Instant,
     ) {
-        let Replies { open, scans, processes, clocks, .. } = &mut self.replies;
+        let Replies { open, observing, scans, processes, clocks, .. } = &mut self.replies;
         open.retain(|(of, _), _| *of != machine);
+        observing.retain(|(of, _)| *of != machine);
         scans.retain(|(of, _), _| *of != machine);
         clocks.resize(clocks.len().max(machine + 1), Instant(0));
         let facts = ProcessFacts {
@@ -143,7 +144,8 @@ impl Replies {
     fn observe(&mut self, machine: usize, view: View<'_>, now: Instant) {
         let facts = self.processes.get_mut(&machine).expect("the process has started");
         facts.id = Some(view.me());
-        for open in self.open.values_mut() {
+        for key in &self.observing {
+            let open = self.open.get_mut(key).expect("only open calls observe");
             if let (Expected::Status(member), Some(table)) = (&open.expected, view.directory()) {
                 let is_gone =
                     table.member(*member).is_none_or(|it| it.standing == Standing::Leaving);

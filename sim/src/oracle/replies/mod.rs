@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use bytes::Bytes;
 use ring_core::call::{Action, Call, Failure, Reply, SemaphoreAction, TopicAction};
 use ring_core::ids::{CursorId, GroupId, LogIndex, MemberId, RequestId, Revision};
-use ring_core::shard::command::{Command, Outcome, Scan};
+use ring_core::shard::command::{Command, Outcome, Query, Scan};
 use ring_core::time::Instant;
 use ring_core::wire::message::MemberStatus;
 use ring_core::{Node, Output};
@@ -53,6 +53,9 @@ use reads::Response;
 #[derive(Debug, Default)]
 pub(super) struct Replies {
     open: BTreeMap<(usize, RequestId), OpenCall>,
+    /// The open calls that record the states of nodes: those that ask for a status or a placement,
+    /// and those to which a store has responded.
+    observing: BTreeSet<(usize, RequestId)>,
     /// The commands of all shards, in the order of their first application.
     journal: Vec<Applied>,
     /// For each command, the number of calls that may still apply it.
@@ -135,6 +138,9 @@ impl Oracle {
         let (group, expected) = self.expected_of(&call);
         self.replies.end_other_calls(machine, &call);
         self.replies.on_submitted(machine, group, &expected);
+        if let Expected::Status(_) | Expected::Read { query: Query::Info { .. }, .. } = expected {
+            self.replies.observing.insert((machine, request));
+        }
         let open = OpenCall {
             machine,
             call,
@@ -192,6 +198,7 @@ impl Oracle {
 
     fn on_reply(&mut self, key: (usize, RequestId), result: &Result<Reply, Failure>, halted: bool) {
         let (node, request) = (name(key.0), key.1);
+        self.replies.observing.remove(&key);
         let Some(open) = self.replies.open.remove(&key) else {
             return self.fail("REPLY", format!("{node}: {request} is not open: {result:?}"));
         };

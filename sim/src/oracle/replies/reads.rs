@@ -35,7 +35,9 @@ impl Replies {
         query: &Query,
         answer: &Answer,
     ) {
-        for open in self.open.values_mut().filter(|it| it.group == group && it.may_send(query)) {
+        let calls = self.open.iter_mut().filter(|(_, it)| it.group == group && it.may_send(query));
+        for (key, open) in calls {
+            self.observing.insert(*key);
             let (query, answer) = (query.clone(), answer.clone());
             open.responses.push(Response { member, applied, query, answer, is_from_leader: true });
         }
@@ -116,8 +118,7 @@ impl Oracle {
     ) -> Found {
         let Expected::Watch(watch) = &open.expected else { return unchecked() };
         let Watch { partition, from, to, after, limit, wait: _ } = watch;
-        let nothing = Shard::default();
-        let shard = self.answers.shard(open.group).unwrap_or(&nothing);
+        let shard = self.answers.shard_or_empty(open.group);
         let least = after.map_or(open.revision, |after| after.0);
         require((least..=shard.revision()).contains(&upto.0), "`upto` is out of range")?;
         let due = shard.changes(partition, (from, to.as_deref()), after.unwrap_or(upto).0, upto.0);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ring_core::call::Consistency;
-use ring_core::shard::command::{Answer, Query};
+use ring_core::shard::command::Answer;
 use ring_core::{Config, Restored};
 
 use super::*;

@@ -4,9 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bytes::Bytes;
 use ring_core::Node;
-use ring_core::ids::len_u64;
+use ring_core::ids::{len_u64, len_usize};
 use ring_core::request::{Half, STREAM_CHUNK_MAX, StreamId};
 use ring_core::rng::Rng;
 
@@ -172,7 +171,7 @@ impl Ends {
     fn put(&mut self, sim: &Sim, node: &mut Node, stream: StreamId, bytes: u64, last: bool) {
         let Some(writer) = self.writers.get_mut(&stream) else { return };
         let pipe = writer.pipe;
-        let data: Vec<u8> = (writer.sent..writer.sent + bytes).map(|at| pipe.byte(at)).collect();
+        let data = pipe.bytes(writer.sent, len_usize(bytes));
         writer.sent += bytes;
         sim.trace(|trace| trace.mix(pipe.number ^ bytes << 20 ^ 15 << 56));
         sim.oracle(|oracle| oracle.on_wrote(pipe, bytes, last));
@@ -180,7 +179,7 @@ impl Ends {
             self.close(stream, Half::Write);
             self.closed.insert((stream, Half::Write));
         }
-        if let Err(refused) = node.stream_write(stream, Bytes::from(data), last) {
+        if let Err(refused) = node.stream_write(stream, data, last) {
             let problem = format!("{pipe:?}: a write within the credit was refused: {refused}");
             sim.oracle(|oracle| oracle.fail("STREAM", problem));
         }
@@ -202,9 +201,11 @@ impl Ends {
         let (pipe, at) = (reader.pipe, reader.came);
         reader.came += len_u64(data.len());
         sim.trace(|trace| trace.mix(pipe.number ^ reader.came << 20 ^ 16 << 56));
-        let wrong = (at..).zip(data).find(|&(at, &byte)| pipe.byte(at) != byte);
-        if let Some((at, byte)) = wrong {
-            let problem = format!("{pipe:?}: reads {byte} at {at}, not {}", pipe.byte(at));
+        let written = pipe.bytes(at, data.len());
+        if written != data {
+            let same = data.iter().zip(&written).take_while(|(read, wrote)| read == wrote).count();
+            let (at, read, wrote) = (at + len_u64(same), data[same], written[same]);
+            let problem = format!("{pipe:?}: reads {read} at {at}, not {wrote}");
             sim.oracle(|oracle| oracle.fail("STREAM", problem));
         }
         let now = sim.now();
