@@ -50,8 +50,6 @@ pub(super) struct TopicCalls {
     owed: BTreeMap<String, Nanos>,
     /// The last entry of each shard when the cluster became healthy.
     quiet_from: BTreeMap<GroupId, u64>,
-    /// An empty model, used for a shard that has no entry yet.
-    nothing: Topics,
     reached: Reached,
 }
 
@@ -498,7 +496,7 @@ impl Oracle {
     }
 
     fn topics_in(&self, group: GroupId) -> &Topics {
-        self.answers.shard(group).map_or(&self.topics.nothing, |shard| shard.topics())
+        self.answers.shard_or_empty(group).topics()
     }
 
     fn topics_of(&self, topic: &Bytes) -> &Topics {
