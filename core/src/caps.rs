@@ -78,6 +78,8 @@ caps! {
     LeaderTransfers: "Leaderships that a member transfers at once.",
     ProposeBytes: "Bytes of commands in one message.",
     RememberedProcs: "Procs whose state a consumer caches.",
+    // Replicated, and added later.
+    HoldMs: "Milliseconds for which a job holds its record in the log.",
 }
 
 /// The caps in force. The default leaves every constant as it is, and records nothing.

@@ -61,6 +61,11 @@ impl DiskSpace {
         self.reserve_bytes() + self.reserve_bytes() / 16
     }
 
+    /// Whether the disk is so near its reserve that background work needs allowances.
+    pub(crate) fn is_tight(self) -> bool {
+        self.free_bytes < 4 * self.reserve_bytes()
+    }
+
     /// The level of this disk, given its previous level. A level improves only with a margin of a
     /// sixteenth of the reserve, so that it does not change with every compaction.
     #[must_use]

@@ -1,12 +1,14 @@
 //! Keeps a member running on a disk that fills up. [`DiskLevel`] defines the thresholds.
 //!
-//! Everything in the WAL may have to be written once more, to the store. The *headroom* is the free
-//! space that remains after that.
+//! Everything in the WAL may have to be written once more, to the store. So may snapshot chunks,
+//! and whatever an entry has written beyond its own size. The *headroom* is the free space that
+//! remains after that. `allowance.rs` limits the work that no command pays for.
 //!
 //! 1. A member compacts its WAL early enough that the headroom stays above the reserve, and in
 //!    small steps once that is impossible. A compaction copies no entries for which it has no room.
 //! 2. Members report their levels to each other. A leader refuses a command that adds data unless
-//!    a majority of its voters is connected and at [`DiskLevel::Normal`].
+//!    a majority of its voters is connected and at [`DiskLevel::Normal`]. Commands that add rows
+//!    for existing jobs, or leases, may use most of the reserve. The rest is for deletions.
 //! 3. The leader proposes a `Skip` in place of a refused command. If an earlier copy of the command
 //!    is in the Raft log, the caller therefore gets the outcome of that copy. Otherwise no copy can
 //!    apply any more. [`Message::DiskFull`] only tells the caller the reason for the `Skip`.
@@ -41,19 +43,21 @@ use crate::wire::message::Message;
 /// The disks of this member and its peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Disks {
-    /// The last measurement, less the WAL batches sealed and the snapshot chunks synced since, and
-    /// the level as of the last turn.
+    /// The last measurement, less the WAL batches sealed and the unlogged bytes synced since, and
+    /// its level.
     own: Option<(DiskSpace, DiskLevel)>,
-    /// The bytes of snapshot chunks that the store may not have written yet, and the part of them
-    /// that the store sync in progress covers.
-    chunk_bytes: u64,
-    syncing_chunk_bytes: u64,
+    /// The level at the end of the last turn.
+    earlier_level: Option<DiskLevel>,
+    /// The bytes that the store may not have written yet, apart from those in the WAL, and the part
+    /// of them that the store sync in progress covers.
+    unlogged_bytes: u64,
+    syncing_unlogged_bytes: u64,
     peers: BTreeMap<MemberId, Report>,
     next_report: Instant,
     next_snapshot: Instant,
 }
 
-/// A peer's report. A large disk at the normal level is not reported repeatedly.
+/// A peer's report. A large disk is reported only while it is tight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Report {
     disk: DiskSpace,
@@ -80,18 +84,26 @@ impl Disks {
 
     /// Accounts for written bytes that the last measurement may not include.
     pub(super) fn spend(&mut self, bytes: u64) {
-        if let Some((disk, _)) = &mut self.own {
+        if let Some((disk, level)) = &mut self.own {
             disk.free_bytes = disk.free_bytes.saturating_sub(bytes);
+            *level = disk.level_after(*level);
+        }
+    }
+
+    /// Accounts for bytes that the store will write, and that the WAL does not hold.
+    pub(super) fn owe(&mut self, bytes: u64) {
+        if self.own.is_some() {
+            self.unlogged_bytes += bytes;
         }
     }
 
     pub(super) fn on_sync_begun(&mut self) {
-        self.syncing_chunk_bytes = self.chunk_bytes;
+        self.syncing_unlogged_bytes = self.unlogged_bytes;
     }
 
     pub(super) fn on_synced(&mut self) {
-        let bytes = core::mem::take(&mut self.syncing_chunk_bytes);
-        self.chunk_bytes -= bytes;
+        let bytes = core::mem::take(&mut self.syncing_unlogged_bytes);
+        self.unlogged_bytes -= bytes;
         self.spend(bytes);
     }
 
@@ -129,12 +141,36 @@ impl Node {
 
     /// The bytes that the store may have to write before the WAL can shrink.
     pub(super) fn owed_bytes(&self) -> u64 {
-        self.log.bytes() + self.disks.chunk_bytes
+        self.log.bytes() + self.disks.unlogged_bytes
     }
 
     fn headroom(&self) -> u64 {
         let free = self.disks.own.map_or(u64::MAX, |(disk, _)| disk.free_bytes);
         free.saturating_sub(self.owed_bytes())
+    }
+
+    /// This member's disk with its headroom as the free space, if that is tight.
+    pub(super) fn own_tight_disk(&self) -> Option<DiskSpace> {
+        let (disk, _) = self.disks.own?;
+        Some(DiskSpace { free_bytes: self.headroom(), ..disk }).filter(|disk| disk.is_tight())
+    }
+
+    /// The tight disks that a group's entries reach. A follower considers only its own.
+    pub(super) fn tight_disks(&self, id: GroupId) -> impl Iterator<Item = DiskSpace> {
+        let led = self.groups.get(&id).filter(|group| group.raft.is_leader());
+        let membership = led.map(|group| group.raft.membership());
+        let peers = membership
+            .filter(|_| self.disks.peers.values().any(|it| it.disk.is_tight()))
+            .into_iter();
+        let peers = peers.flat_map(move |membership| {
+            let others = membership.replicas().into_iter().filter(|it| it.member != self.me);
+            others.filter_map(|replica| self.disk_of(replica.member)).filter(|&(disk, level)| {
+                let is_suspended = level >= DiskLevel::Critical
+                    && self.has_majority_below(membership, DiskLevel::Critical);
+                disk.is_tight() && !is_suspended
+            })
+        });
+        peers.map(|(disk, _)| disk).chain(self.own_tight_disk())
     }
 
     /// Rule 6: whether entries of this size may be stored.
@@ -149,18 +185,26 @@ impl Node {
         usize::try_from(bytes).unwrap_or(usize::MAX)
     }
 
+    /// The bytes of entries that a compaction may copy within the WAL. It leaves room for the
+    /// writes of the entries that the store has not applied yet.
+    pub(super) fn room_for_copies(&self) -> u64 {
+        let Some((disk, _)) = self.disks.own else { return u64::MAX };
+        let unapplied: usize = self.groups.values().map(|group| group.unapplied_bytes()).sum();
+        disk.free_bytes.saturating_sub(len_u64(unapplied) + self.disks.unlogged_bytes) / 2
+    }
+
     /// Rule 1, and the report of a new level. Runs in each turn.
     pub(super) fn drive_disk(&mut self, now: Instant) {
         let (headroom, reserve) = (self.headroom(), self.disks.reserve());
-        let Some((disk, level)) = &mut self.disks.own else { return };
-        let before = core::mem::replace(level, disk.level_after(*level));
-        let level = *level;
+        let Some((_, level)) = self.disks.own else { return };
+        let before = self.disks.earlier_level.replace(level).unwrap_or(DiskLevel::Normal);
         let small_step = (headroom / 2).clamp(reserve / 256, reserve / 16);
         let step = headroom.saturating_sub(reserve).max(small_step).max(1);
         // An earlier compaction may have kept entries for which there is no room now.
         let has_worsened = level > before && self.log.bytes() > step;
-        let has_chunks = self.disks.chunk_bytes >= step && !self.persist.compaction.is_running();
-        self.compact_wal(if has_worsened || has_chunks { 0 } else { step });
+        let has_unlogged =
+            self.disks.unlogged_bytes >= step && !self.persist.compaction.is_running();
+        self.compact_wal(if has_worsened || has_unlogged { 0 } else { step });
         if level != before {
             self.report_disk(now);
         }
@@ -197,9 +241,9 @@ impl Node {
     }
 
     fn is_disk_reported(&self) -> bool {
-        self.disks.own.is_some_and(|(disk, level)| {
-            level != DiskLevel::Normal || disk.reserve_bytes() < RESERVE_BYTES_MAX
-        })
+        self.disks
+            .own
+            .is_some_and(|(disk, _)| disk.is_tight() || disk.reserve_bytes() < RESERVE_BYTES_MAX)
     }
 
     fn report_disk(&mut self, now: Instant) {
@@ -254,16 +298,25 @@ impl Node {
         })
     }
 
-    /// Rule 2: the fullest disk of a group that lacks a majority with a better level than `level`.
-    fn shortage(&self, id: GroupId, level: DiskLevel) -> Option<Box<DiskFull>> {
+    /// Rule 2: the fullest disk of a group that lacks a connected majority with room.
+    fn shortage(
+        &self,
+        id: GroupId,
+        is_short: impl Fn(DiskSpace, DiskLevel) -> bool,
+    ) -> Option<Box<DiskFull>> {
         let membership = self.groups[&id].raft.membership();
-        if self.has_majority_below(membership, level) {
+        let short_disk = |voter: &Replica| {
+            let (disk, level) = self.disk_of(voter.member)?;
+            is_short(disk, level).then_some((voter.member, disk))
+        };
+        let has_room = |id| {
+            let voter = membership.all_voters().find(|voter| voter.id == id);
+            voter.is_some_and(|it| self.level_of(it.member).is_some() && short_disk(it).is_none())
+        };
+        if membership.has_quorum(has_room) {
             return None;
         }
-        let disks = membership.all_voters().filter_map(|voter| {
-            let (disk, its) = self.disk_of(voter.member)?;
-            (its >= level).then_some((voter.member, disk))
-        });
+        let disks = membership.all_voters().filter_map(short_disk);
         disks.min_by_key(|(_, disk)| disk.free_bytes).map(|(id, disk)| self.disk_full(id, disk))
     }
 
@@ -272,17 +325,36 @@ impl Node {
         Box::new(DiskFull { member: name.unwrap_or_else(|| alloc::format!("{member}")), disk })
     }
 
+    /// Rule 6, for an item without data in a group that this member leads. A shard that cannot
+    /// commit would otherwise collect sessions and `Skip`s until the disk is full.
+    pub(super) fn has_room_for_item(&self, id: GroupId) -> bool {
+        id == GroupId::DIRECTORY || self.has_room_for_entries(len_u64(self.groups[&id].staged().1))
+    }
+
     /// Rules 2 and 6, for a group that this member leads.
-    pub(super) fn admit_to_disk(&mut self, id: GroupId, command: &[u8]) -> Admission {
+    pub(super) fn admit_to_disk(
+        &mut self,
+        caller: MemberId,
+        id: GroupId,
+        command: &[u8],
+    ) -> Admission {
         let staged = len_u64(command.len() + self.groups[&id].staged().1);
         let is_plentiful = self.headroom() >= self.disks.reserve() + 2 * staged;
         if id == GroupId::DIRECTORY || (is_plentiful && self.disks.are_normal()) {
             return Admission::Accept;
         }
         let fits = self.has_room_for_entries(staged);
+        let has_queues = self.groups[&id].news.jobs.queues > 0;
         let level = match Growth::of(command) {
-            Growth::Bounded if fits => return Admission::Accept,
-            Growth::Bounded => return Admission::Delay,
+            Growth::Claims if has_queues && self.decodes_disk_full(caller) => {
+                return self.admit_rows(id, staged, 4);
+            }
+            Growth::JobError => return self.admit_rows(id, staged, 3),
+            Growth::Lease if self.decodes(caller, ACQUIRES_REFUSED_SINCE) => {
+                return self.admit_rows(id, staged, 2);
+            }
+            Growth::Bounded | Growth::Claims | Growth::Lease if fits => return Admission::Accept,
+            Growth::Bounded | Growth::Claims | Growth::Lease => return Admission::Delay,
             Growth::DeadLetter => DiskLevel::Critical,
             Growth::Data => DiskLevel::Full,
         };
@@ -290,7 +362,7 @@ impl Node {
         if !is_plentiful && is_compacting && self.log.bytes() > self.disks.reserve() / 8 {
             return Admission::Delay;
         }
-        match (self.shortage(id, level), self.disks.own) {
+        match (self.shortage(id, |_, its| its >= level), self.disks.own) {
             (Some(full), _) => Admission::Refuse(full),
             (None, Some((disk, own))) if own >= DiskLevel::Critical => {
                 match self.voters_with_room(id).next() {
@@ -312,16 +384,40 @@ impl Node {
         }
     }
 
+    /// Rule 2, for a command that must leave this many sixteenths of the reserve.
+    fn admit_rows(&mut self, id: GroupId, staged_bytes: u64, sixteenths: u64) -> Admission {
+        let floor = |disk: DiskSpace| disk.reserve_bytes() * sixteenths / 16;
+        if let Some(full) = self.shortage(id, |disk, _| disk.free_bytes < floor(disk)) {
+            return Admission::Refuse(full);
+        }
+        let Some((disk, _)) = self.disks.own else { return Admission::Accept };
+        // The margin lets the free space fall below the floor, where commands stop waiting.
+        if self.headroom() + disk.reserve_bytes() / 16 >= floor(disk) + 2 * staged_bytes {
+            return Admission::Accept;
+        }
+        if disk.free_bytes < floor(disk) && self.voters_with_room(id).next().is_none() {
+            return Admission::Refuse(self.disk_full(self.me, disk));
+        }
+        self.compact_wal((disk.reserve_bytes() / 256).max(1));
+        Admission::Delay
+    }
+
     /// Whether a caller can be told why its command is refused (rule 3).
     pub(super) fn decodes_disk_full(&self, caller: MemberId) -> bool {
         self.decodes(caller, SINCE)
     }
 
-    /// Rule 6: whether a Raft message may be handled. The leader repeats one that is dropped.
-    pub(super) fn admit_message(&mut self, body: &Body) -> bool {
+    /// Rule 6: whether a Raft message may be handled. An append loses the entries from the first
+    /// that does not fit. The leader repeats whatever is dropped.
+    pub(super) fn admit_message(&mut self, body: &mut Body) -> bool {
         if let Body::Append { entries, .. } = body {
-            let bytes = entries.iter().map(|entry| entry.body.size()).sum();
-            return entries.is_empty() || self.has_room_for_entries(len_u64(bytes));
+            let mut bytes = 0;
+            let first_dropped = entries.iter().position(|entry| {
+                bytes += len_u64(entry.body.size());
+                !self.has_room_for_entries(bytes)
+            });
+            entries.truncate(first_dropped.unwrap_or(usize::MAX));
+            return first_dropped != Some(0);
         }
         let Body::Snapshot { chunk, data, last, .. } = body else { return true };
         // The snapshot of an emptied shard is how a member without room learns of the deletions.
@@ -329,8 +425,8 @@ impl Node {
         let has_room = self.disks.level() < DiskLevel::Exhausted
             && self.headroom() >= self.disks.reserve() / 8 + bytes;
         let fits = has_room || (is_whole && self.has_room_for_entries(bytes));
-        if fits && self.disks.own.is_some() {
-            self.disks.chunk_bytes += bytes;
+        if fits {
+            self.disks.owe(bytes);
         }
         fits
     }
@@ -389,5 +485,7 @@ impl Node {
 
 /// The protocol version that introduced the messages about disks.
 const SINCE: u8 = 7;
+/// The protocol version whose acquires undo their earlier attempts after `DiskFull`.
+const ACQUIRES_REFUSED_SINCE: u8 = 8;
 /// The interval between snapshots for a suspended follower, in maximum election timeouts.
 const SNAPSHOT_TIMEOUTS: u32 = 16;

@@ -106,8 +106,8 @@ impl Node {
         writes.then_some("a client wrote to the registry")
     }
 
-    fn on_raft_message(&mut self, now: Instant, from: MemberId, message: RaftMessage) {
-        if !self.admit_message(&message.body) {
+    fn on_raft_message(&mut self, now: Instant, from: MemberId, mut message: RaftMessage) {
+        if !self.admit_message(&mut message.body) {
             return;
         }
         let (id, term) = (message.group, message.term);

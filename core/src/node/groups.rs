@@ -7,6 +7,7 @@ use core::hash::{Hash, Hasher};
 use core::mem;
 
 use super::Node;
+use super::allowance::ApplyPace;
 use super::reads::ReadStage;
 use super::replica::Group;
 use crate::caps::Cap;
@@ -316,7 +317,9 @@ impl Node {
             let entry = (id, group.raft.log().last_index().next());
             group.raft.may_propose().is_ok() && self.rounds.admit(now, entry, group.staged())
         });
+        let allowance = self.ordinary_allowance(id);
         self.with_group(now, id, |group, fx| {
+            group.allowance = allowance;
             if proposes {
                 group.propose_staged(clocks, append_bytes, version, fx);
             }
@@ -327,18 +330,8 @@ impl Node {
         });
         self.dirty.remove(id);
         self.touched.insert(id);
-        let memory_max = self.log_memory_max();
+        self.apply_committed(now, id);
         let group = self.groups.get_mut(&id).expect("the group was driven above");
-        let waits = group.may_apply_later(memory_max) && self.rounds.holds(id);
-        while !waits && !self.caps.is_reached(Cap::ApplyTasks, group.applying, APPLYING_MAX) {
-            let entries = group.raft.take_committed(self.caps.get(Cap::ApplyBytes, APPLY_BYTES));
-            let Some(last) = entries.last() else { break };
-            self.caps.note(Cap::ApplyBytes, last.index < group.raft.commit());
-            let answers = group.wants_outcomes(last.index);
-            group.applying += 1;
-            let task = StoreTask::Apply { group: id, entries, answers };
-            self.outputs.0.push(Output::Store(task));
-        }
         for (read, query) in group.take_readable() {
             if let Some(pending) = self.reads.get_mut(read) {
                 pending.stage = ReadStage::Stored;
@@ -354,6 +347,27 @@ impl Node {
         let waiting = group.waiting_bytes();
         let counted = mem::replace(&mut group.counted_waiting, waiting);
         self.proposals_bytes = self.proposals_bytes - counted + waiting;
+    }
+
+    /// Hands a group's committed entries to the store.
+    fn apply_committed(&mut self, now: Instant, id: GroupId) {
+        let memory_max = self.log_memory_max();
+        let (tasks_max, bytes_max) = match self.apply_pace(now, id) {
+            ApplyPace::Batches => (APPLYING_MAX, self.caps.get(Cap::ApplyBytes, APPLY_BYTES)),
+            ApplyPace::OneEntry => (1, 1),
+            ApplyPace::Paused => return,
+        };
+        let group = self.groups.get_mut(&id).expect("the caller has driven the group");
+        let waits = group.may_apply_later(memory_max) && self.rounds.holds(id);
+        while !waits && !self.caps.is_reached(Cap::ApplyTasks, group.applying, tasks_max) {
+            let entries = group.raft.take_committed(bytes_max);
+            let Some(last) = entries.last() else { break };
+            self.caps.note(Cap::ApplyBytes, last.index < group.raft.commit());
+            let answers = group.wants_outcomes(last.index);
+            group.applying += 1;
+            let task = StoreTask::Apply { group: id, entries, answers };
+            self.outputs.0.push(Output::Store(task));
+        }
     }
 
     pub(super) fn on_applied(
@@ -376,9 +390,11 @@ impl Node {
             self.outputs.0.push(Output::Event(event));
         }
         let version = news.version;
+        let space = news.jobs.space;
         group.on_applied(now, id, index, outcomes, news, &mut answers);
         self.dirty.insert(id);
         self.set_job_timer(id);
+        self.on_space_news(now, id, index, space);
         if version > self.versions.cluster {
             self.learn_version(now, version);
         }
@@ -407,6 +423,7 @@ impl Node {
             group.stamp = group.stamp.max(state.stamp);
             group.note_version(state.version);
             group.digest = state.digest;
+            group.has_background_work = true;
             group.persisted = group.persisted.max(state.index);
             group.raft.on_installed(state, fx);
         });
@@ -445,7 +462,7 @@ impl Node {
         let too_long = self.log.bytes() > self.config.limits.log_bytes || is_early;
         let pinning: Vec<GroupId> =
             if too_long { self.log.pinning().collect() } else { Vec::new() };
-        let mut room = self.disks.own().map_or(u64::MAX, |(disk, _)| disk.free_bytes / 2);
+        let mut room = self.room_for_copies();
         for state in states {
             let id = state.group;
             if !self.groups.contains_key(&id) {

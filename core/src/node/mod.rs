@@ -35,6 +35,7 @@
 //! | `transfer.rs` | throttles outgoing snapshots |
 //! | `wal.rs` | compacts the WAL on request |
 //! | `disk.rs` | keeps a member running on a disk that fills up |
+//! | `allowance.rs` | keeps the background work of shards within their disks |
 //! | `writes.rs` | the leader's side of writes |
 //! | `rounds.rs` | batches the proposals of all leaders on this member |
 //! | `reads.rs` | queries that this member has received and not yet answered |
@@ -53,6 +54,7 @@
 //! | `turn.rs` | ends a turn: timers, the WAL batch, outgoing messages |
 //! | `view.rs` | read-only accessors |
 
+mod allowance;
 mod bootstrap;
 mod calls;
 mod data_loss;
@@ -127,6 +129,7 @@ use crate::transaction::resolver::{self, Resolver};
 use crate::wal::Log;
 use crate::wal::record::{Checkpoint, GroupCheckpoint, Record};
 use crate::wire::message::{BeatOf, Message};
+use allowance::Allowances;
 use bootstrap::DiscoveryState;
 use data_loss::Losses;
 use disk::Disks;
@@ -231,6 +234,7 @@ pub struct Node {
     unstored_bytes: u64,
     persist: Persist,
     disks: Disks,
+    allowances: Allowances,
     /// Bytes of pending proposals over all groups, as counted in each group's last turn.
     proposals_bytes: usize,
     peer_faults: u64,

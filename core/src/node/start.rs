@@ -153,6 +153,7 @@ impl Node {
             unstored_bytes: 0,
             persist: Persist::default(),
             disks: Default::default(),
+            allowances: Default::default(),
             proposals_bytes: 0,
             peer_faults: 0,
             halted: false,

@@ -69,6 +69,7 @@ impl Node {
             self.drive_offers(now);
             self.drive_resignation(now);
             self.drive_removals(now);
+            self.drive_allowances(now);
             self.settle(now);
             self.drive_disk(now);
             self.load_next_chunk(now);

@@ -23,11 +23,12 @@ const SMALL_RESERVE: usize = 1 << 20;
 impl Node {
     pub(super) fn on_open(&mut self, from: MemberId, id: GroupId, nonce: u64) {
         let bytes_max = self.room_for(id);
-        let Some(group) = self.groups.get_mut(&id).filter(|group| group.raft.is_leader()) else {
-            self.answer_not_leader(from, id);
-            return;
-        };
-        if !group.stage_open(from, nonce, bytes_max) {
+        if !self.groups.get(&id).is_some_and(|group| group.raft.is_leader()) {
+            return self.answer_not_leader(from, id);
+        }
+        let has_room = self.has_room_for_item(id);
+        let group = self.groups.get_mut(&id).expect("this member leads the group");
+        if !(has_room && group.stage_open(from, nonce, bytes_max)) {
             self.send(from, Message::Busy { group: id });
         }
         self.dirty.insert(id);
@@ -58,15 +59,15 @@ impl Node {
                 self.peer_fault(Some(from), "a command too large for a Raft append");
                 break;
             }
-            match self.admit_to_disk(id, &command.1) {
+            match self.admit_to_disk(from, id, &command.1) {
                 Admission::Accept => {}
-                Admission::Delay => {
-                    self.send(from, Message::Busy { group: id });
-                    break;
-                }
-                Admission::Refuse(full) => {
+                Admission::Refuse(full) if self.has_room_for_item(id) => {
                     refused.get_or_insert((Vec::new(), full)).0.push(command.0);
                     command.1 = Bytes::from(encode(&Command::<Bytes>::Skip));
+                }
+                Admission::Delay | Admission::Refuse(_) => {
+                    self.send(from, Message::Busy { group: id });
+                    break;
                 }
             }
             let group = self.groups.get_mut(&id).expect("this member leads the group");

@@ -15,6 +15,7 @@ use core::hash::Hasher;
 use bytes::Bytes;
 use twox_hash::XxHash64;
 
+use super::allowance::Allowance;
 use super::command::{Command, Item, ItemOutcome, Outcome, Payload};
 use super::last_changes::LastChanges;
 use super::pending::Pending;
@@ -29,7 +30,7 @@ use crate::raft::message::{Entry, EntryBody, Membership};
 use crate::store::{StoreError, View};
 
 /// The newest payload version that this library applies. It also applies all earlier versions.
-pub const PAYLOAD_VERSION: u8 = 7;
+pub const PAYLOAD_VERSION: u8 = 8;
 
 /// Room for the digest input of a small entry.
 const TRAIL_BYTES: usize = 512;
@@ -71,6 +72,9 @@ pub(super) fn apply<'e>(
     Ok(entries)
 }
 
+/// An entry's payload, its wall-clock time and its allowance.
+type Decoded<'d> = (Payload<&'d [u8]>, u64, Option<Allowance>);
+
 pub(super) struct Applier<'a, V> {
     pub(super) state: &'a mut State,
     pub(super) view: &'a V,
@@ -94,7 +98,7 @@ impl<'a, V: View> Applier<'a, V> {
     pub(super) fn new(state: &'a mut State, view: &'a V, pending: &'a mut Pending) -> Self {
         let (outcomes, gone) = Default::default();
         let trail = Vec::with_capacity(TRAIL_BYTES);
-        let (wall_ms, has_hidden_keys, budget) = (0, false, Budget::of_entry(&state.caps));
+        let (wall_ms, has_hidden_keys, budget) = (0, false, Budget::of_entry(&state.caps, None));
         Self { state, view, pending, wall_ms, has_hidden_keys, budget, outcomes, gone, trail }
     }
 
@@ -111,6 +115,7 @@ impl<'a, V: View> Applier<'a, V> {
         meta.term = entry.term;
         self.trail.clear();
         self.gone.clear();
+        self.state.topics.end_deferrals();
         let begin = self.pending.writes().len();
         match &entry.body {
             EntryBody::Noop => {
@@ -124,16 +129,20 @@ impl<'a, V: View> Applier<'a, V> {
             }
             EntryBody::Data(data) => {
                 self.trail.push(2);
-                let (payload, wall_ms) = self.decode(data)?;
-                (self.wall_ms, self.budget) = (wall_ms, Budget::of_entry(&self.state.caps));
+                let (payload, wall_ms, allowance) = self.decode(data)?;
+                self.wall_ms = wall_ms;
+                self.budget = Budget::of_entry(&self.state.caps, allowance);
+                let covered = self.pending.bytes() + data.len();
                 self.apply_payload(&payload)?;
+                let excess = self.pending.bytes().saturating_sub(covered);
+                self.state.topics.space.excess_bytes += len_u64(excess);
             }
         }
         self.state.meta.digest = self.digest(begin);
         Ok(())
     }
 
-    fn decode<'d>(&self, data: &'d Bytes) -> Result<(Payload<&'d [u8]>, u64), Stop> {
+    fn decode<'d>(&self, data: &'d Bytes) -> Result<Decoded<'d>, Stop> {
         let meta = &self.state.meta;
         let place = format_args!("entry {} of {}", meta.index, meta.group);
         match data.first() {
@@ -146,7 +155,8 @@ impl<'a, V: View> Applier<'a, V> {
             }
             None => return Err(Stop(format!("{place} is empty"))),
         }
-        Payload::decode(data).ok_or_else(|| Stop(format!("{place} cannot be decoded")))
+        Payload::decode_with_allowance(data)
+            .ok_or_else(|| Stop(format!("{place} cannot be decoded")))
     }
 
     fn apply_payload(&mut self, payload: &Payload<&[u8]>) -> Result<(), Stop> {

@@ -10,6 +10,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::allowance::Allowance;
 use super::backup::command::BackupStep;
 use super::kv::command::{KeyCommand, KeyError};
 use super::kv::query::{KeyAnswer, KeyQuery};
@@ -30,7 +31,7 @@ use crate::ids::{CursorId, GroupId, LogIndex, MemberId, Revision, Seq, SessionId
 /// entry.
 ///
 /// From version 4 on, the encoded payload may be followed by the leader's wall clock, in
-/// milliseconds since 1970.
+/// milliseconds since 1970. From version 8 on, an [`Allowance`] may follow that.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Payload<B> {
     /// The format version. A member halts if it does not support this version. The version never
@@ -52,17 +53,37 @@ impl<B: AsRef<[u8]> + Serialize> Payload<B> {
             4.. => encode(&(self, wall_ms)),
         })
     }
+
+    /// As [`encode`](Self::encode), with the allowance if the payload's version has one.
+    #[must_use]
+    pub fn encode_with(&self, wall_ms: u64, allowance: Option<Allowance>) -> Bytes {
+        match allowance.filter(|_| self.version >= Allowance::SINCE) {
+            Some(allowance) => Bytes::from(encode(&(self, wall_ms, allowance))),
+            None => self.encode(wall_ms),
+        }
+    }
 }
 
 impl<'a> Payload<&'a [u8]> {
     /// Decodes an entry's data and its wall clock (0 if absent). Returns `None` if it is damaged.
     #[must_use]
     pub fn decode(data: &'a [u8]) -> Option<(Self, u64)> {
+        Self::decode_with_allowance(data).map(|(payload, wall_ms, _)| (payload, wall_ms))
+    }
+
+    /// As [`decode`](Self::decode), and also returns the entry's allowance.
+    #[must_use]
+    pub fn decode_with_allowance(data: &'a [u8]) -> Option<(Self, u64, Option<Allowance>)> {
         let (payload, rest) = postcard::take_from_bytes::<Self>(data).ok()?;
         let has_clock = payload.version >= 4 && !rest.is_empty();
         let (wall_ms, rest) =
             if has_clock { postcard::take_from_bytes(rest).ok()? } else { (0, rest) };
-        rest.is_empty().then_some((payload, wall_ms))
+        if rest.is_empty() {
+            return Some((payload, wall_ms, None));
+        }
+        let (allowance, rest) = postcard::take_from_bytes(rest).ok()?;
+        let is_sound = payload.version >= Allowance::SINCE && rest.is_empty();
+        is_sound.then_some((payload, wall_ms, Some(allowance)))
     }
 }
 

@@ -6,15 +6,22 @@ use bytes::Bytes;
 use super::command::Command;
 use super::kv::command::{KeyCommand, Write};
 use super::semaphore::command::SemaphoreCommand;
-use super::topic::command::{TopicCommand, TopicOp};
+use super::topic::command::{ProcStep, TopicCommand, TopicOp};
 use super::topic::headers::Headers;
+use super::topic::job::command::JobCommand;
 use super::transaction::command::{Op, TransactionCommand};
 
 /// What a command may add to a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Growth {
-    /// Nothing, or only state that a limit of the shard bounds, such as a lease or a claim.
+    /// Nothing, or at most a row for something that exists, such as a lease or a claim.
     Bounded,
+    /// A lease or a place in a queue, and the lock or semaphore if it is new.
+    Lease,
+    /// The row of a failed job, with its error.
+    JobError,
+    /// Claims. In a queue, each may leave a row when it is acked or times out.
+    Claims,
     /// A dead letter, which the failure of a job needs.
     DeadLetter,
     /// Keys, values, records or semaphores.
@@ -35,6 +42,13 @@ impl Growth {
                 writes.iter().any(|write| matches!(write, Write::Put { .. }))
             }
             Command::Key { .. } => true,
+            Command::Job { command: JobCommand::Finish { .. }, .. } => return Self::JobError,
+            Command::Proc { step: ProcStep::Take { .. }, .. } => return Self::Claims,
+            Command::Semaphore(
+                SemaphoreCommand::Acquire(_)
+                | SemaphoreCommand::AcquireOnce { .. }
+                | SemaphoreCommand::AcquireProvisional { .. },
+            ) => return Self::Lease,
             Command::Job { command, .. } => command.creates() || command.appends(),
             Command::Semaphore(command) => matches!(command, SemaphoreCommand::Create { .. }),
             Command::Topic { command, .. } => {

@@ -39,7 +39,7 @@
 //! | `admission`, `size` | response budgets, and the reads that wait for them |
 //! | `waits` | queries that wait for a change |
 //! | `history`, `watches` | recent changes; the watched ranges and their backlogs |
-//! | `growth` | which commands add data, for a shard that is short of disk space |
+//! | `growth`, `allowance` | for a full disk: which commands add data; limits of background work |
 //! | `last_changes` | a durable bound on each partition's last change |
 //! | `transfer` | sends a group's state to another replica, and installs it |
 //! | `worker` | runs tasks in order, and collects their writes into one batch |
@@ -83,6 +83,7 @@ pub mod transaction;
 pub mod ttl;
 
 mod admission;
+mod allowance;
 mod apply;
 mod growth;
 mod history;
@@ -104,6 +105,8 @@ mod worker;
 mod tests;
 
 pub(crate) use admission::is_large;
+pub use allowance::Allowance;
+pub(crate) use allowance::SpaceNews;
 pub use apply::PAYLOAD_VERSION;
 pub(crate) use growth::Growth;
 pub use partition::{KEY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};

@@ -145,6 +145,7 @@ pub enum StoreTask {
 
 /// A result from the store thread.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "`Applied` is the usual result, and is released")]
 pub enum StoreDone {
     /// A group's state was deleted. The group's earlier tasks produce no further results.
     Dropped {

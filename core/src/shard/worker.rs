@@ -412,7 +412,7 @@ impl<S: Store> Worker<S> {
                 transactions,
                 topic_ahead,
                 procs,
-                jobs: state.topics.jobs.news(),
+                jobs: state.topics.jobs.news(core::mem::take(&mut state.topics.space)),
                 topics,
             },
         };

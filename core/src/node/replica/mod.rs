@@ -19,6 +19,7 @@ use crate::node::{CatchUp, Freshness};
 use crate::outstanding::Outstanding;
 use crate::raft::message::EntryBody;
 use crate::raft::{Effects, ProposeRefused, Raft};
+use crate::shard::Allowance;
 use crate::shard::command::{Item, ItemOutcome, Payload, Query};
 use crate::shard::task::News;
 use crate::store::StoreState;
@@ -42,6 +43,10 @@ pub(crate) struct Group {
     /// The store's report from the last apply task, such as the next expiry time and the
     /// transaction counts.
     pub(crate) news: News,
+    /// Whether the shard has queues or scheduled records, or has not reported yet.
+    pub(crate) has_background_work: bool,
+    /// The allowance of the entries that this replica writes as leader.
+    pub(crate) allowance: Option<Allowance>,
     /// The greatest *stamp* among the applied entries. An entry's stamp is its shard time.
     pub(crate) stamp: u64,
     /// The hash of the applied history, as last reported by the store.
@@ -126,6 +131,8 @@ impl Group {
             raft,
             version,
             news: News { version, ..News::default() },
+            has_background_work: true,
+            allowance: None,
             last_record,
             applied,
             applying: 0,
@@ -241,6 +248,13 @@ impl Group {
         self.staged_bytes + self.proposed_bytes
     }
 
+    /// The size of the entries that the store has not applied.
+    pub(crate) fn unapplied_bytes(&self) -> usize {
+        let log = self.raft.log();
+        let indexes = (self.applied.0 + 1..=log.last_index().0).map(LogIndex);
+        indexes.filter_map(|index| log.entry(index)).map(|entry| entry.body.size()).sum()
+    }
+
     /// The number of staged proposals, and their bytes.
     pub(crate) fn staged(&self) -> (usize, usize) {
         (self.staged.len(), self.staged_bytes)
@@ -313,7 +327,7 @@ impl Group {
         // From version 6 the entry carries the wall-clock time, which scheduled records need.
         let data = match self.version {
             ..6 => encode(&payload).into(),
-            6.. => payload.encode(now.wall_ms),
+            6.. => payload.encode_with(now.wall_ms, self.allowance),
         };
         // Raft refuses the entry during a leadership transfer. The next heartbeat retries.
         if let Ok(index) = self.raft.propose(data, fx) {
@@ -341,7 +355,7 @@ impl Group {
             let items = self.staged[..count].iter().map(|staged| staged.item.borrowed()).collect();
             let payload =
                 Payload { version: self.version, stamp: self.stamp_now(now.instant), items };
-            match self.raft.propose(payload.encode(now.wall_ms), fx) {
+            match self.raft.propose(payload.encode_with(now.wall_ms, self.allowance), fx) {
                 Ok(index) => {
                     let bytes = self.staged[..count].iter().map(|staged| staged.bytes).sum();
                     let waiters = self.staged.drain(..count).map(|staged| staged.waiter).collect();
@@ -432,6 +446,7 @@ impl Group {
         answers: &mut Vec<(MemberId, Message)>,
     ) {
         self.version = self.version.max(news.version);
+        self.has_background_work = news.jobs.queues > 0 || news.schedule_due.is_some();
         self.news = news;
         assert!(index > self.applied, "the applied index increases");
         self.applied = index;

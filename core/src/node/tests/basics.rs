@@ -204,7 +204,8 @@ fn strangers_are_refused_with_the_reason() {
         agreement,
         ring: crate::ring::parameters(),
     };
-    let hello = |identity: Identity| Hello { version_min: 1, version_max: 7, who: identity };
+    let newest = crate::wire::message::VERSION_MAX;
+    let hello = |identity: Identity| Hello { version_min: 1, version_max: newest, who: identity };
     let with = |change: &dyn Fn(&mut Identity)| {
         let mut identity = good.clone();
         change(&mut identity);
@@ -214,11 +215,15 @@ fn strangers_are_refused_with_the_reason() {
     let me = &cluster.members[2].node;
     let cases = [
         (
-            Hello { version_min: 8, version_max: 9, ..hello(good.clone()) },
-            Refusal::Version { min: 7, max: 7 },
+            Hello { version_min: newest + 1, version_max: newest + 1, ..hello(good.clone()) },
+            Refusal::Version { min: newest, max: newest },
         ),
-        // A member that supports only version 6 could not decode the entries that the others write.
-        (Hello { version_max: 6, ..hello(good.clone()) }, Refusal::Version { min: 7, max: 7 }),
+        // A member that supports only the previous version could not decode the entries that the
+        // others write.
+        (
+            Hello { version_max: newest - 1, ..hello(good.clone()) },
+            Refusal::Version { min: newest, max: newest },
+        ),
         (
             with(&|identity| identity.cluster_name = "other".to_string()),
             Refusal::ClusterName { expected: "ring".to_string() },

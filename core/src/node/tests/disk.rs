@@ -1,10 +1,12 @@
 //! Members whose disks are short of space.
 
 use super::*;
+use crate::call::SemaphoreAction;
 use crate::disk::DiskSpace;
 use crate::ids::{LogIndex, SnapshotId, Term};
-use crate::raft::message::Body;
+use crate::raft::message::{Body, Entry, EntryBody};
 use crate::ring::shard_of;
+use crate::shard::semaphore::command::Want;
 
 const MIB: u64 = 1 << 20;
 /// The reserve is 100 MiB.
@@ -106,7 +108,7 @@ fn snapshot_chunks_use_up_the_room_between_two_measurements() {
         last: false,
     };
     let admit = |_: &u32| {
-        let is_admitted = cluster.members[2].node.admit_message(&chunk);
+        let is_admitted = cluster.members[2].node.admit_message(&mut chunk.clone());
         cluster.members[2].node.compact_wal(0);
         cluster.settle();
         is_admitted
@@ -156,4 +158,63 @@ fn a_client_of_an_earlier_release_gets_an_error_that_it_can_decode() {
     cluster.run(Duration::from_secs(2));
     assert_eq!(cluster.call(client, put("new", "v")), Err(Failure::Locked));
     assert!(is_absent(&mut cluster, "new"));
+}
+
+#[test]
+fn a_measurement_counts_for_the_commands_of_its_own_turn() {
+    let mut cluster = Cluster::start(1);
+    cluster.call(0, put("k", "opens a session")).unwrap();
+    cluster.members[0].node.set_disk_space(DiskSpace::new(80 * MIB, TOTAL));
+    cluster.run(Duration::from_secs(1));
+    cluster.members[0].node.set_disk_space(DiskSpace::new(500 * MIB, TOTAL));
+    let request = cluster.submit(0, "p", put("new", "v"));
+    cluster.settle();
+    assert!(matches!(cluster.members[0].replies[&request], Ok(Reply::Written { .. })));
+}
+
+#[test]
+fn acquires_leave_the_last_eighth_of_the_reserve_to_deletions() {
+    let acquire = |holder: &'static str| {
+        Action::Semaphore(SemaphoreAction::Acquire {
+            holder: Bytes::from(holder),
+            want: Want::Shared,
+            lease: Duration::from_secs(60),
+            wait: Duration::ZERO,
+            keep: false,
+            value: Bytes::new(),
+        })
+    };
+    let mut cluster = Cluster::with_free([14; 3]);
+    assert!(matches!(cluster.call(0, acquire("a")), Ok(Reply::Held { .. })));
+
+    cluster.set_free([12; 3]);
+    assert!(matches!(cluster.call(0, acquire("b")), Err(Failure::DiskFull(_))));
+    cluster.call(0, Action::Delete { key: Bytes::from("k") }).unwrap();
+}
+
+#[test]
+fn a_follower_takes_the_entries_of_an_append_that_it_has_room_for() {
+    let mut cluster = Cluster::with_free([500, 500, 8]);
+    let entry = |index| Entry {
+        index: LogIndex(index),
+        term: Term(1),
+        body: EntryBody::Data(Bytes::from(alloc::vec![0; 1 << 20])),
+    };
+    let entries = (1..=5).map(entry).collect();
+    let mut append =
+        Body::Append { prev_index: LogIndex(0), prev_term: Term(0), entries, commit: LogIndex(0) };
+    assert!(cluster.members[2].node.admit_message(&mut append));
+    // Each needs twice its size, beyond a margin of 3 MiB.
+    assert!(matches!(append, Body::Append { entries, .. } if entries.len() == 2));
+}
+
+#[test]
+fn a_leader_without_room_writes_no_entry_for_a_session_or_a_refusal() {
+    let mut cluster = Cluster::with_free([1; 3]);
+    let before = cluster.last_index(0);
+    // Only member 0 has a session.
+    (0..2).for_each(|member| _ = cluster.submit(member, "p", put("new", "v")));
+    cluster.run(Duration::from_secs(2));
+    let leader = cluster.leaders(shard_of(b"p", 4))[0];
+    assert_eq!(cluster.last_index(leader), before);
 }

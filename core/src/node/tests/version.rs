@@ -3,6 +3,7 @@
 use super::*;
 use crate::call::{KeyAction, SemaphoreAction, TopicAction, TransactionAction};
 use crate::ids::Boot;
+use crate::shard::PAYLOAD_VERSION;
 use crate::shard::kv::command::{Expiry, KeyCommand};
 use crate::shard::topic::command::TopicOp;
 use crate::shard::topic::job::command::{JobCommand, NewJob};
@@ -10,6 +11,7 @@ use crate::shard::topic::job::query::JobQuery;
 use crate::shard::topic::query::TopicQuery;
 use crate::shard::transaction::command::Op;
 use crate::wire::message::Refusal;
+use crate::wire::message::VERSION_MAX;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -34,14 +36,14 @@ fn new_calls_wait_for_the_last_older_member_and_older_ones_stay_out_then() {
     cluster.break_links(|from, to| from == 2 || to == 2);
     cluster.run(SECOND * 10);
     assert!(matches!(cluster.call(0, create()), Ok(Reply::Semaphore(_))));
-    assert!(cluster.members.iter().all(|member| member.node.versions.cluster == 7));
+    assert!(cluster.members.iter().all(|member| member.node.versions.cluster == PAYLOAD_VERSION));
 
     // Another member is downgraded. Its peers refuse it with the reason.
     cluster.net.old.insert(1);
     cluster.break_links(|from, to| from == 1 || to == 1);
     cluster.members[1].events.clear();
     cluster.run(SECOND * 10);
-    let reason = Refusal::Version { min: 7, max: 7 };
+    let reason = Refusal::Version { min: PAYLOAD_VERSION.into(), max: VERSION_MAX };
     let reported = cluster.members[1].events.iter().any(|event| match event {
         Event::PeerRefused { reason: reported, .. } => *reported == reason,
         _ => false,

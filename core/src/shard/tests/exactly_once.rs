@@ -337,7 +337,8 @@ fn outcomes_are_omitted_unless_requested() {
     let done = run(&mut shard.worker, [task]);
     let state = shard.state();
     let (index, digest, stamp) = (LogIndex(2), state.digest, 7);
-    let news = News { version: 2, ..News::default() };
+    let [StoreDone::Applied { news: News { jobs, .. }, .. }] = done[..] else { panic!("{done:?}") };
+    let news = News { version: 2, jobs, ..News::default() };
     assert_eq!(
         done,
         vec![StoreDone::Applied { group: GROUP, index, outcomes: vec![], digest, stamp, news }]

@@ -187,6 +187,9 @@ impl<V: View> Applier<'_, V> {
     /// record will become old enough to remove, so an idle topic causes no further Raft entries.
     pub(in crate::shard) fn collect_due(&mut self) -> Result<(), Stop> {
         let now = self.state.meta.stamp;
+        if self.budget.resumes_copies {
+            self.state.topics.resume_copies(now);
+        }
         for done in 0_usize.. {
             let due = self.state.topics.heads_due.first().filter(|&&(at, _)| at <= now);
             let Some((_, topic)) = due.cloned() else { break };

@@ -153,7 +153,7 @@ impl Topics {
     /// Returns the counts of a topic without `oldest_ms`, its number of lagging procs, and the
     /// `seq` of its oldest unfinished record.
     fn counts_of(&self, topic: &[u8]) -> (ProcCounts, u32, u64) {
-        let end = self.head(topic).next;
+        let core::ops::Range { start, end } = self.head(topic).kept();
         self.procs_of(topic).fold(
             (ProcCounts::default(), 0, end),
             |(all, behind, oldest), (both, proc)| {
@@ -168,6 +168,8 @@ impl Topics {
                     oldest_ms: None,
                 };
                 let own = if self.is_paused(both) { end } else { self.oldest(both, proc) };
+                // A running job whose record is only a copy must not hide the other procs' records.
+                let own = if own < start { end } else { own };
                 (all.plus(counts), behind + u32::from(lag > 0), oldest.min(own))
             },
         )

@@ -72,6 +72,7 @@ use self::id::{ScheduleId, is_proc, is_topic};
 use self::job::{Cron, CronKey, Jobs, Queue};
 use self::proc::Proc;
 use self::queue::{Queues, Row, RowKey};
+use super::allowance::SpaceNews;
 use super::key::{self, TOPIC};
 use super::records::{Records, decode};
 use super::state::COUNTER_MAX;
@@ -99,6 +100,11 @@ pub(super) struct Topics {
     schedules_due: BTreeSet<(u64, Bytes)>,
     queues: Queues,
     pub(super) jobs: Jobs,
+    /// The worker takes this value after an apply.
+    pub(super) space: SpaceNews,
+    /// If the last entry lacked room for a scheduled record: the wall-clock time before which such
+    /// records need no entry. Applying an entry never reads it.
+    schedules_deferred_ms: u64,
     /// The procs whose starting offset is a timestamp or id that their topic has not reached.
     early: BTreeSet<Bytes>,
     /// The topics whose records or procs changed since they were last counted.
@@ -215,6 +221,12 @@ impl Topics {
         self.names.write(&mut put);
         self.queues.write(&mut put);
         self.jobs.write(&mut put);
+    }
+
+    /// Begins an entry, which defers work again if it lacks room too.
+    pub(super) fn end_deferrals(&mut self) {
+        self.schedules_deferred_ms = 0;
+        self.jobs.end_deferral();
     }
 
     /// The shard time of the next retention run, timeout, retry or removal of deduplication keys.

@@ -19,6 +19,7 @@ use super::{Head, Topics};
 use crate::caps::{Cap, Caps};
 use crate::encoding::encode;
 use crate::ids::{Revision, len_u64};
+use crate::shard::allowance::{Allowance, DEFERRAL_MS, Room, SpaceNews};
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::backup::first_number;
 use crate::shard::key;
@@ -31,6 +32,10 @@ use crate::store::View;
 pub(in crate::shard) struct Budget {
     pub(super) rows: usize,
     pub(super) bytes: usize,
+    /// What remains of the entry's allowance.
+    pub(super) for_queues: Room,
+    for_schedules: Room,
+    pub(super) resumes_copies: bool,
 }
 
 /// The first rows of a schedule.
@@ -43,10 +48,13 @@ struct Front {
 
 impl Budget {
     /// The budget of one entry.
-    pub(in crate::shard) fn of_entry(caps: &Caps) -> Self {
+    pub(in crate::shard) fn of_entry(caps: &Caps, allowance: Option<Allowance>) -> Self {
         Self {
             rows: caps.get(Cap::ScheduledRecords, 1000),
             bytes: caps.get(Cap::ScheduledBytes, 1 << 20),
+            for_queues: Room::of(allowance),
+            for_schedules: Room::of(allowance),
+            resumes_copies: allowance.is_some_and(|allowance| allowance.is_requested),
         }
     }
 }
@@ -74,7 +82,7 @@ impl State {
     /// while a prepared transaction has locked it against appends. Its due records are appended
     /// when `Resolve` releases that lock.
     pub(in crate::shard) fn schedule_due(&self) -> Option<u64> {
-        self.unlocked_schedules().next().map(|&(due, _)| due)
+        self.unlocked_schedules().next().map(|&(due, _)| due.max(self.topics.schedules_deferred_ms))
     }
 
     /// The unlocked topics with due records. Since version 7 there are at most `most`: half of
@@ -179,8 +187,8 @@ impl<V: View> Applier<'_, V> {
     }
 
     /// Appends the due records of one topic, unless a transaction has locked it against appends.
-    /// Uses at most `1 / shares` of the entry's remaining budget, but always appends at least one
-    /// due record.
+    /// Uses at most `1 / shares` of the entry's remaining budget, but appends at least one due
+    /// record if the allowance has room for it.
     pub(in crate::shard) fn append_due(&mut self, topic: &[u8], shares: usize) -> Result<(), Stop> {
         let (mut head, wall_ms) = (self.state.topics.head(topic), self.wall_ms);
         let first = head.extras.first_scheduled.filter(|first| first.due_ms <= wall_ms);
@@ -189,19 +197,27 @@ impl<V: View> Applier<'_, V> {
             return Ok(());
         };
         let (mut rows, mut bytes, share) = (0, 0, self.budget);
+        let mut room = share.for_schedules;
+        let mut space = SpaceNews::default();
         let front = self.front(topic, first, |id, len| {
             let fits = rows < share.rows / shares && bytes + len <= share.bytes / shares;
-            let takes = id.due_ms <= wall_ms && (fits || rows == 0);
+            let takes =
+                id.due_ms <= wall_ms && (fits || rows == 0) && room.take_row(len, &mut space);
             if takes {
                 (rows, bytes) = (rows + 1, bytes + len);
             }
             takes
         })?;
+        self.budget.for_schedules = room;
+        self.state.topics.space.background_bytes += space.background_bytes;
         self.budget.rows = share.rows.saturating_sub(rows);
         self.budget.bytes = share.bytes.saturating_sub(bytes);
         head.extras.scheduled = head.extras.scheduled.saturating_sub(len_u64(rows));
         head.extras.first_scheduled = front.next;
-        if front.next.is_some_and(|next| next.due_ms <= wall_ms) {
+        if space.needs_room {
+            self.state.topics.space.needs_room = true;
+            self.state.topics.schedules_deferred_ms = wall_ms.saturating_add(DEFERRAL_MS);
+        } else if front.next.is_some_and(|next| next.due_ms <= wall_ms) {
             let has_rows = rows < share.rows / shares;
             self.state
                 .caps

@@ -197,7 +197,7 @@ impl<C> State<C> {
         match result {
             Ok(Some((terms, claim))) => self.admit(now, lane, (terms, claim), was_probing),
             Ok(None) | Err(Error::Failed(Failure::Interrupted)) => {}
-            Err(error) if error.is_transient() => self.resumes_at = Some(now + RETRY_PAUSE),
+            Err(error) if error.is_transient() => self.resumes_at = Some(now + pause_after(&error)),
             Err(error) if is_node_stopped(&error) => self.abort(now, Some(error)),
             Err(error) => {
                 self.error.get_or_insert(error);
@@ -399,6 +399,10 @@ pub(super) fn read(until: &AtomicU64) -> Instant {
     Instant(until.load(Ordering::Relaxed))
 }
 
+fn pause_after(error: &Error) -> Duration {
+    if matches!(error, Error::Failed(Failure::DiskFull(_))) { DISK_FULL_PAUSE } else { RETRY_PAUSE }
+}
+
 fn is_node_stopped(error: &Error) -> bool {
     matches!(error, Error::Failed(Failure::Closed { .. }) | Error::Refused(Refused::Halted))
 }
@@ -409,6 +413,8 @@ pub(super) const ABANDON_TIME: Duration = Duration::from_secs(60);
 const LAST_TRY: Duration = Duration::from_secs(1);
 /// The pause before a call is repeated after a transient error.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// The same after `DiskFull`. Each refusal writes an entry to the full disks.
+const DISK_FULL_PAUSE: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,7 @@
 //! A member of an earlier release joins while the cluster is being upgraded.
 
 use super::*;
+use crate::shard::PAYLOAD_VERSION;
 
 const SECOND: Duration = Duration::from_secs(1);
 const JOINER: usize = 3;
@@ -21,7 +22,7 @@ impl Cluster {
         cluster.net.old.remove(&1);
         cluster.break_links(|from, _| from == 1);
         let upgraded = cluster.id(1);
-        cluster.run_until(leader, |node| node.version_of(upgraded) == 7);
+        cluster.run_until(leader, |node| node.version_of(upgraded) == PAYLOAD_VERSION);
         assert_eq!(cluster.members[leader].node.version_for(GroupId::DIRECTORY), 6);
         (cluster, leader)
     }
@@ -50,12 +51,12 @@ impl Cluster {
 #[test]
 fn an_older_member_is_not_registered_once_the_upgrade_is_decided() {
     let (mut cluster, leader) = Cluster::before_upgrade();
-    cluster.run_until(leader, |node| node.version_for(GroupId::DIRECTORY) == 7);
+    cluster.run_until(leader, |node| node.version_for(GroupId::DIRECTORY) == PAYLOAD_VERSION);
 
     cluster.register_joiner_at(leader);
     cluster.run(SECOND * 3);
 
-    assert_eq!(cluster.upgrade_outcome(leader), (7, false));
+    assert_eq!(cluster.upgrade_outcome(leader), (PAYLOAD_VERSION, false));
 }
 
 #[test]
@@ -75,7 +76,7 @@ fn an_overwritten_upgrade_is_not_resumed_in_a_later_term() {
     let (mut cluster, first) = Cluster::before_upgrade();
     cluster.net.loses =
         Some(|message| matches!(message, Message::Register { .. } | Message::Raft(_)));
-    cluster.run_until(first, |node| node.groups[&GroupId::DIRECTORY].version() == 7);
+    cluster.run_until(first, |node| node.groups[&GroupId::DIRECTORY].version() == PAYLOAD_VERSION);
 
     cluster.cut_off(first);
     cluster.net.loses = None;

@@ -3,6 +3,7 @@
 use core::ops::Bound::Unbounded;
 
 use super::*;
+use crate::disk::DiskSpace;
 use crate::shard::topic::headers::Headers;
 use crate::shard::topic::query::{ProcStatus, RecordPage};
 
@@ -210,6 +211,30 @@ fn a_schedule_writes_nothing_until_the_leaders_clock_reaches_it() {
     assert_eq!(job.logs, [Log { id: LogId { ms: HOUR_MS, seq: 0 }, body: "a".into() }]);
     cluster.transact(CALLER, vec![ack(&job)]);
     assert!(cluster.is_idle_for(SECOND * 3));
+}
+
+#[test]
+fn a_due_record_waits_until_the_disks_have_room_for_it() {
+    let set_free = |cluster: &mut Cluster, mib: u64| {
+        for member in &mut cluster.members[..3] {
+            member.node.set_disk_space(DiskSpace::new(mib << 20, 600 << 20));
+            member.wall_ms += HOUR_MS;
+        }
+    };
+    let mut cluster = Cluster::with_queue(&[]);
+    cluster.on_topic(CALLER, 1, delayed("a", Due::After(HOUR_MS)));
+    let request = cluster.work(CALLER, SECOND * 60, 0);
+    set_free(&mut cluster, 20);
+    let last_index =
+        |cluster: &Cluster| cluster.members[0].node.groups[&GroupId(1)].raft.log().last_index().0;
+    let before = last_index(&cluster);
+    cluster.run(SECOND * 5);
+    assert!(!cluster.members[CALLER].replies.contains_key(&request));
+    assert!(last_index(&cluster) - before <= 6, "the leader tries once a second at most");
+
+    // This is less than the reserve, so ordinary entries still have no allowance.
+    set_free(&mut cluster, 80);
+    assert_eq!(cluster.job(SECOND * 3, CALLER, request).logs[0].body, "a");
 }
 
 #[test]

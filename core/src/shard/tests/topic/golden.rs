@@ -26,6 +26,21 @@ fn the_wall_clock_follows_an_entry_since_version_4() {
 }
 
 #[test]
+fn an_allowance_follows_the_wall_clock_since_version_8() {
+    let allowance = Some(crate::shard::Allowance::new(5, true));
+    let data = |version| {
+        Payload::<Bytes> { version, stamp: 9, items: Vec::new() }.encode_with(300, allowance)
+    };
+    assert_eq!(data(7)[..], [7, 9, 0, 0xac, 2]);
+    assert_eq!(data(8)[..], [8, 9, 0, 0xac, 2, 5, 1]);
+
+    let decoded = |data: &[u8]| Payload::decode_with_allowance(data).map(|(.., found)| found);
+    assert_eq!([decoded(&data(8)), decoded(&[8, 9, 0, 1])], [Some(allowance), Some(None)]);
+    let damaged: [&[u8]; 3] = [&[7, 9, 0, 1, 5, 1], &[8, 9, 0, 1, 5], &[8, 9, 0, 1, 5, 1, 0]];
+    assert_eq!(damaged.map(decoded), [None; 3]);
+}
+
+#[test]
 fn commands_are_frozen() {
     let excess = Excess { age: Some(5), bytes: Some(6), count: Some(7) };
     let retention = Retention { excess, interval: 8 };

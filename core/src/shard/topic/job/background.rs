@@ -20,6 +20,13 @@ enum Work {
     Timed(Table, u64),
 }
 
+impl Work {
+    /// Whether a backlog of this work can write many rows, so that it needs an allowance.
+    fn needs_room(self) -> bool {
+        matches!(self, Self::Index | Self::Pass | Self::Timed(Table::Delays | Table::Retries, _))
+    }
+}
+
 impl<V: View> Applier<'_, V> {
     /// Half of the queues that an entry serves have waited longest, and half shortest, so that
     /// backlogs do not delay other queues.
@@ -37,16 +44,24 @@ impl<V: View> Applier<'_, V> {
             due.extend(all.clone().take(half).chain(all.rev().take(half)).cloned());
         }
         let rows = caps.get(Cap::ScheduledRecords, ROWS_MAX) / due.len().max(1);
+        let mut lacks_room = false;
         for both in &due {
-            self.edit_queue(both, |editor| Ok(editor.run(rows)?))?;
+            let before = self.pending.bytes();
+            lacks_room |= self.edit_queue(both, |editor| Ok(editor.run(rows)?))? == Some(true);
+            let written = self.pending.bytes() - before;
+            self.budget.for_queues.spend(written, &mut self.state.topics.space);
+        }
+        if lacks_room && self.state.topics.jobs.defer(self.state.meta.stamp, self.wall_ms) {
+            self.state.topics.space.needs_room = true;
         }
         Ok(())
     }
 }
 
 impl<V: View> Editor<'_, '_, V> {
-    /// Each kind of work that is due gets an equal part of `rows`, and at least one row.
-    fn run(&mut self, rows: usize) -> Result<(), StoreError> {
+    /// Each kind of work that is due gets an equal part of `rows`, and at least one row. Returns
+    /// whether the entry's allowance has lowered a part.
+    fn run(&mut self, rows: usize) -> Result<bool, StoreError> {
         self.settle_rate();
         let round = &self.queue.round;
         let timed = round.firsts.keys().filter_map(|&table| {
@@ -58,11 +73,18 @@ impl<V: View> Editor<'_, '_, V> {
             [round.is_behind.then_some(Work::Index), round.pass.as_ref().map(|_| Work::Pass)];
         let due: Vec<Work> = timed.chain(other.into_iter().flatten()).collect();
         let most = (rows / due.len().max(1)).max(1);
-        due.into_iter().try_for_each(|work| match work {
-            Work::Index => self.index(most),
-            Work::Pass => self.pass_keys(most),
-            Work::Timed(table, until) => self.handle_timed(table, until, most),
-        })
+        let needy = due.iter().filter(|work| work.needs_room()).count();
+        let allowed = self.applier.budget.for_queues.rows().checked_div(needy).unwrap_or(most);
+        for work in due {
+            let most = if work.needs_room() { most.min(allowed) } else { most };
+            match work {
+                _ if most == 0 => {}
+                Work::Index => self.index(most)?,
+                Work::Pass => self.pass_keys(most)?,
+                Work::Timed(table, until) => self.handle_timed(table, until, most)?,
+            }
+        }
+        Ok(allowed < most)
     }
 
     fn pass_keys(&mut self, most: usize) -> Result<(), StoreError> {

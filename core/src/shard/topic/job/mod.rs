@@ -61,6 +61,7 @@ use bytes::Bytes;
 
 use self::rows::Space;
 use super::{CRON, QUEUE};
+use crate::shard::allowance::{DEFERRAL_MS, SpaceNews};
 use crate::shard::key::{self, TOPIC};
 use crate::shard::records::Records;
 
@@ -79,6 +80,10 @@ pub(in crate::shard) struct Jobs {
     delays_due: BTreeSet<(u64, Bytes)>,
     crons_due: BTreeSet<(u64, CronKey)>,
     cron_changes: u64,
+    /// If the last entry lacked room for background work: the shard time, and the wall-clock time,
+    /// before which that work needs no entry. Applying an entry never reads them.
+    deferred: u64,
+    deferred_ms: u64,
     /// Ranges of suffixes to delete. The worker takes them after an apply.
     pub(in crate::shard) garbage: Vec<(Vec<u8>, Vec<u8>)>,
 }
@@ -96,11 +101,22 @@ pub struct JobNews {
     pub cron_due_ms: Option<u64>,
     /// A number that changes whenever a schedule does. Replicas need not agree on it.
     pub cron_changes: u64,
+    /// It concerns the whole shard, but `News` is closed to new fields.
+    pub(crate) space: SpaceNews,
+}
+
+impl JobNews {
+    /// Whether the entries have left background work for lack of an allowance.
+    #[must_use]
+    pub fn needs_room(&self) -> bool {
+        self.space.needs_room
+    }
 }
 
 impl Jobs {
-    pub(in crate::shard) fn news(&self) -> JobNews {
+    pub(in crate::shard) fn news(&self, space: SpaceNews) -> JobNews {
         JobNews {
+            space,
             queues: u32::try_from(self.queues.len()).unwrap_or(u32::MAX),
             due: self.due(),
             cron_due_ms: self.crons_due.first().map(|&(ms, _)| ms),
@@ -110,12 +126,28 @@ impl Jobs {
 
     /// The shard time of the next background work.
     pub(super) fn due(&self) -> Option<u64> {
-        self.work_due.first().map(|&(at, _)| at)
+        self.work_due.first().map(|&(at, _)| at.max(self.deferred))
     }
 
     /// The wall-clock time of the next delay.
     pub(in crate::shard) fn wall_due(&self) -> Option<u64> {
-        self.delays_due.first().map(|&(ms, _)| ms)
+        self.delays_due.first().map(|&(ms, _)| ms.max(self.deferred_ms))
+    }
+
+    /// Defers the work that is due at these times. Returns whether there is any.
+    fn defer(&mut self, stamp: u64, wall_ms: u64) -> bool {
+        if self.due().is_some_and(|due| due <= stamp) {
+            self.deferred = stamp.saturating_add(DEFERRAL_MS * 1_000_000);
+        }
+        if self.wall_due().is_some_and(|due| due <= wall_ms) {
+            self.deferred_ms = wall_ms.saturating_add(DEFERRAL_MS);
+        }
+        self.deferred > 0 || self.deferred_ms > 0
+    }
+
+    pub(super) fn end_deferral(&mut self) {
+        self.deferred = 0;
+        self.deferred_ms = 0;
     }
 
     pub(super) fn queue(&self, both: &[u8]) -> Option<&Queue> {

@@ -13,6 +13,7 @@ use crate::caps::Cap;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::topic::ops::{POSTPONED, proc_lock};
 use crate::shard::topic::shared::names;
+use crate::shard::topic::{Head, Topics};
 use crate::store::{StoreError, View};
 
 /// Where a queue stops retention.
@@ -52,11 +53,23 @@ impl<V: View> Applier<'_, V> {
     }
 }
 
+impl Topics {
+    /// Makes the retention of queues due, if it may have been postponed for lack of room.
+    pub(in crate::shard::topic) fn resume_copies(&mut self, now: u64) {
+        let soon = self.heads_due.iter().take_while(|(at, _)| *at <= now.saturating_add(POSTPONED));
+        let has_rows = |topic: &Bytes| self.jobs.queues_of(topic).any(|it| it.1.has_rows_in_log());
+        let postponed = soon.filter(|(at, topic)| *at > now && has_rows(topic));
+        for topic in postponed.map(|(_, topic)| topic.clone()).collect::<Vec<Bytes>>() {
+            self.set_head(&topic, Head { due: Some(now), ..self.head(&topic) });
+        }
+    }
+}
+
 type Copies = Vec<(Job, Record)>;
 
 impl<V: View> Editor<'_, '_, V> {
     /// Reads the jobs among `seqs` with their records, up to the first that holds the log or
-    /// exceeds the entry's budget.
+    /// exceeds the entry's budget or allowance.
     fn read_copies(&mut self, seqs: Range<u64>) -> Result<(Copies, Option<Barrier>), StoreError> {
         let (stamp, from) = (self.applier.state.meta.stamp, seqs.start.max(self.queue.round.floor));
         if from >= seqs.end {
@@ -68,11 +81,12 @@ impl<V: View> Editor<'_, '_, V> {
         let mut barrier = (to < seqs.end).then(|| next_entry(to));
         let (mut jobs, most) = (Vec::new(), self.applier.budget.rows.max(1));
         let (now, origin) = (self.now, self.queue.origin);
+        let hold_time = self.applier.state.caps.get(Cap::HoldMs, HOLD_MS) * 1_000_000;
         // A prepared seek was allowed because no unfinished job had a copy.
         let is_locked = self.applier.has_writer(|| proc_lock(self.topic, names(self.both).1));
         let bounds = [from, to].map(u64::to_be_bytes);
         self.rows().visit(Table::Jobs, (&bounds[0], Some(&bounds[1])), |seq, job: Job| {
-            let (seq, free_at) = (number(seq), job.since.saturating_add(HOLD_TIME));
+            let (seq, free_at) = (number(seq), job.since.saturating_add(hold_time));
             let may_stay = job.state == JobState::Delayed || job.state.is_finished();
             barrier = Some(if !may_stay {
                 Barrier { seq, ends: None }
@@ -96,6 +110,11 @@ impl<V: View> Editor<'_, '_, V> {
             }
             let record = self.rows().blocks.record(seq)?;
             let budget = &mut self.applier.budget;
+            let bytes = record.0.body.len() + record.1.encoded().len();
+            if !budget.for_queues.take_row(bytes, &mut self.applier.state.topics.space) {
+                let ends = Some(stamp.saturating_add(POSTPONED));
+                return Ok((copies, Some(Barrier { seq, ends })));
+            }
             budget.rows = budget.rows.saturating_sub(1);
             budget.bytes = budget.bytes.saturating_sub(record.0.body.len());
             copies.push((job, record));
@@ -105,6 +124,7 @@ impl<V: View> Editor<'_, '_, V> {
 
     fn put_copy(&mut self, job: Job, record: &Record) {
         let (seq, round) = (record.0.id.seq, &mut self.queue.round);
+        self.applier.state.caps.note(Cap::HoldMs, true);
         round.copies += 1;
         round.unfinished_copies += u64::from(!job.state.is_finished());
         self.rows().put(Table::Copies, &seq.to_be_bytes(), Some(record));
@@ -114,7 +134,7 @@ impl<V: View> Editor<'_, '_, V> {
 
 /// How long a delayed, dead or completed job holds its record. Most delays are shorter, and their
 /// jobs are never copied.
-const HOLD_TIME: u64 = 60_000_000_000;
+const HOLD_MS: u64 = 60_000;
 /// The maximum number of `seq`s that one step searches for job rows. The row of every finished job
 /// among them is a deleted row to pass.
 const SPAN_MAX: u64 = 65_536;

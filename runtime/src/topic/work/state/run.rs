@@ -14,7 +14,7 @@ use ring_core::time::{Instant, nanos};
 
 use super::{
     ABANDON_TIME, Effect, Host, LAST_TRY, OnCancel, OnReport, Phase, Plan, RETRY_PAUSE, RunId,
-    Terms, is_node_stopped, read,
+    Terms, is_node_stopped, pause_after, read,
 };
 use crate::error::Error;
 use crate::topic::work::{Cancellation, Outcome, Report};
@@ -296,10 +296,12 @@ impl<C> Run<C> {
         // The node itself repeats a release.
         let repeats = !matches!(ending, Ending::Release) && !context.time_for(since).is_zero();
         if error.is_transient() && repeats {
+            let mut pause = pause_after(&error);
             if let Ending::Ack { is_repeated, .. } = &mut ending {
                 *is_repeated = true;
+                pause = RETRY_PAUSE;
             }
-            self.claim = Claim::Ending { ending, since, sends_at: Some(context.now + RETRY_PAUSE) };
+            self.claim = Claim::Ending { ending, since, sends_at: Some(context.now + pause) };
             return;
         }
         let Ending::Ack { output, is_repeated, .. } = ending else { return };

@@ -171,6 +171,16 @@ fn a_claim_is_extended_without_its_host_and_a_failed_extension_is_repeated() {
 }
 
 #[test]
+fn a_claim_that_a_full_disk_has_refused_is_repeated_after_a_second() {
+    let mut it = Fixture::new(SHARED);
+    // `DiskFull` has no public constructor.
+    let full = postcard::from_bytes(&[0, 0, 0]).expect("an empty name and two numbers");
+    let error = Failure::DiskFull(full).into();
+    assert_eq!(it.step(|state, now| state.on_claimed(now, 0, Err(error))), NOTHING);
+    assert_eq!(it.wake_at(1000), ["claim"]);
+}
+
+#[test]
 fn a_serial_claim_is_not_extended_by_default() {
     let mut it = Fixture::running(SERIAL);
     let failure = "fail 1: the handler took longer than reclaim_timeout";

@@ -1,0 +1,134 @@
+//! Keeps the background work of shards within their disks. `shard/allowance.rs` obeys the result.
+//!
+//! A disk is *tight* below four times its reserve. Its *spare* bytes are those above half of the
+//! reserve, or a sixteenth of those above a quarter if that is more.
+//!
+//! 1. While a replica's disk is tight, every entry has an allowance. It is small, because many
+//!    entries are in flight, and zero if a replica has less than its reserve.
+//! 2. A shard that needs more gets an entry with a quarter of the least spare bytes. A member has
+//!    one such entry in flight, and serves its shards in turn.
+//! 3. Background work puts the member into *debt*, which it repays at an eighth of the spare bytes
+//!    per second. Rule 2 waits for that, so that reports and merges keep up.
+//! 4. A follower with a tight disk applies one entry at a time, and pauses while it is deep in
+//!    debt. The allowances of old entries may not have considered its disk.
+
+use alloc::collections::VecDeque;
+use core::time::Duration;
+
+use super::Node;
+use crate::disk::DiskSpace;
+use crate::ids::{GroupId, LogIndex, len_u64};
+use crate::shard::{Allowance, SpaceNews};
+use crate::time::{Instant, Now};
+
+/// The requests of this member's shards for room.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Allowances {
+    waiting: VecDeque<GroupId>,
+    in_flight: Option<Granted>,
+    debt_ends: Instant,
+}
+
+/// An entry of rule 2.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Granted {
+    group: GroupId,
+    index: LogIndex,
+    /// When the next shard stops waiting for the entry.
+    expires: Instant,
+}
+
+/// How a replica hands committed entries to the store (rule 4).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ApplyPace {
+    Batches,
+    OneEntry,
+    Paused,
+}
+
+impl Node {
+    /// Rule 1.
+    pub(super) fn ordinary_allowance(&self, id: GroupId) -> Option<Allowance> {
+        let bytes = |disk: DiskSpace| match disk.free_bytes >= disk.reserve_bytes() {
+            true => disk.reserve_bytes() / 1024,
+            false => 0,
+        };
+        self.tight_disks(id).map(bytes).min().map(|bytes| Allowance::new(bytes, false))
+    }
+
+    /// Rule 2. Runs in each turn.
+    pub(super) fn drive_allowances(&mut self, now: Instant) {
+        self.allowances.in_flight.take_if(|granted| granted.expires <= now);
+        while self.allowances.in_flight.is_none()
+            && self.allowances.debt_ends <= now
+            && let Some(id) = self.allowances.waiting.pop_front()
+        {
+            let is_leader = self.groups.get(&id).is_some_and(|group| group.raft.is_leader());
+            let spare = self.tight_disks(id).map(spare_bytes).min();
+            let bytes = spare.map_or(u64::MAX, |spare| spare / 4);
+            if is_leader && bytes >= len_u64(Allowance::ROW_BYTES) {
+                self.grant_allowance(now, id, Allowance::new(bytes, true));
+            }
+        }
+    }
+
+    /// Notes what a group's entries up to `index` have written, and whether it needs room.
+    pub(super) fn on_space_news(
+        &mut self,
+        now: Instant,
+        id: GroupId,
+        index: LogIndex,
+        news: SpaceNews,
+    ) {
+        self.disks.owe(news.excess_bytes);
+        if news.background_bytes > 0
+            && let Some(spare) = self.tight_disks(id).map(spare_bytes).min()
+        {
+            let micros = news.background_bytes.saturating_mul(8_000_000) / spare.max(1);
+            let debt = self.allowances.debt_ends.since(now) + Duration::from_micros(micros);
+            self.allowances.debt_ends = now + debt.min(DEBT_MAX);
+        }
+        let Allowances { waiting, in_flight, .. } = &mut self.allowances;
+        let granted = in_flight.take_if(|granted| granted.group == id && granted.index <= index);
+        // The shard asks again after its deferral.
+        let was_in_vain = granted.is_some() && news.background_bytes == 0;
+        let is_leader = self.groups[&id].raft.is_leader();
+        if news.needs_room && is_leader && !was_in_vain && !waiting.contains(&id) {
+            waiting.push_back(id);
+        }
+    }
+
+    /// Rule 4.
+    pub(super) fn apply_pace(&self, now: Instant, id: GroupId) -> ApplyPace {
+        let group = &self.groups[&id];
+        if group.raft.is_leader() || !group.has_background_work || self.own_tight_disk().is_none() {
+            ApplyPace::Batches
+        } else if group.applying > 0 || self.allowances.debt_ends > now + DEBT_MAX / 2 {
+            ApplyPace::Paused
+        } else {
+            ApplyPace::OneEntry
+        }
+    }
+
+    fn grant_allowance(&mut self, now: Instant, id: GroupId, allowance: Allowance) {
+        let clocks = Now { instant: now, wall_ms: self.wall_ms };
+        let version = self.version_for(id);
+        let mut index = LogIndex(0);
+        self.with_group(now, id, |group, fx| {
+            let ordinary = group.allowance.replace(allowance);
+            group.tick(clocks, version, fx);
+            group.allowance = ordinary;
+            index = group.raft.log().last_index();
+        });
+        let expires = now + self.config.timers.election_max;
+        self.allowances.in_flight = Some(Granted { group: id, index, expires });
+    }
+}
+
+fn spare_bytes(disk: DiskSpace) -> u64 {
+    let above = |part: u64| disk.free_bytes.saturating_sub(disk.reserve_bytes() / part);
+    above(2).max(above(4) / 16)
+}
+
+/// The most debt that a member has. One entry of rule 2 causes half of it.
+const DEBT_MAX: Duration = Duration::from_secs(4);
