@@ -95,7 +95,7 @@ fn mass_restarts_settle() {
 
 #[test]
 fn random_trials_pass_all_checks() {
-    for seed in 0..20 {
-        assert_eq!(trial(seed), Ok(()), "seed {seed}");
+    for seed in crate::common::seeds::seeds(20) {
+        assert_eq!(trial(seed), Ok(()), "replay with: gossip --seed {seed} --trials 1");
     }
 }

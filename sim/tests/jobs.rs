@@ -20,7 +20,7 @@ use sim::jobs::{CALENDARS, PROCS, Shard, TOPIC, Trial, on_proc, trial};
 
 #[test]
 fn every_trial_passes() {
-    for seed in 0..8 {
+    for seed in crate::common::seeds::seeds(8) {
         assert_eq!(trial(seed), Ok(()), "replay with: jobs --seed {seed} --trials 1");
     }
 }
@@ -267,7 +267,6 @@ fn a_clock_that_was_a_year_ahead_stops_no_schedule() {
     assert_eq!(queue.lead(0), 1);
 
     queue.0.shard.wall_ms = wall_ms;
-    queue.0.forgive_clock_error();
     queue.lead(0);
     queue.pass(9);
     assert_eq!(queue.lead(0), 2);

@@ -2,7 +2,6 @@
 //! once and the tests of all files run concurrently.
 
 mod common {
-    pub(crate) mod plans;
     pub(crate) mod seeds;
 }
 
@@ -11,7 +10,7 @@ mod explore;
 mod failovers;
 mod gossip;
 mod jobs;
+mod plans;
 mod planted;
 mod replay;
-mod topics;
-mod transactions;
+mod suites;

@@ -19,6 +19,7 @@ use sim::swarm::{Options, Report, Suite, commands, run_many, run_plan, shrink_pl
 /// Run one simulated cluster with faults per seed, and check each run
 #[derive(Parser)]
 #[command(version, group = ArgGroup::new("one").args(["seed", "plan_file"]))]
+#[command(group = ArgGroup::new("with_queues").args(["topics", "mixed", "backups", "production"]))]
 struct Args {
     /// Run only this seed, and print a full report
     #[arg(long, conflicts_with_all = ["seeds", "first"])]
@@ -63,6 +64,10 @@ struct Args {
     /// Lower limits and constants in every plan (by default, in one plan of eight)
     #[arg(long, conflicts_with = "plan_file")]
     small_limits: bool,
+    /// Use job queues in every plan (by default, with odd seeds). Needs --topics, --mixed,
+    /// --backups or --production
+    #[arg(long, conflicts_with_all = ["plan_file", "small_limits"], requires = "with_queues")]
+    queues: bool,
     /// Make members join and leave in every plan (by default, in one plan of three)
     #[arg(long, conflicts_with = "steady")]
     churn: bool,
@@ -114,6 +119,7 @@ fn main() -> io::Result<ExitCode> {
         aloud: args.aloud,
         calm: args.calm,
         small_limits: args.small_limits,
+        queues: args.queues,
         single_connection: args.single_connection,
         suite: match (args.churn, args.steady, args.torn, args.leases) {
             _ if args.replicas => Suite::Replicas,

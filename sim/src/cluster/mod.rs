@@ -122,6 +122,9 @@ impl Cluster {
         sim.net.set_latency(plan.latency);
         sim.use_limits(&plan.limits, &plan.caps);
         sim.oracle(|oracle| oracle.expect_shards(plan.shards));
+        if plan.workload.job_users > 0 {
+            sim.oracle(|oracle| oracle.expect_jobs(&plan.limits));
+        }
         if plan.unreliable {
             sim.net.change_all(|_, _, link| link.unreliable = true);
             sim.oracle(|oracle| oracle.expect_losses());
@@ -713,7 +716,9 @@ fn machine(plan: &Plan, m: usize) -> Machine {
     };
     let config = gathering(plan, m, config);
     let mut machine = Machine::new(config, clock, plan.releases.initial_format(m, client));
-    machine.disk_bytes = plan.disk_bytes.filter(|_| !client);
+    if let Some(bytes) = plan.disk_bytes.filter(|_| !client) {
+        machine.limit_disk(bytes);
+    }
     lock(&machine.state).idle = !client && m >= plan.begin();
     machine
 }

@@ -16,7 +16,7 @@ use super::queue::{Clock, Job, Queue};
 type Source = Option<Bytes>;
 
 /// The starts under one rate.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Meter {
     rate: Option<Rate>,
     /// The starts since the rate was last changed.
@@ -26,7 +26,7 @@ pub(super) struct Meter {
 }
 
 /// For each source that can start a job: its priority, and the starts at that priority since then.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Turns(BTreeMap<Source, (i8, Vec<Source>)>);
 
 impl Queue {

@@ -2,6 +2,7 @@
 //! network, so that a seed takes milliseconds. It mixes jobs with transactions, seeks, retention,
 //! restores, restarts, snapshots, two procs, old clients, new limits, and leaders with their own
 //! clocks and zone rules. The oracle keeps a plain list of jobs, and recomputes everything from it.
+//! It also checks the queues of simulated clusters.
 //!
 //! | check | what holds |
 //! |---|---|
@@ -19,10 +20,11 @@
 //!
 //! | file | what it is |
 //! |---|---|
-//! | `store`, `shard` | a store that counts; the replicas with their clocks |
+//! | `store`, `replica`, `shard` | a store that counts; a replica; two replicas with their clocks |
 //! | `oracle`, `queue` | the expected effects of commands; the model of one queue |
 //! | `grants`, `views`, `schedules` | the checks of grants, of queries, and of schedules |
 //! | `workload` | the steps that a seed chooses, and the end of a trial |
+//! | `cluster` | feeds a cluster's committed entries to the oracle |
 
 /// Fails the trial unless a condition holds.
 macro_rules! ensure {
@@ -33,17 +35,21 @@ macro_rules! ensure {
     };
 }
 
+pub(crate) mod cluster;
 mod grants;
 mod oracle;
 mod queue;
+mod replica;
 mod schedules;
 mod shard;
 mod store;
 mod views;
 mod workload;
 
+pub use replica::Replica;
+pub(crate) use replica::Setup;
 pub use schedules::CALENDARS;
-pub use shard::{Replica, Shard, TOPIC};
+pub use shard::{Shard, TOPIC};
 
 use bytes::Bytes;
 use ring_core::caps::Caps;
@@ -55,14 +61,16 @@ use ring_core::shard::topic::job::command::JobCommand;
 use ring_core::shard::transaction::command::{Op, TransactionCommand};
 
 use self::oracle::Oracle;
-use self::shard::QUERY_FAILED;
+use self::replica::QUERY_FAILED;
 use crate::panics;
 
 /// The result of a check. An error begins with the check's name.
 pub type Checked<T = ()> = Result<T, String>;
 
-/// The procs of the topic's two queues.
-pub const PROCS: [&str; 2] = ["queue:t", "second"];
+/// The procs of the two queues of a trial's topic.
+pub const PROCS: [&str; 2] = ["queue:t", SECOND_PROC];
+/// The proc of a topic's second queue. The first has the default name.
+pub(crate) const SECOND_PROC: &str = "second";
 
 /// A shard whose every entry is checked.
 pub struct Trial {
@@ -90,7 +98,7 @@ impl Trial {
     /// Starts an empty shard.
     #[must_use]
     pub fn new(seed: u64, caps: &Caps) -> Self {
-        Self { shard: Shard::new(caps), oracle: Oracle::default(), rng: Rng::new(seed) }
+        Self { shard: Shard::new(caps), oracle: Oracle::new(TOPIC), rng: Rng::new(seed) }
     }
 
     /// Applies an entry without commands.
@@ -156,7 +164,7 @@ impl Trial {
         let timeouts = oracle.pass_time(shard.now, shard.wall_ms);
         // Background work precedes the command. A copy that applies only that work shows which of
         // the due jobs it has reached.
-        if shard.is_due() {
+        if shard.is_due() || shard.may_resume() {
             oracle.observe(&mut shard.preview())?;
         }
         oracle.check_timers()?;
@@ -165,7 +173,7 @@ impl Trial {
             Some((command, outcome)) => oracle.on_command(command, outcome, &mut shard.leader)?,
             None => 0,
         };
-        oracle.end_entry(&mut shard.leader)?;
+        views::end_entry([&mut *oracle], &mut shard.leader)?;
         shard.check_rows(jobs + timeouts)?;
         // These take most of the time, and a difference lasts until they find it.
         if rng.chance(1, 4) {

@@ -9,46 +9,77 @@ use ring_core::shard::topic::command::{
     Due, Ending, Grant, ProcOp, ProcStep, TopicCommand, TopicError, TopicOp, TopicOutcome,
 };
 use ring_core::shard::topic::id::{ClaimId, LogId, Offset};
-use ring_core::shard::topic::job::command::{JobCommand, JobFailure, NewJob};
+use ring_core::shard::topic::job::command::{JobCommand, JobFailure, NewJob, default_proc};
 use ring_core::shard::topic::job::query::{JobDetails, JobState};
-use ring_core::shard::topic::query::LastFailure;
+use ring_core::shard::topic::query::{LastFailure, Log};
 use ring_core::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
 
 use super::queue::{Claim, Clock, Queue, Record};
-use super::shard::Replica;
-use super::{Checked, PROCS, SECOND};
+use super::replica::Replica;
+use super::{Checked, SECOND};
+use crate::coverage::{CoveragePoint, Reached};
 
-#[derive(Debug, Default)]
+/// The model of one topic and its queues.
+#[derive(Clone, Debug, Default)]
 pub(super) struct Oracle {
+    pub(super) topic: Bytes,
     /// Every record, by `seq`. `first` is the first that the shard retains.
     pub(super) log: Vec<Record>,
     pub(super) first: u64,
-    pub(super) queues: BTreeMap<&'static str, Queue>,
-    /// The operation of each prepared transaction, with its timestamp and its first id.
-    pub(super) prepared: BTreeMap<TxnId, (TopicOp<Bytes>, Placed)>,
+    /// Whether a record was added since the topic was last deleted.
+    pub(super) exists: bool,
+    /// The queues, by the names of their procs.
+    pub(super) queues: BTreeMap<String, Queue>,
+    /// Every claim that was granted.
+    pub(super) grants: BTreeMap<ClaimId, Granted>,
+    /// The operations of each prepared transaction, each with its timestamp and its first id.
+    pub(super) prepared: BTreeMap<TxnId, Vec<(TopicOp<Bytes>, Placed)>>,
     pub(super) clock: Clock,
+    /// The shard time at which `clock` began.
+    pub(super) origin: u64,
     /// Whether the shard has overdue work.
     pub(super) is_busy: bool,
+    pub(super) has_seen_clock_error: bool,
+    pub(super) reached: Reached,
+}
+
+/// A claim, as a worker must receive it.
+#[derive(Clone, Debug)]
+pub(super) struct Granted {
+    pub(super) proc: String,
+    pub(super) logs: Vec<Log>,
+    pub(super) attempts: u32,
+    pub(super) details: JobDetails,
+    is_acked: bool,
+    /// Whether a seek or the destruction of its queue has ended it.
+    pub(super) is_cleared: bool,
 }
 
 type Placed = Option<(u64, LogId)>;
 
 impl Oracle {
+    pub(super) fn new(topic: Bytes) -> Self {
+        Self { topic, ..Self::default() }
+    }
+
     /// Begins an entry. Returns the number of claims that time out.
     pub(super) fn pass_time(&mut self, now: u64, wall_ms: u64) -> usize {
+        let is_step = wall_ms.abs_diff(self.clock.wall_ms) > CLOCK_ERROR_MS;
+        self.has_seen_clock_error |= is_step && self.clock.entry > 0;
         self.clock = Clock { now, wall_ms, entry: self.clock.entry + 2 };
         let claims =
-            self.queues.iter().flat_map(|(proc, it)| it.claims.iter().map(move |it| (*proc, it)));
+            self.queues.iter().flat_map(|(proc, it)| it.claims.iter().map(move |it| (proc, it)));
         let overdue = claims.filter(|(_, (_, claim))| claim.ends <= now);
         let overdue: Vec<_> =
-            overdue.map(|(proc, (id, _))| (proc, *id, self.is_acking(*id))).collect();
-        for &(proc, id, is_locked) in &overdue {
+            overdue.map(|(proc, (id, _))| (proc.clone(), *id, self.is_acking(*id))).collect();
+        for (proc, id, is_locked) in &overdue {
             let queue = self.queues.get_mut(proc).expect("it has a claim");
-            match queue.claims.get_mut(&id).filter(|_| is_locked) {
-                Some(claim) => claim.ends = now + SECOND,
-                None => {
-                    queue.fail(id, JobFailure::Retry(None), Some(LastFailure::TimedOut), self.clock)
-                }
+            if let Some(claim) = queue.claims.get_mut(id).filter(|_| *is_locked) {
+                claim.ends = now + SECOND;
+                self.reached.add(CoveragePoint::JobPinned);
+            } else {
+                queue.fail(*id, JobFailure::Retry(None), Some(LastFailure::TimedOut), self.clock);
+                self.reached.add(CoveragePoint::JobTimedOut);
             }
         }
         overdue.len()
@@ -62,6 +93,7 @@ impl Oracle {
         replica: &mut Replica,
     ) -> Checked<usize> {
         self.clock.entry += 1;
+        replica.topic.clone_from(&self.topic);
         let (records, unexpected) =
             (self.log.len(), || format!("OUTCOME: {outcome:?} for {command:?}"));
         let claims: usize = self.queues.values().map(|queue| queue.claims.len()).sum();
@@ -101,7 +133,8 @@ impl Oracle {
         jobs: Vec<(Bytes, JobDetails)>,
     ) -> Checked {
         ensure!(first.seq == len_u64(self.log.len()), "OUTCOME: a job got {first}");
-        let is_locked = self.prepared.values().any(|(op, _)| matches!(op, TopicOp::Add { .. }));
+        let mut prepared = self.prepared.values().flatten();
+        let is_locked = prepared.any(|(op, _)| matches!(op, TopicOp::Add { .. }));
         ensure!(!is_locked, "OUTCOME: {first} was added before a prepared addition");
         let is_plain = jobs.iter().all(|(_, details)| *details == JobDetails::default());
         for (place, (body, details)) in (0..).zip(jobs) {
@@ -126,7 +159,7 @@ impl Oracle {
     fn is_acking(&self, claim: ClaimId) -> bool {
         let ends =
             |op: &_| matches!(op, TopicOp::Proc { op: ProcOp::End { id, .. }, .. } if *id == claim);
-        self.prepared.values().any(|(op, _)| ends(op))
+        self.prepared.values().flatten().any(|(op, _)| ends(op))
     }
 
     fn refusal_of_queue(&self, proc: &str, creates: bool) -> Option<TopicError> {
@@ -134,13 +167,14 @@ impl Oracle {
             true => None,
             false if !creates => Some(TopicError::NoProc),
             false => {
-                (proc == PROCS[0] && !self.queues.is_empty()).then_some(TopicError::HasWorkers)
+                let is_default = proc.as_bytes() == default_proc(&self.topic);
+                (is_default && !self.queues.is_empty()).then_some(TopicError::HasWorkers)
             }
         }
     }
 
-    fn open(&mut self, proc: &'static str) -> &mut Queue {
-        self.queues.entry(proc).or_insert_with(|| {
+    fn open(&mut self, proc: &str) -> &mut Queue {
+        self.queues.entry(proc.to_owned()).or_insert_with(|| {
             let mut queue = Queue::default();
             queue.reset(&self.log[len_usize(self.first)..], self.clock);
             queue.is_catching_up = !queue.jobs.is_empty();
@@ -151,7 +185,7 @@ impl Oracle {
     #[expect(clippy::wildcard_enum_match_arm, reason = "all other commands are those of schedules")]
     fn on_job(
         &mut self,
-        proc: &'static str,
+        proc: &str,
         command: &JobCommand<Bytes>,
         outcome: TopicOutcome,
         replica: &mut Replica,
@@ -188,9 +222,11 @@ impl Oracle {
                     state_of(id),
                     Some(JobState::Delayed | JobState::Retrying | JobState::Dead)
                 );
+                let was_dead = state_of(id) == Some(JobState::Dead);
                 if is_retried {
                     queue.job(id.seq).enter(JobState::Waiting, clock);
                 }
+                self.reached.add_if(CoveragePoint::DeadJobRetried, was_dead);
                 TopicOutcome::Changed(is_retried)
             }
             JobCommand::Remove(id) => match state_of(id) {
@@ -217,7 +253,7 @@ impl Oracle {
 
     fn on_step(
         &mut self,
-        proc: &'static str,
+        proc: &str,
         step: ProcStep,
         outcome: TopicOutcome,
         replica: &mut Replica,
@@ -251,12 +287,13 @@ impl Oracle {
 
     fn on_grant(
         &mut self,
-        proc: &'static str,
+        proc: &str,
         (holder, requested): (u64, u32),
         grant: Grant,
         replica: &mut Replica,
     ) -> Checked {
-        let (clock, is_busy, queue) = (self.clock, self.is_busy, self.open(proc));
+        let (clock, is_busy) = (self.clock, self.is_busy);
+        let queue = self.queues.get_mut(proc).expect("it has granted claims");
         let claims = replica.granted(proc, grant);
         ensure!(u32::try_from(claims.len()) == Ok(grant.claims), "VIEW: {grant:?} has {claims:?}");
         for (id, claim, details) in claims {
@@ -274,6 +311,17 @@ impl Oracle {
             queue
                 .claims
                 .insert(id, Claim { seqs, holder, ends: clock.now + queue.options.stall_timeout });
+            let is_copy = claim.page.logs[0].id.seq < self.first;
+            self.reached.add_if(CoveragePoint::CopyGranted, is_copy);
+            let granted = Granted {
+                proc: proc.to_owned(),
+                logs: claim.page.logs,
+                attempts: claim.attempts,
+                details,
+                is_acked: false,
+                is_cleared: false,
+            };
+            ensure!(self.grants.insert(id, granted).is_none(), "OUTCOME: {id:?} is issued twice");
         }
         ensure!(grant.claims == requested || !queue.can_start(clock), "WAKE: {grant:?} is short");
         Ok(())
@@ -293,42 +341,66 @@ impl Oracle {
             || self.queues.is_empty())
     }
 
-    fn on_transaction(
+    pub(super) fn on_transaction(
         &mut self,
         step: &TransactionCommand<Bytes>,
         outcome: &Outcome,
     ) -> Checked<bool> {
         if let TransactionCommand::Resolve { txn, commits } = step {
-            let resolved = self.prepared.remove(txn).filter(|_| *commits);
-            return resolved.map_or(Ok(()), |(op, placed)| self.commit(&op, placed)).map(|()| true);
+            let resolved = self.prepared.remove(txn).filter(|_| *commits).unwrap_or_default();
+            self.reached.add_if(CoveragePoint::JobsResolved, !resolved.is_empty());
+            return resolved.iter().try_for_each(|it| self.commit(&it.0, it.1)).map(|()| true);
         }
-        let (TransactionCommand::Transact { ops } | TransactionCommand::Prepare { ops, .. }) = step
+        let (TransactionCommand::Transact { ops }
+        | TransactionCommand::Prepare { ops, .. }
+        | TransactionCommand::Decide { ops, .. }) = step
         else {
             return Ok(false);
         };
-        let [Op::Topic { op, .. }] = &ops[..] else { return Ok(false) };
-        let refusal = self.refusal(op);
-        if let Outcome::Transaction(TransactionOutcome::Refused(error)) = outcome {
-            let is_ended = matches!(error, TopicError::Acked | TopicError::NoClaim);
-            return Ok(refusal == Some(if is_ended { TopicError::Fenced } else { *error }));
+        let own = self.own_ops(ops, outcome);
+        let refusal = own.iter().find_map(|(op, _)| self.refusal(op));
+        if let Outcome::Transaction(failure) = outcome
+            && !matches!(failure, TransactionOutcome::Prepared | TransactionOutcome::Committed)
+        {
+            let is_due = matches!((*failure, refusal), (TransactionOutcome::Refused(error), Some(due))
+                if error == due || (is_ended(error) && is_ended(due)));
+            // The cluster's model checks the failures that other operations can cause.
+            let has_others =
+                own.len() < ops.len() || matches!(step, TransactionCommand::Decide { .. });
+            return Ok(is_due || has_others || *failure == TransactionOutcome::Locked);
         }
-        if *outcome == Outcome::Transaction(TransactionOutcome::Locked) || refusal.is_some() {
-            return Ok(*outcome == Outcome::Transaction(TransactionOutcome::Locked));
+        if refusal.is_some() {
+            return Ok(false);
         }
-        let placed = if let Outcome::Placed { wall_ms, ids } = outcome {
-            Some((*wall_ms, ids[0]))
-        } else {
-            None
-        };
         if let TransactionCommand::Prepare { txn, .. } = step {
-            self.prepared.insert(*txn, (op.clone(), placed));
-        } else {
-            self.commit(op, placed)?;
+            self.prepared.insert(*txn, own);
+            return Ok(true);
         }
-        Ok(true)
+        own.iter().try_for_each(|(op, placed)| self.commit(op, *placed)).map(|()| true)
     }
 
-    fn refusal(&self, op: &TopicOp<Bytes>) -> Option<TopicError> {
+    /// A transaction's operations on this topic's queues, with the places that `outcome` gives
+    /// them.
+    fn own_ops(&self, ops: &[Op<Bytes>], outcome: &Outcome) -> Vec<(TopicOp<Bytes>, Placed)> {
+        let mut appends = 0;
+        let mut own = Vec::new();
+        for op in ops {
+            let place = appends;
+            appends += usize::from(op.is_append());
+            let Op::Topic { topic, op } = op else { continue };
+            let placed = match (op, outcome) {
+                (TopicOp::Add { ms, .. }, Outcome::Placed { wall_ms, ids }) => {
+                    Some((ms.unwrap_or(*wall_ms), ids[place]))
+                }
+                (TopicOp::Add { .. } | TopicOp::Proc { .. }, _) => None,
+                _ => continue,
+            };
+            own.extend((*topic == self.topic).then(|| (op.clone(), placed)));
+        }
+        own
+    }
+
+    pub(super) fn refusal(&self, op: &TopicOp<Bytes>) -> Option<TopicError> {
         if let TopicOp::Add { name, .. } = op {
             return self.refusal_of_queue(proc_named(name), true);
         }
@@ -337,7 +409,9 @@ impl Oracle {
             return Some(TopicError::NoProc);
         };
         if let ProcOp::End { id, .. } = op {
-            return (!queue.claims.contains_key(id)).then_some(TopicError::Fenced);
+            let is_acked = self.grants.get(id).is_some_and(|grant| grant.is_acked);
+            let error = if is_acked { TopicError::Acked } else { TopicError::Fenced };
+            return (!queue.claims.contains_key(id)).then_some(error);
         }
         let has_copy = queue.jobs.range(..self.first).any(|(_, job)| !job.state.is_finished());
         (*op == ProcOp::Seek(Offset::All) && has_copy).then_some(TopicError::Collected)
@@ -352,7 +426,14 @@ impl Oracle {
         let TopicOp::Proc { name, op } = op else { return Ok(()) };
         let (clock, proc) = (self.clock, proc_named(name));
         let queue = self.queues.get_mut(proc).expect("the operation was allowed");
+        if matches!(op, ProcOp::Seek(_) | ProcOp::Destroy) {
+            let open = self.grants.iter_mut().filter(|(id, _)| queue.claims.contains_key(id));
+            open.for_each(|(_, grant)| grant.is_cleared = true);
+            self.reached.add_if(CoveragePoint::RunningJobCleared, !queue.claims.is_empty());
+            self.reached.add_if(CoveragePoint::QueueDestroyed, *op == ProcOp::Destroy);
+        }
         if let ProcOp::End { id, ending } = *op {
+            self.grants.entry(id).and_modify(|grant| grant.is_acked = ending == Ending::Ack);
             match ending {
                 Ending::Ack | Ending::Bury => queue.complete(id, clock),
                 Ending::Return => queue.release(id, clock),
@@ -384,6 +465,15 @@ fn details_of(jobs: &[NewJob<Bytes>], ms: u64) -> Vec<(Bytes, JobDetails)> {
     jobs.iter().map(details).collect()
 }
 
-fn proc_named(name: &[u8]) -> &'static str {
-    PROCS[usize::from(name != PROCS[0].as_bytes())]
+/// Whether an error means that a claim is not open.
+pub(super) fn is_ended(error: TopicError) -> bool {
+    matches!(error, TopicError::Fenced | TopicError::Acked | TopicError::NoClaim)
 }
+
+pub(super) fn proc_named(name: &[u8]) -> &str {
+    str::from_utf8(name).expect("the workloads name their procs in UTF-8")
+}
+
+/// A step of the wall clock after which a schedule may repeat an occurrence: a day, less the
+/// difference between ordinary clocks.
+pub(super) const CLOCK_ERROR_MS: u64 = 20 * 3_600_000;

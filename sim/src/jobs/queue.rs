@@ -15,7 +15,7 @@ use super::SECOND;
 use super::grants::{Meter, Turns};
 use super::schedules::Schedule;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Queue {
     pub(super) jobs: BTreeMap<u64, Job>,
     pub(super) claims: BTreeMap<ClaimId, Claim>,
@@ -66,7 +66,7 @@ pub(super) struct Claim {
     pub(super) ends: u64,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Options {
     pub(super) max_attempts: u32,
     pub(super) limits_attempts: bool,

@@ -8,9 +8,10 @@ use ring_core::shard::topic::job::cron::{Calendar, CronSpec, Moment, Recurrence}
 use ring_core::shard::topic::job::query::{JobAnswer, JobDetails, JobQuery, ScheduleStatus};
 use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
 
-use super::oracle::Oracle;
-use super::shard::Replica;
+use super::oracle::{CLOCK_ERROR_MS, Oracle};
+use super::replica::Replica;
 use super::{Checked, Trial};
+use crate::coverage::CoveragePoint;
 
 /// The calendars of two members whose zone rules differ by 3 s. An expression is a second of the
 /// day, from 4 to 19.
@@ -20,16 +21,18 @@ pub const CALENDARS: [Calendar; 2] =
 /// The length of a day in milliseconds.
 pub(super) const DAY_MS: u64 = 20_000;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Schedule {
     pub(super) spec: CronSpec,
     body: Bytes,
-    next_ms: Option<u64>,
+    pub(super) next_ms: Option<u64>,
     /// The last occurrence, and whether it belonged to the current rule. A clock error of over a
     /// day clears it.
     pub(super) last: Option<(u64, bool)>,
     /// Whether `next_ms` belongs to an earlier rule.
     is_inherited: bool,
+    /// The latest time that a leader's clock showed at one of its commands.
+    handled_ms: u64,
     last_job: Option<LogId>,
     pub(super) occurrences: u64,
 }
@@ -37,7 +40,7 @@ pub(super) struct Schedule {
 impl Oracle {
     pub(super) fn on_schedule(
         &mut self,
-        proc: &'static str,
+        proc: &str,
         command: &JobCommand<Bytes>,
         outcome: TopicOutcome,
         replica: &mut Replica,
@@ -70,10 +73,17 @@ impl Oracle {
             if command.appends() {
                 self.on_fire(proc, &found)?;
             }
+            let may_go_back = self.has_seen_clock_error;
             let schedule = self.schedule(proc, name);
             (schedule.next_ms, schedule.is_inherited) = (found.next_ms, false);
+            let handled_ms = schedule.handled_ms.max(wall_ms);
+            if may_go_back && found.next_ms.is_some_and(|next| handled_ms > next + CLOCK_ERROR_MS) {
+                schedule.last = None;
+                schedule.handled_ms = 0;
+            }
         }
         let schedule = self.schedule(proc, name);
+        schedule.handled_ms = schedule.handled_ms.max(wall_ms);
         let expected = (
             &schedule.spec,
             &schedule.body,
@@ -92,7 +102,7 @@ impl Oracle {
         Ok(true)
     }
 
-    fn on_fire(&mut self, proc: &'static str, found: &ScheduleStatus) -> Checked {
+    fn on_fire(&mut self, proc: &str, found: &ScheduleStatus) -> Checked {
         let wall_ms = self.clock.wall_ms;
         let schedule = self.schedule(proc, &found.name);
         let Some(due) = schedule.next_ms.filter(|due| *due <= wall_ms) else {
@@ -118,6 +128,7 @@ impl Oracle {
             queue.totals.skipped += 1;
             return Ok(());
         }
+        self.reached.add(CoveragePoint::ScheduleFired);
         self.schedule(proc, &found.name).last_job = found.last_job;
         self.append(proc, found.last_job.unwrap_or_default(), vec![(body, details)])
     }
@@ -137,6 +148,7 @@ impl Schedule {
             next_ms: None,
             last: None,
             is_inherited: false,
+            handled_ms: 0,
             last_job: None,
             occurrences: 0,
         }
@@ -176,12 +188,6 @@ impl Trial {
     pub fn run_schedules(&mut self, calendar: Calendar, is_audit: bool) -> Checked {
         let steps = self.schedule_steps(calendar, is_audit);
         steps.into_iter().try_for_each(|(proc, command)| self.job(&proc, command).map(drop))
-    }
-
-    /// Lets the schedules repeat an occurrence, after a clock error of over a day.
-    pub fn forgive_clock_error(&mut self) {
-        let all = self.oracle.queues.values_mut().flat_map(|queue| queue.schedules.values_mut());
-        all.for_each(|schedule| schedule.last = None);
     }
 }
 

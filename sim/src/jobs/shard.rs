@@ -1,7 +1,7 @@
 //! The two replicas of a trial. The leader applies each entry by itself and answers the queries.
 //! The follower applies entries in batches, restarts, and receives snapshots.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::mem;
 use std::time::Duration;
 
@@ -9,20 +9,17 @@ use bytes::Bytes;
 use ring_core::backup::{NewCluster, Piece, Resharder, found};
 use ring_core::caps::{Cap, Caps};
 use ring_core::config::Limits;
-use ring_core::ids::{GroupId, MemberId, ReadId, ReplicaId, Seq, SessionId, SnapshotId, len_u64};
-use ring_core::raft::message::{self, Entry, EntryBody, Membership};
-use ring_core::shard::command::{Answer, Command, Item, ItemOutcome, Outcome, Payload, Query};
-use ring_core::shard::task::{News, StoreDone, StoreTask};
-use ring_core::shard::topic::command::Grant;
-use ring_core::shard::topic::id::ClaimId;
-use ring_core::shard::topic::job::query::{JobAnswer, JobDetails, JobQuery};
-use ring_core::shard::topic::query::{Idle, OpenClaim, TopicAnswer, TopicQuery};
-use ring_core::shard::{PAYLOAD_VERSION, Worker};
+use ring_core::ids::{GroupId, MemberId, Seq, SessionId, SnapshotId, len_u64};
+use ring_core::raft::message::{Entry, EntryBody};
+use ring_core::shard::command::{Command, Item, ItemOutcome, Outcome, Payload};
+use ring_core::shard::task::{StoreDone, StoreTask};
+use ring_core::shard::{Allowance, PAYLOAD_VERSION};
 use ring_core::store::{Store, StoreState, WriteBatch};
 use ring_core::time::nanos;
 
+use super::replica::{Replica, Setup};
 use super::store::Counted;
-use super::{Checked, PROCS, bytes};
+use super::{Checked, PROCS};
 
 /// The topic of a trial.
 pub const TOPIC: Bytes = Bytes::from_static(b"t");
@@ -41,6 +38,8 @@ pub struct Shard {
     pub wall_ms: u64,
     /// The version of the next entries.
     pub version: u8,
+    /// The allowance of the next entries.
+    pub allowance: Option<Allowance>,
     /// The id that the next session will get, once an entry has shown it.
     session: SessionId,
     touched: u64,
@@ -48,33 +47,22 @@ pub struct Shard {
     caps: Caps,
 }
 
-/// One replica.
-pub struct Replica {
-    worker: Worker<Counted>,
-    /// What its last entry has reported, or `None` before the first.
-    pub news: Option<News>,
-    /// The procs with a waiting poll, by their index in `PROCS`.
-    polls: BTreeSet<ReadId>,
-    applied: Vec<StoreDone>,
-}
-
 #[expect(clippy::missing_errors_doc, reason = "each method fails with the check that has failed")]
 impl Shard {
     /// Creates an empty shard.
     #[must_use]
     pub fn new(caps: &Caps) -> Self {
-        let voters = vec![message::Replica { id: ReplicaId(1), member: MemberId(1) }];
-        let mut leader = Replica::open(Counted::default(), caps);
-        let membership = Membership { voters, ..Membership::default() };
-        leader.run([StoreTask::Create { group: GROUP, membership }]);
+        let limits = Limits { chunk_bytes: 1 << 10, scan_bytes: 200, ..Limits::default() };
+        let leader = Replica::create(Setup { group: GROUP, limits, caps: caps.clone() });
         Self {
-            follower: leader.copy(caps),
+            follower: leader.copy(),
             leader,
             behind: Vec::new(),
             now: 0,
             start_stamp: 0,
             wall_ms: 1_800_000_000_000,
             version: PAYLOAD_VERSION,
+            allowance: None,
             session: SessionId(1),
             touched: 0,
             snapshots: 0,
@@ -124,7 +112,7 @@ impl Shard {
     /// Swaps the replicas' roles. With `restarts`, the new leader first reloads its state.
     pub fn fail_over(&mut self, restarts: bool) -> Checked {
         if restarts {
-            self.follower = self.follower.copy(&self.caps);
+            self.follower = self.follower.copy();
         }
         self.catch_up()?;
         self.leader.drop_polls();
@@ -171,8 +159,8 @@ impl Shard {
         let (cluster, name, wall_ms) = ("new".into(), "one".into(), self.wall_ms);
         let new = NewCluster { cluster, name, shards: 1, replication: 1, birth: 1, wall_ms };
         found(&mut store, &new, BTreeMap::new()).map_err(|it| failed(&it))?;
-        self.leader = Replica::open(store, &self.caps);
-        (self.follower, self.behind) = (self.leader.copy(&self.caps), Vec::new());
+        self.leader = self.leader.reopen(store);
+        (self.follower, self.behind) = (self.leader.copy(), Vec::new());
         let shift = self.leader.state().stamp.wrapping_sub(state.stamp);
         self.start_stamp = self.start_stamp.wrapping_add(shift);
         Ok(())
@@ -206,9 +194,15 @@ impl Shard {
         self.next_due() == Some(Duration::ZERO)
     }
 
+    /// Whether the next entry may do work that has waited for an allowance.
+    pub(super) fn may_resume(&self) -> bool {
+        self.leader.news.as_ref().is_some_and(|news| news.jobs.needs_room())
+            || self.allowance.is_some_and(|allowance| allowance.is_requested)
+    }
+
     /// A copy of the leader that has applied the next entry without its command.
     pub(super) fn preview(&self) -> Replica {
-        let mut copy = self.leader.copy(&self.caps);
+        let mut copy = self.leader.copy();
         // If this fails, so does the entry itself.
         drop(copy.apply(vec![self.entry(None)]));
         copy
@@ -238,139 +232,13 @@ impl Shard {
         let payload =
             Payload { version: self.version, stamp: self.stamp(), items: items.collect() };
         let StoreState { index, term, .. } = self.leader.state();
-        Entry { index: index.next(), term, body: EntryBody::Data(payload.encode(self.wall_ms)) }
+        let body = EntryBody::Data(payload.encode_with(self.wall_ms, self.allowance));
+        Entry { index: index.next(), term, body }
     }
-}
-
-impl Replica {
-    /// Answers a query about the topic, even if a transaction has locked it.
-    ///
-    /// # Panics
-    /// The replica gives no response.
-    pub fn query(&mut self, query: TopicQuery) -> TopicAnswer {
-        let mut done = self.run([read(QUERY, query)]);
-        if let [StoreDone::Locked { read }] = done[..] {
-            done = self.run([StoreTask::CloseLocked { read, group: GROUP, answers: true }]);
-        }
-        let last = done.pop();
-        let Some(StoreDone::Read { answer: Answer::Topic(answer), .. }) = last else {
-            panic!("{QUERY_FAILED}: {last:?}");
-        };
-        *answer
-    }
-
-    /// Answers a query about a queue, unless the queue does not exist.
-    pub fn job_query(&mut self, proc: &str, query: JobQuery) -> Option<JobAnswer> {
-        let answer = self.query(TopicQuery::Job { name: bytes(proc), query });
-        if let TopicAnswer::Job(answer) = answer { Some(*answer) } else { None }
-    }
-
-    /// The `seq` of the first retained record, unless the topic does not exist.
-    pub fn first_retained(&mut self) -> Option<u64> {
-        let TopicAnswer::Topic(info) = self.query(TopicQuery::Info) else { return None };
-        Some(info.last.seq + 1 - info.length)
-    }
-
-    /// Reads the claims of a grant.
-    pub fn granted(&mut self, proc: &str, grant: Grant) -> Vec<(ClaimId, OpenClaim, JobDetails)> {
-        let (mut all, mut first) = (Vec::new(), grant.first);
-        let end = first.number + u64::from(grant.claims);
-        while let Ok(claims @ 1..) = u32::try_from(end.saturating_sub(first.number))
-            && let TopicAnswer::Job(answer) =
-                self.query(TopicQuery::Granted { name: bytes(proc), first, claims })
-            && let JobAnswer::Granted { claims, next, .. } = *answer
-        {
-            all.extend(claims.into_iter().map(|(claim, _, details)| {
-                (ClaimId { number: claim.number, ..first }, claim, *details.unwrap_or_default())
-            }));
-            first.number = next;
-        }
-        all
-    }
-
-    /// Whether a worker of the queue is waiting. It polls again unless its poll still waits.
-    pub(super) fn has_waiting_poll(&mut self, proc: &str) -> bool {
-        let id = ReadId(len_u64(PROCS.iter().position(|it| *it == proc).unwrap_or(0)));
-        if self.polls.insert(id) {
-            let known = Some(Idle::Nothing);
-            self.run([read(id, TopicQuery::Poll { name: bytes(proc), count: 1, known })]);
-        }
-        self.polls.contains(&id)
-    }
-
-    /// Whether the last entry has left work of queues overdue.
-    pub(super) fn is_busy(&self, wall_ms: u64) -> bool {
-        self.news.as_ref().is_none_or(|news| {
-            news.jobs.due.is_some_and(|due| due <= self.state().stamp)
-                || news.schedule_due.is_some_and(|due| due <= wall_ms)
-        })
-    }
-
-    pub(super) fn recount(&self) {
-        self.worker.check_changed(&self.applied);
-    }
-
-    fn open(store: Counted, caps: &Caps) -> Self {
-        let limits = Limits { chunk_bytes: 1 << 10, scan_bytes: 200, ..Limits::default() };
-        let (mut worker, _) = Worker::new(store, &limits).expect("the store is intact");
-        worker.set_caps(caps);
-        Self { worker, news: None, polls: BTreeSet::new(), applied: Vec::new() }
-    }
-
-    fn copy(&self, caps: &Caps) -> Self {
-        Self::open(self.worker.store().clone(), caps)
-    }
-
-    fn state(&self) -> StoreState {
-        self.worker.states().remove(0)
-    }
-
-    fn apply(&mut self, entries: Vec<Entry>) -> Checked<Vec<ItemOutcome>> {
-        self.applied = self.run([StoreTask::Apply { group: GROUP, entries, answers: true }]);
-        let Some(StoreDone::Applied { outcomes, news, .. }) = self.applied.first() else {
-            return Err(format!("RECOUNT: an entry was not applied: {:?}", self.applied));
-        };
-        self.news = Some(news.clone());
-        Ok(outcomes.concat())
-    }
-
-    fn drop_polls(&mut self) {
-        self.run(
-            self.polls.clone().into_iter().map(|read| StoreTask::CloseWatch { read, group: GROUP }),
-        );
-    }
-
-    fn live_job_rows(&mut self) -> usize {
-        while self.worker.has_garbage() {
-            self.run([]);
-        }
-        self.worker.store().job_rows()
-    }
-
-    fn run(&mut self, tasks: impl IntoIterator<Item = StoreTask>) -> Vec<StoreDone> {
-        let mut done = Vec::new();
-        self.worker.run(tasks, &mut done);
-        while done.pop_if(|last| *last == StoreDone::Unfinished).is_some() {
-            self.worker.run([StoreTask::Step], &mut done);
-        }
-        done.retain(
-            |done| !matches!(done, StoreDone::Read { read, .. } if self.polls.remove(read)),
-        );
-        done
-    }
-}
-
-fn read(read: ReadId, query: TopicQuery) -> StoreTask {
-    let query = Query::Topic { topic: TOPIC, query: Box::new(query) };
-    StoreTask::Read { read, group: GROUP, peer: None, query, wall_ms: 0 }
 }
 
 const GROUP: GroupId = GroupId(1);
-const QUERY: ReadId = ReadId(9);
 /// Each kind of background work may handle one row beyond the budget.
 const KINDS_OF_WORK: u64 = 8;
 /// The most reads and writes that the change of one job takes.
 const ROWS_PER_JOB: u64 = 16;
-
-/// Begins the panic of a query that the store could not answer.
-pub(super) const QUERY_FAILED: &str = "a query has failed";

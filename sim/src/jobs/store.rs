@@ -19,6 +19,11 @@ pub(super) struct Counted {
 }
 
 impl Counted {
+    /// A store with these rows, and without tombstones.
+    pub(super) fn of(rows: MemoryStore) -> Self {
+        Self { rows, ..Self::default() }
+    }
+
     /// The number of attribute rows and rows of queues.
     pub(super) fn job_rows(&self) -> usize {
         let mut count = 0;

@@ -6,20 +6,41 @@ use bytes::Bytes;
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
 use ring_core::shard::topic::id::LogId;
+use ring_core::shard::topic::job::command::default_proc;
 use ring_core::shard::topic::job::query::{
     JobAnswer, JobCursor, JobDetails, JobQuery, JobRecord, JobState,
 };
 use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
 
-use super::oracle::Oracle;
+use super::oracle::{Oracle, proc_named};
 use super::queue::{Job, Queue};
-use super::shard::Replica;
-use super::{Checked, PROCS, SECOND, bytes};
+use super::replica::Replica;
+use super::{Checked, SECOND_PROC, bytes};
+use crate::coverage::CoveragePoint;
+
+/// Checks the topics of a shard after an entry.
+pub(super) fn end_entry<'a>(
+    oracles: impl IntoIterator<Item = &'a mut Oracle>,
+    replica: &mut Replica,
+) -> Checked {
+    let mut may_be_behind = false;
+    for oracle in oracles {
+        may_be_behind |= oracle.is_busy;
+        for queue in oracle.queues.values_mut() {
+            may_be_behind |= queue.is_catching_up | std::mem::take(&mut queue.has_changed_options);
+        }
+        oracle.end_entry(replica)?;
+    }
+    let is_behind = replica.news.as_ref().is_some_and(|news| news.jobs.due == Some(0));
+    ensure!(!is_behind || may_be_behind, "FAIR: a queue has not indexed its own jobs");
+    Ok(())
+}
 
 impl Oracle {
     /// Adopts the background work of an entry, unless it has come too early.
     pub(super) fn observe(&mut self, replica: &mut Replica) -> Checked {
         let clock = self.clock;
+        replica.topic.clone_from(&self.topic);
         for (proc, queue) in &mut self.queues {
             let listed = replica.list(proc, None, None)?;
             let is_listed = |seq: &u64| listed.iter().any(|job| job.id.seq == *seq);
@@ -60,14 +81,8 @@ impl Oracle {
         Ok(())
     }
 
-    pub(super) fn end_entry(&mut self, replica: &mut Replica) -> Checked {
-        let was_idle = !self.is_busy && self.queues.values().all(|queue| !queue.is_catching_up);
-        let has_pass = self
-            .queues
-            .values_mut()
-            .fold(false, |any, it| any | std::mem::take(&mut it.has_changed_options));
-        let is_behind = replica.news.as_ref().is_some_and(|news| news.jobs.due == Some(0));
-        ensure!(!is_behind || !was_idle || has_pass, "FAIR: a queue has not indexed its own jobs");
+    fn end_entry(&mut self, replica: &mut Replica) -> Checked {
+        replica.topic.clone_from(&self.topic);
         let has_delays =
             |queue: &Queue| queue.jobs.values().any(|job| job.state == JobState::Delayed);
         for (proc, queue) in self.queues.iter_mut().filter(|(_, queue)| has_delays(queue)) {
@@ -90,7 +105,9 @@ impl Oracle {
     }
 
     pub(super) fn check_views(&self, replica: &mut Replica, rng: &mut Rng) -> Checked {
-        for proc in PROCS {
+        replica.topic.clone_from(&self.topic);
+        let default = default_proc(&self.topic);
+        for proc in [proc_named(&default), SECOND_PROC] {
             let Some(queue) = self.queues.get(proc) else {
                 ensure!(replica.job_query(proc, JobQuery::Status).is_none(), "VIEW: {proc} exists");
                 continue;
@@ -120,13 +137,18 @@ impl Oracle {
 
     /// Notes how far retention and indexing have come.
     fn note_background(&mut self, replica: &mut Replica) -> Checked {
-        self.first = replica.first_retained().unwrap_or(len_u64(self.log.len()));
+        let first = replica.first_retained();
+        self.exists = first.is_some();
+        self.first = first.unwrap_or(len_u64(self.log.len()));
+        let hold_time = replica.hold_time();
         self.is_busy = replica.is_busy(self.clock.wall_ms);
+        let needs_room = replica.news.as_ref().is_some_and(|news| news.jobs.needs_room());
+        self.reached.add_if(CoveragePoint::JobsDeferred, needs_room);
         for queue in self.queues.values_mut() {
             queue.is_catching_up &= self.is_busy;
             for (seq, job) in &mut queue.jobs {
                 let may_stay = job.state == JobState::Delayed || job.state.is_finished();
-                job.may_be_copied |= may_stay && self.clock.now >= job.since + 60 * SECOND;
+                job.may_be_copied |= may_stay && self.clock.now >= job.since + hold_time;
                 ensure!(
                     *seq >= self.first || job.may_be_copied,
                     "RETAIN: the log has lost {job:?}"

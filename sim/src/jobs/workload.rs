@@ -6,7 +6,6 @@ use bytes::Bytes;
 use ring_core::caps::{Cap, Caps};
 use ring_core::ids::{GroupId, SessionId, len_u64, len_usize};
 use ring_core::rng::Rng;
-use ring_core::shard::PAYLOAD_VERSION;
 use ring_core::shard::command::{Command, Outcome};
 use ring_core::shard::topic::command::{
     Due, Ending, Excess, OnMaxReclaims, ProcOp, ProcStep, Retention, TopicCommand, TopicOp,
@@ -18,6 +17,7 @@ use ring_core::shard::topic::job::options::{KeySettings, QueueSettings, Rate};
 use ring_core::shard::topic::job::query::JobState;
 use ring_core::shard::topic::options::GivenOptions;
 use ring_core::shard::transaction::command::{Op, TransactionCommand, TxnId};
+use ring_core::shard::{Allowance, PAYLOAD_VERSION};
 
 use super::schedules::{CALENDARS, DAY_MS};
 use super::{Checked, PROCS, SECOND, TOPIC, Trial, bytes, on_proc};
@@ -42,7 +42,7 @@ struct Workload {
 type Step = fn(&mut Workload, &'static str) -> Checked;
 
 /// Each step, its weight, and whether every trial has it.
-const STEPS: [(Step, u64, bool); 17] = [
+const STEPS: [(Step, u64, bool); 18] = [
     (Workload::add, 20, true),
     (Workload::take, 24, true),
     (Workload::end_claim, 36, true),
@@ -60,6 +60,7 @@ const STEPS: [(Step, u64, bool); 17] = [
     (Workload::lower_limit_of_ready_keys, 1, false),
     (Workload::fail_again_after_retry, 1, false),
     (Workload::reschedule_after_failover, 1, false),
+    (Workload::change_allowance, 3, false),
 ];
 
 pub(super) fn run(seed: u64) -> Checked {
@@ -92,6 +93,7 @@ pub(super) fn run(seed: u64) -> Checked {
     for number in 0..STEPS_PER_TRIAL {
         workload.step().map_err(|problem| format!("{problem} (step {number})"))?;
     }
+    workload.trial.shard.allowance = None;
     workload.finish()
 }
 
@@ -138,9 +140,9 @@ impl Workload {
     }
 
     fn end_claim(&mut self, proc: &'static str) -> Checked {
-        let queues = self.trial.oracle.queues.iter();
+        let queues = PROCS.iter().filter_map(|it| Some((*it, self.trial.oracle.queues.get(*it)?)));
         let mut claims: Vec<_> =
-            queues.flat_map(|(proc, it)| it.claims.keys().map(|id| (*proc, *id))).collect();
+            queues.flat_map(|(proc, it)| it.claims.keys().map(move |id| (proc, *id))).collect();
         if self.rng.chance(1, 10) {
             claims.clone_from(&self.claims);
         }
@@ -166,6 +168,12 @@ impl Workload {
         let due = self.trial.shard.next_due().filter(|_| self.rng.chance(1, 3));
         self.trial.shard.pass(due.unwrap_or(time).min(time));
         if self.rng.chance(1, 2) { self.trial.tick() } else { Ok(()) }
+    }
+
+    fn change_allowance(&mut self, _: &'static str) -> Checked {
+        let allowance = Allowance::new(self.pick(&[0, 300, 600, 5000]), self.rng.chance(1, 2));
+        self.trial.shard.allowance = self.rng.chance(1, 2).then_some(allowance);
+        Ok(())
     }
 
     fn resolve(&mut self, _: &'static str) -> Checked {
@@ -273,7 +281,6 @@ impl Workload {
             self.trial.shard.wall_ms += YEAR_MS;
             self.trial.run_schedules(CALENDARS[self.member], false)?;
             self.trial.shard.wall_ms -= YEAR_MS;
-            self.trial.forgive_clock_error();
         }
         Ok(())
     }
@@ -358,7 +365,8 @@ impl Workload {
         self.trial.shard.pass(Duration::from_secs(5));
         self.write(TopicCommand::RetainFinished(RETENTION))?;
         self.check_schedules()?;
-        let procs: Vec<&'static str> = self.trial.oracle.queues.keys().copied().collect();
+        let exists = |proc: &&str| self.trial.oracle.queues.contains_key(*proc);
+        let procs: Vec<&'static str> = PROCS.into_iter().filter(exists).collect();
         for &proc in &procs {
             let queue = &self.trial.oracle.queues[proc];
             let resets = queue.overrides.keys().cloned().map(JobCommand::ResetKey);

@@ -21,6 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ring_core::call::Failure;
 use ring_core::caps::Caps;
+use ring_core::config::Limits;
 use ring_core::ids::{GroupId, LogIndex, len_u64};
 use ring_core::raft::message::Entry;
 use ring_core::registry::Table;
@@ -31,6 +32,7 @@ use super::model::{Cell, Shard};
 use super::replies::Deferred;
 use super::{Oracle, name};
 use crate::check::history::{Done, Key, Op, Value, name_of, parse};
+use crate::jobs::Setup;
 use crate::oracle::model::ring::shard_of;
 use crate::world::clock::Nanos;
 use crate::world::net::nanos;
@@ -41,6 +43,8 @@ pub(super) struct Answers {
     /// How many shards the cluster has, or will have.
     pub(super) count: u32,
     pub(super) caps: Caps,
+    /// The limits of the members, if the plan uses job queues.
+    job_limits: Option<Limits>,
     pub(super) shards: BTreeMap<GroupId, Shard>,
     /// Stands for each shard that has applied no entry.
     empty: Shard,
@@ -93,6 +97,12 @@ impl Answers {
     pub(super) fn shard_or_empty(&self, group: GroupId) -> &Shard {
         self.shard(group).unwrap_or(&self.empty)
     }
+
+    /// The setup for the model of a group's job queues, if it needs one.
+    pub(super) fn job_setup(&self, group: GroupId) -> Option<Setup> {
+        let limits = self.job_limits.clone().filter(|_| group != GroupId::DIRECTORY)?;
+        Some(Setup { group, limits, caps: self.caps.clone() })
+    }
 }
 
 impl Oracle {
@@ -112,6 +122,11 @@ impl Oracle {
         self.answers.caps = caps;
     }
 
+    /// Makes the reference model include job queues, on members with these limits.
+    pub(crate) fn expect_jobs(&mut self, limits: &Limits) {
+        self.answers.job_limits = Some(limits.clone());
+    }
+
     /// Records the known state of a partition's group when a client is about to make a call.
     #[must_use]
     pub fn on_question(&self, partition: &str, now: Nanos) -> Question {
@@ -126,8 +141,12 @@ impl Oracle {
 
     /// Applies an entry to the reference model when the first replica applies it.
     pub(super) fn apply_to_model(&mut self, group: GroupId, entry: &Entry) {
-        let Answers { shards, caps, .. } = &mut self.answers;
-        let shard = shards.entry(group).or_insert_with(|| Shard::default().with_caps(caps));
+        self.measure_job_timer(group, entry);
+        if self.answers.shard(group).is_none() {
+            let shard = Shard::default().with_jobs(self.answers.job_setup(group));
+            self.answers.shards.insert(group, shard.with_caps(&self.answers.caps));
+        }
+        let shard = self.answers.shards.get_mut(&group).expect("it was just added");
         if let Err(problem) = shard.apply(group, entry) {
             return self.fail("TRUTH", format!("{group} {}: {problem}", entry.index));
         }
@@ -309,7 +328,7 @@ impl Oracle {
             Failure::OutcomeUnknown => forgotten.is_some_and(|at| at + FORGOTTEN_FOR > question.at),
             Failure::Locked => {
                 self.writes_failed(question.group) > question.stuck
-                    || self.has_shortage_since(question.at)
+                    || self.has_shortage_since(question.group, question.at)
             }
             Failure::Closed { .. } | Failure::DiskFull(_) => true,
         };

@@ -85,7 +85,8 @@ impl Oracle {
     ) -> Found<Legacy> {
         let mut legacy = Legacy::default();
         for group in self.shards() {
-            let shard = legacy.shards.entry(group).or_default();
+            let empty = Shard::default().with_jobs(self.answers.job_setup(group));
+            let shard = legacy.shards.entry(group).or_insert(empty);
             let Some(Salvage { index, tail, is_complete, .. }) = found.get(&group) else {
                 continue;
             };
@@ -111,7 +112,7 @@ impl Oracle {
     fn check_pieces(&self, group: GroupId, count: usize, pieces: &[Piece]) -> Found<Shard> {
         let entries = self.entries(group).get(..count);
         let entries = entries.ok_or_else(|| format!("{group} i{count} is not committed"))?;
-        let shard = Shard::replay(group, entries)?;
+        let shard = Shard::replay(group, self.answers.job_setup(group), entries)?;
         let mut due = shard.items();
         for item in pieces.iter().filter(|piece| piece.shard() == group).flat_map(Piece::found) {
             let place = due.iter().position(|due| *due == item);

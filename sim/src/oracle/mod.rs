@@ -42,6 +42,7 @@
 //! - ATOM, TXN, DOUBT, BANK, SKEW: transactions are atomic and terminate. See
 //!   `oracle/transaction.rs`.
 //! - TOPIC, CLAIM, NAME, WAKE, LOG, EFFECT: topic records and claims. See `oracle/topic.rs`.
+//! - JOB, TIMELY: job queues, as their callers see them. See `oracle/jobs.rs`.
 //! - KEY, COUNT: writes with an expiry, increments and gets of many keys. See `oracle/keys.rs`.
 //! - BACKUP, SALVAGE, RESTORE: see `oracle/backup.rs` and `oracle/restored.rs`.
 //! - LEAVE: no member may leave, except by force, if the remaining members would lack a majority.
@@ -62,6 +63,8 @@
 //!   member is declared dead. See `oracle/member.rs`.
 //! - READINESS: a ready node has a majority, has caught up and may vote. See `oracle/readiness.rs`.
 //! - RESTART: a rolling restart fails no write. See `chaos/restart.rs`.
+//! - SPACE: no member fills its own disk, and deletions succeed on full disks. See
+//!   `world/process/space.rs` and `swarm/jobs.rs`.
 //! - FORMAT: no registered member has an older format than the cluster. See `oracle/format.rs`.
 //!
 //! The oracle mirrors each Raft log: its appended entries, and how far they are durable.
@@ -84,6 +87,7 @@
 //! | `semaphore` | semaphores, locks and ephemeral keys, as their holders see them |
 //! | `transaction` | the steps of transactions in all shards, and their outcomes |
 //! | `topic` | replies about records and procs |
+//! | `jobs` | the jobs that workers receive, and the time limits of queues |
 //! | `backup`, `restored` | backups, recoveries, and the cluster restored from one |
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -99,6 +103,7 @@ mod bootstrap;
 mod config;
 mod derived;
 mod format;
+mod jobs;
 mod keys;
 mod leave;
 mod member;
@@ -170,6 +175,7 @@ pub struct Oracle {
     requests: Requests,
     streams: Streams,
     topics: TopicCalls,
+    jobs: jobs::JobCalls,
     transactions: Transactions,
     watches: Watches,
     answers: Answers,

@@ -19,13 +19,14 @@ use ring_core::ids::{GroupId, Term, len_u64};
 use ring_core::registry::genesis::Genesis;
 use ring_core::shard::semaphore::command::Want;
 use ring_core::shard::topic::command::ProcOp;
-use ring_core::shard::topic::id::Position;
+use ring_core::shard::topic::id::{ClaimToken, Position};
 use ring_core::shard::topic::query::TopicQuery;
 
 use super::model::Shard;
 use super::{Legacy, Oracle};
 use crate::check::history::{Key, Value, parse};
 use crate::world::net;
+use ring_core::store::MemoryStore;
 
 impl Oracle {
     /// Moves the final shards of the old cluster, with all ids that it issued, into `legacy`.
@@ -39,6 +40,7 @@ impl Oracle {
         mut legacy: Legacy,
         (genesis, settled): (&Genesis, &[Settled]),
         wall_ms: u64,
+        store: &MemoryStore,
     ) -> Result<(), String> {
         let dropped =
             settled.iter().flat_map(|its| its.dropped.iter().map(|txn| (*txn, its.state.group)));
@@ -55,10 +57,11 @@ impl Oracle {
             self.former.insert(*group, legacy.last.remove(group).unwrap_or_default());
         }
         if is_resharded {
-            legacy.shards = Shard::reshard(legacy.shards, genesis.shards);
+            let jobs = |group| self.answers.job_setup(group);
+            legacy.shards = Shard::reshard(legacy.shards, genesis.shards, jobs);
         }
         for (group, mut shard) in legacy.shards {
-            shard.restore(group, &decided, wall_ms)?;
+            shard.restore(group, &decided, wall_ms, store)?;
             let is_ahead = |old: &Shard| {
                 shard.revision() < old.revision() || shard.queues().last() < old.queues().last()
             };
@@ -147,6 +150,10 @@ impl Oracle {
             for ((topic, id), claim) in &old.topics().claims {
                 let ack = TopicAction::Proc { name: claim.name.clone(), op: ProcOp::Ack(*id) };
                 all.push((topic.clone(), Action::Topic(ack)));
+            }
+            for ClaimToken { topic, name, id } in old.jobs().into_iter().flat_map(|it| it.tokens())
+            {
+                all.push((topic, Action::Topic(TopicAction::Proc { name, op: ProcOp::Ack(id) })));
             }
         }
         all

@@ -14,7 +14,7 @@
 
 mod records;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -218,6 +218,16 @@ impl Oracle {
         lost.map(|claim| format!("{claim:?}"))
     }
 
+    /// The dead-letter topics that the procs of a topic have ever had.
+    pub(super) fn dead_letter_topics(&self, topic: &Bytes) -> BTreeSet<Bytes> {
+        let topics = self.topics_of(topic);
+        let procs = (0..=topics.index()).flat_map(|index| &topics.at(index).procs);
+        procs
+            .filter(|(key, _)| key.0 == topic)
+            .filter_map(|(_, it)| it.dead_letter_topic())
+            .collect()
+    }
+
     pub(crate) fn has_proc(&self, Source { topic, name, .. }: &Source) -> bool {
         self.topics_of(topic).now.proc(topic, name).is_some()
     }
@@ -227,6 +237,7 @@ impl Oracle {
         for more in self.all_topics().map(|topics| &topics.reached).chain([&self.topics.reached]) {
             reached.add_all(more);
         }
+        self.count_jobs(reached);
     }
 
     /// Whether a query had this result at some moment during a call. The result must include the
@@ -491,7 +502,7 @@ impl Oracle {
         owed
     }
 
-    fn topic_home(&self, name: &Bytes) -> GroupId {
+    pub(super) fn topic_home(&self, name: &Bytes) -> GroupId {
         self.home_of(&String::from_utf8_lossy(&home_name(name)))
     }
 
@@ -520,7 +531,8 @@ impl Call {
     /// The forms in which the call's node may send `query`: unchanged, or as its equivalent in an
     /// earlier version.
     fn forms_of(&self, query: &TopicQuery) -> impl Iterator<Item = TopicQuery> {
-        let older = query.before_6().into_iter().chain([query.clone().before_7()]);
+        let before_7 = query.clone().before_7();
+        let older = before_7.before_6().into_iter().chain([before_7]);
         older.filter(|_| self.may_be_too_new).chain([query.clone()])
     }
 
@@ -612,4 +624,4 @@ fn refusal_in(reply: &Reply) -> Option<TopicError> {
 }
 
 /// The time within which a due event must happen in a healthy cluster.
-const PROMPT: Nanos = 1_500_000_000;
+pub(super) const PROMPT: Nanos = 1_500_000_000;

@@ -480,14 +480,17 @@ fn key_of(op: &Op<Bytes>) -> Option<Key> {
 }
 
 fn is_of_proc(op: &Op<Bytes>) -> bool {
-    matches!(op, Op::Topic { op: TopicOp::Proc { .. }, .. })
+    matches!(op, Op::Topic { op: TopicOp::Proc { .. } | TopicOp::Add { .. }, .. })
 }
 
 /// Returns an operation as its caller gave it, by undoing the node's changes. The node adds
 /// timestamps to records, binds ephemeral keys to its lease, and converts the acks of shared procs'
 /// claims.
 pub(super) fn as_given(mut op: Op<Bytes>) -> Op<Bytes> {
-    if let Op::Topic { op: TopicOp::Append { ms, .. } | TopicOp::Publish { ms, .. }, .. } = &mut op
+    if let Op::Topic {
+        op: TopicOp::Append { ms, .. } | TopicOp::Publish { ms, .. } | TopicOp::Add { ms, .. },
+        ..
+    } = &mut op
     {
         *ms = None;
     } else if let Op::PutWith { expiry: expiry @ Expiry::Lease(_), .. } = &mut op {

@@ -73,6 +73,7 @@ impl Plan {
         workload.transactors = if is_whole { workload.transactors.min(2) } else { 0 };
         workload.topic_users = if is_whole { workload.topic_users.min(3) } else { 0 };
         workload.queue_users = if is_whole { workload.queue_users.min(2) } else { 0 };
+        workload.job_users = workload.job_users.min(3);
         workload.key_users = if is_whole { workload.key_users } else { 0 };
         let (end, all) = (nanos(plan.chaos), Vec::from_iter(0..=plan.spares));
         let mut add = |at, fault| plan.faults.push(Scheduled { at, fault });

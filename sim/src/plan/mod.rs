@@ -27,6 +27,7 @@ mod bootstrap;
 mod churn;
 mod drops;
 mod faults;
+mod jobs;
 mod limits;
 mod mixed;
 mod outages;
@@ -43,6 +44,7 @@ mod transaction;
 
 pub use bootstrap::Birth;
 pub use churn::{Change, Name};
+pub use jobs::JobLoad;
 pub use restart::RollingRestart;
 pub use targeted::Scenario;
 pub use transaction::{Party, Phase};
@@ -165,6 +167,12 @@ pub struct Workload {
     /// The number of clients that use the key operations of protocol version 6.
     #[serde(default)]
     pub key_users: usize,
+    /// The number of clients that use job queues.
+    #[serde(default)]
+    pub job_users: usize,
+    /// What those clients do besides their ordinary work.
+    #[serde(default)]
+    pub job_load: JobLoad,
     /// The number of clients that take backups.
     #[serde(default)]
     pub operators: usize,
@@ -418,7 +426,7 @@ impl Workload {
     /// Whether there are clients whose leases, transactions, claims or backups have time limits.
     #[must_use]
     pub fn has_time_limits(&self) -> bool {
-        let topics = self.topic_users + self.queue_users;
+        let topics = self.topic_users + self.queue_users + self.job_users;
         let leases = self.holders + self.repeaters + self.keepers + self.key_users;
         leases + topics + self.transactors + self.operators > 0
     }

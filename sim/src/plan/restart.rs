@@ -18,7 +18,7 @@ use crate::world::release::CURRENT_FORMAT;
 
 /// The formats of the earlier releases with which members start, in ascending order. When a release
 /// introduces a format, add the previous format here.
-pub(super) const EARLIER_FORMATS: [u8; 2] = [5, 6];
+pub(super) const EARLIER_FORMATS: [u8; 3] = [5, 6, 7];
 
 /// Restarts members one by one. Each shuts down as soon as its predecessor is ready again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

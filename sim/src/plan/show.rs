@@ -61,7 +61,10 @@ impl fmt::Display for Plan {
         )?;
         if w.queue_users + w.key_users > 0 {
             let (queues, keys) = (w.queue_users, w.key_users);
-            writeln!(f, "  {queues} use queues, {keys} use new key operations")?;
+            writeln!(f, "  {queues} use shared procs, {keys} use new key operations")?;
+        }
+        if w.job_users > 0 {
+            writeln!(f, "  {} use job queues, with the load {:?}", w.job_users, w.job_load)?;
         }
         if self.pace.polls_readiness {
             writeln!(f, "  processes poll readiness")?;

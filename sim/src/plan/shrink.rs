@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 
-use crate::plan::{Birth, Change, Fault, Plan, Scheduled, Target};
+use crate::plan::{Birth, Change, Fault, JobLoad, Plan, Scheduled, Target};
 use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 use crate::world::release::CURRENT_FORMAT;
@@ -158,6 +158,8 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
         while self.attempt(|plan| plan.workload.topic_users /= 2) {}
         while self.attempt(|plan| plan.workload.queue_users /= 2) {}
         self.attempt(|plan| plan.workload.key_users = 0);
+        self.attempt(|plan| plan.workload.job_load = JobLoad::Light);
+        while self.attempt(|plan| plan.workload.job_users /= 2) {}
         while self.attempt(|plan| plan.workload.operators /= 2) {}
         if !self.attempt(|plan| plan.workload.holders = 0) {
             while self.plan.workload.holders > 1

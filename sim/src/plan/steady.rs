@@ -7,7 +7,7 @@ use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
 
 use super::faults::{Theme, faults};
-use super::{MS, Plan, Workload, pick, targeted};
+use super::{JobLoad, MS, Plan, Workload, pick, targeted};
 use crate::world::Pace;
 use crate::world::release::Releases;
 
@@ -335,6 +335,8 @@ fn workload(rng: &mut Rng) -> Workload {
         topic_users: 0,
         queue_users: 0,
         key_users: 0,
+        job_users: 0,
+        job_load: JobLoad::Light,
         operators: 0,
         is_mixed: false,
         first_value: 0,

@@ -40,6 +40,7 @@ use crate::world::net::nanos;
 use crate::world::timeline::{Timeline, TimelineRecorder};
 
 mod backup;
+mod jobs;
 mod leaks;
 mod limits;
 mod restored;
@@ -53,6 +54,7 @@ mod transaction;
 pub mod unchecked;
 
 use backup::Operators;
+use jobs::JobUsers;
 use semaphore::hold;
 pub use show::commands;
 pub use suite::Suite;
@@ -72,6 +74,8 @@ pub struct Options {
     pub single_connection: bool,
     /// Every plan lowers constants of core, and not only one in eight.
     pub small_limits: bool,
+    /// Every plan has job queues, if its suite has them in some.
+    pub queues: bool,
     /// The kind of plan to generate from each seed.
     pub suite: Suite,
     /// Overrides the duration of the plan's fault phase.
@@ -91,7 +95,9 @@ pub struct Report {
     pub trace_hash: u64,
     /// How long the run was, in simulated time.
     pub simulated: Duration,
-    /// The numbers of operations, by outcome.
+    /// The calls of all workloads.
+    pub calls: u64,
+    /// The numbers of operations on keys, by outcome.
     pub counts: Counts,
     /// The numbers of faults injected, and of faults skipped for lack of a target.
     pub faults: (u64, u64),
@@ -183,7 +189,7 @@ impl Options {
     /// Generates the plan of a seed, and applies these options to it.
     #[must_use]
     pub fn plan_of(&self, seed: u64) -> Plan {
-        self.applied_to(self.suite.plan_of(seed, self.small_limits))
+        self.applied_to(self.suite.plan_of(seed, self))
     }
 
     /// Applies these options to a plan.
@@ -293,6 +299,7 @@ fn run_world(
         plan: plan.clone(),
         trace_hash: sim.map_or(0, |sim| sim.trace(|trace| trace.hash())),
         simulated: sim.map_or(Duration::ZERO, |sim| Duration::from_nanos(sim.now())),
+        calls: sim.map_or(0, |sim| sim.oracle(|oracle| oracle.calls())),
         counts,
         faults: remains.faults,
         applied,
@@ -380,6 +387,7 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
     let notes = Arc::clone(&lock(&remains).notes);
     let transactors = Transactors::start(&cluster, &crowd, notes, end);
     let topic_users = TopicUsers::start(&cluster, &crowd, end);
+    let mut job_users = JobUsers::start(&cluster, &crowd, end);
     let mut operators = Operators::start(&cluster, &crowd, end);
     let mut chaos = Chaos::new(&plan);
     let passed = chaos.run(&mut cluster, end).await;
@@ -392,19 +400,12 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
     for client in clients.into_iter().chain(held) {
         client.await.expect("a client that panics ends the run");
     }
-    cluster.settled(SETTLE_MAX).await.map_err(stuck)?;
-    cluster.agreed(AGREE_MAX).await.map_err(stuck)?;
-    if cluster.sim.net.is_stalled() {
-        cluster.noticed(SETTLE_MAX).await.map_err(stuck)?;
-        // A connection that closed meanwhile must first be dialled again.
-        cluster.settled(SETTLE_MAX).await.map_err(stuck)?;
-        cluster.agreed(AGREE_MAX).await.map_err(stuck)?;
-    }
-    departed(&mut cluster).await?;
-    has_room(&cluster).await?;
+    job_users.make_room(&cluster).await?;
+    recovered(&mut cluster).await?;
     operators.ended(&cluster).await?;
     transactors.ended(&cluster).await?;
     topic_users.ended(&cluster).await?;
+    job_users.ended(&cluster).await?;
     let living = cluster.living();
     cluster.sim.oracle(|oracle| {
         oracle.be_quiet(cluster.sim.now());
@@ -421,6 +422,7 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
     operators.work_quietly(&cluster);
     transactors.finish(&cluster).await?;
     topic_users.finish(&cluster).await?;
+    job_users.finish(&cluster).await?;
     let restore_source = operators.finish(&cluster).await?;
     lock(&remains).restore_source = restore_source;
     restored::audit(&cluster).await?;
@@ -437,6 +439,20 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
     cluster.settled(SETTLE_MAX).await.map_err(stuck)?;
     leaks::check(&cluster, &crowd).await?;
     cluster.sim.violation(None).map_or(Ok(()), |violation| Err(broken(violation)))
+}
+
+/// Waits until the cluster has recovered from the faults.
+async fn recovered(cluster: &mut Cluster) -> Result<(), Failure> {
+    cluster.settled(SETTLE_MAX).await.map_err(stuck)?;
+    cluster.agreed(AGREE_MAX).await.map_err(stuck)?;
+    if cluster.sim.net.is_stalled() {
+        cluster.noticed(SETTLE_MAX).await.map_err(stuck)?;
+        // A connection that closed meanwhile must first be dialled again.
+        cluster.settled(SETTLE_MAX).await.map_err(stuck)?;
+        cluster.agreed(AGREE_MAX).await.map_err(stuck)?;
+    }
+    departed(cluster).await?;
+    has_room(cluster).await
 }
 
 /// Starts the watchers, the local readers, and the checks of time limits.
@@ -505,9 +521,10 @@ async fn departed(cluster: &mut Cluster) -> Result<(), Failure> {
 /// Waits until the members have measured their disks again, and have reported the result.
 async fn has_room(cluster: &Cluster) -> Result<(), Failure> {
     let (sim, end) = (&cluster.sim, cluster.sim.now() + nanos(SETTLE_MAX));
-    while sim.oracle(|oracle| oracle.has_shortage_since(sim.now())) {
+    while sim.oracle(|oracle| oracle.has_any_shortage_since(sim.now())) {
         if sim.now() > end {
-            return Err(stuck(Stuck(String::from("a disk with room still counts as full"))));
+            let disks = Vec::from_iter(sim.machines.iter().map(|it| it.describe_disk(sim.now())));
+            return Err(stuck(Stuck(format!("a disk with room still counts as full: {disks:?}"))));
         }
         cluster.pass(sim.now() + 100_000_000).await.map_err(broken)?;
     }
@@ -645,7 +662,7 @@ fn check_history(
 fn broken(violation: Violation) -> Failure {
     let class = match violation.check {
         "HASH" => Class::Divergence,
-        "DOUBT" | "WAKE" => Class::Liveness,
+        "DOUBT" | "WAKE" | "TIMELY" => Class::Liveness,
         _ => Class::Safety,
     };
     Failure { class, problem: violation.to_string() }
@@ -663,6 +680,7 @@ impl Report {
             failure: Some(Failure { class: Class::Liveness, problem }),
             trace_hash: 0,
             simulated: Duration::ZERO,
+            calls: 0,
             counts: Counts::default(),
             faults: (0, 0),
             applied: 0,

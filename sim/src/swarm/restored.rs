@@ -50,11 +50,14 @@ pub(super) fn run(report: &mut Report, restore_source: RestoreSource, options: &
         report.reached.add_if(CoveragePoint::Heir16To4, (old, plan.shards) == (16, 4));
     }
     let (restored, _) = run_world(&plan, options, &mut Some(restore_source));
-    for point in [CoveragePoint::HeirClaims, CoveragePoint::HeirSchedule] {
+    for point in
+        [CoveragePoint::HeirClaims, CoveragePoint::HeirSchedule, CoveragePoint::JobsRestored]
+    {
         report.reached.add_times(point, restored.reached.count(point));
     }
     report.trace_hash ^= restored.trace_hash;
     report.simulated += restored.simulated;
+    report.calls += restored.calls;
     report.unchecked.extend(restored.unchecked);
     if let Some(Failure { class, problem }) = restored.failure {
         let problem = format!("{problem}\nin the new cluster, from {origin:?}: {plan}");
@@ -128,7 +131,8 @@ fn restore(cluster: &mut Cluster, restore_source: RestoreSource) -> Result<(), S
     let log = recover_disk(disk).map_err(|error| error.to_string())?;
     let made = (&log.genesis.ok_or("the WAL names no cluster")?, &founded.shards[..]);
     *lock(&machine.joins) = Some(Joins { name: new.name, through: Vec::new() });
-    cluster.sim.oracle(|oracle| oracle.inherit(restore_source.legacy, made, new.wall_ms))
+    let store = store.rows();
+    cluster.sim.oracle(|oracle| oracle.inherit(restore_source.legacy, made, new.wall_ms, &store))
 }
 
 /// Converts a backup of `old` shards into store writes for a cluster of `new` shards.

@@ -64,13 +64,16 @@ pub fn commands(arguments: &str, seed: u64) -> String {
 fn flags_of(plan: &Plan) -> Option<String> {
     let chaos = Some(Duration::from_secs(plan.chaos.as_secs()));
     let changes = [(false, None), (true, None), (false, chaos), (true, chaos)];
-    let mut changes = [false, true].into_iter().flat_map(|small| changes.map(|it| (small, it)));
-    changes.find_map(|(small_limits, (calm, chaos))| {
+    let mut changes = [(false, false), (true, false), (false, true)]
+        .into_iter()
+        .flat_map(|kind| changes.map(|it| (kind, it)));
+    changes.find_map(|((small_limits, queues), (calm, chaos))| {
         let single_connection = plan.single_connection;
         let options = |suite: Suite| Options {
             calm,
             single_connection,
             small_limits,
+            queues,
             chaos,
             suite,
             ..Options::default()
@@ -91,6 +94,7 @@ impl Options {
         let calm = if self.calm { " --calm" } else { "" };
         let single = if self.single_connection { " --single-connection" } else { "" };
         let small = if self.small_limits { " --small-limits" } else { "" };
-        format!("{calm}{single}{small}{}", chaos.unwrap_or_default())
+        let queues = if self.queues { " --queues" } else { "" };
+        format!("{calm}{single}{small}{queues}{}", chaos.unwrap_or_default())
     }
 }

@@ -1,5 +1,6 @@
 //! The kinds of plan that a seed can generate.
 
+use super::Options;
 use crate::plan::Plan;
 
 /// Selects the function that generates a plan from a seed.
@@ -46,7 +47,18 @@ impl Suite {
         (Self::Production, " --production"),
     ];
 
-    pub(super) fn plan_of(self, seed: u64, small_limits: bool) -> Plan {
+    /// Every suite.
+    pub fn all() -> impl Iterator<Item = Self> {
+        Self::FLAGS.into_iter().map(|(suite, _)| suite)
+    }
+
+    /// Whether some of the suite's plans have job queues.
+    #[must_use]
+    pub fn has_queues(self) -> bool {
+        matches!(self, Self::Topics | Self::Mixed | Self::Backups | Self::Production)
+    }
+
+    pub(super) fn plan_of(self, seed: u64, options: &Options) -> Plan {
         let plan = match self {
             Self::Any => Plan::of(seed),
             Self::Steady => Plan::steady(seed),
@@ -60,6 +72,11 @@ impl Suite {
             Self::Mixed => Plan::mixed(seed),
             Self::Production => Plan::production(seed),
         };
-        plan.with_drops().with_small_limits(small_limits)
+        let plan = plan.with_drops();
+        let has_queues = options.queues || (seed % 2 == 1 && !options.small_limits);
+        match self.has_queues() && has_queues {
+            true => plan.with_jobs(),
+            false => plan.with_small_limits(options.small_limits),
+        }
     }
 }

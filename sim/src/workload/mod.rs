@@ -11,7 +11,8 @@
 //! | `named_holder` | named holders that repeat calls, use old tokens and take long leases |
 //! | `shared_holder` | callers that share one holder name and its tokens, in overlapping calls |
 //! | `transaction` | transactions on lists, bank accounts and bookings |
-//! | `topic` | producers and consumers of records, a pipeline, and a job queue |
+//! | `topic` | producers and consumers of records, a pipeline, and shared procs |
+//! | `jobs` | producers, workers and managers of job queues |
 //! | `inspector` | queries of the members' status, the replication factor and partitions |
 //! | `backup` | operators that take backups, and recover from copies of disks |
 
@@ -20,6 +21,7 @@ use ring_core::rng::Rng;
 
 pub(crate) mod backup;
 pub(crate) mod inspector;
+pub(crate) mod jobs;
 pub(crate) mod keys;
 pub mod kv;
 pub(crate) mod named_holder;

@@ -285,6 +285,7 @@ pub(crate) async fn watch(sim: Arc<Sim>, election: Nanos) {
             oracle.watch_leases(now, &health);
             oracle.watch_transactions(now, &health);
             oracle.watch_topics(now, wall_ms);
+            oracle.watch_jobs(now, wall_ms);
         });
     }
 }
@@ -296,7 +297,7 @@ fn is_healthy(sim: &Sim) -> bool {
         let state = machine.state();
         let is_out = state.idle || state.lost || state.gone || state.left;
         let is_slow = state.slow > 1 || state.slow_store > 1 || sim.now() < state.stalled_until;
-        is_out || (machine.inbox.runs() && !is_slow)
+        is_out || (machine.inbox.runs() && !is_slow && !state.may_be_too_small)
     };
     sim.net.is_healthy() && sim.machines[..sim.members].iter().all(is_fit)
 }

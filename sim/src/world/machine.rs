@@ -30,8 +30,8 @@ pub struct Machine {
     pub inbox: Inbox,
     /// Its data directory.
     pub disk: Mutex<Disk>,
-    /// The capacity of its disk, if it is limited. The store does not count towards it.
-    pub disk_bytes: Option<u64>,
+    /// The capacity of its disk, if it is limited.
+    disk_bytes: Option<u64>,
     /// Its store.
     pub store: SimStore,
     /// Its clocks.
@@ -81,11 +81,25 @@ impl Machine {
         std::mem::replace(installed, format.max(*installed)) < format
     }
 
-    /// The size of its disk, if it is limited.
-    pub(crate) fn disk_space(&self) -> Option<DiskSpace> {
-        let total = self.disk_bytes?;
-        let used = lock(&self.disk).bytes() + lock(&self.state).foreign_bytes;
-        Some(DiskSpace::new(total.saturating_sub(used), total))
+    /// Limits the capacity of its empty disk.
+    pub(crate) fn limit_disk(&mut self, bytes: u64) {
+        self.disk_bytes = Some(bytes);
+        self.store.count_space();
+    }
+
+    /// The size of its disk at the true time `now`, if it is limited.
+    pub(crate) fn disk_space(&self, now: Nanos) -> Option<DiskSpace> {
+        let total = self.disk_bytes? + lock(&self.state).added_bytes;
+        let own = lock(&self.disk).bytes() + self.store.bytes(now);
+        Some(DiskSpace::new(total.saturating_sub(own + lock(&self.state).foreign_bytes), total))
+    }
+
+    /// What takes the space of its disk.
+    pub(crate) fn describe_disk(&self, now: Nanos) -> String {
+        let wal = lock(&self.disk).bytes();
+        let store = self.store.bytes(now);
+        let foreign = lock(&self.state).foreign_bytes;
+        format!("the WAL takes {wal} B, the store {store} B, and another program {foreign} B")
     }
 
     /// A copy of its state.
@@ -146,7 +160,11 @@ pub struct MachineState {
     pub uninformed: bool,
     /// The bytes of the disk that another program has taken.
     pub foreign_bytes: u64,
-    /// At the next measurement, that program takes all space beyond this percentage of the reserve.
+    /// The bytes by which the disk was enlarged.
+    pub added_bytes: u64,
+    /// The disk may have no room for a replica that its shard needs, so no time limit holds.
+    pub may_be_too_small: bool,
+    /// That program is taking all space beyond this percentage of the reserve.
     pub shortage: Option<u64>,
     /// The slowdown factor of the disk and the store.
     pub slow: u64,

@@ -27,6 +27,7 @@ use ring_core::wire::Message;
 use ring_core::{Input, Node, Outbox, Restored, carry_out};
 
 use crate::coverage::CoveragePoint;
+use crate::jobs::CALENDARS;
 use crate::lock;
 use crate::oracle::GoesBy;
 use crate::oracle::model::ring::Ring;
@@ -68,6 +69,7 @@ struct Process {
     /// The version of the set of live members when the hash ring was last checked.
     ring_checked: Option<u64>,
     next_measurement: Nanos,
+    next_survey: Nanos,
     lifecycle: lifecycle::Lifecycle,
     scratch: Scratch,
 }
@@ -199,7 +201,7 @@ impl Process {
         let (reads, is_clean) = (StoreReads::of(&restored.store), restored.closed);
         let format = *lock(&machine.format);
         let config = machine.config(me);
-        sim.oracle(|oracle| oracle.on_process(me, (&config, &restored), now.instant));
+        sim.oracle(|oracle| oracle.on_process(me, (&config, &restored), now.instant, format));
         let mut node = match Node::new(config, restored, rng.next(), now) {
             Ok(node) => node,
             Err(StartError::Config(error)) => panic!("the plan generates valid limits: {error}"),
@@ -208,6 +210,7 @@ impl Process {
         node.set_caps(&sim.caps());
         node.place_with(crate::oracle::model::ring::placement_of);
         node.limit_format(format);
+        node.set_calendar(CALENDARS[me % CALENDARS.len()]);
         let votes_from = now.instant + machine.config.timers.election_max;
         sim.oracle(|oracle| oracle.on_process_started(me, node.view(), is_clean, votes_from));
         if me < sim.members {
@@ -245,6 +248,7 @@ impl Process {
             viewed: None,
             ring_checked: None,
             next_measurement: 0,
+            next_survey: 0,
             lifecycle: lifecycle::Lifecycle::default(),
             scratch: Scratch::default(),
         })
@@ -595,13 +599,16 @@ impl Process {
     }
 
     fn run_store(&mut self, tasks: Vec<StoreTask>) {
+        let is_limited = self.check_space("WAL").is_some();
         let worker = self.worker.as_mut().expect("only members have tasks");
         let mut done: Vec<StoreDone> = Vec::new();
         self.reads.on_tasks(&tasks);
         worker.run(tasks, &mut done);
         worker.check_changed(&done);
         self.reads.on_done(&self.world.sim, self.world.me, &done);
-        self.world.syncing = worker.is_syncing();
+        // Garbage matters only on a limited disk.
+        self.world.syncing = worker.is_syncing() || (is_limited && worker.has_garbage());
+        self.check_space("store");
         let wait = self.world.store_latency();
         self.world.at(self.world.now + wait, Due::StoreDone(done));
     }

@@ -15,9 +15,13 @@ use std::sync::{Arc, Mutex, Weak};
 use bytes::Bytes;
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
-use ring_core::store::{Store, StoreError, SyncNumber, View, WriteBatch};
+use ring_core::store::{MemoryStore, Store, StoreError, SyncNumber, View, WriteBatch};
 
+use self::space::Space;
 use crate::lock;
+use crate::world::clock::Nanos;
+
+mod space;
 
 type Map = BTreeMap<Bytes, Bytes>;
 
@@ -51,6 +55,8 @@ struct Content {
     sync_fails: bool,
     reads_fail: bool,
     syncs: u64,
+    /// Set if the disk is limited.
+    space: Option<Space>,
 }
 
 /// The undo record of a batch.
@@ -60,6 +66,8 @@ struct Undo {
     replaced: Vec<(Bytes, Option<Bytes>)>,
     /// Whether the batch is whole.
     whole: bool,
+    /// Whether it was the last batch of a flush to a limited disk, which no crash undoes.
+    is_flushed: bool,
 }
 
 /// A sync under way.
@@ -92,7 +100,10 @@ impl SimStore {
             1 => last,
             _ => len_usize(rng.below(len_u64(last) + 1)),
         };
-        content.undo_after(ends[kept]);
+        let flushed = content.unsynced.iter().rposition(|batch| batch.is_flushed);
+        content.undo_after(ends[kept].max(flushed.map_or(0, |last| last + 1)));
+        // The batches that survive are on the disk.
+        content.flush();
         content.unsynced.clear();
         content.syncing.clear();
         content.repair();
@@ -108,7 +119,9 @@ impl SimStore {
 
     /// Erases the store.
     pub fn wipe(&self) {
-        *lock(&self.content) = Content::default();
+        let content = &mut *lock(&self.content);
+        let space = content.space.as_ref().map(|_| Space::default());
+        *content = Content { space, ..Content::default() };
     }
 
     /// An independent copy, to which the store can be rolled back later.
@@ -122,6 +135,7 @@ impl SimStore {
     pub fn roll_back(&self, earlier: &Self) {
         let mut content = lock(&earlier.content).clone();
         content.drop_loose();
+        content.flush();
         content.unsynced.clear();
         content.syncing.clear();
         content.repair();
@@ -154,6 +168,42 @@ impl SimStore {
         lock(&self.content).syncs
     }
 
+    /// Makes this empty store count the space that it takes.
+    pub(crate) fn count_space(&self) {
+        lock(&self.content).space = Some(Space::default());
+    }
+
+    /// The bytes that the store takes on a limited disk at the true time `now`.
+    pub(crate) fn bytes(&self, now: Nanos) -> u64 {
+        lock(&self.content).space.as_mut().map_or(0, |space| {
+            space.pass_time(now);
+            space.bytes()
+        })
+    }
+
+    /// Flushes without a sync, if that frees deleted rows and writes at most `bytes_max`. Returns
+    /// whether it did.
+    pub(crate) fn flush_deletions(&self, bytes_max: u64) -> bool {
+        let content = &mut *lock(&self.content);
+        let is_due = content.unsynced.last().is_none_or(|batch| batch.whole)
+            && content.space.as_ref().is_some_and(|space| {
+                space.has_deletions(&content.map) && space.flush_bytes(&content.map) <= bytes_max
+            });
+        if is_due {
+            content.flush();
+        }
+        is_due
+    }
+
+    /// A copy of the rows.
+    pub(crate) fn rows(&self) -> MemoryStore {
+        let map = Arc::clone(&lock(&self.content).map);
+        let writes = map.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
+        let mut rows = MemoryStore::new();
+        rows.write(WriteBatch { writes, whole: true }).expect("a store in memory does not fail");
+        rows
+    }
+
     /// The number of live snapshots of the store.
     pub(crate) fn snapshots(&self) -> usize {
         Arc::weak_count(&self.content)
@@ -174,6 +224,7 @@ impl Content {
         let map = Arc::make_mut(&mut self.map);
         for batch in self.unsynced.drain(kept..).rev() {
             for (key, old) in batch.replaced.into_iter().rev() {
+                self.space.iter_mut().for_each(|space| space.on_undone(&key));
                 match old {
                     Some(value) => map.insert(key, value),
                     None => map.remove(&key),
@@ -186,6 +237,11 @@ impl Content {
     fn drop_loose(&mut self) {
         let end = self.unsynced.iter().rposition(|batch| batch.whole).map_or(0, |last| last + 1);
         self.undo_after(end);
+    }
+
+    fn flush(&mut self) {
+        self.space.iter_mut().for_each(|space| space.flush(&self.map));
+        self.unsynced.last_mut().into_iter().for_each(|it| it.is_flushed = self.space.is_some());
     }
 
     /// Asserts that the last batch is whole, which a sync requires.
@@ -248,6 +304,9 @@ impl Store for SimStore {
         if mem::take(&mut content.write_fails) {
             return Err(StoreError(String::from("write failed: I/O error")));
         }
+        if let Some(space) = &mut content.space {
+            batch.writes.iter().for_each(|(key, _)| space.on_write(key));
+        }
         let map = Arc::make_mut(&mut content.map);
         let replaced = batch
             .writes
@@ -263,7 +322,7 @@ impl Store for SimStore {
                 }
             })
             .collect();
-        content.unsynced.push(Undo { replaced, whole: batch.whole });
+        content.unsynced.push(Undo { is_flushed: false, replaced, whole: batch.whole });
         content.written += 1;
         Ok(())
     }
@@ -279,6 +338,7 @@ impl Store for SimStore {
             return Err(StoreError(String::from("sync failed: I/O error")));
         }
         content.expect_whole();
+        content.flush();
         content.unsynced.clear();
         content.syncing.clear();
         content.done = content.begun;
@@ -289,6 +349,7 @@ impl Store for SimStore {
     fn start_sync(&mut self) -> Result<SyncNumber, StoreError> {
         let content = &mut *lock(&self.content);
         content.expect_whole();
+        content.flush();
         content.begun.0 += 1;
         let number = content.begun;
         let asks = Rng::new(number.0).below(4);

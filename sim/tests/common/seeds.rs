@@ -1,51 +1,86 @@
-//! Shared code of the suites that run many seeds.
+//! Runs the seeds of a suite.
+
+use std::fmt;
+use std::io::{self, Write};
+use std::ops::Range;
+use std::time::Duration;
 
 use sim::coverage::Table;
-use sim::swarm::unchecked::Unchecked;
-use sim::swarm::{Options, run_many};
+use sim::swarm::{Options, Report, Suite, run_many};
 
-/// Runs seeds from `SIM_FIRST` on, and stops after three failures. `seeds` holds the name of the
-/// environment variable that sets the number of seeds, and the default number. Returns what the
-/// seeds have reached.
-pub(crate) fn every_seed_passes(seeds: (&str, u64), options: &Options) -> Table {
-    let first = number("SIM_FIRST", 0);
-    let seeds = number(seeds.0, seeds.1);
-    let mut failed = Vec::new();
-    let mut runs = 0;
-    let mut table = Table::default();
-    let mut unchecked = Unchecked::default();
-    let (mut asked, mut answered) = (0, 0);
-    let (mut ended, mut changes) = (0, 0);
-    run_many(first..first + seeds, 2, options, |report| {
-        runs += 1;
-        unchecked.add(&report);
-        table.add(&report.reached);
-        asked += report.requests.asked;
-        answered += report.requests.answered;
-        ended += report.streams.1;
-        changes += report.watches.1;
-        if !report.passed() {
-            failed.push(report);
-        }
-        failed.len() < 3
-    });
-    let reports: Vec<String> = failed.iter().map(ToString::to_string).collect();
-    assert!(failed.is_empty(), "{} of {runs} seeds:\n{}", failed.len(), reports.join("\n\n"));
-    assert_eq!(runs, seeds);
-    assert!(unchecked.is_empty(), "{unchecked}");
-    // The safety checks alone would pass if no request were ever answered.
-    assert!(answered * 100 >= asked * ANSWERED_MIN, "{answered} of {asked} requests answered");
-    assert!(ended > 0 && changes > 0, "{ended} streams ended cleanly, {changes} changes reported");
-    table
+/// What some runs have done together.
+#[derive(Default)]
+pub(crate) struct Totals {
+    pub(crate) coverage: Table,
+    runs: u64,
+    simulated: Duration,
+    calls: u64,
+    faults: u64,
+    pub(crate) requests: u64,
+    pub(crate) answered_requests: u64,
+    pub(crate) ended_streams: u64,
+    pub(crate) watched_changes: u64,
 }
 
-/// Of the requests whose handlers respond at once, at least this percentage must be answered, even
-/// under faults.
-const ANSWERED_MIN: u64 = 70;
+/// The seeds of a test that usually runs `count`. `SIM_SCALE` multiplies their number, and
+/// `SIM_FIRST` is the first.
+pub(crate) fn seeds(count: u64) -> Range<u64> {
+    let first = variable("SIM_FIRST", 0);
+    let scale = variable("SIM_SCALE", 1);
+    assert!(scale > 0, "SIM_SCALE=0 would run no seed: set it to 1 or more");
+    first..first + count * scale
+}
 
-fn number(variable: &str, default: u64) -> u64 {
-    match std::env::var(variable) {
-        Ok(text) => text.parse().unwrap_or_else(|_| panic!("{variable}={text} is not a number")),
+/// Runs a suite's seeds, and prints their totals. Stops after three failures.
+pub(crate) fn every_seed_passes(suite: Suite, count: u64) -> Totals {
+    let seeds = seeds(count);
+    let mut failures = Vec::new();
+    let mut totals = Totals::default();
+    run_many(seeds.clone(), 2, &Options { suite, ..Options::default() }, |report| {
+        totals.add(&report);
+        if !report.passed() || !report.unchecked.is_empty() {
+            failures.push(report.to_string());
+        }
+        failures.len() < 3
+    });
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+    assert_eq!(totals.runs, seeds.end - seeds.start);
+    let name = format!("{suite:?}").to_lowercase();
+    totals.print(&name, &format!("seeds {} to {}", seeds.start, seeds.end - 1));
+    totals
+}
+
+impl Totals {
+    pub(crate) fn add(&mut self, report: &Report) {
+        self.coverage.add(&report.reached);
+        self.runs += 1;
+        self.simulated += report.simulated;
+        self.calls += report.calls;
+        self.faults += report.faults.0;
+        self.requests += report.requests.asked;
+        self.answered_requests += report.requests.answered;
+        self.ended_streams += report.streams.1;
+        self.watched_changes += report.watches.1;
+    }
+
+    /// Writes one line past the test harness, which would hide the output of a test that passes.
+    pub(crate) fn print(&self, name: &str, runs: &str) {
+        let line = format!("{name:>18}  {runs:<16}{self}\n");
+        io::stderr().write_all(line.as_bytes()).expect("standard error can be written");
+    }
+}
+
+impl fmt::Display for Totals {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { simulated, calls, faults, .. } = self;
+        let seconds = simulated.as_secs();
+        write!(f, "{seconds:>5} s of virtual time, {calls:>7} calls, {faults:>4} faults")
+    }
+}
+
+fn variable(name: &str, default: u64) -> u64 {
+    match std::env::var(name) {
+        Ok(text) => text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")),
         Err(_) => default,
     }
 }

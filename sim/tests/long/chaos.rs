@@ -1,23 +1,15 @@
-//! Runs many seeds, each a cluster with its own faults. `SIM_SEEDS` sets their number (10) and
-//! `SIM_FIRST` the first (0).
+//! Runs many seeds, each a cluster with its own faults.
 
 use std::time::Duration;
 
-use sim::swarm::{Options, run_seed};
+use sim::swarm::{Options, Suite, run_seed};
 
-use crate::common;
+use crate::reach::pass_and_serve;
 
 /// Safety holds under faults, and everything finishes when they end.
 #[test]
 fn every_seed_passes() {
-    common::seeds::every_seed_passes(("SIM_SEEDS", 10), &Options::default());
-}
-
-/// Replays saved plans. Each once failed, or is the only plan that detects one of the deliberate
-/// bugs in `sim/planted`. Each bug that a plan has found also has its own test in core.
-#[test]
-fn seeds_that_failed_once_pass() {
-    common::plans::every_plan_passes("steady-");
+    pass_and_serve(Suite::Any, 10);
 }
 
 /// Without faults, almost no outcome is unknown. A cluster that reported every outcome as unknown

@@ -1,10 +1,9 @@
-//! Members that join, leave, are lost, are replaced and return, under faults. `SIM_CHURN_SEEDS`
-//! sets the number of seeds (10) and `SIM_FIRST` the first (0).
+//! Members that join, leave, are lost, are replaced and return, under faults.
 
 use sim::plan::{Change, Fault, Plan};
 use sim::swarm::{Options, Suite, run_seed};
 
-use crate::common;
+use crate::reach::pass_and_serve;
 
 fn churn() -> Options {
     Options { suite: Suite::Churn, ..Options::default() }
@@ -13,42 +12,21 @@ fn churn() -> Options {
 /// No acknowledged write is lost across membership changes, and the final placement is correct.
 #[test]
 fn every_seed_passes() {
-    common::seeds::every_seed_passes(("SIM_CHURN_SEEDS", 10), &churn());
+    pass_and_serve(Suite::Churn, 10);
 }
 
 /// No acknowledged write is lost, and the final placement is correct, while the number of replicas
-/// changes too. `SIM_REPLICAS_SEEDS` sets the number of seeds (6).
+/// changes too.
 #[test]
 fn every_seed_passes_while_the_number_of_replicas_changes() {
-    let options = Options { suite: Suite::Replicas, ..Options::default() };
-    common::seeds::every_seed_passes(("SIM_REPLICAS_SEEDS", 6), &options);
+    pass_and_serve(Suite::Replicas, 6);
 }
 
 /// Replicas end spread over the zones, and no member fills its disk, while zones fail and members
-/// are removed. `SIM_PRODUCTION_SEEDS` sets the number of seeds (10).
+/// are removed.
 #[test]
 fn every_seed_passes_with_zones_removals_and_full_disks() {
-    let options = Options { suite: Suite::Production, ..Options::default() };
-    common::seeds::every_seed_passes(("SIM_PRODUCTION_SEEDS", 10), &options);
-}
-
-/// Replays saved plans. Each once failed, or is the only plan that detects one of the deliberate
-/// bugs in `sim/planted`. The numbered plans cover these bugs:
-///
-/// - 26: a new leader of the registry reads too early, and misses its predecessor's write.
-/// - 7, 14: initial members that were removed while away can never rejoin; 78: they return without
-///   an address.
-/// - 60: a joining member bootstraps a cluster of its own.
-/// - 29, 41, 65: a member leaves while another is lost, so the majority is gone; 88: a member
-///   leaves before another's loss is detected.
-/// - 100: a replica's state is dropped before the WAL records the drop.
-/// - 1016: a replica keeps a partly received snapshot after entries have overtaken it.
-/// - 2000123, 2000634: requests are lost if they arrive while the peer's start counter (its number
-///   of process starts) is being stored.
-/// - 4000048: a cluster is announced before it is durable.
-#[test]
-fn seeds_that_failed_once_pass() {
-    common::plans::every_plan_passes("churn-");
+    pass_and_serve(Suite::Production, 10);
 }
 
 #[test]

@@ -1,11 +1,10 @@
-//! Semaphores, locks, elections and expiring keys under faults. `SIM_LEASES_SEEDS` sets the number
-//! of seeds (10) and `SIM_FIRST` the first (0).
+//! Semaphores, locks, elections and expiring keys under faults.
 
 use sim::coverage::CoveragePoint;
 use sim::plan::Plan;
 use sim::swarm::{Options, Suite, run_many};
 
-use crate::common;
+use crate::reach::pass_and_serve;
 
 fn leases() -> Options {
     Options { suite: Suite::Leases, ..Options::default() }
@@ -15,7 +14,7 @@ fn leases() -> Options {
 /// forever.
 #[test]
 fn every_seed_passes() {
-    common::seeds::every_seed_passes(("SIM_LEASES_SEEDS", 10), &leases());
+    pass_and_serve(Suite::Leases, 10);
 }
 
 /// The plans cover holders that wait, and holders that lose their leases.

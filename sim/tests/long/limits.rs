@@ -5,7 +5,7 @@ use std::time::Duration;
 use ring_core::caps::Cap;
 use ring_core::config::Limits;
 use sim::coverage::Table;
-use sim::plan::Plan;
+use sim::plan::{JobLoad, Plan};
 use sim::swarm::{Options, Suite, run_plans};
 
 /// Runs pass while they are at their lowered limits. A new limit fails this test until a plan
@@ -20,7 +20,8 @@ fn lowered_limits_are_reached() {
     let plans = seeds.map(|(suite, seed)| {
         Options { suite, small_limits: true, ..Options::default() }.plan_of(seed)
     });
-    let plans = [crowded_reads(), slow_snapshots(), competing_scans()].into_iter().chain(plans);
+    let chosen = [crowded_reads(), slow_snapshots(), competing_scans(), copied_jobs()];
+    let plans = chosen.into_iter().chain(plans);
     let mut table = Table::default();
     let mut missed: Vec<String> = table.missed_limits().collect();
     run_plans(plans, 2, &Options::default(), |report| {
@@ -40,6 +41,13 @@ fn slow_snapshots() -> Plan {
     let mut plan = Plan::mixed(0);
     (plan.limits.transfer_bytes, plan.limits.chunk_bytes) = (4 << 10, 256);
     plan
+}
+
+/// Plans with lowered limits have no queues.
+fn copied_jobs() -> Plan {
+    let mut plan = Plan::steady(1).with_jobs();
+    plan.set_job_load(JobLoad::Delayed);
+    plan.calm()
 }
 
 /// Scans of many pages overlap on one member, and take each other's cursor.

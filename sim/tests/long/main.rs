@@ -1,9 +1,8 @@
-//! The simulator's suites whose seeds take several seconds each. `cargo test` runs them only with
-//! `--test long`, as `make verify` does.
+//! More seeds of the chaos suites, and the rare situations that they must reach. `cargo test` runs
+//! them only with `--test long`, as `make verify` does.
 
 #[path = "../common"]
 mod common {
-    pub(crate) mod plans;
     pub(crate) mod seeds;
 }
 
@@ -19,3 +18,4 @@ mod restarts;
 mod sharing;
 mod topics;
 mod torn;
+mod transactions;

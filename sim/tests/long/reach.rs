@@ -2,7 +2,24 @@
 
 use sim::coverage::{CoveragePoint, Table};
 use sim::plan::Plan;
-use sim::swarm::{Options, run_plans};
+use sim::swarm::{Options, Suite, run_plans};
+
+use crate::common;
+
+/// Runs a suite's seeds, which must pass and also get work done. Returns what they have reached.
+pub(crate) fn pass_and_serve(suite: Suite, seeds: u64) -> Table {
+    let totals = common::seeds::every_seed_passes(suite, seeds);
+    // The safety checks alone would pass if no request were ever answered.
+    assert!(
+        totals.answered_requests * 100 >= totals.requests * ANSWERED_MIN,
+        "{} of {} requests were answered",
+        totals.answered_requests,
+        totals.requests
+    );
+    assert!(totals.ended_streams > 0, "no stream ended cleanly");
+    assert!(totals.watched_changes > 0, "no watch reported a change");
+    totals.coverage
+}
 
 /// Runs plans, which must pass and together reach the `required` points.
 pub(crate) fn pass_and_reach(plans: impl Iterator<Item = Plan> + Send, required: &[CoveragePoint]) {
@@ -26,3 +43,7 @@ pub(crate) fn pass_until_reached(
     let missed: Vec<_> = table.missed().filter(|point| required.contains(point)).collect();
     assert!(missed.is_empty(), "not reached: {missed:?}");
 }
+
+/// Of the requests whose handlers respond at once, at least this percentage must be answered, even
+/// under faults.
+const ANSWERED_MIN: u64 = 70;

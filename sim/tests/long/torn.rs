@@ -1,21 +1,16 @@
-//! Disks that lose synced writes, and restored copies of running members. `SIM_TORN_SEEDS` sets the
-//! number of seeds (10) and `SIM_FIRST` the first (0).
+//! Disks that lose synced writes, and restored copies of running members.
 
 use sim::coverage::CoveragePoint;
 use sim::plan::{Fault, Plan};
-use sim::swarm::{Options, Suite};
+use sim::swarm::Suite;
 
-use crate::common;
-
-fn torn() -> Options {
-    Options { suite: Suite::Torn, ..Options::default() }
-}
+use crate::reach::pass_and_serve;
 
 /// A member that lost the end of its log is brought up to date. If the other members do not have
 /// the entries either, the entries are reported as lost, and are never served.
 #[test]
 fn every_seed_passes() {
-    let table = common::seeds::every_seed_passes(("SIM_TORN_SEEDS", 10), &torn());
+    let table = pass_and_serve(Suite::Torn, 10);
     let is_reported = table.missed().all(|point| point != CoveragePoint::EndLost);
     assert!(is_reported, "no run reported that a member lost the end of its log");
 }

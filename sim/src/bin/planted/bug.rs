@@ -212,7 +212,7 @@ fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-const SUITES: [(&str, Suite); 15] = [
+const SUITES: [(&str, Suite); 16] = [
     ("steady", Suite::Swarm("--steady")),
     ("churn", Suite::Swarm("--churn")),
     ("replicas", Suite::Swarm("--replicas")),
@@ -224,6 +224,7 @@ const SUITES: [(&str, Suite); 15] = [
     ("mixed", Suite::Swarm("--mixed")),
     ("production", Suite::Swarm("--production")),
     ("limits", Suite::Swarm("--mixed --small-limits")),
+    ("queues", Suite::Swarm("--production --queues")),
     ("gossip", Suite::Gossip),
     ("jobs", Suite::Jobs),
     ("failovers", Suite::Failovers),

@@ -10,6 +10,8 @@
 //! 3. A store's reads match the model at the store's applied index.
 //! 4. Shard time never decreases along a log, and neither does the entries' format version.
 //! 5. An idle shard does not keep writing entries.
+//!
+//! Job queues have a model of their own, in `jobs/cluster.rs`.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +30,10 @@ use ring_core::shard::semaphore::command::SemaphoreOutcome;
 use ring_core::shard::topic::query::TopicAnswer;
 use ring_core::shard::ttl::Life;
 
+use crate::jobs::cluster::{ShardQueues, queue_of};
+
 pub(super) mod backup;
+mod jobs;
 mod kv;
 mod limits;
 mod reshard;
@@ -89,6 +94,8 @@ struct Content {
     queues: Queues,
     parts: Parts,
     topics: Topics,
+    /// `None` if the plan uses no job queue.
+    jobs: Option<ShardQueues>,
     backups: Backups,
     /// Expiring keys, with their partitions.
     endings: Vec<(End, Bytes, Bytes)>,
@@ -197,13 +204,18 @@ impl Shard {
     pub(super) fn apply(&mut self, group: GroupId, entry: &Entry) -> Found {
         self.entries.push(entry.clone());
         self.content.topics.begin();
+        self.content.jobs.iter_mut().try_for_each(|jobs| jobs.begin_entry(entry))?;
         let due = match &entry.body {
-            EntryBody::Noop | EntryBody::Membership(_) => Vec::new(),
+            EntryBody::Noop | EntryBody::Membership(_) => {
+                self.content.end_entry_of_jobs()?;
+                Vec::new()
+            }
             EntryBody::Data(data) => self.apply_payload(group, data)?,
         };
         self.outcomes.push(due);
         self.stamps.resize(self.outcomes.len(), self.stamp());
-        self.summaries.push(self.summarize());
+        let summary = self.summarize();
+        self.summaries.push(summary);
         let revision = self.revision();
         // Push a revision only if this entry has none yet. An entry with data has already pushed
         // its revision.
@@ -215,7 +227,7 @@ impl Shard {
 
     fn apply_payload(&mut self, group: GroupId, data: &Bytes) -> Found<Vec<Due>> {
         // A member that cannot decode an entry halts, so the entry has no outcomes.
-        let Some((payload, wall_ms)) = Payload::decode(data) else {
+        let Some((payload, wall_ms, allowance)) = Payload::decode_with_allowance(data) else {
             return Ok(Vec::new());
         };
         let (stamp, version) = (self.stamp(), self.version);
@@ -240,9 +252,11 @@ impl Shard {
         self.content.parts.expire(payload.stamp);
         turn.end_keys(&mut self.content)?;
         let Content { topics, parts, .. } = &mut self.content;
+        topics.allow(allowance);
         topics.pass_time((payload.stamp, wall_ms), version, parts);
         let mut due = Vec::new();
-        for item in &payload.items {
+        for (place, item) in payload.items.iter().enumerate() {
+            self.content.jobs.iter_mut().for_each(|jobs| jobs.begin_item(place));
             due.push(match item {
                 Item::Open { .. } => {
                     self.evict_session();
@@ -266,10 +280,13 @@ impl Shard {
         turn.end_keys(&mut self.content)?;
         self.revisions.push(turn.revision);
         self.note_hidden_keys();
+        let has_served_queues = self.content.end_entry_of_jobs()?;
         if due.is_empty() {
             let Content { queues, topics, parts, .. } = &self.content;
-            let has_effect =
-                turn.revision > revision || queues.open().count() != places || topics.has_changed();
+            let has_effect = turn.revision > revision
+                || queues.open().count() != places
+                || topics.has_changed()
+                || has_served_queues;
             self.ticks.on_tick(payload.stamp, has_effect, parts.counts().0 + parts.counts().1)?;
         }
         Ok(due)
@@ -319,6 +336,7 @@ impl Shard {
                 turn.step(&mut self.content, id, step)?
             }
             Ok(borrowed) => match self.content.parts.pass(&borrowed, turn.stamp) {
+                Passage::Free if queue_of(&borrowed).is_some() => self.content.job_outcome()?,
                 // A topic record outlives its entry, so decode the command into owned bytes.
                 Passage::Free if let Ok(Command::Topic { topic, command }) = owned(command) => {
                     Outcome::Topic(self.content.topics.carry_out(&topic, &command, turn.revision))
@@ -331,7 +349,10 @@ impl Shard {
         };
         session.first_needed = session.first_needed.max(first.min(seq));
         session.replies.push(outcome.clone());
-        self.commands.extend(owned(command).map(|command| (command, outcome.clone())));
+        if let Ok(command) = owned(command) {
+            self.content.jobs.iter_mut().try_for_each(|it| it.on_command(&command, &outcome))?;
+            self.commands.push((command, outcome.clone()));
+        }
         self.discard_replies(len_usize(id.0 - 1));
         Ok(exactly(ItemOutcome::Done(outcome)))
     }
@@ -413,7 +434,7 @@ impl Shard {
             (Query::Topic { topic, query }, Answer::Topic(answer)) => {
                 // A dropped replica answers its waiting queries with `Again`.
                 let is_dropped = applied.0 == 0 && **answer == TopicAnswer::Again;
-                is_dropped || self.content.topics.fits(applied.0, (topic, query), answer)
+                is_dropped || self.content.fits_topics(applied.0, (topic, query), answer)
             }
             (Query::Key { partition, query }, Answer::Key(answer)) => {
                 self.fits_keys((applied, stamp, wall_ms), (partition, query), answer)
@@ -578,7 +599,7 @@ impl Turn<'_> {
             Command::Key { partition, command } => {
                 return self.write_keys(content, &data.slice_ref(partition), command);
             }
-            Command::Job { .. } => unreachable!("only the suite `jobs` uses queues"),
+            Command::Job { .. } => return Err(String::from("a queue has a name of another kind")),
             Command::Transaction(_) | Command::Topic { .. } => {
                 unreachable!("the caller applies it")
             }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use ring_core::ids::GroupId;
 
 use super::{Content, End, Shard};
+use crate::jobs::Setup;
 use crate::oracle::model::ring::shard_of;
 
 impl Shard {
@@ -14,11 +15,12 @@ impl Shard {
     pub(in crate::oracle) fn reshard(
         old: BTreeMap<GroupId, Self>,
         count: u32,
+        jobs: impl Fn(GroupId) -> Option<Setup>,
     ) -> BTreeMap<GroupId, Self> {
         let revision = old.values().map(Self::revision).max().unwrap_or_default();
         let token = old.values().map(|shard| shard.queues().last()).max().unwrap_or_default();
         let shard = |group| {
-            let mut content = Content::default();
+            let mut content = Self::default().with_jobs(jobs(group)).content;
             for from in old.values() {
                 content.adopt(from, |name| shard_of(name, count) == group);
             }
@@ -45,6 +47,9 @@ impl Content {
             self.queues.set_permits(name, permits);
         }
         self.topics.adopt(topics, |name| is_here(beside(name)), moved);
+        if let Some((jobs, old)) = self.jobs.as_mut().zip(from.jobs()) {
+            jobs.adopt(old, |name| is_here(beside(name)), moved);
+        }
     }
 }
 

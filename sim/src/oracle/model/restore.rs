@@ -11,14 +11,17 @@ use ring_core::shard::PAYLOAD_VERSION;
 use ring_core::shard::transaction::command::{TransactionCommand, TxnId};
 
 use super::{End, Found, Shard, Turn, present};
+use crate::jobs::Setup;
+use ring_core::store::MemoryStore;
 
 impl Shard {
     /// The state after these entries.
     pub(in crate::oracle) fn replay<'a>(
         group: GroupId,
+        jobs: Option<Setup>,
         entries: impl IntoIterator<Item = &'a Entry>,
     ) -> Found<Self> {
-        let mut shard = Self::default();
+        let mut shard = Self::default().with_jobs(jobs);
         entries.into_iter().try_for_each(|entry| shard.apply(group, entry))?;
         Ok(shard)
     }
@@ -45,23 +48,27 @@ impl Shard {
         });
         let semaphores = self.queues().semaphores();
         let semaphores = semaphores.map(|(name, permits)| Item::Semaphore { name, permits });
-        keys.chain(ends).chain(semaphores).chain(self.topics().items()).collect()
+        let queues = self.jobs().into_iter().flat_map(|jobs| jobs.items());
+        keys.chain(ends).chain(semaphores).chain(self.topics().items()).chain(queues).collect()
     }
 
     /// Simulates a restore at wall-clock time `wall_ms`. The shard gets the state that follows the
-    /// first entry of the restored cluster.
+    /// first entry of the restored cluster. `store` is what the restore has produced.
     pub(in crate::oracle) fn restore(
         &mut self,
         group: GroupId,
         decided: &BTreeSet<TxnId>,
         wall_ms: u64,
+        store: &MemoryStore,
     ) -> Found {
         let raised = |counter: u64| if wall_ms == 0 { counter + GAP } else { wall_ms * 1_000 };
         let (revision, version, stamp) = (raised(self.revision()), self.version, self.stamp());
         let mut turn = Turn { data: &Bytes::new(), group, revision, version, stamp, wall_ms: 0 };
         self.content.topics.forget_wall_clock();
-        for txn in self.parts().prepared().collect::<Vec<_>>() {
-            let resolve = TransactionCommand::Resolve { txn, commits: decided.contains(&txn) };
+        let resolve = |txn| TransactionCommand::Resolve { txn, commits: decided.contains(&txn) };
+        let resolves: Vec<_> = self.parts().prepared().map(resolve).collect();
+        self.content.jobs.iter_mut().try_for_each(|jobs| jobs.restore(store, &resolves))?;
+        for resolve in resolves {
             turn.step(&mut self.content, SessionId(0), resolve)?;
         }
         self.sessions.iter_mut().for_each(|session| session.is_over = true);

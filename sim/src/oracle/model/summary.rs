@@ -34,7 +34,10 @@ pub(super) struct Summary {
 
 impl Shard {
     /// Summarizes the current state.
-    pub(super) fn summarize(&self) -> Summary {
+    pub(super) fn summarize(&mut self) -> Summary {
+        let has_transactions = self.parts().counts() != (0, 0);
+        let jobs = self.content.jobs.as_mut().map(|jobs| jobs.news(has_transactions));
+        let jobs = jobs.unwrap_or_default();
         let (stamp, parts, topics) = (self.stamp(), self.parts(), self.topics());
         let places = self.queues().open().filter_map(|(_, place)| place.stage().ends());
         let keys = self.endings().map(|(_, _, at)| at);
@@ -55,14 +58,15 @@ impl Shard {
         Summary {
             stamp,
             version: self.version.max(1),
-            due: places.chain(keys).chain(backups).chain(timeouts).min(),
+            due: places.chain(keys).chain(backups).chain(timeouts).chain(jobs.due).min(),
             schedule_due: scheduled
-                .map(|id| id.due_ms)
+                .map(|id| id.due_ms.max(topics.deferred_ms))
                 .chain(wall_keys.iter().map(|it| it.0))
+                .chain(jobs.schedule_due)
                 .min(),
             wall_keys,
             has_expired_keys: self.endings().any(|(_, _, at)| at <= stamp),
-            procs: topics.proc_counts(),
+            procs: topics.proc_counts(jobs.procs),
             prepared: parts.by_age(),
             decided: parts.decided().collect(),
             endings: endings.unwrap_or_else(|| Arc::new(self.content.endings.clone())),
@@ -72,6 +76,11 @@ impl Shard {
     /// The summary after an entry; `None` before the first entry.
     pub(super) fn summary_at(&self, index: LogIndex) -> Option<&Summary> {
         self.summaries.get(len_usize(index.0.checked_sub(1)?))
+    }
+
+    /// The format in force after an entry.
+    pub(in crate::oracle) fn version_at(&self, index: LogIndex) -> u8 {
+        self.summary_at(index).map_or(1, |summary| summary.version)
     }
 
     /// Checks what a store reports about its state after an entry.

@@ -19,6 +19,7 @@ use ring_core::shard::transaction::command::Op;
 use super::restore::GAP;
 use super::transaction::Parts;
 use crate::coverage::{CoveragePoint, Reached};
+use crate::jobs::cluster::ShardQueues;
 
 mod answers;
 mod limits;
@@ -52,6 +53,10 @@ pub(in crate::oracle) struct Topics {
     version: u8,
     /// The scheduled records, and their bytes, that the current entry may still append.
     budget: (usize, usize),
+    /// What the current entry's allowance still leaves for scheduled records.
+    room: u64,
+    /// If the current entry lacks room for a scheduled record, when the next must try; else 0.
+    pub(super) deferred_ms: u64,
     /// The remembered shared claims that ended without an ack, oldest first.
     unacked: VecDeque<(ProcKey, u64)>,
     pub(super) caps: Caps,
@@ -152,6 +157,7 @@ impl Topics {
     /// Saves the current state before an entry of any kind is applied.
     pub(super) fn begin(&mut self) {
         self.past.push((Arc::clone(&self.now), self.stamp));
+        self.deferred_ms = 0;
     }
 
     /// Advances the clocks to those of an entry. Timeouts and retention that are due take effect
@@ -230,18 +236,29 @@ impl Topics {
     /// Assigns timestamps and schedule numbers to the records of a transaction participant. The
     /// timestamps and numbers stay fixed until the commit. Returns the first record id of each
     /// operation that adds records.
-    pub(super) fn place(&self, ops: &mut [Op<Bytes>], revision: u64) -> Vec<LogId> {
+    pub(super) fn place(
+        &self,
+        ops: &mut [Op<Bytes>],
+        revision: u64,
+        jobs: Option<&ShardQueues>,
+    ) -> Vec<LogId> {
         let mut added: BTreeMap<(Bytes, bool), u64> = BTreeMap::new();
         let mut ids = Vec::new();
         for op in ops {
             let count = len_u64(op.logs());
             let Op::Topic { topic, op } = op else { continue };
-            let (TopicOp::Append { ms, .. } | TopicOp::Publish { ms, .. }) = op else { continue };
+            let (TopicOp::Append { ms, .. }
+            | TopicOp::Publish { ms, .. }
+            | TopicOp::Add { ms, .. }) = op
+            else {
+                continue;
+            };
             let ms = *ms.get_or_insert(self.wall_ms);
             let due = if let TopicOp::Publish { records, .. } = op { records.due } else { None };
-            let first = match due {
-                Some(due) => self.next_scheduled(topic, due, ms, revision),
-                None => self.next_id(topic, Some(ms)),
+            let first = match (due, jobs.filter(|_| matches!(op, TopicOp::Add { .. }))) {
+                (Some(due), _) => self.next_scheduled(topic, due, ms, revision),
+                (None, Some(jobs)) => jobs.next_id(topic, ms),
+                (None, None) => self.next_id(topic, Some(ms)),
             };
             let added = added.entry((topic.clone(), due.is_some())).or_default();
             let seq = first.seq + std::mem::replace(added, *added + count);
@@ -282,7 +299,7 @@ impl Topics {
                 self.state().names.retain(|one, its| one != name || its != topic)
             }
             TopicOp::ReadEnd => {}
-            TopicOp::Add { .. } => unreachable!("only the suite `jobs` uses queues"),
+            TopicOp::Add { .. } => unreachable!("queues have a model of their own"),
         }
     }
 

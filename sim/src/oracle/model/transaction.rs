@@ -17,6 +17,7 @@ use ring_core::shard::transaction::command::{Op, TransactionCommand, Transaction
 use super::topic::ProcKey;
 use super::{Content, End, Found, Keys, Turn, now};
 use crate::coverage::{CoveragePoint, Reached};
+use crate::jobs::cluster::of_queue;
 
 /// The open participants and decisions of one shard.
 #[derive(Debug, Default)]
@@ -158,8 +159,9 @@ impl Parts {
                 }
             },
             Command::Topic { topic, .. } => (ENDS, vec![*topic]),
-            Command::Job { .. } => unreachable!("only the suite `jobs` uses queues"),
+            Command::Job { topic, command, .. } if command.appends() => (ENDS, vec![*topic]),
             Command::Skip
+            | Command::Job { .. }
             | Command::Semaphore(_)
             | Command::Transaction(_)
             | Command::Proc { .. }
@@ -277,7 +279,7 @@ impl Turn<'_> {
         | TransactionCommand::Prepare { ops, .. }
         | TransactionCommand::Decide { ops, .. } = &mut placed
         {
-            ids = content.topics.place(ops, self.revision);
+            ids = content.topics.place(ops, self.revision, content.jobs.as_ref());
         }
         let parts = &mut content.parts;
         let outcome = match &placed {
@@ -414,7 +416,7 @@ impl Turn<'_> {
         if as_keys(ops).iter().any(|op| content.parts.is_locked(op)) {
             return Some(TransactionOutcome::Locked);
         }
-        if let Some(error) = ops.iter().find_map(|op| content.topics.refusal(op)) {
+        if let Some(error) = ops.iter().find_map(|op| content.topic_refusal(op)) {
             return Some(TransactionOutcome::Refused(error));
         }
         let (op, _) = (0..).zip(ops).find(|(_, op)| {
@@ -469,7 +471,7 @@ impl Turn<'_> {
                 let (name, holder, token) = (&name[..], &holder[..], Some(*token));
                 content.queues.carry_out(&SemaphoreCommand::Release { name, holder, token });
             }
-            if let Op::Topic { topic, op } = op {
+            if let (Op::Topic { topic, op }, None) = (op, of_queue(op)) {
                 content.topics.change(topic, op, self.revision);
             }
             let Some((partition, key)) = written(op) else { continue };

@@ -9,7 +9,7 @@ use ring_core::event::Event;
 use ring_core::ids::{Boot, GroupId, MemberId, SegmentId, len_u64};
 use ring_core::node::View;
 use ring_core::registry::{ChangeRefused, Standing};
-use ring_core::shard::command::Query;
+use ring_core::shard::command::{PartitionInfo, Query};
 use ring_core::time::Instant;
 use ring_core::wire::message::{GroupStatus, MemberStatus};
 use ring_core::{Node, Output, Restored};
@@ -25,6 +25,8 @@ pub(super) struct ProcessFacts {
     name: String,
     tags: Vec<(String, String)>,
     started: Instant,
+    /// The format of its release.
+    format: u8,
     /// The length of each WAL segment.
     segments: BTreeMap<SegmentId, u64>,
     refusals: Vec<ChangeRefused>,
@@ -37,6 +39,7 @@ impl Oracle {
         machine: usize,
         (config, restored): (&Config, &Restored),
         started: Instant,
+        format: u8,
     ) {
         let Replies { open, observing, scans, processes, clocks, .. } = &mut self.replies;
         open.retain(|(of, _), _| *of != machine);
@@ -48,6 +51,7 @@ impl Oracle {
             name: config.name.clone(),
             tags: config.tags.clone(),
             started,
+            format,
             segments: restored.log.tail.segments.iter().copied().collect(),
             refusals: Vec::new(),
         };
@@ -98,6 +102,33 @@ impl Oracle {
         let is_remote = self.replies.processes[&open.machine].id != Some(*member);
         self.replies.reached.add_if(CoveragePoint::StatusOfPeer, is_remote);
         Ok(())
+    }
+
+    pub(super) fn check_placement(
+        &self,
+        open: &OpenCall,
+        info: &PartitionInfo,
+        (replicas, voters): (&[MemberId], &[MemberId]),
+        leader: Option<MemberId>,
+    ) -> Found {
+        let responses = open.responses_with(info)?;
+        let (known, memberships) = (&open.placements, &open.memberships);
+        let format = self.answers.shard_or_empty(open.group).version_at(info.applied);
+        let fits = if format.min(self.replies.processes[&open.machine].format) >= DESCRIBED_SINCE {
+            let is_responder = |machine| responses.iter().any(|it| it.member == machine);
+            memberships.iter().any(|it| is_responder(it.0) && it.1 == voters && it.2 == leader)
+        } else {
+            // The node may have derived the voters from its registry table.
+            let is_derived = voters.is_empty() || voters == replicas;
+            (is_derived || memberships.iter().any(|it| it.1 == voters))
+                && (leader.is_none() || memberships.iter().any(|it| it.2 == leader))
+        };
+        match fits && known.iter().any(|it| it == replicas) {
+            true => Ok(()),
+            false => {
+                Err(format!("the placement is wrong: known were {known:?} and {memberships:?}"))
+            }
+        }
     }
 
     pub(super) fn check_replication(&self, open: &OpenCall, replicas: u32) -> Found {
@@ -161,17 +192,15 @@ impl Replies {
                     open.placements.push(voters_of(view, open.group));
                     open.placements.dedup();
                 }
-                open.memberships.insert(view.group(open.group).map_or_else(
-                    Default::default,
-                    |it| {
-                        let (membership, leader) = (it.raft().membership(), it.raft().leader());
-                        let voters = membership.voters.iter().chain(&membership.outgoing);
-                        let mut voters: Vec<MemberId> = voters.map(|voter| voter.member).collect();
-                        voters.sort_unstable();
-                        voters.dedup();
-                        (voters, leader.map(|leader| leader.member))
-                    },
-                ));
+                let (voters, leader) = view.group(open.group).map_or_else(Default::default, |it| {
+                    let (membership, leader) = (it.raft().membership(), it.raft().leader());
+                    let voters = membership.voters.iter().chain(&membership.outgoing);
+                    let mut voters: Vec<MemberId> = voters.map(|voter| voter.member).collect();
+                    voters.sort_unstable();
+                    voters.dedup();
+                    (voters, leader.map(|leader| leader.member))
+                });
+                open.memberships.insert((machine, voters, leader));
             }
             for response in open.responses.iter_mut().filter(|it| it.member == machine) {
                 let leads = view.group(open.group).is_some_and(|group| group.raft().is_leader());
@@ -213,27 +242,6 @@ impl ProcessFacts {
     }
 }
 
-impl OpenCall {
-    pub(super) fn check_placement(
-        &self,
-        (replicas, voters): (&[MemberId], &[MemberId]),
-        leader: Option<MemberId>,
-    ) -> Found {
-        let (known, memberships) = (&self.placements, &self.memberships);
-        // Before format 7, the node derives the voters from its registry table.
-        let is_derived = voters.is_empty() || voters == replicas;
-        let fits = known.iter().any(|it| it == replicas)
-            && (is_derived || memberships.iter().any(|it| it.0 == voters))
-            && (leader.is_none() || memberships.iter().any(|it| it.1 == leader));
-        match fits {
-            true => Ok(()),
-            false => {
-                Err(format!("the placement is wrong: known were {known:?} and {memberships:?}"))
-            }
-        }
-    }
-}
-
 /// A flush can advance a replica in several steps, so an index need only lie between two states.
 fn check_group(open: &OpenCall, status: &GroupStatus) -> Found {
     let GroupStatus { group, replica, term, role, leader, last, commit, applied } = *status;
@@ -262,3 +270,6 @@ fn voters_of(view: View<'_>, group: GroupId) -> Vec<MemberId> {
     members.sort_unstable();
     members
 }
+
+/// The format from which a replica reports its own voters and leader.
+const DESCRIBED_SINCE: u8 = 7;

@@ -1,8 +1,11 @@
 //! Checks that each failure has a cause, and is one that its call may return.
 
+use bytes::Bytes;
 use ring_core::call::{Action, Failure, SemaphoreAction, TopicAction};
+use ring_core::ids::GroupId;
 use ring_core::shard::command::Command;
 use ring_core::shard::topic::command::TopicCommand;
+use ring_core::shard::topic::job::command::JobCommand;
 use ring_core::shard::transaction::command::TransactionOutcome;
 
 use super::{Expected, Found, OpenCall, Oracle, require};
@@ -38,8 +41,14 @@ impl Oracle {
                 let is_below =
                     |sixteenths| full.disk.free_bytes < full.disk.reserve_bytes() * sixteenths / 16;
                 let needs_room = (is_below(17) && may_add_data(&open.call.action))
-                    || (is_below(9) && may_move_dead_letter(open));
-                (needs_room && self.has_shortage_since(open.submitted_at), true)
+                    || (is_below(9) && may_move_dead_letter(open))
+                    || (is_below(3) && fails_job(&open.call.action))
+                    || (is_below(2) && is_acquire);
+                let mut groups = self.groups_of(open).into_iter();
+                (
+                    needs_room && groups.any(|it| self.has_shortage_since(it, open.submitted_at)),
+                    true,
+                )
             }
             // The caller is too old to learn why its command was skipped, or the reason was lost.
             Failure::Locked if self.was_skipped_for_space(open) => (true, true),
@@ -63,20 +72,50 @@ impl Oracle {
         Ok(())
     }
 
-    /// Records that a disk is full.
-    pub(crate) fn on_shortage(&mut self, now: Nanos) {
-        self.replies.last_shortage = Some(now);
+    /// Records that the disk of a member with replicas of these groups is full.
+    pub(crate) fn on_shortage(&mut self, groups: impl Iterator<Item = GroupId>, now: Nanos) {
+        self.replies.last_shortages.extend(groups.map(|group| (group, now)));
     }
 
-    /// Whether a leader may have known of a full disk at true time `at`, or later.
-    pub(crate) fn has_shortage_since(&self, at: Nanos) -> bool {
-        self.replies.last_shortage.is_some_and(|last| last + REPORT_AGE_MAX >= at)
+    /// Whether any leader may have known of a full disk at true time `at`, or later.
+    pub(crate) fn has_any_shortage_since(&self, at: Nanos) -> bool {
+        self.replies.last_shortages.keys().any(|group| self.has_shortage_since(*group, at))
+    }
+
+    /// Whether a group's leader may have known of a replica's full disk at true time `at`, or
+    /// later.
+    pub(in crate::oracle) fn has_shortage_since(&self, group: GroupId, at: Nanos) -> bool {
+        self.replies.last_shortages.get(&group).is_some_and(|last| last + REPORT_AGE_MAX >= at)
     }
 
     fn was_skipped_for_space(&self, open: &OpenCall) -> bool {
-        self.has_shortage_since(open.submitted_at)
-            && (may_add_data(&open.call.action) || may_move_dead_letter(open))
-            && self.replies.during(open).iter().any(|it| it.command == Command::Skip)
+        let mut groups = self.groups_of(open);
+        groups.retain(|group| self.has_shortage_since(*group, open.submitted_at));
+        let mut skips = self.replies.during(open).iter().filter(|it| it.command == Command::Skip);
+        let action = &open.call.action;
+        let adds_row = fails_job(action) || matches!(open.expected, Expected::Acquire { .. });
+        (may_add_data(action) || may_move_dead_letter(open) || adds_row)
+            && skips.any(|it| groups.contains(&it.group))
+    }
+
+    /// The shards in which a call may add data.
+    fn groups_of(&self, open: &OpenCall) -> Vec<GroupId> {
+        let with_dead_letters = |topic: &Bytes| {
+            let dead_letters = self.dead_letter_topics(topic).into_iter();
+            dead_letters
+                .chain([topic.clone()])
+                .map(|topic| self.topic_home(&topic))
+                .collect::<Vec<_>>()
+        };
+        if let Expected::Transaction(ops) = &open.expected {
+            ops.iter().map(|op| self.topic_home(op.subject().0)).collect()
+        } else if let Expected::ProcChange { topic, .. } = &open.expected {
+            with_dead_letters(topic)
+        } else if let Expected::Claim(request) = &open.expected {
+            request.procs.iter().flat_map(|source| with_dead_letters(&source.topic)).collect()
+        } else {
+            vec![open.group]
+        }
     }
 }
 
@@ -84,9 +123,16 @@ fn may_move_dead_letter(open: &OpenCall) -> bool {
     open.fails_claim() || matches!(open.expected, Expected::Claim(_))
 }
 
+fn fails_job(action: &Action) -> bool {
+    matches!(action, Action::Topic(TopicAction::Job { command: JobCommand::Finish { .. }, .. }))
+}
+
 fn may_add_data(action: &Action) -> bool {
     if let Action::Semaphore(action) = action {
         return matches!(action, SemaphoreAction::Create { .. });
+    }
+    if let Action::Topic(TopicAction::Job { command, .. }) = action {
+        return command.creates();
     }
     if let Action::CompareAndSet { value, .. } = action {
         return value.is_some();

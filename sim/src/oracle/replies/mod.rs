@@ -52,6 +52,8 @@ use reads::Response;
 /// The open calls of all nodes, and the evidence for their replies.
 #[derive(Debug, Default)]
 pub(super) struct Replies {
+    /// The number of calls that have begun.
+    calls: u64,
     open: BTreeMap<(usize, RequestId), OpenCall>,
     /// The open calls that record the states of nodes: those that ask for a status or a placement,
     /// and those to which a store has responded.
@@ -69,8 +71,8 @@ pub(super) struct Replies {
     now: Nanos,
     /// The true time at which each entry was first applied.
     applied_at: BTreeMap<(GroupId, LogIndex), Nanos>,
-    /// The true time at which a disk was last full.
-    last_shortage: Option<Nanos>,
+    /// The true time at which the disk of a replica of each group was last full.
+    last_shortages: BTreeMap<GroupId, Nanos>,
     deferred: BTreeMap<Deferred, u64>,
     reached: Reached,
 }
@@ -109,8 +111,8 @@ struct OpenCall {
     has_seen_removal: bool,
     /// The replicas of `group` that the node knew during the call.
     placements: Vec<Vec<MemberId>>,
-    /// The voters and the leader that any replica of `group` knew during the call.
-    memberships: BTreeSet<(Vec<MemberId>, Option<MemberId>)>,
+    /// Each machine, with the voters and the leader of `group` that it knew during the call.
+    memberships: BTreeSet<(usize, Vec<MemberId>, Option<MemberId>)>,
 }
 
 /// A command that the reference model has applied.
@@ -128,6 +130,11 @@ struct Applied {
 type Found<T = ()> = Result<T, String>;
 
 impl Oracle {
+    /// The number of calls that the nodes have received, from all workloads.
+    pub(crate) fn calls(&self) -> u64 {
+        self.replies.calls
+    }
+
     /// Records a call that a node has accepted at `now` by its clock, and at true time `at`.
     pub(crate) fn on_call(
         &mut self,
@@ -135,6 +142,7 @@ impl Oracle {
         call: Call,
         (now, at): (Instant, Nanos),
     ) {
+        self.replies.calls += 1;
         let (group, expected) = self.expected_of(&call);
         self.replies.end_other_calls(machine, &call);
         self.replies.on_submitted(machine, group, &expected);
@@ -243,8 +251,7 @@ impl Oracle {
             Reply::Changes { changes, upto } => self.check_changes(open, changes, *upto),
             Reply::Compacted { first } => self.check_compacted(open, *first),
             Reply::Info { info, replicas, voters, leader } => {
-                open.check_placement((replicas, voters), *leader)?;
-                open.check_info(info)
+                self.check_placement(open, info, (replicas, voters), *leader)
             }
             Reply::Status(status) => self.check_status(open, status),
             Reply::Replication(replicas) => self.check_replication(open, *replicas),

@@ -179,8 +179,11 @@ impl OpenCall {
         self.response(|it| relayed(&it.answer).as_ref() == Some(reply)).map(drop)
     }
 
-    pub(super) fn check_info(&self, info: &PartitionInfo) -> Found {
-        self.response(|it| matches!(&it.answer, Answer::Info(stored) if stored == info)).map(drop)
+    /// The fresh responses with these statistics.
+    pub(super) fn responses_with(&self, info: &PartitionInfo) -> Found<Vec<&Response>> {
+        let fits = |it: &Response| matches!(&it.answer, Answer::Info(stored) if stored == info);
+        self.response(fits)?;
+        Ok(self.responses.iter().filter(|it| fits(it)).collect())
     }
 
     /// Finds a response that is fresh enough for the call, and that `fits` accepts.
@@ -214,7 +217,7 @@ impl OpenCall {
                 let forms = [
                     Some(own.as_ref().clone()),
                     Some(own.as_ref().clone().before_7()),
-                    own.before_6(),
+                    own.as_ref().clone().before_7().before_6(),
                 ];
                 own_topic == topic && forms.iter().flatten().any(|form| form == &**query)
             }

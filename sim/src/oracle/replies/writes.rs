@@ -7,6 +7,7 @@ use ring_core::shard::command::{Command, Outcome};
 use ring_core::shard::kv::command::{Expiry, KeyCommand, Write};
 use ring_core::shard::semaphore::command::{SemaphoreCommand, SemaphoreOutcome};
 use ring_core::shard::topic::command::ProcStep;
+use ring_core::shard::topic::job::command::JobCommand;
 use ring_core::shard::ttl::Life;
 
 use super::{Applied, Found, OpenCall, Oracle, Replies, reliable};
@@ -116,8 +117,10 @@ pub(super) fn is_only_from_callers(command: &Command<Bytes>) -> bool {
         | Command::PutLiving { .. }
         | Command::Key { .. }
         | Command::Topic { .. }
-        | Command::Job { .. }
         | Command::Backup { .. } => true,
+        Command::Job { command, .. } => {
+            !matches!(command, JobCommand::PlanCron { .. } | JobCommand::Fire { .. })
+        }
         Command::Semaphore(command) => matches!(
             command,
             SemaphoreCommand::Create { .. }

@@ -102,6 +102,7 @@ impl TopicUser {
             0 => TopicQuery::Page { from, to, reverse, limit },
             1 => TopicQuery::Poll { name, count: limit, known: None },
             2 => TopicQuery::Inspect { name },
+            3 if reverse => TopicQuery::WorstProcs { limit },
             3 => TopicQuery::InspectAll { after: Bytes::new() },
             4 => TopicQuery::Schedule,
             5 => TopicQuery::Info,

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ring_core::disk::DiskLevel;
+use ring_core::disk::{DiskLevel, DiskSpace};
 
 use super::Process;
 use crate::lock;
@@ -13,37 +13,64 @@ use crate::world::member_id;
 impl Process {
     /// Measures the disk as the runtime does: after each sync of the WAL, and once a second.
     pub(super) fn measure_disk(&mut self, has_synced: bool) {
-        if !has_synced && self.world.now < self.next_measurement {
+        let now = self.world.now;
+        if !has_synced && now < self.next_measurement {
             return;
         }
-        self.next_measurement = self.world.now + MEASURE_EVERY;
+        self.next_measurement = now + MEASURE_EVERY;
         self.apply_shortage();
-        let Some(disk) = self.machine().disk_space() else { return };
-        if disk.free_bytes == 0 {
-            let problem = format!("{}: its WAL has filled its disk", member_id(self.world.me));
-            self.world.sim.oracle(|oracle| oracle.fail("SPACE", problem));
-        }
+        let Some(disk) = self.check_space("WAL") else { return };
         self.node.set_disk_space(disk);
+        if now >= self.next_survey {
+            self.next_survey = now + MEASURE_EVERY;
+            self.survey(disk);
+        }
     }
 
-    /// Another program takes no space that the node has already committed to its WAL. No member can
-    /// prevent a halt in that case.
-    fn apply_shortage(&mut self) {
-        let sim = Arc::clone(&self.world.sim);
-        let machine = &sim.machines[self.world.me];
-        let Some(percent) = lock(&machine.state).shortage.take() else { return };
-        let Some(disk) = machine.disk_space() else { return };
-        self.node.set_disk_space(disk);
-        let free = self.node.view().disk().map_or(0, |(disk, _)| disk.free_bytes);
-        let taken = free.saturating_sub(disk.reserve_bytes() * percent / 100);
-        lock(&machine.state).foreign_bytes += taken;
+    /// Measures the disk, if it is limited, after the WAL or the store has written.
+    pub(super) fn check_space(&self, writer: &str) -> Option<DiskSpace> {
+        let disk = self.machine().disk_space(self.world.now)?;
+        if disk.free_bytes == 0 {
+            let member = member_id(self.world.me);
+            let usage = self.machine().describe_disk(self.world.now);
+            let problem = format!("{member}: its {writer} has filled its disk: {usage}");
+            self.world.sim.oracle(|oracle| oracle.fail("SPACE", problem));
+        }
+        Some(disk)
     }
 
     /// Informs the oracle if the node regards its disk as full.
     pub(super) fn record_shortage(&self) {
-        if self.node.view().disk().is_some_and(|(_, level)| level != DiskLevel::Normal) {
-            self.world.sim.oracle(|oracle| oracle.on_shortage(self.world.now));
+        let view = self.node.view();
+        if view.disk().is_some_and(|(_, level)| level != DiskLevel::Normal) {
+            let groups = view.groups().map(|(group, _)| group);
+            self.world.sim.oracle(|oracle| oracle.on_shortage(groups, self.world.now));
         }
+    }
+
+    /// Reclaims deleted rows as the runtime's store does, which on a full disk also compacts the
+    /// WAL.
+    fn survey(&mut self, disk: DiskSpace) {
+        let has_flushed = self.machine().store.flush_deletions(disk.free_bytes / 2);
+        if has_flushed && disk.free_bytes < disk.resume_bytes() {
+            self.node.compact_wal(0);
+        }
+    }
+
+    /// Another program takes no space that the node has already committed to its WAL or its store.
+    /// No member can prevent a halt in that case. The program therefore continues until a
+    /// compaction has freed most of that space.
+    fn apply_shortage(&mut self) {
+        let sim = Arc::clone(&self.world.sim);
+        let machine = &sim.machines[self.world.me];
+        let Some(percent) = lock(&machine.state).shortage else { return };
+        let Some(disk) = machine.disk_space(self.world.now) else { return };
+        self.node.set_disk_space(disk);
+        let free = self.node.view().disk().map_or(0, |(disk, _)| disk.free_bytes);
+        let owed = self.node.view().owed_bytes();
+        let state = &mut *lock(&machine.state);
+        state.foreign_bytes += free.saturating_sub(owed + disk.reserve_bytes() * percent / 100);
+        state.shortage.take_if(|_| owed < disk.reserve_bytes() / 8);
     }
 }
 

@@ -16,16 +16,23 @@ use ring_core::shard::topic::query::{
 
 use super::shared::Queue;
 use super::{Proc, Record, State, Topics};
+use crate::jobs::cluster::is_queue;
 
 impl Topics {
     /// Whether a response is correct after an entry. A page may end after any record or claim.
+    /// Job queues in a list are ignored.
     pub(in crate::oracle) fn fits(
         &self,
         index: u64,
         question: (&Bytes, &TopicQuery),
         reported: &TopicAnswer,
     ) -> bool {
-        let mut reported = reported.clone();
+        if let (TopicQuery::WorstProcs { limit }, TopicAnswer::Worst { .. }) =
+            (question.1, reported)
+        {
+            return self.fits_worst(index, len_usize((*limit).into()), reported);
+        }
+        let mut reported = without_queues(reported.clone());
         let mut room = 0;
         if let TopicAnswer::Logs { logs, .. }
         | TopicAnswer::Records { page: RecordPage { logs, .. }, .. }
@@ -62,7 +69,7 @@ impl Topics {
             state.proc(topic, name).map_or(no_proc.clone(), answer)
         };
         match *query {
-            TopicQuery::Job { .. } => unreachable!("only the suite `jobs` uses queues"),
+            TopicQuery::Job { .. } => unreachable!("queues have a model of their own"),
             TopicQuery::Range { .. } | TopicQuery::Page { .. } | TopicQuery::Info
                 if !state.exists(topic) =>
             {
@@ -131,18 +138,18 @@ impl Topics {
                 let all = self.statuses(state, topic, after);
                 TopicAnswer::Procs(all.into_iter().map(|status| status.info).collect())
             }
-            TopicQuery::WorstProcs { limit: _ } => unreachable!("no workload makes this query"),
+            TopicQuery::WorstProcs { limit: _ } => unreachable!("it has several correct responses"),
             TopicQuery::InspectAll { ref after } => {
                 TopicAnswer::Statuses(self.statuses(state, topic, after))
             }
         }
     }
 
-    /// The statistics of all procs after the last entry.
-    pub(in crate::oracle::model) fn proc_counts(&self) -> ProcCounts {
+    /// The statistics of all procs after the last entry, including those of job queues.
+    pub(in crate::oracle::model) fn proc_counts(&self, queues: Vec<ProcStatus>) -> ProcCounts {
         let mut counts = ProcCounts::default();
-        for proc in self.now.procs.values() {
-            let ProcStatus { info, pending, retries, oldest, .. } = self.status(&self.now, proc);
+        let own = self.now.procs.values().map(|proc| self.status(&self.now, proc));
+        for ProcStatus { info, pending, retries, oldest, .. } in own.chain(queues) {
             counts = ProcCounts {
                 procs: counts.procs + 1,
                 disabled: counts.disabled + u32::from(info.is_disabled),
@@ -166,6 +173,40 @@ impl Topics {
             Offset::After(Position::Seq(seq)) if seq >= kept.end => seq + 1,
             Offset::All | Offset::After(_) => first.map_or(kept.end, |id| id.seq),
         }
+    }
+
+    /// Whether a response lists `limit` disabled procs, and the `limit` procs with the largest
+    /// lags, or as many as there are. Ties may be broken in any way.
+    fn fits_worst(&self, index: u64, limit: usize, reported: &TopicAnswer) -> bool {
+        let TopicAnswer::Worst { procs, disabled, behind } = reported else { return false };
+        let state = self.at(index);
+        let own: Vec<ProcStatus> = state.procs.values().map(|it| self.status(state, it)).collect();
+        let count = |all: &[ProcStatus], holds: &dyn Fn(&ProcInfo) -> bool| {
+            all.iter().filter(|status| holds(&status.info)).count()
+        };
+        let all_disabled = count(&own, &|it| it.is_disabled);
+        let lagging = count(&own, &|it| it.lag > 0);
+        let lagging_queues = count(procs, &|it| is_queue(&it.topic));
+        let is_needed = |status: &ProcStatus| {
+            let worse = count(procs, &|it| it.lag > status.info.lag);
+            let is_lagging = status.info.lag > 0 && worse < limit;
+            (status.info.is_disabled || is_lagging)
+                && (own.contains(status) || is_queue(&status.info.topic))
+        };
+        let is_outranked = |status: &ProcStatus| {
+            status.info.lag == 0 || count(procs, &|it| it.lag >= status.info.lag) >= limit
+        };
+        // Only a full list can omit a job queue that lags.
+        let fits_behind = match len_usize((*behind).into()).checked_sub(lagging + lagging_queues) {
+            Some(omitted) => omitted == 0 || count(procs, &|it| it.lag > 0) >= limit,
+            None => false,
+        };
+        procs.iter().all(is_needed)
+            && own.iter().all(|status| procs.contains(status) || is_outranked(status))
+            && procs.len() <= 2 * limit
+            && count(procs, &|it| it.is_disabled) >= limit.min(all_disabled)
+            && len_usize((*disabled).into()) == all_disabled
+            && fits_behind
     }
 
     /// The first `count` records between two bounds, and the `seq` range of the remaining records
@@ -343,6 +384,19 @@ impl State {
     fn generation(&self, topic: &Bytes) -> u64 {
         self.topics.get(topic).map_or(0, |topic| topic.generation)
     }
+}
+
+fn without_queues(mut answer: TopicAnswer) -> TopicAnswer {
+    if let TopicAnswer::Topics(all) = &mut answer {
+        all.retain(|info| !is_queue(&info.topic));
+    } else if let TopicAnswer::Described(all) = &mut answer {
+        all.retain(|status| !is_queue(&status.info.topic));
+    } else if let TopicAnswer::Procs(all) = &mut answer {
+        all.retain(|info| !is_queue(&info.topic));
+    } else if let TopicAnswer::Statuses(all) = &mut answer {
+        all.retain(|status| !is_queue(&status.info.topic));
+    }
+    answer
 }
 
 /// Whether a record is at or before the position that an offset names.

@@ -427,7 +427,7 @@ impl Proc {
         shared.chain(self.info.claim.map(|(id, _)| id)).collect()
     }
 
-    pub(super) fn dead_letter_topic(&self) -> Option<Bytes> {
+    pub(in crate::oracle) fn dead_letter_topic(&self) -> Option<Bytes> {
         let OnMaxReclaims::DeadLetter(topic) = &self.info.rules.on_max_reclaims else {
             return None;
         };

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use ring_core::caps::Cap;
 use ring_core::ids::{len_u64, len_usize};
+use ring_core::shard::Allowance;
 use ring_core::shard::topic::command::{Dedupe, Due, Publish, Receipt};
 use ring_core::shard::topic::id::{LogId, ScheduleId};
 
@@ -10,6 +11,11 @@ use super::{Content, Parts, SECOND, State, Topics, first_number};
 use crate::coverage::CoveragePoint;
 
 impl Topics {
+    /// Notes the allowance of the entry that begins.
+    pub(in crate::oracle::model) fn allow(&mut self, allowance: Option<Allowance>) {
+        self.room = allowance.map_or(u64::MAX, |allowance| allowance.bytes);
+    }
+
     /// Appends the due records of all topics, which share the entry's budget and take turns to be
     /// first. This happens at the end of each entry.
     pub(in crate::oracle::model) fn append_all_due(&mut self, parts: &Parts) {
@@ -34,8 +40,8 @@ impl Topics {
     }
 
     /// Appends a topic's scheduled records that are due at the current entry's wall-clock time:
-    /// one, and as many more as fit into one of `shares` equal shares of the budget. Does nothing
-    /// while a prepared transaction locks the end of the topic.
+    /// one, and as many more as fit into one of `shares` equal shares of the budget, all within
+    /// the allowance. Does nothing while a prepared transaction locks the end of the topic.
     pub(in crate::oracle::model) fn append_due(
         &mut self,
         topic: &Bytes,
@@ -58,12 +64,23 @@ impl Topics {
             if first.key().due_ms > wall_ms || !(fits || due.is_empty()) {
                 break;
             }
-            due.push(first.remove());
+            let record = first.remove_entry();
+            let Some(room) = self.room.checked_sub(len_u64(more - bytes + Allowance::ROW_BYTES))
+            else {
+                self.topic(topic).schedule.extend([record]);
+                self.deferred_ms = wall_ms + 1000;
+                self.reached.add(CoveragePoint::ScheduleDeferred);
+                break;
+            };
+            due.push(record.1);
+            self.room = room;
             bytes = more;
         }
         self.budget = (records.saturating_sub(due.len()), budget.saturating_sub(bytes));
-        self.append(topic, None, due, true);
-        self.reached.add(CoveragePoint::ScheduleAppended);
+        if !due.is_empty() {
+            self.append(topic, None, due, true);
+            self.reached.add(CoveragePoint::ScheduleAppended);
+        }
     }
 
     fn has_due(&self, topic: &[u8]) -> bool {

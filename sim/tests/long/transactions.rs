@@ -1,10 +1,9 @@
-//! Transactions under faults. `SIM_TRANSACTIONS_SEEDS` sets the number of seeds (10) and
-//! `SIM_FIRST` the first (0).
+//! Transactions under faults.
 
 use sim::coverage::{CoveragePoint, Table};
 use sim::swarm::{Options, Suite, run_many};
 
-use crate::common;
+use crate::reach::pass_and_serve;
 
 fn transactions() -> Options {
     Options { suite: Suite::Transactions, ..Options::default() }
@@ -13,7 +12,7 @@ fn transactions() -> Options {
 /// Transactions are atomic and strictly serializable, and leave no lock behind.
 #[test]
 fn every_seed_passes() {
-    common::seeds::every_seed_passes(("SIM_TRANSACTIONS_SEEDS", 10), &transactions());
+    pass_and_serve(Suite::Transactions, 10);
 }
 
 /// The plans reach the coverage points for conflicts, locks and faults during transactions.

@@ -1,0 +1,214 @@
+//! A replica of one shard, which applies entries and answers queries without a node.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ring_core::caps::{Cap, Caps};
+use ring_core::config::Limits;
+use ring_core::ids::{GroupId, MemberId, ReadId, ReplicaId};
+use ring_core::raft::message::{self, Entry, EntryBody, Membership};
+use ring_core::shard::command::{Answer, ItemOutcome, Payload, Query};
+use ring_core::shard::task::{News, StoreDone, StoreTask};
+use ring_core::shard::topic::command::Grant;
+use ring_core::shard::topic::id::ClaimId;
+use ring_core::shard::topic::job::query::{JobAnswer, JobDetails, JobQuery};
+use ring_core::shard::topic::query::{Idle, OpenClaim, TopicAnswer, TopicQuery};
+use ring_core::shard::{Allowance, Worker};
+use ring_core::store::StoreState;
+
+use super::store::Counted;
+use super::{Checked, TOPIC, bytes};
+
+/// One replica.
+pub struct Replica {
+    pub(super) worker: Worker<Counted>,
+    /// What its last entry has reported, or `None` before the first.
+    pub news: Option<News>,
+    /// The topic that queries address.
+    pub(super) topic: Bytes,
+    setup: Setup,
+    /// The waiting polls, each with its topic and proc.
+    polls: BTreeMap<ReadId, (Bytes, Bytes)>,
+    last_poll: ReadId,
+    applied: Vec<StoreDone>,
+}
+
+/// What all replicas of a shard have in common.
+#[derive(Clone, Debug)]
+pub(crate) struct Setup {
+    pub(crate) group: GroupId,
+    pub(crate) limits: Limits,
+    pub(crate) caps: Caps,
+}
+
+impl Replica {
+    /// Answers a query about the topic, even if a transaction has locked it. A query that must wait
+    /// gets `Again`.
+    ///
+    /// # Panics
+    /// The replica gives no response.
+    pub fn query(&mut self, query: TopicQuery) -> TopicAnswer {
+        let group = self.setup.group;
+        let mut done = self.run([self.read(QUERY, query)]);
+        if let [StoreDone::Locked { read }] = done[..] {
+            done = self.run([StoreTask::CloseLocked { read, group, answers: true }]);
+        }
+        if done.is_empty() {
+            done = self.run([StoreTask::CloseWatch { read: QUERY, group }]);
+        }
+        let last = done.pop();
+        let Some(StoreDone::Read { answer: Answer::Topic(answer), .. }) = last else {
+            panic!("{QUERY_FAILED}: {last:?}");
+        };
+        *answer
+    }
+
+    /// Answers a query about a queue, unless the queue does not exist.
+    pub fn job_query(&mut self, proc: &str, query: JobQuery) -> Option<JobAnswer> {
+        let answer = self.query(TopicQuery::Job { name: bytes(proc), query });
+        if let TopicAnswer::Job(answer) = answer { Some(*answer) } else { None }
+    }
+
+    /// The `seq` of the first retained record, unless the topic does not exist.
+    pub fn first_retained(&mut self) -> Option<u64> {
+        let TopicAnswer::Topic(info) = self.query(TopicQuery::Info) else { return None };
+        Some(info.last.seq + 1 - info.length)
+    }
+
+    /// Reads the claims of a grant.
+    pub fn granted(&mut self, proc: &str, grant: Grant) -> Vec<(ClaimId, OpenClaim, JobDetails)> {
+        let (mut all, mut first) = (Vec::new(), grant.first);
+        let end = first.number + u64::from(grant.claims);
+        while let Ok(claims @ 1..) = u32::try_from(end.saturating_sub(first.number))
+            && let TopicAnswer::Job(answer) =
+                self.query(TopicQuery::Granted { name: bytes(proc), first, claims })
+            && let JobAnswer::Granted { claims, next, .. } = *answer
+        {
+            all.extend(claims.into_iter().map(|(claim, _, details)| {
+                (ClaimId { number: claim.number, ..first }, claim, *details.unwrap_or_default())
+            }));
+            first.number = next;
+        }
+        all
+    }
+
+    /// Creates the replica of an empty shard.
+    pub(super) fn create(setup: Setup) -> Self {
+        let group = setup.group;
+        let voters = vec![message::Replica { id: ReplicaId(1), member: MemberId(1) }];
+        let membership = Membership { voters, ..Membership::default() };
+        let mut replica = Self::open(Counted::default(), setup);
+        replica.run([StoreTask::Create { group, membership }]);
+        replica
+    }
+
+    pub(super) fn open(store: Counted, setup: Setup) -> Self {
+        let (mut worker, _) = Worker::new(store, &setup.limits).expect("the store is intact");
+        worker.set_caps(&setup.caps);
+        Self {
+            worker,
+            news: None,
+            topic: TOPIC,
+            setup,
+            polls: BTreeMap::new(),
+            last_poll: QUERY,
+            applied: Vec::new(),
+        }
+    }
+
+    /// Opens another replica of the same shard on a store.
+    pub(super) fn reopen(&self, store: Counted) -> Self {
+        Self::open(store, self.setup.clone())
+    }
+
+    pub(super) fn copy(&self) -> Self {
+        self.reopen(self.worker.store().clone())
+    }
+
+    /// Whether a worker of the queue is waiting. It polls again unless its poll still waits.
+    pub(super) fn has_waiting_poll(&mut self, proc: &str) -> bool {
+        let names = (self.topic.clone(), bytes(proc));
+        if self.polls.values().any(|waiting| *waiting == names) {
+            return true;
+        }
+        self.last_poll.0 += 1;
+        self.polls.insert(self.last_poll, names);
+        let poll = TopicQuery::Poll { name: bytes(proc), count: 1, known: Some(Idle::Nothing) };
+        self.run([self.read(self.last_poll, poll)]);
+        self.polls.contains_key(&self.last_poll)
+    }
+
+    /// Whether the last entry has left work of queues overdue.
+    pub(super) fn is_busy(&self, wall_ms: u64) -> bool {
+        self.news.as_ref().is_none_or(|news| {
+            news.jobs.needs_room()
+                || news.jobs.due.is_some_and(|due| due <= self.state().stamp)
+                || news.schedule_due.is_some_and(|due| due <= wall_ms)
+        })
+    }
+
+    /// How long a job holds its record in the log before it may be copied.
+    pub(super) fn hold_time(&self) -> u64 {
+        self.setup.caps.get(Cap::HoldMs, 60_000_u64) * 1_000_000
+    }
+
+    pub(super) fn recount(&self) {
+        self.worker.check_changed(&self.applied);
+    }
+
+    pub(super) fn state(&self) -> StoreState {
+        let state = self.worker.states().into_iter().find(|it| it.group == self.setup.group);
+        state.expect("the store has the shard")
+    }
+
+    pub(super) fn apply(&mut self, entries: Vec<Entry>) -> Checked<Vec<ItemOutcome>> {
+        let group = self.setup.group;
+        let has_allowance = entries.iter().any(|entry| allowance_of(entry).is_some());
+        self.applied = self.run([StoreTask::Apply { group, entries, answers: true }]);
+        let Some(StoreDone::Applied { outcomes, news, .. }) = self.applied.first() else {
+            return Err(format!("RECOUNT: an entry was not applied: {:?}", self.applied));
+        };
+        ensure!(has_allowance || !news.jobs.needs_room(), "TIMER: work waits without a reason");
+        self.news = Some(news.clone());
+        Ok(outcomes.concat())
+    }
+
+    pub(super) fn drop_polls(&mut self) {
+        let group = self.setup.group;
+        self.run(self.polls.clone().into_keys().map(|read| StoreTask::CloseWatch { read, group }));
+    }
+
+    pub(super) fn live_job_rows(&mut self) -> usize {
+        while self.worker.has_garbage() {
+            self.run([]);
+        }
+        self.worker.store().job_rows()
+    }
+
+    pub(super) fn run(&mut self, tasks: impl IntoIterator<Item = StoreTask>) -> Vec<StoreDone> {
+        let mut done = Vec::new();
+        self.worker.run(tasks, &mut done);
+        while done.pop_if(|last| *last == StoreDone::Unfinished).is_some() {
+            self.worker.run([StoreTask::Step], &mut done);
+        }
+        done.retain(|done| {
+            !matches!(done, StoreDone::Read { read, .. } if self.polls.remove(read).is_some())
+        });
+        done
+    }
+
+    fn read(&self, read: ReadId, query: TopicQuery) -> StoreTask {
+        let query = Query::Topic { topic: self.topic.clone(), query: Box::new(query) };
+        StoreTask::Read { read, group: self.setup.group, peer: None, query, wall_ms: 0 }
+    }
+}
+
+pub(super) fn allowance_of(entry: &Entry) -> Option<Allowance> {
+    let EntryBody::Data(data) = &entry.body else { return None };
+    Payload::decode_with_allowance(data)?.2
+}
+
+const QUERY: ReadId = ReadId(0);
+
+/// Begins the panic of a query that the store could not answer.
+pub(super) const QUERY_FAILED: &str = "a query has failed";
