@@ -284,6 +284,11 @@ export class Queue<T = any> {
   resume(options?: CallOptions): Promise<void>;
   /** Removes all jobs, and cancels those that are running. Options and schedules stay. */
   clear(options?: CallOptions): Promise<void>;
+  /**
+   * Waits until no job is waiting, running or retrying. It does not wait for delayed or dead jobs.
+   * Without `timeout` the wait has no limit.
+   */
+  waitUntilDone(options?: CallOptions): Promise<void>;
   /** Removes the queue, and returns whether it existed. Its workers end with `RING_NO_PROC`. */
   destroy(options?: CallOptions): Promise<boolean>;
   key(key: string): QueueKey;

@@ -210,6 +210,7 @@ static void with_new_jobs(member_t *on, uint16_t code) {
 
 static void with_job_queue(member_t *on, uint16_t code) {
   ring_op_t op = on_job_queue(code);
+  if (is("queue_wait")) op.timeout_ns = time_ns("wait_ms");
   ring_event_t ev;
   if (done(on, &op, &ev)) {
     char *json = strndup(ev.data.len ? (const char *)ev.data.ptr : "", ev.data.len);
@@ -310,6 +311,7 @@ static const struct listed_call JOB_CALLS[] = {
     LISTED("queue_pause", RING_OP_QUEUE_PAUSE, with_job_queue),
     LISTED("queue_resume", RING_OP_QUEUE_RESUME, with_job_queue),
     LISTED("queue_clear", RING_OP_QUEUE_CLEAR, with_job_queue),
+    LISTED("queue_wait", RING_OP_QUEUE_WAIT, with_job_queue),
     LISTED("queue_destroy", RING_OP_QUEUE_DESTROY, with_job_queue),
     LISTED("queue_keys", RING_OP_QUEUE_KEYS, with_pages),
     LISTED("key_configure", RING_OP_QUEUE_KEY_CONFIGURE, with_job_queue),

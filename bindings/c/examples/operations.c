@@ -567,6 +567,7 @@ static void jobs(void) {
   must(succeed(on_orders(RING_OP_JOB_RETRY_DEAD, "", NULL, 0)) == 0, "no other job is dead");
   must(succeed(on_orders(RING_OP_JOB_REMOVE, id, NULL, 0)) == 1, "the job is removed");
   succeed(on_orders(RING_OP_QUEUE_CLEAR, "", NULL, 0));
+  succeed(on_orders(RING_OP_QUEUE_WAIT, "", NULL, 0));
 }
 
 /* Adds a job on each working day at 09:00 in Paris. */

@@ -182,6 +182,10 @@ const CALLS = {
   queue_pause: ['queue.pause', (queue) => queue.pause()],
   queue_resume: ['queue.resume', (queue) => queue.resume()],
   queue_clear: ['queue.clear', (queue) => queue.clear()],
+  queue_wait: [
+    'queue.waitUntilDone',
+    (queue, args) => queue.waitUntilDone({ timeout: args.number('wait_ms') }),
+  ],
   queue_destroy: ['queue.destroy', async (queue) => [['existed', await queue.destroy()]]],
   queue_keys: [
     'queue.keys',

@@ -32,6 +32,7 @@ JOB_CALLS: Final = {
     "queue_pause": "queue.pause",
     "queue_resume": "queue.resume",
     "queue_clear": "queue.clear",
+    "queue_wait": "queue.wait_until_done",
     "queue_destroy": "queue.destroy",
     "queue_keys": "queue.keys",
     "key_configure": "key.configure",
@@ -82,6 +83,8 @@ async def job_call(call: str, node: Node, args: Args) -> Pairs | None:
                 return options(status.options) if args.has("options") else counts(status)
         case "queue_pause" | "queue_resume" | "queue_clear":
             await getattr(queue, call.removeprefix("queue_"))()
+        case "queue_wait":
+            await queue.wait_until_done(timeout=args.seconds("wait_ms"))
         case "queue_destroy":
             return [("existed", await queue.destroy())]
         case "queue_keys":

@@ -59,7 +59,7 @@ use self::semaphore::Hold;
 use self::table::Row;
 use self::topic::work::WorkOp;
 use crate::error::Fault;
-use crate::header::job::{RING_OP_JOB_ADD, RING_OP_SCHEDULE_LIST};
+use crate::header::job::{RING_OP_JOB_ADD, RING_OP_QUEUE_WAIT};
 use crate::header::keys::*;
 use crate::header::topic::{
     RING_OP_COMMIT, RING_OP_PROC_APPLY, RING_OP_PROC_SEEK, RING_OP_UNSCHEDULE,
@@ -299,7 +299,7 @@ impl Op<'_> {
         let partition = unsafe { raw::text(op.partition, "partition")? };
         let command = match (op.op, row) {
             // SAFETY: the caller passes readable views and arrays in `op`.
-            (RING_OP_JOB_ADD..=RING_OP_SCHEDULE_LIST, Some(row)) => unsafe {
+            (RING_OP_JOB_ADD..=RING_OP_QUEUE_WAIT, Some(row)) => unsafe {
                 job::read::read(&op, row, args)?
             },
             // SAFETY: the caller passes readable views and arrays in `op`.

@@ -341,6 +341,7 @@ const ROWS: &[Row] = &[
         .args(&[RING_ARG_PROC]),
     row!(RING_OP_SCHEDULE_LIST, "list of schedules", "in queue", RING_RESULT_PACKED)
         .args(&[RING_ARG_PROC]),
+    row!(RING_OP_QUEUE_WAIT, "wait", "for queue", RING_RESULT_NUMBERS).args(&[RING_ARG_PROC]),
 ];
 
 #[cfg(test)]

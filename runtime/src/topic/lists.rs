@@ -187,14 +187,40 @@ impl Node {
     /// # Errors
     /// [`Failure::Deadline`] once `within` has elapsed. See also [`Topic`].
     pub async fn wait_for_procs(&self, names: &[&str], within: Duration) -> Result<(), Error> {
+        self.wait_through_outages(within, |end| self.wait_for_procs_until(names, end)).await
+    }
+
+    /// Repeats a wait after each transient error. `wait` receives the end of `within`.
+    pub(super) async fn wait_through_outages<F: Future<Output = Result<(), Error>>>(
+        &self,
+        within: Duration,
+        wait: impl Fn(Instant) -> F,
+    ) -> Result<(), Error> {
         let end = self.inner.shared.clock.instant() + within;
         loop {
-            match self.wait_for_procs_until(names, end).await {
+            match wait(end).await {
                 Err(error) if !self.time_until(end).is_zero() => {
                     self.inner.before_retry(error).await?
                 }
                 result => return result,
             }
+        }
+    }
+
+    /// Returns the proc's state once it is done, or `None` if it does not exist.
+    pub(super) async fn wait_for_proc(
+        &self,
+        proc: &mut Proc,
+        end: Instant,
+    ) -> Result<Option<ProcInfo>, Error> {
+        loop {
+            proc.topic.deadline = self.time_until(end);
+            let info = unless_gone(proc.inspect().await)?;
+            if info.as_ref().is_none_or(ProcInfo::is_done) {
+                return Ok(info);
+            }
+            proc.topic.deadline = self.time_until(end);
+            unless_gone(proc.topic.ask(proc.question(true)).await)?;
         }
     }
 
@@ -206,15 +232,7 @@ impl Node {
         loop {
             let mut found = Vec::new();
             for proc in &mut procs {
-                found.push(loop {
-                    proc.topic.deadline = self.time_until(end);
-                    let info = unless_gone(proc.inspect().await)?;
-                    if info.as_ref().is_none_or(ProcInfo::is_done) {
-                        break info;
-                    }
-                    proc.topic.deadline = self.time_until(end);
-                    unless_gone(proc.topic.ask(proc.question(true)).await)?;
-                });
+                found.push(self.wait_for_proc(proc, end).await?);
             }
             let place = |info: &Option<ProcInfo>| info.as_ref().map(|it| (it.next, it.is_disabled));
             let places: Vec<_> = found.iter().map(place).collect();

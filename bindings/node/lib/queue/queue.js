@@ -65,6 +65,7 @@ const QUEUES = operationOf(constants.RING_OP_QUEUE_LIST, readStatus);
 const PAUSE = operationOf(constants.RING_OP_QUEUE_PAUSE);
 const RESUME = operationOf(constants.RING_OP_QUEUE_RESUME);
 const CLEAR = operationOf(constants.RING_OP_QUEUE_CLEAR);
+const WAIT = operationOf(constants.RING_OP_QUEUE_WAIT);
 const DESTROY = operationOf(constants.RING_OP_QUEUE_DESTROY, isTrue);
 const KEYS = operationOf(constants.RING_OP_QUEUE_KEYS, readPage);
 const KEY_CONFIGURE = operationOf(constants.RING_OP_QUEUE_KEY_CONFIGURE, nothing, KEY);
@@ -218,6 +219,11 @@ class Queue {
   /** @param {CallOptions} [options] */
   async clear(options) {
     await this.#target.run(CLEAR, options);
+  }
+
+  /** @param {CallOptions} [options] */
+  async waitUntilDone(options) {
+    await this.#target.run(WAIT, options);
   }
 
   /** @param {CallOptions} [options] */

@@ -19,7 +19,7 @@ use libring::{
     Schedule,
 };
 
-use super::topic::jobs::list;
+use super::topic::jobs::{NO_LIMIT, list};
 use crate::error::Fault;
 use crate::node::Handle;
 use crate::queue::sink::Sink;
@@ -51,6 +51,7 @@ enum QueueCall {
     Pause,
     Resume,
     Clear,
+    Wait,
     Destroy,
     Keys(Bytes, u32),
     ConfigureKey(Bytes, KeySettings),
@@ -71,7 +72,7 @@ impl Handle {
     ) -> Result<u64, Fault> {
         let queue = queue.on(&self.node).with_deadline(timeout.unwrap_or(self.deadline));
         let (changes, is_of_cluster) = (call.changes(), matches!(call, QueueCall::Queues));
-        let work = call.run(self.node.clone(), queue);
+        let work = call.run(self.node.clone(), queue, timeout);
         if is_of_cluster {
             // The Rust call has no deadline of its own.
             return self.begin_counting((tag, timeout), sink, changes, work);
@@ -94,13 +95,19 @@ impl QueueCall {
                 | Self::Jobs(..)
                 | Self::Status
                 | Self::Queues
+                | Self::Wait
                 | Self::Keys(..)
                 | Self::Schedules
         )
     }
 
     /// Returns the fields `a` and `data` of DONE.
-    async fn run(self, node: Node, queue: Queue) -> Result<(u64, Bytes), Error> {
+    async fn run(
+        self,
+        node: Node,
+        queue: Queue,
+        timeout: Option<Duration>,
+    ) -> Result<(u64, Bytes), Error> {
         let done = |()| (0, Bytes::new());
         let whether = |is_so: bool| (is_so.into(), Bytes::new());
         Ok(match self {
@@ -121,6 +128,7 @@ impl QueueCall {
             Self::Pause => queue.pause().await.map(done)?,
             Self::Resume => queue.resume().await.map(done)?,
             Self::Clear => queue.clear().await.map(done)?,
+            Self::Wait => queue.wait_until_done(timeout.unwrap_or(NO_LIMIT)).await.map(done)?,
             Self::Destroy => whether(queue.destroy().await?),
             Self::Keys(from, limit) => encode::keys(&queue.key_page(from, limit).await?),
             Self::ConfigureKey(key, limits) => queue.key(key).configure(limits).await.map(done)?,

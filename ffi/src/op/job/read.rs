@@ -62,6 +62,7 @@ pub(crate) unsafe fn read(op: &ring_op_t, row: &Row, args: Args<'_>) -> Result<C
         RING_OP_QUEUE_PAUSE => QueueCall::Pause,
         RING_OP_QUEUE_RESUME => QueueCall::Resume,
         RING_OP_QUEUE_CLEAR => QueueCall::Clear,
+        RING_OP_QUEUE_WAIT => QueueCall::Wait,
         RING_OP_QUEUE_DESTROY => QueueCall::Destroy,
         RING_OP_QUEUE_KEYS => QueueCall::Keys(key()?, limit),
         RING_OP_QUEUE_KEY_CONFIGURE => QueueCall::ConfigureKey(key()?, key_settings(&args)?),

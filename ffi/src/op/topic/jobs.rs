@@ -208,4 +208,4 @@ pub(crate) fn list<T>(all: &[T], json: impl Fn(&T) -> Value) -> (u64, Bytes) {
 }
 
 /// The timeout that stands for no limit: 100 years.
-const NO_LIMIT: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+pub(crate) const NO_LIMIT: Duration = Duration::from_secs(100 * 365 * 24 * 3600);

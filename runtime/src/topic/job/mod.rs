@@ -194,6 +194,25 @@ impl<T: Payload> Queue<T> {
         Ok(())
     }
 
+    /// Waits for a moment at which no job is waiting, running or retrying, on any node. It does not
+    /// wait for delayed or dead jobs, and a missing queue is done. The call waits through outages.
+    ///
+    /// # Errors
+    /// [`Failure::Deadline`] once `within` has elapsed, and [`TopicError::Disabled`] if the queue's
+    /// proc is disabled while it has such jobs. See also [`Queue`].
+    pub async fn wait_until_done(&self, within: Duration) -> Result<(), Error> {
+        let node = &self.topic.node;
+        let wait = |end| async move {
+            let info = node.wait_for_proc(&mut self.proc(), end).await?;
+            // Only a disabled proc is done with unfinished jobs.
+            match info.is_some_and(|info| info.lag > 0) {
+                true => Err(TopicError::Disabled.into()),
+                false => Ok(()),
+            }
+        };
+        node.wait_through_outages(within, wait).await
+    }
+
     /// Removes the queue with its jobs, options and schedules, and then its topic unless that has
     /// another proc. Its workers end with [`TopicError::NoProc`]. Returns whether it existed.
     ///

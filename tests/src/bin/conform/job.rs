@@ -7,6 +7,7 @@ use libring::{
     Node, Position, Queue, QueueOptions, QueueSettings, QueueStatus, Rate, Recurrence, Schedule,
     ScheduleStatus, WorkerOptions,
 };
+use tests::WAIT_TIMEOUT;
 use tokio::sync::mpsc;
 
 use crate::queue::text;
@@ -30,6 +31,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("queue_pause", "Queue::pause"),
     ("queue_resume", "Queue::resume"),
     ("queue_clear", "Queue::clear"),
+    ("queue_wait", "Queue::wait_until_done"),
     ("queue_destroy", "Queue::destroy"),
     ("queue_keys", "Queue::keys"),
     ("key_configure", "QueueKey::configure"),
@@ -81,6 +83,9 @@ pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Error> {
         "queue_pause" => queue.pause().await?,
         "queue_resume" => queue.resume().await?,
         "queue_clear" => queue.clear().await?,
+        "queue_wait" => {
+            queue.wait_until_done(time(call, "wait_ms").unwrap_or(WAIT_TIMEOUT)).await?
+        }
         "queue_destroy" => done = done.with("existed", queue.destroy().await?),
         "queue_keys" => {
             for key in queue.keys().await? {

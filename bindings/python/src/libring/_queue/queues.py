@@ -219,6 +219,13 @@ class Queue(Generic[T]):
         """Removes all jobs, and cancels those that are running. Options and schedules stay."""
         await self._perform(lib.RING_OP_QUEUE_CLEAR, timeout)
 
+    async def wait_until_done(self, *, timeout: Duration | None = None) -> None:
+        """Waits until no job is waiting, running or retrying.
+
+        It does not wait for delayed or dead jobs. Without `timeout` the wait has no limit.
+        """
+        await self._perform(lib.RING_OP_QUEUE_WAIT, timeout)
+
     async def destroy(self, *, timeout: Duration | None = None) -> bool:
         """Removes the queue with its jobs, options and schedules. Returns whether it existed.
 

@@ -64,6 +64,7 @@ class Queue(Generic[T]):
     pause = waiting(libring.Queue.pause)
     resume = waiting(libring.Queue.resume)
     clear = waiting(libring.Queue.clear)
+    wait_until_done = waiting(libring.Queue.wait_until_done)
     destroy = waiting(libring.Queue.destroy)
     key = wrapping(libring.Queue.key, QueueKey)
     unschedule = waiting(libring.Queue.unschedule)
