@@ -11,6 +11,7 @@
  * Kinds:
  * - kill: the process is killed before the call.
  * - torn: half of a write, or all of any other call, is carried out. Then the process is killed.
+ * - tornlog: as `torn`, at the first write to the WAL from call N on.
  * - eio: the call fails with EIO and does nothing.
  * - enospc: this call, and every later one that needs space, fails with ENOSPC.
  * - short: a write writes half, and returns that count.
@@ -47,7 +48,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-enum kind { NONE, KILL, TORN, EIO_, ENOSPC_, SHORT, LOST, LIE, EMFILE_, NONAMES, NOSYNC };
+enum kind { NONE, KILL, TORN, EIO_, ENOSPC_, SHORT, LOST, LIE, EMFILE_, TORNLOG, NONAMES, NOSYNC };
 /* The classes of calls that faults distinguish. */
 enum call { READ, WRITE, SYNC, ROOM, OTHER };
 
@@ -68,7 +69,7 @@ static struct {
 } old[FDS];
 
 __attribute__((constructor)) static void begin(void) {
-    static const char *const names[] = {"", "kill", "torn", "eio", "enospc", "short", "lost", "lie", "emfile", "nonames", "nosync"};
+    static const char *const names[] = {"", "kill", "torn", "eio", "enospc", "short", "lost", "lie", "emfile", "tornlog", "nonames", "nosync"};
     dir = getenv("RING_FAULT_DIR");
     dir_len = dir ? strlen(dir) : 0;
     const char *log = getenv("RING_FAULT_LOG");
@@ -155,6 +156,10 @@ static enum kind meet(enum call call, const char *name, const char *path) {
         int opens = strcmp(name, "open") == 0 || strcmp(name, "create") == 0;
         errno = EMFILE;
         return opens && number >= at && number < at + 8 ? EMFILE_ : NONE;
+    }
+    if (kind == TORNLOG) {
+        int is_log_write = strcmp(name, "pwrite") == 0 && strncmp(path + dir_len, "/log/", 5) == 0;
+        return is_log_write && number >= at ? TORN : NONE;
     }
     if (kind == LIE && number > at && call == WRITE) {
         die();

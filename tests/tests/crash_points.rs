@@ -180,6 +180,7 @@ fn new_directories_are_made_durable() {
 enum Kind {
     Kill,
     Torn,
+    TornLog,
     Eio,
     Enospc,
     Short,
@@ -194,6 +195,7 @@ impl Kind {
         match self {
             Self::Kill => "kill",
             Self::Torn => "torn",
+            Self::TornLog => "tornlog",
             Self::Eio => "eio",
             Self::Enospc => "enospc",
             Self::Short => "short",
@@ -211,6 +213,7 @@ impl Kind {
         match self {
             Self::Kill | Self::Torn | Self::Eio => true,
             Self::Enospc => writes || ["create", "mkdir", "ftruncate", "fallocate"].contains(&name),
+            Self::TornLog => name == "pwrite" && call.in_log(),
             Self::Short => writes,
             Self::Lost | Self::Lie => name.contains("sync"),
             Self::Emfile => ["open", "create"].contains(&name),
@@ -222,9 +225,13 @@ impl Kind {
         match self {
             Self::Enospc => "No space left on device",
             Self::Emfile => "ulimit -n",
-            Self::Kill | Self::Torn | Self::Eio | Self::Short | Self::Lost | Self::Lie => {
-                "Input/output error"
-            }
+            Self::Kill
+            | Self::Torn
+            | Self::TornLog
+            | Self::Eio
+            | Self::Short
+            | Self::Lost
+            | Self::Lie => "Input/output error",
         }
     }
 }
@@ -275,7 +282,7 @@ impl Scenario {
         let clean = Run::of(&life);
         clean.go(faults, None).expect("the process exits").ok();
         let calls = clean.calls();
-        let is_write = |call: &Call| call.name == "pwrite" && call.in_log();
+        let is_write = |call: &Call| Kind::TornLog.hits(call);
         let last = calls.iter().rposition(is_write).expect("a run writes to its WAL");
         let earlier = calls[..last * 4 / 5].iter().rposition(is_write);
         let mut torn = earlier.expect("a run writes to its WAL many times") + 1;
@@ -283,12 +290,17 @@ impl Scenario {
         // early in the next run, or never.
         let found = (0..20).find_map(|_| {
             let run = Run::of(&life);
-            let exit = run.go(faults, Some((Kind::Torn, torn))).expect("the process exits");
+            let exit = run.go(faults, Some((Kind::TornLog, torn))).expect("the process exits");
             if exit.code == Some(0) {
                 torn = torn * 4 / 5;
                 return None;
             }
             assert_eq!(exit.code, None, "{exit:?}");
+            // Other threads may still make calls until the process is gone.
+            let late = run.calls().split_off(torn - 1);
+            assert_eq!(late.iter().filter(|call| is_write(call)).count(), 1, "{late:?}");
+            let last = late.iter().rfind(|call| call.in_log());
+            assert!(last.is_some_and(is_write), "the torn call is no WAL write: {late:?}");
             torn = torn * 5 / 4;
             Some((run, acknowledged(&exit))).filter(|(_, acknowledged)| acknowledged.len() > 20)
         });

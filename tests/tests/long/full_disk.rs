@@ -112,11 +112,7 @@ fn a_member_on_a_disk_without_a_free_byte_starts_once_there_is_room() {
 
     let mut ballast = File::create(members.disk(2).join("ballast")).expect("the disk has room");
     members.kill(2);
-    // ext4 frees the blocks that it has reserved for a file when it writes the file.
-    for _ in 0..3 {
-        while ballast.write_all(&[1; 4096]).is_ok() {}
-        rustix::fs::syncfs(&ballast).expect("the disk works");
-    }
+    take_all_space(&mut ballast);
 
     let shrink = |mib: u64| {
         let bytes = ballast.metadata().expect("the file is open").len();
@@ -128,6 +124,47 @@ fn a_member_on_a_disk_without_a_free_byte_starts_once_there_is_room() {
     members.start_all();
     members.kill(0);
     runtime.block_on(empty(written.clone(), 0, 100));
+}
+
+/// A running member halts if another program takes its last bytes. It loses nothing.
+#[test]
+fn a_member_whose_disk_another_program_fills_halts_and_starts_again() {
+    let mut members = Members::new(1, 4);
+    let _disk = match Disk::mount(&members.disk(0), 100 << 20) {
+        Ok(disk) => disk,
+        Err(why) => return skip("a_member_whose_disk_another_program_fills", &why),
+    };
+    let runtime = Runtime::new().expect("worker threads can be started");
+    members.start_all();
+    let written = partition(&runtime.block_on(members.client()), 0);
+    for key in 0..100 {
+        let put = written.put(key.to_string(), value(0, key));
+        runtime.block_on(put).expect("the disk has room");
+    }
+
+    // The member must not react before the last byte is gone. It then has to write its store.
+    let mut ballast = File::create(members.disk(0).join("ballast")).expect("the disk has room");
+    let member = members.take(0);
+    member.freeze();
+    take_all_space(&mut ballast);
+    member.thaw();
+    let halt = member.wait_exit();
+    assert_eq!(halt.code, Some(6), "{halt:?}");
+    let reason = halt.stderr.lines().next_back().unwrap_or_default();
+    assert!(reason.contains("No space left on device"), "{halt:?}");
+    assert!(reason.contains("start this member again"), "{halt:?}");
+
+    ballast.set_len(0).and_then(|()| ballast.sync_all()).expect("it shrinks");
+    members.start_all();
+    runtime.block_on(empty(written, 0, 100));
+}
+
+fn take_all_space(ballast: &mut File) {
+    // ext4 frees the blocks that it has reserved for a file when it writes the file.
+    for _ in 0..3 {
+        while ballast.write_all(&[1; 4096]).is_ok() {}
+        rustix::fs::syncfs(&*ballast).expect("the disk works");
+    }
 }
 
 /// Writes keys until the disks have been full for a second. Returns their number.
