@@ -285,7 +285,7 @@ export class Queue<T = any> {
   /** Removes all jobs, and cancels those that are running. Options and schedules stay. */
   clear(options?: CallOptions): Promise<void>;
   /**
-   * Waits until no job is waiting, running or retrying. It does not wait for delayed or dead jobs.
+   * Waits until no job is due, waiting, running or retrying. A missing queue is done.
    * Without `timeout` the wait has no limit.
    */
   waitUntilDone(options?: CallOptions): Promise<void>;

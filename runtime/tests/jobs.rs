@@ -130,6 +130,39 @@ async fn listed(queue: &Texts, filter: JobFilter) -> Vec<String> {
 }
 
 #[test]
+fn a_queue_is_done_when_no_job_is_due_or_unfinished() {
+    with_queue(async |_, _, queue| {
+        let is_done = async || match queue.wait_until_done(seconds(1)).await {
+            Ok(()) => true,
+            Err(Error::Failed(libring::Failure::Deadline)) => false,
+            Err(error) => panic!("{error}"),
+        };
+        assert!(is_done().await, "the queue does not exist");
+        add(&queue, "later", JobOptions::new().delay(seconds(3600))).await;
+        assert!(is_done().await);
+
+        // Such a job stays delayed until the shard's next entry.
+        for _ in 0..20 {
+            let id = add(&queue, "due", JobOptions::new().delay(Duration::ZERO)).await;
+            assert!(!is_done().await);
+            assert!(queue.remove(id).await.unwrap());
+        }
+
+        queue.add("now".into()).await.unwrap();
+        let mut worker = Manual::start(&queue).await;
+        let attempt = worker.expect("now").await;
+        assert!(!is_done().await);
+        attempt.complete();
+        assert!(is_done().await);
+
+        worker.worker.stop().await;
+        queue.add("stuck".into()).await.unwrap();
+        queue.proc().disable().await.unwrap();
+        assert_eq!(queue.wait_until_done(seconds(1)).await, Err(TopicError::Disabled.into()));
+    });
+}
+
+#[test]
 fn a_job_keeps_its_id_and_its_options_from_add_to_completion() {
     with_queue(async |_, _, queue| {
         let headers = Headers::new([("traceparent", "00-17")]).unwrap();

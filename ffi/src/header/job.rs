@@ -87,9 +87,9 @@ pub const RING_OP_SCHEDULE_REMOVE: u16 = 89;
 /// key, and RING_FIELD_JSON: name, cron, time_zone, every_ms, priority, overlap, next_ms, last_job,
 /// added, skipped. A value that does not apply is null.
 pub const RING_OP_SCHEDULE_LIST: u16 = 90;
-/// Waits until no job of the job queue `partition` is waiting, running or retrying. It does not
-/// wait for delayed or dead jobs, and a missing queue is done. Without `timeout_ns` the wait has no
-/// limit. Fails with RING_DISABLED if the queue's proc is disabled while it has such jobs.
+/// Waits until no job of the job queue `partition` is due, waiting, running or retrying. A missing
+/// queue is done. Without `timeout_ns` the wait has no limit. Fails with RING_DISABLED if the
+/// queue's proc is disabled while it has such jobs.
 pub const RING_OP_QUEUE_WAIT: u16 = 91;
 
 /// Adds the job `value` to the job queue `partition`; `key` must be empty. Arguments, with the

@@ -7,6 +7,7 @@
 //! | `payload.rs` | the encoding of payloads |
 //! | `lists.rs` | lists of jobs, keys and queues |
 //! | `schedule.rs`, `calendar.rs` | schedules; cron expressions and time zones |
+//! | `wait.rs` | the wait until a queue is done |
 //! | `worker.rs` | handlers, on the loop of `work/` |
 
 mod add;
@@ -14,6 +15,7 @@ pub(crate) mod calendar;
 mod lists;
 mod payload;
 mod schedule;
+mod wait;
 mod worker;
 
 pub use add::{Added, JobOptions};
@@ -192,25 +194,6 @@ impl<T: Payload> Queue<T> {
             unless_gone(self.proc().seek(Offset::Live).await)?;
         }
         Ok(())
-    }
-
-    /// Waits for a moment at which no job is waiting, running or retrying, on any node. It does not
-    /// wait for delayed or dead jobs, and a missing queue is done. The call waits through outages.
-    ///
-    /// # Errors
-    /// [`Failure::Deadline`] once `within` has elapsed, and [`TopicError::Disabled`] if the queue's
-    /// proc is disabled while it has such jobs. See also [`Queue`].
-    pub async fn wait_until_done(&self, within: Duration) -> Result<(), Error> {
-        let node = &self.topic.node;
-        let wait = |end| async move {
-            let info = node.wait_for_proc(&mut self.proc(), end).await?;
-            // Only a disabled proc is done with unfinished jobs.
-            match info.is_some_and(|info| info.lag > 0) {
-                true => Err(TopicError::Disabled.into()),
-                false => Ok(()),
-            }
-        };
-        node.wait_through_outages(within, wait).await
     }
 
     /// Removes the queue with its jobs, options and schedules, and then its topic unless that has

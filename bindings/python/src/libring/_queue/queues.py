@@ -220,9 +220,9 @@ class Queue(Generic[T]):
         await self._perform(lib.RING_OP_QUEUE_CLEAR, timeout)
 
     async def wait_until_done(self, *, timeout: Duration | None = None) -> None:
-        """Waits until no job is waiting, running or retrying.
+        """Waits until no job is due, waiting, running or retrying.
 
-        It does not wait for delayed or dead jobs. Without `timeout` the wait has no limit.
+        A missing queue is done. Without `timeout` the wait has no limit.
         """
         await self._perform(lib.RING_OP_QUEUE_WAIT, timeout)
 
