@@ -92,7 +92,7 @@ impl Oracle {
             );
         }
         self.note_background(replica)?;
-        self.check_timers()?;
+        self.check_timers().map_err(|problem| format!("{problem}, after {:?}", replica.news))?;
         for (proc, queue) in &self.queues {
             let waits = replica.has_waiting_poll(proc);
             ensure!(

@@ -165,10 +165,12 @@ impl Oracle {
             let Some(news) = queues.last_news().filter(|news| news.jobs.queues > 0) else {
                 continue;
             };
-            let stays = format!("{group} has work due, but stays at {}", self.applied(*group));
+            let stays =
+                |what| format!("{group} has {what} due, but stays at {}", self.applied(*group));
             let is_delay_over = news.schedule_due.is_some_and(|due| due <= wall_ms(leader));
             let due_in = news.due.map(|due| due.saturating_sub(shard.stamp()));
-            owed.extend(is_delay_over.then_some(0).or(due_in).map(|time| (stays, time)));
+            owed.extend(is_delay_over.then(|| (stays("a delay"), 0)));
+            owed.extend(due_in.map(|time| (stays("a timer"), time)));
             let schedules = queues.overdue_schedules(wall_ms(leader)).into_iter();
             owed.extend(schedules.map(|schedule| (schedule, SCHEDULE_RETRY)));
         }

@@ -551,6 +551,8 @@ async fn receive(sim: Arc<Sim>, me: usize, peer: usize, conn: ConnId, mut receiv
             inbox.push(Delivery::FrameBatch { conn, batch });
             continue;
         };
+        // The batch keeps its rate after the fault has ended.
+        let _stalled = StallGuard::new(&sim.net);
         for piece in batch.bytes.chunks(READ_BYTES) {
             sim.time.sleep(Duration::from_nanos(len_u64(piece.len()) * 1_000_000_000 / rate)).await;
             let flight = Arc::clone(&batch.flight);

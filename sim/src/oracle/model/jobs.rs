@@ -55,8 +55,11 @@ impl Content {
                 | TopicQuery::DescribeAll
                 | TopicQuery::Procs { .. }
                 | TopicQuery::InspectAll { .. }
-                | TopicQuery::WorstProcs { .. }
         );
+        // Two replicas may break the ties among the worst procs differently.
+        if matches!(query, TopicQuery::WorstProcs { .. }) {
+            return self.topics.fits(index, (topic, query), answer);
+        }
         let is_of_queue = matches!(query, TopicQuery::Job { .. }) || (is_queue(topic) && !is_list);
         let fits_jobs = || self.jobs.as_ref().map(|it| it.answer(index, topic, query) == *answer);
         if is_of_queue {

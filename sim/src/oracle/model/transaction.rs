@@ -575,8 +575,9 @@ fn as_keys(ops: &[Op<Bytes>]) -> Vec<Op<Bytes>> {
         let Op::Topic { topic, op } = op.clone() else { return vec![op.clone()] };
         match op {
             TopicOp::ReadEnd => vec![read(ENDS.into(), topic)],
-            TopicOp::Append { .. } | TopicOp::Publish { .. } | TopicOp::Add { .. } => {
-                vec![write(ENDS.into(), topic)]
+            TopicOp::Append { .. } | TopicOp::Publish { .. } => vec![write(ENDS.into(), topic)],
+            TopicOp::Add { name, .. } => {
+                vec![read(procs_of(&topic), name), write(ENDS.into(), topic)]
             }
             TopicOp::Proc { name, op: ProcOp::End { id, .. } } if id.is_shared() => {
                 vec![write(procs_of(&topic), claim_key(&name, id)), read(claims_of(&topic), name)]

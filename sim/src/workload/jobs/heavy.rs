@@ -38,7 +38,7 @@ impl JobUser {
     /// Adds large jobs, for which there is no worker, until a disk is full.
     async fn hoard(&mut self, due: Option<Due>, until: Nanos) {
         let queues = self.scene.heavy[1..].to_vec();
-        let len = self.scene.disk_bytes / 128;
+        let len = self.scene.disk_bytes / 256;
         for queue in queues.iter().cycle() {
             let mut jobs = Vec::from([(); 2].map(|()| plain(self.unique(len))));
             jobs.iter_mut().for_each(|job| job.due = due);
