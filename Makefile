@@ -6,7 +6,7 @@ N ?= 100
 .PHONY: verify quick fix sim swarm planted header install packages dist dist-check
 
 verify:
-	.ci/run
+	.ci/run --all
 
 # The tests that catch most mistakes: the unit tests without their exhaustive searches, the Rust API
 # of each feature, and the checks of the source tree. Selecting the workspace keeps the features of

@@ -1,7 +1,7 @@
 //! Compiles and runs the C programs: those in `tests/c`, the examples, and those in the header and
 //! the documentation.
 //!
-//! Each program runs natively. With `RING_VALGRIND=some`, as in `.ci/run`, some also run under
+//! Each program runs natively. With `RING_VALGRIND=some`, as in `make verify`, some also run under
 //! valgrind, which must report no error and no leak. With `RING_VALGRIND=all` all of them do.
 
 use std::env;
