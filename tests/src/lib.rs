@@ -62,3 +62,7 @@ pub(crate) fn text(bytes: &[u8]) -> String {
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/reference/rust.md")]
 pub struct Rust;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../README.md")]
+pub struct Readme;
