@@ -30,6 +30,7 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<JobCommand<Bytes>> {
                 *u.choose(&[retry, JobFailure::Permanent, JobFailure::Postponed(later)])?;
             JobCommand::Finish { id: claim(u)?, failure, error: name(u)? }
         }
+        5 if u.arbitrary()? => JobCommand::Withdraw(claim(u)?),
         5 => JobCommand::Retry(id(u)?),
         6 => JobCommand::Remove(id(u)?),
         7 => JobCommand::SetKey { key: name(u)?, settings: limits(u)?, paused: u.arbitrary()? },
@@ -53,8 +54,8 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<JobCommand<Bytes>> {
 pub fn query(u: &mut Unstructured<'_>) -> Result<JobQuery> {
     use JobState::{Completed, Dead, Delayed, Retrying, Running, Waiting};
     Ok(match u.int_in_range(0..=7)? {
-        0 => JobQuery::Status,
-        1 => JobQuery::Queues,
+        0 => u.choose(&[JobQuery::Status, JobQuery::Measure, JobQuery::Remains])?.clone(),
+        1 => u.choose(&[JobQuery::Queues, JobQuery::MeasureAll])?.clone(),
         2 => JobQuery::Get(id(u)?),
         3 => JobQuery::Keys { from: name(u)?, limit: count(u)? },
         4 => JobQuery::Schedules { from: name(u)? },

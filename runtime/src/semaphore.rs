@@ -11,7 +11,7 @@ use ring_core::error::Refused;
 use ring_core::ids::{RequestId, Token};
 use ring_core::shard::command::WATCH_WAIT;
 use ring_core::shard::semaphore::command::{
-    Holder, SemaphoreAnswer, SemaphoreInfo, SemaphoreOutcome, Want,
+    Holder, Kind, SemaphoreAnswer, SemaphoreInfo, SemaphoreOutcome, Want,
 };
 use tokio::sync::oneshot;
 
@@ -173,8 +173,17 @@ impl Semaphore {
             let what = "creating a semaphore without a number of permits";
             return Err(Refused::Invalid { what }.into());
         };
-        let reply = self.place.call(SemaphoreAction::Create { permits }).await?;
-        is(&reply, &SemaphoreOutcome::Created)
+        let reply = self.place.call(SemaphoreAction::Create { permits }).await;
+        if matches!(reply, Err(Error::Failed(Failure::DiskFull(_))))
+            && self
+                .place
+                .read()
+                .await
+                .is_ok_and(|info| info.kind == Kind::Semaphore && info.permits == permits)
+        {
+            return Ok(());
+        }
+        is(&reply?, &SemaphoreOutcome::Created)
     }
 
     /// Waits for a permit.

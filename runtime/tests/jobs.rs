@@ -141,7 +141,6 @@ fn a_queue_is_done_when_no_job_is_due_or_unfinished() {
         add(&queue, "later", JobOptions::new().delay(seconds(3600))).await;
         assert!(is_done().await);
 
-        // Such a job stays delayed until the shard's next entry.
         for _ in 0..20 {
             let id = add(&queue, "due", JobOptions::new().delay(Duration::ZERO)).await;
             assert!(!is_done().await);
@@ -522,6 +521,39 @@ fn destroy_ends_the_workers_and_a_new_queue_inherits_nothing() {
         }
         let status = queue.status().await.unwrap().unwrap();
         assert_eq!((status.options.attempts, status.schedules), (Some(10), 0));
+    });
+}
+
+#[test]
+fn a_repeated_destroy_deletes_the_topic_unless_that_has_been_used_since() {
+    with_queue(async |_, node, queue| {
+        for is_reused in [false, true] {
+            queue.add("old".into()).await.unwrap();
+            queue.proc().destroy().await.unwrap();
+            if is_reused {
+                node.topic("mail").commit("record").await.unwrap();
+            }
+            assert_eq!(queue.destroy().await, Ok(false));
+            assert_eq!(node.topics().await.unwrap().len(), usize::from(is_reused));
+        }
+    });
+}
+
+#[test]
+fn a_status_shows_the_space_and_the_job_of_a_paused_key() {
+    with_queue(async |_, node, queue| {
+        queue.key("ada").pause().await.unwrap();
+        let paused = add(&queue, "small", keyed("ada")).await;
+        queue.add("x".repeat(1000)).await.unwrap();
+        let status = async || queue.status().await.unwrap().unwrap();
+        assert_eq!(status().await.bytes, Some(1005));
+
+        let mut worker = Manual::start(&queue).await;
+        worker.next().await.complete();
+        until("the space is freed", seconds(130), async || status().await.bytes == Some(5)).await;
+        assert_eq!(node.queues().await.unwrap()[0].oldest_job, Some(paused));
+        queue.key("ada").resume().await.unwrap();
+        worker.expect("small").await;
     });
 }
 

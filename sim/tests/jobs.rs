@@ -1,21 +1,26 @@
 //! Queues under the oracle of `sim::jobs`: random trials, and the sequences that break the obvious
 //! designs.
 
+mod lists;
+mod rates;
+mod space;
+
 use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::call::GivenOptions;
 use ring_core::caps::{Cap, Caps};
+use ring_core::ids::{GroupId, SessionId};
 use ring_core::shard::command::{Command, Outcome};
 use ring_core::shard::topic::command::{
-    Due, Ending, ProcOp, ProcStep, TopicCommand, TopicError, TopicOutcome,
+    Due, Ending, ProcOp, ProcStep, TopicCommand, TopicError, TopicOp, TopicOutcome,
 };
 use ring_core::shard::topic::id::{ClaimId, LogId, Offset};
 use ring_core::shard::topic::job::command::{JobCommand, JobFailure, NewJob};
 use ring_core::shard::topic::job::cron::{CronSpec, Recurrence};
 use ring_core::shard::topic::job::options::{KeySettings, QueueSettings, Rate};
 use ring_core::shard::topic::job::query::{JobAnswer, JobQuery, JobState};
-use ring_core::shard::transaction::command::{TransactionCommand, TransactionOutcome};
+use ring_core::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
 use sim::jobs::{CALENDARS, PROCS, Shard, TOPIC, Trial, on_proc, trial};
 
 #[test]
@@ -181,6 +186,84 @@ fn a_new_queue_never_sees_the_rows_of_a_destroyed_one() {
 }
 
 #[test]
+fn no_job_outlives_its_queue_although_another_queue_keeps_the_topic() {
+    let mut queue = Queue::new();
+    let [_, removed, _] = queue.add(&["", "a", "a"]);
+    let create = JobCommand::Configure { settings: Box::default(), paused: None, creates: true };
+    queue.0.job(PROCS[1], create.clone()).unwrap();
+    queue.run(JobCommand::Remove(removed));
+    assert_eq!(queue.drain().len(), 2);
+
+    queue.0.change(QUEUE, ProcOp::Destroy).unwrap();
+    queue.0.restore(true).unwrap();
+    assert_eq!(queue.0.take(PROCS[1], 9, 1).unwrap().len(), 2, "one of each key");
+    queue.0.change(PROCS[1], ProcOp::Destroy).unwrap();
+    let new = queue.add(&["a"]);
+    assert_eq!(queue.drain(), new);
+
+    queue.0.job(PROCS[1], create).unwrap();
+    assert_eq!(sorted(queue.0.take(PROCS[1], 9, 1).unwrap()), new);
+}
+
+#[test]
+fn a_job_that_is_already_due_keeps_its_place_also_after_a_seek() {
+    let mut queue = Queue::new();
+    let mut past = job("a", 0, None);
+    past.due = Some(Due::At(5));
+    let ids = queue.add_with([job("a", 0, Some(0)), past, job("a", 0, None)]);
+    assert_eq!(queue.drain(), ids);
+
+    let ids = queue.add_with([job("a", 0, Some(1)), job("a", 0, None)]);
+    queue.pass(2);
+    assert!(queue.seek(Offset::All));
+    assert_eq!(queue.drain(), ids);
+}
+
+#[test]
+fn a_long_retry_delay_ends_by_the_clock_that_reaches_it_first() {
+    let delay = 600 * SECOND;
+    for failure in
+        [JobFailure::Postponed(delay), JobFailure::Retry(Some(delay)), JobFailure::Retry(None)]
+    {
+        let mut queue = Queue::new();
+        queue.configure(QueueSettings::new().backoff(seconds(600), seconds(600)).jitter(0.0));
+        let [id] = queue.add(&["a"]);
+        let (claim, _) = queue.take_one();
+        queue.finish(claim, failure);
+        queue.0.shard.wall_ms += 599_000; // Shard time stands still during an outage.
+        assert_eq!(queue.take(1), []);
+        queue.pass(2);
+
+        let (claim, _) = queue.take_one();
+        queue.finish(claim, failure);
+        queue.0.shard.wall_ms -= 3_600_000;
+        queue.pass(600);
+        assert_eq!(queue.drain(), [id]);
+    }
+}
+
+#[test]
+fn a_call_on_a_job_waits_for_the_transaction_that_adds_or_acks_it() {
+    let mut queue = Queue::new();
+    let [running, waiting] = queue.add(&[""; 2]);
+    let (id, _) = queue.take_one();
+    let add = TopicOp::Add { ms: None, name: QUEUE.into(), jobs: vec![job("", 0, Some(9))] };
+    let ack = on_proc(QUEUE, ProcOp::End { id, ending: Ending::Ack });
+    let ops = vec![Op::Topic { topic: TOPIC, op: add }, ack];
+    let txn = TxnId { group: GroupId(2), session: SessionId(1), number: 1 };
+    let prepare = TransactionCommand::Prepare { txn, patience: SECOND, ops };
+    queue.0.run(&Command::Transaction(prepare)).unwrap();
+
+    let added = waiting.plus(1);
+    let calls = [JobCommand::Retry(added), JobCommand::Remove(added), JobCommand::Remove(running)];
+    assert_eq!(calls.clone().map(|call| queue.0.job(QUEUE, call).unwrap()), [None; 3]);
+    assert_eq!(queue.run(JobCommand::Remove(waiting)), TopicOutcome::Changed(true));
+
+    queue.0.run(&Command::Transaction(TransactionCommand::Resolve { txn, commits: true })).unwrap();
+    assert_eq!(calls.map(|call| queue.run(call)), [true, true, false].map(TopicOutcome::Changed));
+}
+
+#[test]
 fn a_retrying_job_survives_a_seek_to_the_start() {
     let mut queue = Queue::new();
     let id = queue.add(&[""]);
@@ -213,8 +296,7 @@ fn a_dead_job_does_not_hold_the_log() {
 
     queue.pass(29 * 86_400);
     queue.run(JobCommand::Retry(dead));
-    let refused = Outcome::Transaction(TransactionOutcome::Refused(TopicError::Collected));
-    assert_eq!(queue.0.change(QUEUE, ProcOp::Seek(Offset::All)), Ok(Some(refused)));
+    assert!(queue.seek(Offset::All));
     assert_eq!(queue.drain(), [dead]);
 }
 
@@ -386,6 +468,17 @@ impl Queue {
             Some(id)
         };
         std::iter::from_fn(complete).collect()
+    }
+
+    /// Returns false if the seek is refused because it would lose a job.
+    fn seek(&mut self, offset: Offset) -> bool {
+        let refused = Outcome::Transaction(TransactionOutcome::Refused(TopicError::Collected));
+        self.0.change(QUEUE, ProcOp::Seek(offset)).expect("every check passes") != Some(refused)
+    }
+
+    fn pause_key(&mut self, key: &'static str, is_paused: bool) {
+        let paused = Some(is_paused);
+        self.run(JobCommand::SetKey { key: key.into(), settings: KeySettings::new(), paused });
     }
 
     fn pass(&mut self, time: u64) {

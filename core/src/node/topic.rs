@@ -19,6 +19,8 @@ use crate::shard::topic::command::{
 };
 use crate::shard::topic::headers::Headers;
 use crate::shard::topic::id::{Offset, is_proc, is_subscription, is_topic};
+use crate::shard::topic::job::REVISED;
+use crate::shard::topic::job::command::JobCommand;
 use crate::shard::topic::query::TopicQuery;
 use crate::shard::transaction::command::Op;
 use crate::shard::ttl::LIFE_MAX;
@@ -73,6 +75,12 @@ impl Node {
                     group,
                     &Command::Proc { topic, name, step },
                 );
+            }
+            TopicAction::Job { name, command: JobCommand::Withdraw(id) }
+                if self.versions.cluster < REVISED =>
+            {
+                let op = ProcOp::End { id, ending: Ending::Return };
+                self.change_proc(now, (request, deadline), (topic, name), op);
             }
             TopicAction::Job { name, command } => {
                 self.router.write(
@@ -143,6 +151,7 @@ impl Node {
     /// Builds the shard query for a topic query. In an older cluster, uses the closest older query
     /// if one exists.
     fn topic_query(&self, topic: Bytes, query: TopicQuery) -> Query {
+        let query = if self.versions.cluster < REVISED { query.before_8() } else { query };
         let query = if self.versions.cluster < 7 { query.before_7() } else { query };
         let older = if self.versions.cluster < 6 { query.before_6() } else { None };
         Query::Topic { topic, query: older.unwrap_or(query).into() }

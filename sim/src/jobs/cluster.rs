@@ -107,7 +107,7 @@ impl ShardQueues {
             let needs_preview = is_due && !self.oracles.is_empty();
             let mut preview = needs_preview.then(|| self.after_items(entry, 0)).transpose()?;
             for oracle in self.oracles.values_mut() {
-                oracle.pass_time(payload.stamp - oracle.origin, wall_ms);
+                oracle.pass_time(payload.stamp - oracle.origin, wall_ms, payload.version);
                 preview.iter_mut().try_for_each(|preview| oracle.observe(preview))?;
                 oracle.check_timers()?;
             }
@@ -169,7 +169,7 @@ impl ShardQueues {
             let oracle = self.oracles.entry(topic.clone()).or_insert_with(|| {
                 let (payload, wall_ms) = payload_of(&current.entry).expect("it has a command");
                 let mut oracle = Oracle::new(topic);
-                oracle.pass_time(payload.stamp, wall_ms);
+                oracle.pass_time(payload.stamp, wall_ms, payload.version);
                 oracle
             });
             oracle.on_command(command, outcome, replica)?;

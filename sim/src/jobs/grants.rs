@@ -7,7 +7,6 @@ use bytes::Bytes;
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::shard::topic::job::options::Rate;
 use ring_core::shard::topic::job::query::JobState;
-use ring_core::time::nanos;
 
 use super::Checked;
 use super::queue::{Clock, Job, Queue};
@@ -15,25 +14,23 @@ use super::queue::{Clock, Job, Queue};
 /// A key, or `None` for the jobs without one.
 type Source = Option<Bytes>;
 
-/// The starts under one rate.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Meter {
-    rate: Option<Rate>,
-    /// The starts since the rate was last changed.
-    starts: Vec<u64>,
-    /// The latest time at which the starts so far would have ended if they were evenly spaced.
-    busy_until: u64,
-}
-
 /// For each source that can start a job: its priority, and the starts at that priority since then.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Turns(BTreeMap<Source, (i8, Vec<Source>)>);
 
 impl Queue {
     /// Checks the first job of a claim, and marks all its jobs as running.
-    pub(super) fn start(&mut self, seqs: &[u64], clock: Clock, is_busy: bool) -> Checked {
+    pub(super) fn start(
+        &mut self,
+        claim: u64,
+        seqs: &[u64],
+        clock: Clock,
+        is_busy: bool,
+    ) -> Checked {
         for seq in seqs {
             let job = self.jobs.get(seq);
+            let is_over = job.is_none_or(|job| job.state == JobState::Completed);
+            ensure!(!is_over, "ONCE: job {seq} has started after its completion or removal");
             let waits = job.is_some_and(|job| job.state == JobState::Waiting);
             ensure!(waits, "OUTCOME: job {seq} was granted, but is {job:?}");
             let is_plain = job.is_some_and(|job| job.key().is_none() && job.priority() == 0);
@@ -56,7 +53,7 @@ impl Queue {
         for meter in BTreeSet::from([None, source.clone()]) {
             let rate = self.rate_of(&meter);
             let meter = self.meters.entry(meter).or_default();
-            seqs.iter().try_for_each(|_| meter.start(rate, clock.now))?;
+            seqs.iter().try_for_each(|_| meter.start(rate, claim, clock))?;
         }
         seqs.iter().for_each(|seq| self.job(*seq).enter(JobState::Running, clock));
         self.turns.0.remove(&source);
@@ -76,7 +73,7 @@ impl Queue {
     pub(super) fn note_readiness(&mut self, clock: Clock, is_busy: bool) {
         for source in self.meters.keys().cloned().collect::<Vec<Source>>() {
             let rate = self.rate_of(&source);
-            self.meters.entry(source).or_default().follow(rate, (!is_busy).then_some(clock.now));
+            self.meters.entry(source).or_default().follow(rate, clock.now, !is_busy);
         }
         let sources: BTreeSet<Source> = self.jobs.values().map(|job| job.key().cloned()).collect();
         let mut before = std::mem::take(&mut self.turns.0);
@@ -149,9 +146,7 @@ impl Queue {
 
     fn is_allowed(&self, meter: &Source, clock: Clock) -> bool {
         let limit = self.rate_of(meter).zip(self.meters.get(meter));
-        limit.is_none_or(|(rate, meter)| {
-            meter.busy_until <= clock.now + interval(rate) * u64::from(rate.burst - 1)
-        })
+        limit.is_none_or(|(rate, meter)| meter.allows(rate, clock.now))
     }
 
     fn rate_of(&self, meter: &Source) -> Option<Rate> {
@@ -163,36 +158,7 @@ impl Queue {
     }
 }
 
-impl Meter {
-    fn start(&mut self, rate: Option<Rate>, now: u64) -> Checked {
-        self.follow(rate, None);
-        let Some(rate) = rate else { return Ok(()) };
-        self.starts.push(now);
-        self.busy_until = self.busy_until.max(now) + interval(rate);
-        let within = |span: u64| len_u64(self.starts.iter().filter(|at| now - **at < span).count());
-        let (recent, at_once) = (within(nanos(rate.per)), within(1));
-        let holds = recent < u64::from(rate.limit + rate.burst) && at_once <= rate.burst.into();
-        ensure!(holds, "RATE: {rate:?} allowed starts at {:?}", self.starts);
-        Ok(())
-    }
-
-    /// A changed rate has taken effect by `settled`.
-    fn follow(&mut self, rate: Option<Rate>, settled: Option<u64>) {
-        if std::mem::replace(&mut self.rate, rate) != rate {
-            self.starts.clear();
-        }
-        if let Some(now) = settled {
-            let most = rate.map_or(0, |rate| now + interval(rate) * u64::from(rate.burst));
-            self.busy_until = self.busy_until.min(most);
-        }
-    }
-}
-
 /// Whether a job keeps the other jobs of an ordered key from starting.
 fn holds_key(job: &Job) -> bool {
     job.has_started && matches!(job.state, JobState::Waiting | JobState::Retrying)
-}
-
-fn interval(rate: Rate) -> u64 {
-    nanos(rate.per).div_ceil(rate.limit.into())
 }

@@ -13,6 +13,8 @@
 //! | `TIMER` | a delay, a retry or an expiry is neither early nor late |
 //! | `WAKE` | if a job can start, no poll waits and no `Take` is short |
 //! | `RETAIN` | the log keeps the jobs that hold it |
+//! | `BOUND` | a queue's space is bounded by its unfinished and kept jobs |
+//! | `ONCE` | no job returns after its completion or removal, except by a seek or a restore |
 //! | `ROWS` | an entry touches a bounded number of rows, and deletes no timer before its time |
 //! | `AGREE` | replicas agree, however they batch entries |
 //! | `CRON` | an occurrence adds at most one job, and a healthy shard misses none |
@@ -23,6 +25,7 @@
 //! | `store`, `replica`, `shard` | a store that counts; a replica; two replicas with their clocks |
 //! | `oracle`, `queue` | the expected effects of commands; the model of one queue |
 //! | `grants`, `views`, `schedules` | the checks of grants, of queries, and of schedules |
+//! | `rates`, `space` | the checks of rates, and of a queue's space |
 //! | `workload` | the steps that a seed chooses, and the end of a trial |
 //! | `cluster` | feeds a cluster's committed entries to the oracle |
 
@@ -39,9 +42,11 @@ pub(crate) mod cluster;
 mod grants;
 mod oracle;
 mod queue;
+mod rates;
 mod replica;
 mod schedules;
 mod shard;
+mod space;
 mod store;
 mod views;
 mod workload;
@@ -161,7 +166,7 @@ impl Trial {
 
     fn apply(&mut self, command: Option<&Command<Bytes>>) -> Checked<Option<Outcome>> {
         let Self { shard, oracle, rng } = self;
-        let timeouts = oracle.pass_time(shard.now, shard.wall_ms);
+        let timeouts = oracle.pass_time(shard.now, shard.wall_ms, shard.version);
         // Background work precedes the command. A copy that applies only that work shows which of
         // the due jobs it has reached.
         if shard.is_due() || shard.may_resume() {

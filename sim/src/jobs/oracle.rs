@@ -16,6 +16,7 @@ use ring_core::shard::transaction::command::{Op, TransactionCommand, Transaction
 
 use super::queue::{Claim, Clock, Queue, Record};
 use super::replica::Replica;
+use super::space::Stall;
 use super::{Checked, SECOND};
 use crate::coverage::{CoveragePoint, Reached};
 
@@ -30,6 +31,13 @@ pub(super) struct Oracle {
     pub(super) exists: bool,
     /// The queues, by the names of their procs.
     pub(super) queues: BTreeMap<String, Queue>,
+    /// The topic's end at the destruction of each queue that has not been created again.
+    pub(super) destroyed: BTreeMap<String, u64>,
+    /// Whether the topic has the retention rule of a new queue.
+    pub(super) has_retention: bool,
+    pub(super) stall: Option<Stall>,
+    /// The jobs and the keys that the current command's seek has kept.
+    pub(super) carried: usize,
     /// Every claim that was granted.
     pub(super) grants: BTreeMap<ClaimId, Granted>,
     /// The operations of each prepared transaction, each with its timestamp and its first id.
@@ -63,10 +71,11 @@ impl Oracle {
     }
 
     /// Begins an entry. Returns the number of claims that time out.
-    pub(super) fn pass_time(&mut self, now: u64, wall_ms: u64) -> usize {
+    pub(super) fn pass_time(&mut self, now: u64, wall_ms: u64, version: u8) -> usize {
         let is_step = wall_ms.abs_diff(self.clock.wall_ms) > CLOCK_ERROR_MS;
         self.has_seen_clock_error |= is_step && self.clock.entry > 0;
-        self.clock = Clock { now, wall_ms, entry: self.clock.entry + 2 };
+        let is_revised = self.clock.is_revised || version >= REVISED;
+        self.clock = Clock { now, wall_ms, entry: self.clock.entry + 2, is_revised };
         let claims =
             self.queues.iter().flat_map(|(proc, it)| it.claims.iter().map(move |it| (proc, it)));
         let overdue = claims.filter(|(_, (_, claim))| claim.ends <= now);
@@ -113,7 +122,9 @@ impl Oracle {
         };
         ensure!(is_expected, "{}", unexpected());
         let now_claimed: usize = self.queues.values().map(|queue| queue.claims.len()).sum();
-        Ok(self.log.len() - records + claims.abs_diff(now_claimed))
+        Ok(self.log.len() - records
+            + claims.abs_diff(now_claimed)
+            + std::mem::take(&mut self.carried))
     }
 
     pub(super) fn on_restore(&mut self) {
@@ -148,6 +159,11 @@ impl Oracle {
         Ok(())
     }
 
+    /// The first job of each prepared addition.
+    pub(super) fn prepared_jobs(&self) -> impl Iterator<Item = LogId> {
+        self.prepared.values().flatten().filter_map(|(_, placed)| placed.map(|(_, id)| id))
+    }
+
     /// A command may meet a prepared transaction, or name a job that is not indexed yet.
     fn may_skip(&self, command: &Command<Bytes>) -> bool {
         !self.prepared.is_empty()
@@ -176,7 +192,9 @@ impl Oracle {
     fn open(&mut self, proc: &str) -> &mut Queue {
         self.queues.entry(proc.to_owned()).or_insert_with(|| {
             let mut queue = Queue::default();
-            queue.reset(&self.log[len_usize(self.first)..], self.clock);
+            let first = self.first.max(self.destroyed.remove(proc).unwrap_or(0));
+            self.has_retention |= self.first == len_u64(self.log.len());
+            queue.reset(&self.log[len_usize(first)..], self.clock);
             queue.is_catching_up = !queue.jobs.is_empty();
             queue
         })
@@ -190,11 +208,18 @@ impl Oracle {
         outcome: TopicOutcome,
         replica: &mut Replica,
     ) -> Checked<bool> {
+        if let JobCommand::Retry(id) | JobCommand::Remove(id) = command {
+            let is_missed = self.clock.is_revised && self.prepared_jobs().any(|it| it == *id);
+            ensure!(
+                !is_missed,
+                "OUTCOME: {command:?} has passed the transaction that adds its job"
+            );
+        }
         if let Some(error) = self.refusal_of_queue(proc, command.creates()) {
             return Ok(outcome == TopicOutcome::Refused(error));
         }
         let clock = self.clock;
-        let is_locked = matches!(command, JobCommand::Finish { id, .. } if self.is_acking(*id));
+        let is_locked = matches!(command, JobCommand::Finish { id, .. } | JobCommand::Withdraw(id) if self.is_acking(*id));
         let queue = self.open(proc);
         let state_of = |id: &LogId| {
             queue.jobs.get(&id.seq).filter(|it| it.record.id == *id).map(|it| it.state)
@@ -202,7 +227,7 @@ impl Oracle {
         let expected = match command {
             JobCommand::Add { jobs, .. } => {
                 let TopicOutcome::Published(receipt) = outcome else { return Ok(false) };
-                self.append(proc, receipt.first, details_of(jobs, clock.wall_ms))?;
+                self.append(proc, receipt.first, details_of(jobs, clock.wall_ms, clock))?;
                 outcome
             }
             JobCommand::Configure { settings, paused, .. } => {
@@ -210,11 +235,17 @@ impl Oracle {
                 queue.is_paused = paused.unwrap_or(queue.is_paused);
                 TopicOutcome::Done
             }
-            JobCommand::Finish { id, .. } if !queue.claims.contains_key(id) => {
+            JobCommand::Finish { id, .. } | JobCommand::Withdraw(id)
+                if !queue.claims.contains_key(id) =>
+            {
                 return Ok(matches!(outcome, TopicOutcome::Refused(_)));
             }
             JobCommand::Finish { id, failure, error } => {
                 queue.fail(*id, *failure, Some(LastFailure::Error(error.clone())), clock);
+                return Ok(outcome == TopicOutcome::Done && !is_locked);
+            }
+            JobCommand::Withdraw(id) => {
+                queue.withdraw(*id, clock);
                 return Ok(outcome == TopicOutcome::Done && !is_locked);
             }
             JobCommand::Retry(id) => {
@@ -236,11 +267,7 @@ impl Oracle {
                 }
             },
             JobCommand::SetKey { key, settings, paused } => {
-                let (old, is_paused) = queue.overrides.entry(key.clone()).or_default();
-                (old.concurrency, old.rate) =
-                    (settings.concurrency.or(old.concurrency), settings.rate.or(old.rate));
-                *is_paused = paused.unwrap_or(*is_paused);
-                queue.overrides.retain(|_, it| *it != Default::default());
+                queue.set_key(key, *settings, *paused);
                 TopicOutcome::Done
             }
             JobCommand::ResetKey(key) => {
@@ -269,9 +296,10 @@ impl Oracle {
             (ProcStep::Take { holder, claims, .. }, TopicOutcome::Granted(grant)) => {
                 self.on_grant(proc, (holder, claims), grant, replica)?;
             }
-            (ProcStep::Release { holder, .. }, TopicOutcome::Done) => {
-                let held = unlocked.into_iter().filter(|(_, its)| *its == holder);
-                held.for_each(|(id, _)| queue.release(id, clock));
+            (ProcStep::Release { holder, from }, TopicOutcome::Done) => {
+                let held =
+                    unlocked.into_iter().filter(|(id, its)| *its == holder && id.number >= from);
+                held.for_each(|(id, _)| queue.withdraw(id, clock));
             }
             (ProcStep::Extend { id, time }, _) => {
                 let Some(claim) = queue.claims.get_mut(&id) else {
@@ -298,7 +326,7 @@ impl Oracle {
         ensure!(u32::try_from(claims.len()) == Ok(grant.claims), "VIEW: {grant:?} has {claims:?}");
         for (id, claim, details) in claims {
             let seqs: Vec<u64> = claim.page.logs.iter().map(|log| log.id.seq).collect();
-            queue.start(&seqs, clock, is_busy)?;
+            queue.start(id.number, &seqs, clock, is_busy)?;
             for log in &claim.page.logs {
                 let job = &queue.jobs[&log.id.seq];
                 let is_same = (log.id, &log.body, claim.attempts)
@@ -335,6 +363,11 @@ impl Oracle {
                 first,
                 bodies.iter().map(|body| (body.clone(), JobDetails::default())).collect(),
             )?;
+        }
+        self.has_retention |= matches!(command, TopicCommand::RetainFinished(_));
+        if *command == TopicCommand::Delete && outcome == TopicOutcome::Done {
+            self.has_retention = false;
+            self.destroyed.clear();
         }
         Ok(*command != TopicCommand::Delete
             || outcome != TopicOutcome::Done
@@ -413,14 +446,16 @@ impl Oracle {
             let error = if is_acked { TopicError::Acked } else { TopicError::Fenced };
             return (!queue.claims.contains_key(id)).then_some(error);
         }
-        let has_copy = queue.jobs.range(..self.first).any(|(_, job)| !job.state.is_finished());
+        let has_copy = queue.jobs.range(..self.first).any(|(_, job)| {
+            job.state == JobState::Delayed || (job.is_active() && job.has_old_copy)
+        });
         (*op == ProcOp::Seek(Offset::All) && has_copy).then_some(TopicError::Collected)
     }
 
     fn commit(&mut self, op: &TopicOp<Bytes>, placed: Placed) -> Checked {
         if let (TopicOp::Add { name, jobs, .. }, Some((ms, first))) = (op, placed) {
             self.open(proc_named(name));
-            return self.append(proc_named(name), first, details_of(jobs, ms));
+            return self.append(proc_named(name), first, details_of(jobs, ms, self.clock));
         }
         ensure!(self.refusal(op).is_none(), "OUTCOME: the prepared {op:?} can no longer commit");
         let TopicOp::Proc { name, op } = op else { return Ok(()) };
@@ -442,17 +477,29 @@ impl Oracle {
         } else if let ProcOp::Seek(offset) = op {
             let first =
                 if *offset == Offset::Live { self.log.len() } else { len_usize(self.first) };
+            let copies = queue.jobs.range(..self.first).filter(|(_, job)| job.is_active());
+            let copies = copies.filter(|_| *offset == Offset::All);
+            let copies: Vec<u64> = copies.map(|(seq, _)| *seq).collect();
             queue.reset(&self.log[first..], clock);
+            self.carried = copies.len() + queue.meters.len();
+            for seq in copies {
+                let mut record = self.log[len_usize(seq)].clone();
+                record.details.due_ms = None;
+                queue.add(&record, clock);
+                queue.job(seq).may_be_copied = true;
+            }
+            self.stall = None;
         } else if let ProcOp::Configure { options, .. } = op {
             queue.options.max_attempts = options.max_reclaims.unwrap_or(queue.options.max_attempts);
         } else if *op == ProcOp::Destroy {
             self.queues.remove(proc);
+            self.destroyed.extend(clock.is_revised.then(|| (proc.into(), len_u64(self.log.len()))));
         }
         Ok(())
     }
 }
 
-fn details_of(jobs: &[NewJob<Bytes>], ms: u64) -> Vec<(Bytes, JobDetails)> {
+fn details_of(jobs: &[NewJob<Bytes>], ms: u64, clock: Clock) -> Vec<(Bytes, JobDetails)> {
     let details = |job: &NewJob<Bytes>| {
         let mut details = JobDetails::default();
         (details.key, details.priority) = (job.key.clone(), job.priority);
@@ -460,6 +507,7 @@ fn details_of(jobs: &[NewJob<Bytes>], ms: u64) -> Vec<(Bytes, JobDetails)> {
             Due::After(delay) => ms + delay,
             Due::At(at) => at,
         });
+        details.due_ms.take_if(|due| clock.is_revised && *due <= ms.max(clock.wall_ms));
         (job.body.clone(), details)
     };
     jobs.iter().map(details).collect()
@@ -474,6 +522,8 @@ pub(super) fn proc_named(name: &[u8]) -> &str {
     str::from_utf8(name).expect("the workloads name their procs in UTF-8")
 }
 
+/// The version that revised the rules of queues.
+pub(super) const REVISED: u8 = 8;
 /// A step of the wall clock after which a schedule may repeat an occurrence: a day, less the
 /// difference between ordinary clocks.
 pub(super) const CLOCK_ERROR_MS: u64 = 20 * 3_600_000;

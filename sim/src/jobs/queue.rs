@@ -12,7 +12,8 @@ use ring_core::shard::topic::query::LastFailure;
 use ring_core::time::nanos;
 
 use super::SECOND;
-use super::grants::{Meter, Turns};
+use super::grants::Turns;
+use super::rates::Meter;
 use super::schedules::Schedule;
 
 #[derive(Clone, Debug, Default)]
@@ -32,6 +33,8 @@ pub(super) struct Queue {
     pub(super) is_catching_up: bool,
     /// Whether the current entry has changed the options, which may start a pass over the keys.
     pub(super) has_changed_options: bool,
+    /// Whether a job has completed since the upgrade to version 8, and so has woken retention.
+    pub(super) has_revised_completion: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -57,6 +60,12 @@ pub(super) struct Job {
     pub(super) due: RangeInclusive<u64>,
     /// Whether retention may have passed it.
     pub(super) may_be_copied: bool,
+    /// Whether version 7 has copied it, so that no seek can keep it.
+    pub(super) has_old_copy: bool,
+    /// When it was added to the queue.
+    pub(super) added: u64,
+    /// The wall-clock time at which it entered its state, since version 8.
+    pub(super) since_ms: Option<u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -86,6 +95,8 @@ pub(super) struct Clock {
     pub(super) now: u64,
     pub(super) wall_ms: u64,
     pub(super) entry: u64,
+    /// Whether the entry has version 8 or later.
+    pub(super) is_revised: bool,
 }
 
 impl Queue {
@@ -102,13 +113,17 @@ impl Queue {
             is_fresh: !is_delayed,
             due: 0..=0,
             may_be_copied: false,
+            has_old_copy: false,
+            added: clock.now,
+            since_ms: None,
         };
         self.jobs.insert(record.id.seq, job);
     }
 
     /// Starts again with these records, as after a seek.
     pub(super) fn reset(&mut self, records: &[Record], clock: Clock) {
-        (self.jobs, self.claims, self.meters, self.turns) = Default::default();
+        (self.jobs, self.claims, self.turns) = Default::default();
+        self.meters.retain(|_, _| clock.is_revised);
         self.is_catching_up = true;
         records.iter().for_each(|record| self.add(record, clock));
     }
@@ -128,6 +143,14 @@ impl Queue {
         options.per_key = settings.per_key.over(options.per_key);
         options.keep_dead = settings.keep_dead.map_or(options.keep_dead, nanos);
         options.keep_completed = settings.keep_completed.map_or(options.keep_completed, nanos);
+    }
+
+    pub(super) fn set_key(&mut self, key: &Bytes, settings: KeySettings, paused: Option<bool>) {
+        let (old, is_paused) = self.overrides.entry(key.clone()).or_default();
+        old.concurrency = settings.concurrency.or(old.concurrency);
+        old.rate = settings.rate.or(old.rate);
+        *is_paused = paused.unwrap_or(*is_paused);
+        self.overrides.retain(|_, it| *it != Default::default());
     }
 
     /// The limits of a key, and whether it is paused.
@@ -151,6 +174,7 @@ impl Queue {
 
     pub(super) fn complete(&mut self, id: ClaimId, clock: Clock) {
         let seqs = self.claims.remove(&id).map_or(Vec::new(), |claim| claim.seqs);
+        self.has_revised_completion |= clock.is_revised;
         for &seq in &seqs {
             self.totals.completed += 1;
             self.end(
@@ -166,6 +190,12 @@ impl Queue {
         for seq in self.claims.remove(&id).into_iter().flat_map(|claim| claim.seqs) {
             self.job(seq).enter(JobState::Waiting, clock);
         }
+    }
+
+    /// Releases a claim that has reached no handler.
+    pub(super) fn withdraw(&mut self, id: ClaimId, clock: Clock) {
+        self.meters.values_mut().for_each(|meter| meter.refund(id.number));
+        self.release(id, clock);
     }
 
     pub(super) fn fail(
@@ -240,10 +270,20 @@ impl Job {
         self.record.details.priority
     }
 
+    pub(super) fn is_active(&self) -> bool {
+        matches!(self.state, JobState::Waiting | JobState::Running | JobState::Retrying)
+    }
+
+    /// Whether it has failed in a batch, and its backoff may not have ended.
+    pub(super) fn waits_after_batch(&self, clock: Clock) -> bool {
+        self.state == JobState::Waiting && *self.due.end() > clock.now
+    }
+
     pub(super) fn enter(&mut self, state: JobState, clock: Clock) {
         if (self.state, state) == (JobState::Dead, JobState::Waiting) {
             (self.attempts, self.has_started) = (0, false);
         }
+        self.since_ms = clock.is_revised.then_some(clock.wall_ms);
         self.has_started |= state == JobState::Running;
         (self.state, self.since, self.due) = (state, clock.now, 0..=0);
         (self.waits_from, self.is_fresh) = (clock.entry..=clock.entry, false);

@@ -161,6 +161,7 @@ impl Shard {
         found(&mut store, &new, BTreeMap::new()).map_err(|it| failed(&it))?;
         self.leader = self.leader.reopen(store);
         (self.follower, self.behind) = (self.leader.copy(), Vec::new());
+        self.version = self.leader.state().version;
         let shift = self.leader.state().stamp.wrapping_sub(state.stamp);
         self.start_stamp = self.start_stamp.wrapping_add(shift);
         Ok(())

@@ -13,9 +13,9 @@ use ring_core::shard::topic::job::query::{
 use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
 
 use super::oracle::{Oracle, proc_named};
-use super::queue::{Job, Queue};
+use super::queue::{Clock, Job, Queue};
 use super::replica::Replica;
-use super::{Checked, SECOND_PROC, bytes};
+use super::{Checked, SECOND, SECOND_PROC, bytes};
 use crate::coverage::CoveragePoint;
 
 /// Checks the topics of a shard after an entry.
@@ -52,16 +52,7 @@ impl Oracle {
                 ensure!(queue.expiry(job) <= clock.now, "TIMER: {job:?} has expired early");
                 queue.jobs.remove(&seq);
             }
-            for found in listed.iter().filter(|found| found.state == JobState::Waiting) {
-                let Some(job) = queue.jobs.get_mut(&found.id.seq) else { continue };
-                if matches!(job.state, JobState::Delayed | JobState::Retrying) {
-                    ensure!(
-                        job.is_due(clock.wall_ms, *job.due.start() <= clock.now),
-                        "TIMER: {job:?} is early"
-                    );
-                    job.enter(JobState::Waiting, clock);
-                }
-            }
+            queue.note_waiting(&listed, clock)?;
             queue.note_due_times(&listed, clock.wall_ms);
         }
         self.note_background(replica)
@@ -73,7 +64,7 @@ impl Oracle {
         for queue in self.queues.values_mut() {
             for job in queue.jobs.values().filter(|_| !self.is_busy) {
                 let is_late = (job.state.is_finished() && queue.expiry(job) <= clock.now)
-                    || job.is_due(clock.wall_ms, *job.due.end() <= clock.now);
+                    || job.is_due(clock, *job.due.start(), *job.due.end());
                 ensure!(!is_late, "TIMER: {job:?} is overdue at {clock:?}");
             }
             queue.note_readiness(clock, self.is_busy);
@@ -86,6 +77,10 @@ impl Oracle {
         let has_delays =
             |queue: &Queue| queue.jobs.values().any(|job| job.state == JobState::Delayed);
         for (proc, queue) in self.queues.iter_mut().filter(|(_, queue)| has_delays(queue)) {
+            // An `Add` indexes earlier jobs, and those that are due then wait at once.
+            if queue.is_catching_up && self.clock.is_revised {
+                queue.note_waiting(&replica.list(proc, None, None)?, self.clock)?;
+            }
             queue.note_due_times(
                 &replica.list(proc, Some(JobState::Delayed), None)?,
                 self.clock.wall_ms,
@@ -93,6 +88,7 @@ impl Oracle {
         }
         self.note_background(replica)?;
         self.check_timers().map_err(|problem| format!("{problem}, after {:?}", replica.news))?;
+        self.check_space(replica)?;
         for (proc, queue) in &self.queues {
             let waits = replica.has_waiting_poll(proc);
             ensure!(
@@ -131,7 +127,28 @@ impl Oracle {
                     && (key.is_none() || key.as_ref() == job.key())
             })?;
             queue.check_keys(proc, replica)?;
+            self.check_usage(proc, replica)?;
         }
+        Ok(())
+    }
+
+    /// A status leaves out the copies of version 7.
+    fn check_usage(&self, proc: &str, replica: &mut Replica) -> Checked {
+        let answer = replica.job_query(proc, JobQuery::Measure).map(JobAnswer::into_queues);
+        let Some(JobAnswer::Queues { queues, .. }) = answer else {
+            return Err(format!("VIEW: {proc} is missing"));
+        };
+        let mut jobs = self.queues[proc].jobs.values().filter(|job| !job.has_old_copy);
+        let copies = jobs.clone().map(|job| &job.record).filter(|it| it.id.seq < self.first);
+        let records = copies.chain(&self.log[len_usize(self.first)..]);
+        let size = len_u64(records.map(|record| record.body.len()).sum());
+        let oldest = jobs.find(|job| job.is_active()).map(|job| job.record.id);
+        let status = &queues[0];
+        let is_same = status.bytes == Some(size) && status.oldest_job == oldest;
+        ensure!(
+            is_same,
+            "VIEW: {size} bytes and the oldest job {oldest:?} were shown as {status:?}"
+        );
         Ok(())
     }
 
@@ -149,6 +166,9 @@ impl Oracle {
             for (seq, job) in &mut queue.jobs {
                 let may_stay = job.state == JobState::Delayed || job.state.is_finished();
                 job.may_be_copied |= may_stay && self.clock.now >= job.since + hold_time;
+                job.may_be_copied |=
+                    self.clock.is_revised && !may_stay && self.clock.now >= job.added + hold_time;
+                job.has_old_copy |= *seq < self.first && !self.clock.is_revised;
                 ensure!(
                     *seq >= self.first || job.may_be_copied,
                     "RETAIN: the log has lost {job:?}"
@@ -164,6 +184,19 @@ impl Oracle {
 }
 
 impl Queue {
+    /// Adopts the end of delays and backoffs, unless it has come too early.
+    fn note_waiting(&mut self, listed: &[JobRecord], clock: Clock) -> Checked {
+        for found in listed.iter().filter(|found| found.state == JobState::Waiting) {
+            let Some(job) = self.jobs.get_mut(&found.id.seq) else { continue };
+            if matches!(job.state, JobState::Delayed | JobState::Retrying) {
+                let is_due = job.is_due(clock, *job.due.end(), *job.due.start());
+                ensure!(is_due, "TIMER: {job:?} is early");
+                job.enter(JobState::Waiting, clock);
+            }
+        }
+        Ok(())
+    }
+
     /// A job is due no earlier than its indexing.
     fn note_due_times(&mut self, listed: &[JobRecord], wall_ms: u64) {
         for found in listed.iter().filter(|found| found.details.due_ms == Some(wall_ms)) {
@@ -174,6 +207,8 @@ impl Queue {
     }
 
     fn check_list(&self, found: &[JobRecord], is_listed: impl Fn(&Job) -> bool) -> Checked {
+        let returned = found.iter().find(|job| !self.jobs.contains_key(&job.id.seq));
+        ensure!(returned.is_none(), "ONCE: {returned:?} is listed after its completion or removal");
         let expected: Vec<&Job> = self.jobs.values().filter(|job| is_listed(job)).collect();
         let (ours, theirs) =
             (expected.iter().map(|job| job.record.id), found.iter().map(|job| job.id));
@@ -259,9 +294,16 @@ impl Job {
         expected == *found
     }
 
-    fn is_due(&self, wall_ms: u64, is_retry_due: bool) -> bool {
-        (self.state == JobState::Delayed && self.record.details.due_ms <= Some(wall_ms))
-            || (self.state == JobState::Retrying && is_retry_due)
+    /// Jitter leaves a range for the end of a backoff. `length_at` is the end that decides whether
+    /// the wall clock counts too, and `due_at` the end that must have passed.
+    fn is_due(&self, clock: Clock, length_at: u64, due_at: u64) -> bool {
+        if self.state != JobState::Retrying {
+            return self.state == JobState::Delayed
+                && self.record.details.due_ms <= Some(clock.wall_ms);
+        }
+        let since_ms = self.since_ms.filter(|_| length_at - self.since >= 10 * SECOND);
+        let delay_ms = (due_at - self.since + SECOND).div_ceil(1_000_000);
+        due_at <= clock.now || since_ms.is_some_and(|ms| ms + delay_ms <= clock.wall_ms)
     }
 }
 

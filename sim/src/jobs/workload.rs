@@ -19,6 +19,7 @@ use ring_core::shard::topic::options::GivenOptions;
 use ring_core::shard::transaction::command::{Op, TransactionCommand, TxnId};
 use ring_core::shard::{Allowance, PAYLOAD_VERSION};
 
+use super::oracle::REVISED;
 use super::schedules::{CALENDARS, DAY_MS};
 use super::{Checked, PROCS, SECOND, TOPIC, Trial, bytes, on_proc};
 
@@ -90,7 +91,12 @@ pub(super) fn run(seed: u64) -> Checked {
     };
     workload.upgrade()?;
     workload.configure(PROCS[0])?;
+    // One trial in four keeps version 7 for half of its steps.
+    let upgrade_at = if seed % 4 == 3 { STEPS_PER_TRIAL / 2 } else { 0 };
     for number in 0..STEPS_PER_TRIAL {
+        if number == upgrade_at {
+            workload.trial.shard.version = PAYLOAD_VERSION;
+        }
         workload.step().map_err(|problem| format!("{problem} (step {number})"))?;
     }
     workload.trial.shard.allowance = None;
@@ -105,7 +111,7 @@ impl Workload {
         let outcome =
             shard.apply(Some(&Command::Job { topic: TOPIC, name: bytes(PROCS[0]), command }))?;
         ensure!(outcome == Some(Outcome::Malformed), "OUTCOME: version 6 applied {outcome:?}");
-        shard.version = PAYLOAD_VERSION;
+        shard.version = REVISED - 1;
         self.trial.tick()
     }
 
@@ -152,6 +158,9 @@ impl Workload {
         let ((proc, id), delay) = (self.pick(&claims), self.pick(&[0, 1, 3, 200]) * SECOND);
         let failure = match self.rng.below(12) {
             0..=4 => return self.transact(on_proc(proc, ProcOp::End { id, ending: Ending::Ack })),
+            5 if self.trial.shard.version >= REVISED && self.rng.chance(1, 2) => {
+                return self.trial.job(proc, JobCommand::Withdraw(id)).map(drop);
+            }
             5 => return self.trial.end(proc, id, Ending::Return).map(drop),
             6 | 7 => JobFailure::Retry(None),
             8 => JobFailure::Retry(Some(delay)),
@@ -194,8 +203,12 @@ impl Workload {
         let oracle = &self.trial.oracle;
         let jobs = oracle.queues.get(proc).into_iter().flat_map(|queue| queue.jobs.values());
         let any = oracle.log.first().into_iter().chain(oracle.log.last());
-        let ids: Vec<LogId> =
-            jobs.map(|job| &job.record).chain(any).map(|record| record.id).collect();
+        let ids: Vec<LogId> = jobs
+            .map(|job| &job.record)
+            .chain(any)
+            .map(|record| record.id)
+            .chain(oracle.prepared_jobs())
+            .collect();
         let mut id = if ids.is_empty() { LogId::default() } else { self.pick(&ids) };
         id.ms += u64::from(self.rng.chance(1, 10));
         let command =
@@ -453,7 +466,8 @@ impl Workload {
         let is_empty = oracle.first == len_u64(oracle.log.len());
         ensure!(is_empty || !has_queues, "LIVE: the log is emptied: it begins at {}", oracle.first);
         let rows = self.trial.shard.job_rows()?;
-        ensure!(rows == 0 || !is_empty, "LIVE: all rows are deleted: {rows} are left");
+        let expected = 2 * oracle.destroyed.len(); // Each replica has a row for each.
+        ensure!(rows == expected || !is_empty, "LIVE: all rows are deleted: {rows} are left");
         Ok(())
     }
 

@@ -7,7 +7,8 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use libring::{
-    Bytes, Error, Failure, JobOptions, LogId, Node, Partition, Queue, Schedule, WorkerOptions,
+    Bytes, Error, Failure, JobOptions, KeySettings, LogId, Node, Partition, Queue, Schedule,
+    WorkerOptions,
 };
 use ring_core::rng::Rng;
 use tests::WAIT_TIMEOUT;
@@ -37,12 +38,13 @@ fn full_volumes_refuse_writes_until_they_are_emptied() {
         let queue: Queue = client.queue("jobs").with_deadline(WAIT_TIMEOUT);
         let job = queue.add_with(Bytes::new(), JobOptions::new().delay(DAY));
         let job = runtime.block_on(job).expect("the disks have room");
+        runtime.block_on(set_up(&client, &queue)).expect("the disks have room");
         let counts =
             runtime.block_on(each_writer(|writer| fill(partition(&client, writer), round)));
         let bytes = counts.iter().sum::<u64>() * VALUE_BYTES;
         assert!(bytes > volume / 3, "only {bytes} B fit");
         assert!((0..3).any(|k| members.metrics(k)["ring_disk_free_bytes"] < volume / 4));
-        runtime.block_on(use_and_destroy(&queue, job));
+        runtime.block_on(use_and_destroy(&client, &queue, job));
 
         // Every other round kills all members at once.
         for k in (0..3).filter(|&k| round % 2 == 1 || round % 3 == k) {
@@ -186,8 +188,16 @@ async fn fill(partition: Partition, round: u64) -> u64 {
     count
 }
 
+/// What a process repeats at each start.
+async fn set_up(client: &Node, queue: &Queue) -> Result<(), Error> {
+    queue.schedule("yearly", Schedule::every(365 * DAY), "report".into()).await?;
+    queue.key("acme").configure(KeySettings::new().concurrency(4)).await?;
+    queue.key("globex").pause().await?;
+    client.semaphore("pool", 3).create().await
+}
+
 /// Checks that full disks refuse only those calls on a queue that store more.
-async fn use_and_destroy(queue: &Queue, delayed: LogId) {
+async fn use_and_destroy(client: &Node, queue: &Queue, delayed: LogId) {
     let is_refused = |result: Result<(), Error>| match result {
         Ok(()) => false,
         Err(Error::Failed(Failure::DiskFull(_))) => true,
@@ -202,9 +212,12 @@ async fn use_and_destroy(queue: &Queue, delayed: LogId) {
         }
         let worker = queue.work(WorkerOptions::new(), |_| async { Ok(()) }).await;
         worker.expect("a worker needs no room").stop().await;
+        set_up(client, queue).await.expect("an unchanged setup needs no room");
         queue.pause().await.expect("a pause needs no room");
         queue.remove(delayed).await.expect("a removal needs no room");
-        if is_refused(queue.schedule("daily", Schedule::every(DAY), Bytes::new()).await) {
+        if is_refused(
+            queue.schedule("daily", Schedule::every(DAY), number.to_string().into()).await,
+        ) {
             break;
         }
     }

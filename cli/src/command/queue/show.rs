@@ -46,6 +46,11 @@ pub(super) fn status(queue: &QueueStatus) -> String {
         ("jobs", Some(counts.join(", "))),
         ("totals", Some(totals)),
         ("longest wait", wait(queue).map(output::span)),
+        (
+            "oldest job",
+            queue.oldest_job.map(|id| format!("{id}, {} old", output::span(since(id.ms)))),
+        ),
+        ("size", queue.bytes.map(output::bytes)),
         ("schedules", Some(queue.schedules.to_string())),
         ("next occurrence", queue.next_occurrence_ms.map(output::date)),
         ("attempts", Some(options.attempts.map_or("unlimited".into(), |it| it.to_string()))),
@@ -78,6 +83,8 @@ pub(crate) fn json_of_queue(queue: &QueueStatus) -> Value {
             "skipped": totals.skipped,
         },
         "wait_ms": wait(queue).map(|time| time.as_millis()),
+        "oldest_job": queue.oldest_job.map(|id| id.to_string()),
+        "bytes": queue.bytes,
         "schedules": queue.schedules,
         "next_occurrence_ms": queue.next_occurrence_ms,
         "options": {

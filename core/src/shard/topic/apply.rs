@@ -213,7 +213,11 @@ impl<V: View> Applier<'_, V> {
         let Retention { excess, interval } = retention;
         let (head, now) = (self.state.topics.head(topic), self.state.meta.stamp);
         let topics = &self.state.topics;
-        let needed = topics.procs_of(topic).map(|(both, proc)| topics.oldest(both, proc)).min();
+        let needed = topics.procs_of(topic).map(|(both, proc)| match topics.jobs.queue(both) {
+            Some(_) if self.is_revised() => proc.next, // `pass_jobs` protects the earlier jobs.
+            Some(_) | None => topics.oldest(both, proc),
+        });
+        let needed = needed.min();
         if needed == Some(head.first) {
             return Ok(None);
         }
@@ -280,6 +284,7 @@ impl Topics {
         self.garbage.push((name.clone(), head.kept()));
         self.deleted.push((name, extras.generation));
         self.drop_attributes(topic, &head, head.next);
+        self.jobs.forget_destroyed(topic, &head);
         let (first, removed_bytes) = (head.next, head.bytes);
         self.set_head(
             topic,

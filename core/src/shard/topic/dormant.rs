@@ -57,13 +57,13 @@ impl State {
         let named = found[key::PREFIX..].split_first();
         let named = named.and_then(|(&kind, rest)| Some((kind, key::split_name(rest)?.0)));
         let (kind, topic) = named.ok_or_else(|| damaged(found))?;
+        let head = self.find_head(view, &mut Pending::default(), topic)?;
         if kind == key::JOB {
-            let round = self.topics.jobs.round_of(&found[key::PREFIX..]);
+            let round = self.topics.jobs.round_of(&found[key::PREFIX..], head.extras.generation);
             let (is_live, begin) = round.ok_or_else(|| damaged(found))?;
             let end = key::after(&key::join(&self.prefix, &begin));
             return Ok((if is_live { found.to_vec() } else { end.clone() }, end));
         }
-        let head = self.find_head(view, &mut Pending::default(), topic)?;
         let first_live = match kind {
             key::BLOCK => key::block(&self.prefix, topic, head.first),
             key::ATTRIBUTES => key::join(&self.prefix, &key::attributes(topic, head.first)),

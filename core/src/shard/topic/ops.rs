@@ -9,7 +9,6 @@ use super::apply::{are_bodies, are_records};
 use super::command::{Ending, OnMaxReclaims, ProcOp, TopicError, TopicOp};
 use super::headers::ERROR_BYTES_MAX;
 use super::id::{ClaimId, LogId, Offset, Position, is_proc, is_subscription, is_topic};
-use super::job::Queue;
 use super::job::command::{problem_of_jobs, problem_of_names};
 use super::proc::{Clocks, Proc, owned};
 use super::{Head, RECORDS_MAX, Topics};
@@ -177,8 +176,8 @@ impl Topics {
         if let ProcOp::End { id, .. } = *op {
             return self.check_claim(both, proc, id);
         }
-        if matches!(op, ProcOp::Seek(offset) if *offset != Offset::Live)
-            && self.jobs.queue(both).is_some_and(Queue::has_unfinished_copy)
+        if let ProcOp::Seek(offset) = *op
+            && self.jobs.queue(both).is_some_and(|queue| queue.loses_job(offset))
         {
             return Err(TopicError::Collected);
         }
@@ -290,7 +289,7 @@ impl<V: View> Applier<'_, V> {
         } else if *op == ProcOp::Destroy {
             topics.drop_work(both);
             topics.queues.drop_unacked(both);
-            topics.jobs.destroy(topic, both);
+            self.destroy_queue(both);
         } else if let ProcOp::Seek(offset) = *op {
             topics.drop_work(both);
             proc.next = match offset {
@@ -298,7 +297,7 @@ impl<V: View> Applier<'_, V> {
                 Offset::Live => head.next,
                 Offset::After(position) => self.blocks(topic).seek(head.kept(), position, true)?,
             };
-            self.reset_queue(both, &mut proc)?;
+            self.reset_queue(both, &mut proc, offset)?;
         }
         Ok(proc.change(op, now))
     }

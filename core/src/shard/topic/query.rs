@@ -504,6 +504,13 @@ impl TopicQuery {
         }
     }
 
+    /// Returns the closest query for a cluster before version 8.
+    #[must_use]
+    pub fn before_8(self) -> Self {
+        let Self::Job { name, query } = self else { return self };
+        Self::Job { name, query: query.before_8() }
+    }
+
     /// Returns the equivalent query for a cluster before version 6, which has no headers, shared
     /// procs or deleted topics. Returns `None` if there is no equivalent.
     #[must_use]

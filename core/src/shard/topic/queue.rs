@@ -200,6 +200,16 @@ impl Queues {
         self.claims.get(key).copied()
     }
 
+    /// The proc's open claim that contains a record, and its number.
+    pub(super) fn claim_of_record(&self, both: &Bytes, seq: u64) -> Option<(u64, Open)> {
+        let held = self.held(both, seq).filter(|held| held.is_claimed)?;
+        self.claims_of(both, 0).find(|(_, claim)| claim.first == held.first)
+    }
+
+    pub(super) fn retry(&self, key: &RowKey) -> Option<Retry> {
+        self.retries.get(key).copied()
+    }
+
     /// Iterates over a proc's open claims, starting at the claim number `from`.
     pub(super) fn claims_of(&self, both: &Bytes, from: u64) -> impl Iterator<Item = (u64, Open)> {
         self.claims.range(rows(both, from)).map(|(&(_, number), &claim)| (number, claim))

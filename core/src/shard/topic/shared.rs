@@ -332,7 +332,7 @@ impl<V: View> Applier<'_, V> {
         for key in held.map(|(number, _)| (both.clone(), number)).collect::<Vec<RowKey>>() {
             if !self.is_claim_locked(&key, proc) {
                 note(&mut self.trail, &key.1);
-                self.end_shared_claim(key, proc, Ending::Return, false)?;
+                self.release_claim(key, proc)?;
             }
         }
         Ok(TopicOutcome::Done)

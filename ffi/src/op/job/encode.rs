@@ -85,6 +85,8 @@ pub(super) fn queue_json(queue: &QueueStatus) -> Value {
             "skipped": totals.skipped,
         },
         "waiting_since_ms": queue.waiting_since_ms,
+        "bytes": queue.bytes,
+        "oldest_job": queue.oldest_job.map(|id| id.to_string()),
         "schedules": queue.schedules,
         "next_occurrence_ms": queue.next_occurrence_ms,
     })

@@ -24,7 +24,7 @@ use crate::sys::coop::on_any_executor;
 pub(super) async fn list(shared: &Shared, shards: Vec<GroupId>) -> Vec<QueueStatus> {
     let end = shared.clock.instant() + DEADLINE;
     let ask = |shard: GroupId, topic: &[u8], name: Bytes| {
-        let query = TopicQuery::Job { name, query: JobQuery::Queues };
+        let query = TopicQuery::Job { name, query: JobQuery::MeasureAll };
         let action = Action::Topic(TopicAction::Ask { query, shard: Some(shard) });
         let left = end.since(shared.clock.instant());
         Some((shard, shared.calls.call(&show_name(topic), action, left).ok()?))
@@ -36,7 +36,7 @@ pub(super) async fn list(shared: &Shared, shards: Vec<GroupId>) -> Vec<QueueStat
     {
         if let Ok(Ok(Reply::TopicAnswer(answer))) = on_any_executor(reply).await
             && let TopicAnswer::Job(answer) = *answer
-            && let JobAnswer::Queues { queues, has_more } = *answer
+            && let JobAnswer::Queues { queues, has_more } = answer.into_queues()
         {
             let last = queues.last().filter(|_| has_more);
             asked.extend(last.and_then(|last| ask(shard, &last.name, last.proc.clone())));
@@ -69,6 +69,12 @@ impl Text {
         by_queue("ring_queue_wait_seconds", "gauge", help, &|it| {
             it.waiting_since_ms.map_or(0, |since| now_ms.saturating_sub(since) / 1000)
         });
+        let help = "The age of the oldest job that is waiting, running or retrying";
+        by_queue("ring_queue_oldest_job_seconds", "gauge", help, &|it| {
+            it.oldest_job.map_or(0, |id| now_ms.saturating_sub(id.ms) / 1000)
+        });
+        let help = "The size of the payloads and headers that the queue keeps";
+        by_queue("ring_queue_bytes", "gauge", help, &|it| it.bytes.unwrap_or(0));
         let help = "Jobs that have completed";
         by_queue("ring_queue_completed_jobs_total", "counter", help, &|it| it.totals.completed);
         let help = "Attempts that have failed or timed out";

@@ -148,7 +148,8 @@ impl<T: Payload> Queue<T> {
         from: JobCursor,
         limit: u32,
     ) -> Result<JobPage<T>, Error> {
-        Ok(self.page_until(filter, (from, None), limit).await?.0)
+        let JobFilter { state, key } = filter.clone();
+        Ok(self.page(JobQuery::Jobs { state, key, from, until: None, limit }).await?.0)
     }
 
     /// Lists the keys that have waiting, running or retrying jobs, overrides, or a pause.
@@ -189,11 +190,10 @@ impl<T: Payload> Queue<T> {
     }
 
     async fn retry_pages(&self, retried: &mut u64) -> Result<(), Error> {
-        let (dead, calls) =
-            (JobFilter::new().state(JobState::Dead), &self.topic.node.inner.shared.calls);
+        let calls = &self.topic.node.inner.shared.calls;
         let (mut next, mut until) = (Some(JobCursor::default()), None);
         while let Some(from) = next {
-            let (page, now) = self.page_until(&dead, (from, until), u32::MAX).await?;
+            let (page, now) = self.page(JobQuery::dead(from, until)).await?;
             (next, until) = (page.next, until.or(Some(now)));
             let retry = |job: &JobInfo<T>| {
                 let action = TopicAction::Job {
@@ -217,14 +217,8 @@ impl<T: Payload> Queue<T> {
     }
 
     /// Also returns the queue's clock.
-    async fn page_until(
-        &self,
-        filter: &JobFilter,
-        (from, until): (JobCursor, Option<u64>),
-        limit: u32,
-    ) -> Result<(JobPage<T>, u64), Error> {
-        let JobFilter { state, key } = filter.clone();
-        match self.query(JobQuery::Jobs { state, key, from, until, limit }).await? {
+    async fn page(&self, query: JobQuery) -> Result<(JobPage<T>, u64), Error> {
+        match self.query(query).await? {
             Some(JobAnswer::Jobs { jobs, next, now }) => {
                 Ok((JobPage { jobs: jobs.into_iter().map(JobInfo::new).collect(), next }, now))
             }
@@ -297,7 +291,7 @@ pub(super) fn system_time(ms: u64) -> SystemTime {
 }
 
 fn queues_after(name: Bytes) -> TopicQuery {
-    TopicQuery::Job { name, query: JobQuery::Queues }
+    TopicQuery::Job { name, query: JobQuery::MeasureAll }
 }
 
 /// Adds a page to `all`. Returns the topic and the query of the next page.

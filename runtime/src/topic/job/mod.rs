@@ -134,7 +134,7 @@ impl<T: Payload> Queue<T> {
     /// # Errors
     /// See [`Queue`].
     pub async fn status(&self) -> Result<Option<QueueStatus>, Error> {
-        match self.query(JobQuery::Status).await? {
+        match self.query(JobQuery::Measure).await? {
             Some(JobAnswer::Queues { mut queues, .. }) => Ok(queues.pop()),
             other => other.map_or(Ok(None), unexpected),
         }
@@ -200,14 +200,17 @@ impl<T: Payload> Queue<T> {
     /// another proc. Its workers end with [`TopicError::NoProc`]. Returns whether it existed.
     ///
     /// # Errors
-    /// [`Error::Incomplete`] if the queue is removed but its topic is not. See also [`Queue`].
+    /// [`Error::Incomplete`] if the queue is removed but its topic is not; repeat the call then.
+    /// See also [`Queue`].
     pub async fn destroy(&self) -> Result<bool, Error> {
-        if self.status().await?.is_none() || unless_gone(self.proc().destroy().await)?.is_none() {
+        let Some(remains) = self.query(JobQuery::Remains).await? else { return Ok(false) };
+        let exists = remains != JobAnswer::LeftTopic;
+        if exists && unless_gone(self.proc().destroy().await)?.is_none() {
             return Ok(false);
         }
         match self.topic.delete().await {
-            Ok(()) | Err(Error::Topic(TopicError::InUse | TopicError::NoTopic)) => Ok(true),
-            Err(error) => Err(error.after(1, "procs destroyed")),
+            Ok(()) | Err(Error::Topic(TopicError::InUse | TopicError::NoTopic)) => Ok(exists),
+            Err(error) => Err(error.after(exists.into(), "procs destroyed")),
         }
     }
 
@@ -293,7 +296,21 @@ impl QueueKey {
 
     async fn set(&self, settings: KeySettings, paused: Option<bool>) -> Result<(), Error> {
         let command = JobCommand::SetKey { key: self.key.clone(), settings, paused };
-        self.queue.change(command).await.map(drop)
+        match self.queue.change(command).await {
+            Err(Error::Failed(Failure::DiskFull(_))) if self.has(settings, paused).await => Ok(()),
+            result => result.map(drop),
+        }
+    }
+
+    /// Whether the key is known to have these settings already.
+    async fn has(&self, settings: KeySettings, paused: Option<bool>) -> bool {
+        let page = self.queue.key_page(self.key.clone(), 1).await.unwrap_or_default();
+        page.keys.first().is_some_and(|found| {
+            found.key == self.key
+                && paused.is_none_or(|paused| paused == found.is_paused)
+                && settings.concurrency.is_none_or(|it| found.overrides.concurrency == Some(it))
+                && settings.rate.is_none_or(|it| found.overrides.rate == Some(it))
+        })
     }
 }
 
@@ -310,7 +327,11 @@ impl<T: Payload> fmt::Debug for Queue<T> {
 }
 
 fn job_answer(answer: TopicAnswer) -> Result<JobAnswer, Error> {
-    if let TopicAnswer::Job(answer) = answer { Ok(*answer) } else { wrong_answer(answer) }
+    if let TopicAnswer::Job(answer) = answer {
+        Ok(answer.into_queues())
+    } else {
+        wrong_answer(answer)
+    }
 }
 
 fn unexpected<T>(answer: JobAnswer) -> Result<T, Error> {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ring_core::call::Failure;
 use ring_core::shard::topic::job::command::JobCommand;
 use ring_core::shard::topic::job::cron::{CronSpec, Moment, Recurrence};
 use ring_core::shard::topic::job::query::{JobAnswer, JobQuery, ScheduleStatus};
@@ -68,7 +69,27 @@ impl<T: Payload> Queue<T> {
             Zones::of(shared).next(expression, time_zone, now)?;
         }
         let (name, body) = (Bytes::from(name.to_owned()), data.encode()?);
-        self.write(JobCommand::SetCron { name, spec: spec.into(), body }).await.map(drop)
+        self.set_schedule(name, spec, body).await
+    }
+
+    /// A full disk refuses the command, which is no error if it would have changed nothing.
+    async fn set_schedule(&self, name: Bytes, spec: CronSpec, body: Bytes) -> Result<(), Error> {
+        let command = JobCommand::SetCron {
+            name: name.clone(),
+            spec: spec.clone().into(),
+            body: body.clone(),
+        };
+        let result = self.write(command).await.map(drop);
+        if matches!(result, Err(Error::Failed(Failure::DiskFull(_))))
+            && let Ok(Some(JobAnswer::Schedules { schedules, .. })) =
+                self.query(JobQuery::Schedules { from: name.clone() }).await
+            && schedules
+                .first()
+                .is_some_and(|it| it.name == name && it.spec == spec && it.payload == body)
+        {
+            return Ok(());
+        }
+        result
     }
 
     /// Removes a schedule, but not the jobs that it has added. Returns whether it existed.

@@ -216,6 +216,7 @@ impl OpenCall {
             ) => {
                 let forms = [
                     Some(own.as_ref().clone()),
+                    Some(own.as_ref().clone().before_8()),
                     Some(own.as_ref().clone().before_7()),
                     own.as_ref().clone().before_7().before_6(),
                 ];

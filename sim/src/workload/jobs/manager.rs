@@ -94,7 +94,7 @@ impl JobUser {
     }
 
     async fn retry_dead(&mut self, queue: &Source) {
-        let query = self.list(Some(JobState::Dead));
+        let query = JobQuery::dead(JobCursor::default(), None);
         let Some(JobAnswer::Jobs { jobs, .. }) = self.query(queue, query).await else { return };
         for job in jobs.into_iter().take(3) {
             self.write(queue, JobCommand::Retry(job.id)).await;
@@ -112,15 +112,18 @@ impl JobUser {
         let op = pick(&mut self.rng, &ops);
         self.change(queue, op.clone()).await;
         if op == ProcOp::Destroy {
-            self.call(queue, TopicAction::Write(TopicCommand::Delete)).await;
+            // A client may stop between the two steps.
+            if self.rng.chance(1, 2) {
+                self.call(queue, TopicAction::Write(TopicCommand::Delete)).await;
+            }
             self.configure(queue).await;
         }
     }
 
     async fn inspect(&mut self, queue: &Source) {
         let query = match self.rng.below(7) {
-            0 => JobQuery::Status,
-            1 => JobQuery::Queues,
+            0 => pick(&mut self.rng, &[JobQuery::Status, JobQuery::Measure, JobQuery::Remains]),
+            1 => pick(&mut self.rng, &[JobQuery::Queues, JobQuery::MeasureAll]),
             2 => JobQuery::Get(self.any_job(queue)),
             3 => JobQuery::Keys { from: Bytes::new(), limit: 2 },
             4 => JobQuery::Schedules { from: Bytes::new() },

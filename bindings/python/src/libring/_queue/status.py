@@ -31,6 +31,10 @@ class QueueStatus:
     schedules: int
     next_occurrence: datetime | None
     """The earliest occurrence that a schedule has not handled."""
+    bytes: int | None = None
+    """The size of the payloads and headers that the queue keeps; `None` before format 8."""
+    oldest_job: LogId | None = None
+    """The id of the oldest job that is waiting, running or retrying; `None` before format 8."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +135,13 @@ def to_queue_status(found: dict[str, Any]) -> QueueStatus:
         waiting_since=to_datetime(found["waiting_since_ms"]),
         schedules=found["schedules"],
         next_occurrence=to_datetime(found["next_occurrence_ms"]),
+        bytes=found["bytes"],
+        oldest_job=to_job_id(found["oldest_job"]),
     )
+
+
+def to_job_id(text: str | None) -> LogId | None:
+    return LogId(*map(int, text.split("-"))) if text else None
 
 
 def to_key_status(details: Details) -> KeyStatus:
@@ -151,7 +161,7 @@ def to_schedule_status(details: Details, payload: bytes, codec: Codec[T]) -> Sch
         priority=found["priority"],
         overlap=found["overlap"],
         next_at=to_datetime(found["next_ms"]),
-        last_job=found["last_job"] and LogId(*map(int, found["last_job"].split("-"))),
+        last_job=to_job_id(found["last_job"]),
         added=found["added"],
         skipped=found["skipped"],
         payload=payload,

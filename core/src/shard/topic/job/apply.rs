@@ -6,13 +6,13 @@ use core::mem;
 
 use bytes::Bytes;
 
-use super::command::{JobCommand, JobFailure, NewJob, default_proc};
+use super::command::{JobCommand, NewJob, default_proc};
 use super::editor::Editor;
 use super::options::{KeySettings, QueueSettings};
 use super::query::{JobDetails, JobState};
 use super::read::Place;
 use super::rows::{Override, Table};
-use super::summary::{Queue, Round};
+use super::summary::Queue;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::command::Outcome;
 use crate::shard::key;
@@ -20,9 +20,8 @@ use crate::shard::topic::command::{
     Dedupe, Excess, OnMaxReclaims, ProcOp, Receipt, Retention, TopicError, TopicOutcome,
 };
 use crate::shard::topic::id::{ClaimId, LogId};
-use crate::shard::topic::ops::proc_lock;
+use crate::shard::topic::ops::{end_lock, proc_lock};
 use crate::shard::topic::options::{Backoff, GivenOptions};
-use crate::shard::topic::proc::Proc;
 use crate::shard::topic::query::LastFailure;
 use crate::shard::topic::shared::names;
 use crate::shard::topic::{RECORDS_MAX, Topics};
@@ -65,6 +64,12 @@ impl<V: View> Applier<'_, V> {
             return Ok(Outcome::Skipped);
         }
         self.load_head(topic)?;
+        if let JobCommand::Retry(id) | JobCommand::Remove(id) = command
+            && self.is_revised()
+            && self.is_in_doubt(topic, name, id.seq)
+        {
+            return Ok(Outcome::Skipped);
+        }
         if let Err(error) = self.state.topics.check_queue(topic, name, command.creates()) {
             return Ok(Outcome::Topic(TopicOutcome::Refused(error)));
         }
@@ -80,8 +85,9 @@ impl<V: View> Applier<'_, V> {
             })?,
             JobCommand::Finish { id, failure, error } => {
                 let error = LastFailure::Error(copy(error));
-                self.edit_queue(&both, |editor| editor.finish(*id, *failure, error))?.flatten()
+                self.finish(&both, *id, |editor| editor.fail(id.number, *failure, Some(error)))?
             }
+            JobCommand::Withdraw(id) => self.finish(&both, *id, |it| it.withdraw(id.number))?,
             JobCommand::Retry(id) => self.edit_queue(&both, |editor| editor.retry(*id))?.flatten(),
             JobCommand::Remove(id) => {
                 self.edit_queue(&both, |editor| editor.remove(*id))?.flatten()
@@ -116,21 +122,6 @@ impl<V: View> Applier<'_, V> {
         self.add(&both, ms, jobs, None).map(drop)
     }
 
-    /// Starts a new round after a seek has moved the proc, if the proc is a queue.
-    pub(in crate::shard::topic) fn reset_queue(
-        &mut self,
-        both: &Bytes,
-        proc: &mut Proc,
-    ) -> Result<(), Stop> {
-        let reset = self.edit(both, proc, |Editor { applier, topic, queue, .. }| {
-            applier.state.topics.jobs.drop_rows(topic, queue.space);
-            queue.space.round += 1;
-            queue.round = Round::default();
-            Ok(())
-        });
-        reset.map(drop)
-    }
-
     /// Appends jobs, and indexes as many attribute rows as it writes, so that the queue never falls
     /// further behind. Other queues of the topic catch up in the background.
     pub(super) fn add(
@@ -144,10 +135,12 @@ impl<V: View> Applier<'_, V> {
         let (bodies, headers): (Vec<&[u8]>, Vec<&[u8]>) =
             jobs.iter().map(|job| (job.body, job.headers)).unzip();
         let first = self.append(topic, ms, &bodies, &headers);
+        // `ms` may come from another leader's clock. A delay of 0 is over by either clock.
+        let is_delayed = |due_ms: &u64| !self.is_revised() || *due_ms > ms.max(self.wall_ms);
         let details = jobs.iter().map(|job| JobDetails {
             key: job.key.map(Bytes::copy_from_slice),
             priority: job.priority,
-            due_ms: job.due.map(|due| due.at(ms)),
+            due_ms: job.due.map(|due| due.at(ms)).filter(is_delayed),
             schedule: schedule.clone(),
             last_error: None,
         });
@@ -184,6 +177,39 @@ impl<V: View> Applier<'_, V> {
         head.extras.jobs.serial
     }
 
+    /// Whether a prepared transaction, which may have committed already, adds or acks a job.
+    fn is_in_doubt(&self, topic: &[u8], name: &[u8], seq: u64) -> bool {
+        let topics = &self.state.topics;
+        if seq >= topics.head(topic).next {
+            return self.has_writer(|| end_lock(topic));
+        }
+        let Some((both, proc)) = topics.procs.get_key_value(&key::name(topic, name)[..]) else {
+            return false;
+        };
+        let claim = topics.queues.claim_of_record(both, seq);
+        claim.is_some_and(|(number, _)| self.is_claim_locked(&(both.clone(), number), proc))
+    }
+
+    /// Ends a claim if it is open. Returns `None` if a transaction has locked it.
+    fn finish(
+        &mut self,
+        both: &Bytes,
+        id: ClaimId,
+        end: impl FnOnce(&mut Editor<'_, '_, V>) -> Result<(), StoreError>,
+    ) -> Result<Option<TopicOutcome>, Stop> {
+        let outcome = self.edit_queue(both, |editor| {
+            if let Err(error) = editor.applier.state.topics.check_claim(both, editor.proc, id) {
+                return Ok(Some(TopicOutcome::Refused(error)));
+            }
+            if editor.applier.is_claim_locked(&(both.clone(), id.number), editor.proc) {
+                return Ok(None);
+            }
+            end(editor)?;
+            Ok(Some(TopicOutcome::Done))
+        })?;
+        Ok(outcome.flatten())
+    }
+
     /// Creates the proc unless it exists, and makes it a queue unless it is one. Returns its key.
     fn open_queue(&mut self, topic: &[u8], name: &[u8]) -> Result<Bytes, Stop> {
         let both = Bytes::from(key::name(topic, name));
@@ -208,7 +234,11 @@ impl<V: View> Applier<'_, V> {
         let queue = Queue::new(self.next_serial(topic), self.state.meta.stamp);
         let queue = Box::new(Queue { limits_attempts: is_new, ..queue });
         self.state.topics.jobs.put_queue(both.clone(), queue);
-        self.edit_queue(&both, |_| Ok(()))?;
+        let start = self.take_destroyed_end(topic, name)?.filter(|_| is_new);
+        self.edit_queue(&both, |editor| {
+            editor.proc.next = editor.proc.next.max(start.unwrap_or(0));
+            Ok(())
+        })?;
         Ok(both)
     }
 
@@ -283,22 +313,6 @@ impl<V: View> Editor<'_, '_, V> {
             queue.round.pass = Some(Bytes::new());
         }
         self.settle_rate();
-    }
-
-    fn finish(
-        &mut self,
-        id: ClaimId,
-        failure: JobFailure,
-        error: LastFailure,
-    ) -> Result<Option<TopicOutcome>, Stop> {
-        if let Err(error) = self.applier.state.topics.check_claim(self.both, self.proc, id) {
-            return Ok(Some(TopicOutcome::Refused(error)));
-        }
-        if self.applier.is_claim_locked(&(self.both.clone(), id.number), self.proc) {
-            return Ok(None);
-        }
-        self.fail(id.number, failure, Some(error))?;
-        Ok(Some(TopicOutcome::Done))
     }
 
     fn retry(&mut self, id: LogId) -> Result<Option<TopicOutcome>, Stop> {

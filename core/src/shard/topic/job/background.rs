@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::editor::Editor;
-use super::rows::{Key, Table, number, timed_subject};
+use super::rows::{Job, Key, Table, number, timed_subject};
 use crate::caps::Cap;
 use crate::shard::apply::{Applier, Stop};
 use crate::store::{StoreError, View};
@@ -128,7 +128,11 @@ impl<V: View> Editor<'_, '_, V> {
 
     /// The row is obsolete if the job has since been removed, or retried by hand.
     fn on_job_timer(&mut self, row: (Table, u64), seq: u64) -> Result<(), StoreError> {
-        match self.job(seq)?.filter(|job| job.timed() == Some(row)) {
+        let wall_ms = (row.0 == Table::Delays && self.applier.is_revised()).then_some(row.1);
+        let is_current = |job: &Job| {
+            job.timed() == Some(row) || (wall_ms.is_some() && job.wall_timer() == wall_ms)
+        };
+        match self.job(seq)?.filter(is_current) {
             Some(job) if job.state.is_finished() => self.move_job(seq, Some(job), None),
             Some(job) => self.make_waiting(seq, job),
             None => Ok(()),

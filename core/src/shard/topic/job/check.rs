@@ -7,7 +7,6 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use super::Jobs;
-use super::options::Rate;
 use super::query::{JobCounts, JobState};
 use super::read::Reader;
 use super::rows::{Job, Key, Override, Record, Table, number, timed_subject};
@@ -40,6 +39,7 @@ impl State {
             let mut reader = Reader::new(self, (view, pending), (both, proc, queue));
             let jobs = reader.by_seq(Table::Jobs)?;
             reader.check_rows(&jobs)?;
+            reader.check_copies(&jobs)?;
             reader.check_places(&jobs)?;
             reader.check_keys(&jobs)?;
         }
@@ -65,7 +65,10 @@ impl<V: View> Reader<'_, V> {
         let unfinished = copied.iter().filter(|(_, job)| !job.state.is_finished()).count();
         let recount = (counts, len_u64(copied.len()), len_u64(unfinished));
         assert_eq!((round.rows, round.copies, round.unfinished_copies), recount, "5: job rows");
-        for table in Table::ALL.into_iter().filter(|table| *table >= Table::Delays) {
+        for table in Table::ALL
+            .into_iter()
+            .filter(|table| (Table::Delays..=Table::Completed).contains(table))
+        {
             let rows = self.all::<()>(table)?;
             let first = round.firsts.get(&table).map(|(time, rest)| timed_subject(*time, rest));
             let is_bound = |row: &Bytes| first.is_some_and(|first| first[..] <= row[..]);
@@ -75,6 +78,19 @@ impl<V: View> Reader<'_, V> {
                 assert_eq!(len_u64(rows.len()), counts.of(state), "5: {table:?}");
             }
         }
+        Ok(())
+    }
+
+    fn check_copies(&mut self, jobs: &BTreeMap<u64, Job>) -> Result<(), StoreError> {
+        let extras = &self.queue.round.extras;
+        let bytes: u64 = jobs.values().filter_map(|job| job.copy).map(|copy| copy.bytes).sum();
+        assert_eq!(extras.copy_bytes, bytes, "5: the size of the copies");
+        let active = jobs.iter().filter_map(|(seq, job)| Some((*seq, job.active_copy()?)));
+        let index = self.by_seq::<u64>(Table::ActiveCopies)?;
+        assert_eq!(extras.active_copies, len_u64(index.len()), "5: active copies");
+        let bytes: u64 = active.clone().map(|(_, copy)| copy.bytes).sum();
+        assert_eq!(extras.active_copy_bytes, bytes, "5: the size of the active copies");
+        assert!(active.map(|(seq, copy)| (seq, copy.ms)).eq(index), "the index of active copies");
         Ok(())
     }
 
@@ -137,7 +153,7 @@ impl<V: View> Reader<'_, V> {
             assert!(!key.is_idle() || key.timer.is_some(), "the idle key {name:?} stays for ever");
             let Override { settings, is_paused } = overrides.get(name).copied().unwrap_or_default();
             let limits = settings.over(self.queue.per_key);
-            let allowed_at = Rate::allows_at(limits.rate, key.rate_state);
+            let allowed_at = key.meter().allows_at(limits.rate);
             let is_placed = key.ready.is_some()
                 || key.timer.is_some_and(|at| at <= allowed_at)
                 || round.pass.as_ref().is_some_and(|next| next <= name);

@@ -6,8 +6,7 @@ use bytes::Bytes;
 
 use super::command::JobFailure;
 use super::editor::Editor;
-use super::options::Rate;
-use super::query::{JobDetails, JobState};
+use super::query::JobState;
 use super::rows::{Job, Table};
 use super::summary::{Queue, Source};
 use crate::caps::Cap;
@@ -72,6 +71,18 @@ impl<V: View> Applier<'_, V> {
         Ok(())
     }
 
+    /// Returns an open claim that has reached no caller, of a shared proc that may be a queue.
+    pub(in crate::shard::topic) fn release_claim(
+        &mut self,
+        key: RowKey,
+        proc: &mut Proc,
+    ) -> Result<(), Stop> {
+        if self.is_revised() && self.edit(&key.0, proc, |it| Ok(it.withdraw(key.1)?))?.is_some() {
+            return Ok(());
+        }
+        self.end_shared_claim(key, proc, Ending::Return, false)
+    }
+
     /// Returns the claimed jobs of all queues without counting an attempt, for a restore.
     pub(in crate::shard) fn return_jobs(&mut self) -> Result<(), Stop> {
         for both in self.state.topics.jobs.queues.keys().cloned().collect::<Vec<Bytes>>() {
@@ -100,6 +111,7 @@ impl<V: View> Editor<'_, '_, V> {
             && let Some(source) =
                 self.applier.state.topics.next_source((self.both, self.queue), self.proc, stamp)
         {
+            let claim = self.metered_claim();
             match source {
                 Source::Key(priority, name) => {
                     if !self.start_from_key(&name, holder)? {
@@ -121,7 +133,7 @@ impl<V: View> Editor<'_, '_, V> {
             }
             grant.claims += 1;
             let Queue { rate, round, .. } = &mut *self.queue;
-            round.rate_state = Rate::after_start(*rate, round.rate_state, self.now);
+            round.set_meter(round.meter().after_start(*rate, self.now, claim));
             self.settle_rate();
         }
         Ok(grant)
@@ -130,21 +142,39 @@ impl<V: View> Editor<'_, '_, V> {
     /// Blocks or unblocks the queue as its rate requires.
     pub(super) fn settle_rate(&mut self) {
         let Queue { rate, round, .. } = &mut *self.queue;
-        round.rate_state = Rate::capped(*rate, round.rate_state, self.now);
-        round.rate_ends =
-            Some(Rate::allows_at(*rate, round.rate_state)).filter(|&at| at > self.now);
+        round.set_meter(round.meter().settled(*rate, self.now));
+        round.rate_ends = Some(round.meter().allows_at(*rate)).filter(|&at| at > self.now);
+    }
+
+    /// The number of the next claim, if meters keep it.
+    fn metered_claim(&self) -> Option<u64> {
+        self.applier.is_revised().then(|| self.proc.next_claim().number)
+    }
+
+    /// Returns a claim that has reached no handler, and refunds its start to the rates.
+    pub(super) fn withdraw(&mut self, number: u64) -> Result<(), StoreError> {
+        let row = self.claim(number).filter(|claim| claim.trailer.has_row);
+        let job = row.map(|claim| self.existing_job(claim.first)).transpose()?;
+        if let Some(name) = job.and_then(|job| job.details.key) {
+            let mut key = self.key(&name)?;
+            key.set_meter(key.meter().refunded(number));
+            self.put_key(&name, Some(key));
+        }
+        self.queue.round.set_meter(self.queue.round.meter().refunded(number));
+        self.settle_rate();
+        self.end(number, Ending::Return)
     }
 
     /// Returns false if the key's limits were lowered, and the pass over the keys has not yet
     /// removed it from the ready list.
     fn start_from_key(&mut self, name: &Bytes, holder: u64) -> Result<bool, StoreError> {
         let ((limits, is_paused), mut key) = (self.limits(name)?, self.key(name)?);
-        let state = Rate::capped(limits.rate, key.rate_state, self.now);
-        let is_allowed = !is_paused && Rate::allows_at(limits.rate, state) <= self.now;
+        let meter = key.meter().settled(limits.rate, self.now);
+        let is_allowed = !is_paused && meter.allows_at(limits.rate) <= self.now;
         let Some(seq) = key.next_job(limits).filter(|_| is_allowed) else {
             return self.settle(name, key).map(|()| false);
         };
-        key.rate_state = Rate::after_start(limits.rate, state, self.now);
+        key.set_meter(meter.after_start(limits.rate, self.now, self.metered_claim()));
         self.leave_ready(name, &mut key)?;
         self.put_key(name, Some(key));
         self.start(seq, holder).map(|()| true)
@@ -285,9 +315,7 @@ impl<V: View> Editor<'_, '_, V> {
         if claim.trailer.has_row {
             return self.existing_job(claim.first).map(|job| (Some(job.clone()), job));
         }
-        let (attempts, timeouts) = (claim.attempts, claim.trailer.timeouts);
-        let job = Job::new(JobState::Running, JobDetails::default());
-        Ok((None, Job { attempts, timeouts, has_started: true, ..job }))
+        Ok((None, Job::of_plain(JobState::Running, claim.attempts, claim.trailer.timeouts)))
     }
 
     fn close(&mut self, number: u64, ending: Ending, is_timeout: bool) {

@@ -91,6 +91,9 @@ pub enum JobCommand<B> {
         /// The new times.
         step: CronStep,
     },
+    /// Returns a claim that has reached no handler, so that it costs neither an attempt nor a start
+    /// of a rate. Answered with `Done`. Since version 8; before, a node only returns the claim.
+    Withdraw(ClaimId),
 }
 
 /// A job to add.
@@ -153,6 +156,7 @@ impl<B: AsRef<[u8]>> JobCommand<B> {
             Self::Configure { .. }
             | Self::Retry(_)
             | Self::Remove(_)
+            | Self::Withdraw(_)
             | Self::SetKey { .. }
             | Self::ResetKey(_)
             | Self::RemoveCron(_)
@@ -180,7 +184,7 @@ impl<B: AsRef<[u8]>> JobCommand<B> {
                 unless(!is_far, "a delay of more than 10 years")
                     .or(unless(error.as_ref().len() <= ERROR_BYTES_MAX, "an error above 1 KiB"))
             }
-            Self::Retry(_) | Self::Remove(_) => None,
+            Self::Retry(_) | Self::Remove(_) | Self::Withdraw(_) => None,
             Self::SetKey { key, settings, .. } => {
                 problem_of_key(key.as_ref()).or(settings.problem())
             }

@@ -7,8 +7,10 @@ use core::ops::Range;
 
 use bytes::Bytes;
 
+use super::REVISED;
 use super::lines::{Elements, Links};
-use super::options::{KeyLimits, Rate};
+use super::meter::Meter;
+use super::options::KeyLimits;
 use super::query::{JobDetails, JobState};
 use super::rows::{Job, Key, Override, Ready, Rows, Table, timed_subject};
 use super::summary::Queue;
@@ -32,6 +34,11 @@ pub(super) struct Editor<'e, 'a, V> {
 }
 
 impl<'a, V: View> Applier<'a, V> {
+    /// Whether the current entry follows the revised rules of queues.
+    pub(in crate::shard::topic) fn is_revised(&self) -> bool {
+        self.state.meta.version >= REVISED
+    }
+
     /// Changes a queue whose proc the caller has taken. Returns `None` if the proc is no queue.
     pub(super) fn edit<T>(
         &mut self,
@@ -113,6 +120,7 @@ impl<V: View> Editor<'_, '_, V> {
         mut details: JobDetails,
     ) -> Result<(), StoreError> {
         self.pass_over(seq);
+        details.due_ms.take_if(|due| self.applier.is_revised() && *due <= self.applier.wall_ms);
         // A due time in the past would put the row among those that have already been deleted.
         details.due_ms = details.due_ms.map(|due| due.max(self.applier.wall_ms));
         let state = if details.due_ms.is_some() { JobState::Delayed } else { JobState::Waiting };
@@ -163,11 +171,11 @@ impl<V: View> Editor<'_, '_, V> {
         old: Option<Job>,
         mut new: Option<Job>,
     ) -> Result<(), StoreError> {
-        let counts_for_key =
-            |job: &&Job| job.state != JobState::Delayed && !job.state.is_finished();
+        let counts_for_key = |job: &&Job| job.state.is_active();
         let name =
             old.iter().chain(&new).find(counts_for_key).and_then(|it| it.details.key.clone());
         let mut key = name.as_ref().map(|name| self.key(name)).transpose()?;
+        self.track_copy(seq, old.as_ref(), new.as_ref());
         match old {
             Some(old) => self.leave_state(seq, old, key.as_mut(), new.is_none())?,
             None => self.queue.round.floor = self.queue.round.floor.min(seq),
@@ -182,9 +190,9 @@ impl<V: View> Editor<'_, '_, V> {
     /// Stores a key, and puts it in the ready list or on a timer as its jobs and limits require.
     pub(super) fn settle(&mut self, name: &Bytes, mut key: Key) -> Result<(), StoreError> {
         let (limits, is_paused) = self.limits(name)?;
-        key.rate_state = Rate::capped(limits.rate, key.rate_state, self.now);
+        key.set_meter(key.meter().settled(limits.rate, self.now));
         let has_job = !is_paused && key.next_job(limits).is_some();
-        let allowed_at = Rate::allows_at(limits.rate, key.rate_state);
+        let allowed_at = key.meter().allows_at(limits.rate);
         let highest = key.lines.firsts().next().map(|((priority, _), _)| priority);
         let priority = highest.filter(|_| has_job && allowed_at <= self.now);
         if key.ready.as_ref().map(|ready| ready.priority) != priority {
@@ -197,13 +205,14 @@ impl<V: View> Editor<'_, '_, V> {
             }
         }
         let is_idle = key.is_idle();
-        let wakes_at = if is_idle { Some(key.rate_state) } else { has_job.then_some(allowed_at) };
+        let rate_ends = key.meter().ends(limits.rate);
+        let wakes_at = if is_idle { Some(rate_ends) } else { has_job.then_some(allowed_at) };
         if let Some(at) = wakes_at.filter(|&at| at > self.now && key.timer.is_none_or(|it| it > at))
         {
             key.timer = Some(at);
             self.put_timed(Table::KeyTimers, at, name);
         }
-        let stays = !is_idle || key.rate_state > self.now;
+        let stays = !is_idle || rate_ends > self.now;
         self.put_key(name, stays.then_some(key));
         Ok(())
     }
@@ -274,6 +283,9 @@ impl<V: View> Editor<'_, '_, V> {
         if let Some((table, time)) = job.timed() {
             self.put_timed(table, time, &seq.to_be_bytes());
         }
+        if let Some(ms) = job.wall_timer().filter(|_| self.applier.is_revised()) {
+            self.put_timed(Table::Delays, ms, &seq.to_be_bytes());
+        }
         if job.state == JobState::Waiting {
             let mut keyless = mem::take(&mut self.queue.round.keyless);
             let lines = key.map_or(&mut keyless, |key| &mut key.lines);
@@ -318,6 +330,15 @@ impl<V: View> Editor<'_, '_, V> {
 }
 
 impl Key {
+    pub(super) fn meter(&self) -> Meter {
+        Meter { state: self.rate_state, last: self.last_start }
+    }
+
+    pub(super) fn set_meter(&mut self, meter: Meter) {
+        self.rate_state = meter.state;
+        self.last_start = meter.last;
+    }
+
     /// The job that the key may start next, apart from its rate and its pause.
     pub(super) fn next_job(&self, limits: KeyLimits) -> Option<u64> {
         let is_bound = limits.concurrency == 1 && self.started > 0;

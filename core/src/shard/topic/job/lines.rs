@@ -70,6 +70,23 @@ impl<Rank: Ord + Copy, Id: Clone + Default + PartialEq> Lines<Rank, Id> {
         Ok(())
     }
 
+    /// Lists up to `most` elements. `links` reads the row of one.
+    pub(super) fn elements(
+        &self,
+        most: usize,
+        mut links: impl FnMut(&Id) -> Result<Links<Id>, StoreError>,
+    ) -> Result<Vec<Id>, StoreError> {
+        let mut all = Vec::new();
+        for (first, last) in self.0.values() {
+            let mut next = Some(first.clone());
+            while let Some(id) = next.take().filter(|_| all.len() < most) {
+                next = if id == *last { None } else { Some(links(&id)?.after) };
+                all.push(id);
+            }
+        }
+        Ok(all)
+    }
+
     /// Lists all elements with their ranks, and asserts that neighbours name each other.
     pub(super) fn checked_elements(&self, links: impl Fn(&Id) -> Links<Id>) -> Vec<(Rank, Id)> {
         let mut all = Vec::new();

@@ -6,9 +6,10 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::lines::Lines;
 use super::query::{JobAnswer, JobCursor, JobState, KeyStatus};
 use super::read::Reader;
-use super::rows::{Job, Key, Override, Table, number, timed_subject};
+use super::rows::{Job, Key, Override, Rank, Table, number, timed_subject};
 use crate::caps::Cap;
 use crate::ids::len_usize;
 use crate::shard::topic::query::LISTED_MAX;
@@ -30,6 +31,9 @@ impl<V: View> Reader<'_, V> {
     ) -> Result<JobAnswer, StoreError> {
         let limit = self.page_limit(limit);
         let (candidates, mut next) = match state.and_then(Table::of) {
+            Some(_) if state.is_some_and(|it| self.queue.round.rows.of(it) == 0) => {
+                (Vec::new(), None)
+            }
             Some(table) => self.timed_candidates(table, key, (from, until), limit)?,
             None => self.candidates((state, key), from.seq, limit)?,
         };
@@ -89,29 +93,77 @@ impl<V: View> Reader<'_, V> {
         let Some((time, rest)) = self.queue.round.firsts.get(&table) else {
             return Ok((Vec::new(), None));
         };
-        let from =
+        let mut from =
             timed_subject(from.time, &from.seq.to_be_bytes()).max(timed_subject(*time, rest));
-        // Without a filter, nearly every row matches.
-        let most = if key.is_some() { self.examined_max() } else { limit };
-        let mut rows = Vec::new();
-        let rest = self.rows.page(table, (&from, self.examined_max()), |subject, ()| {
-            let has_room = rows.len() < most;
-            rows.extend(has_room.then(|| timed_cursor(subject)));
-            has_room
-        })?;
         let is_early = |at: &JobCursor| until.is_none_or(|until| at.time <= until);
         let mut found = Vec::new();
-        for at in rows.into_iter().take_while(is_early) {
-            if found.len() >= limit {
-                return Ok((found, Some(at)));
+        // Usually every row matches, so one step is enough.
+        for _ in 0..self.examined_max().div_ceil(limit) {
+            let mut rows = Vec::new();
+            let rest = self.rows.page(table, (&from, limit), |subject, ()| {
+                rows.push(timed_cursor(subject));
+                true
+            })?;
+            for at in rows.into_iter().take_while(is_early) {
+                let job: Option<Job> = self.rows.get(Table::Jobs, &at.seq.to_be_bytes())?;
+                let job = job.filter(|job| job.timed() == Some((table, at.time)));
+                if job.is_some_and(|it| matches((None, key), it.state, it.details.key.as_ref())) {
+                    found.push(at);
+                }
             }
-            let job: Option<Job> = self.rows.get(Table::Jobs, &at.seq.to_be_bytes())?;
-            let job = job.filter(|job| job.timed() == Some((table, at.time)));
-            if job.is_some_and(|job| matches((None, key), job.state, job.details.key.as_ref())) {
-                found.push(at);
+            let Some(rest) = rest.filter(|rest| is_early(&timed_cursor(rest))) else {
+                return Ok((found, None));
+            };
+            from = rest;
+            if found.len() >= limit {
+                break;
             }
         }
-        Ok((found, rest.map(|subject| timed_cursor(&subject)).filter(is_early)))
+        Ok((found, Some(timed_cursor(&from))))
+    }
+
+    /// Finds the waiting job rows through their lines. Returns `None` if they are so many that a
+    /// scan of all rows is cheaper, or if their keys are not found among those that a page examines.
+    fn waiting_rows(&mut self, key: Option<&Bytes>) -> Result<Option<BTreeSet<u64>>, StoreError> {
+        let round = &self.queue.round;
+        let key = key.map(|name| self.rows.get::<Key>(Table::Keys, name)).transpose()?;
+        let key = key.map(Option::unwrap_or_default);
+        let waiting = key.as_ref().map_or(round.rows.waiting, |key| key.waiting);
+        let count = len_usize(waiting);
+        if count > self.examined_max() || waiting > self.queue.job_rows() / POINT_READ_ROWS {
+            return Ok(None);
+        }
+        let mut found = BTreeSet::new();
+        if let Some(key) = key {
+            found.extend(self.jobs_in(&key.lines, count)?);
+            return Ok(Some(found));
+        }
+        found.extend(self.jobs_in(&round.keyless, count)?);
+        let ready = round.ready.elements(count, |name| {
+            let key: Key = self.rows.existing(Table::Keys, name)?;
+            Ok(key.ready.map(|ready| ready.links).unwrap_or_default())
+        })?;
+        for name in ready {
+            let key: Key = self.rows.existing(Table::Keys, &name)?;
+            found.extend(self.jobs_in(&key.lines, count)?);
+        }
+        let mut blocked = Vec::new();
+        if found.len() < count {
+            self.rows.page(Table::Keys, (&[], self.examined_max()), |_, key: Key| {
+                blocked.extend((key.ready.is_none() && key.waiting > 0).then_some(key.lines));
+                true
+            })?;
+        }
+        for lines in blocked {
+            found.extend(self.jobs_in(&lines, count)?);
+        }
+        Ok((found.len() == count).then_some(found))
+    }
+
+    fn jobs_in(&mut self, lines: &Lines<Rank, u64>, most: usize) -> Result<Vec<u64>, StoreError> {
+        lines.elements(most, |seq| {
+            Ok(self.rows.existing::<Job>(Table::Jobs, &seq.to_be_bytes())?.links)
+        })
     }
 
     /// Merges the job rows, the claims, the retries, the ranges and the log.
@@ -152,7 +204,11 @@ impl<V: View> Reader<'_, V> {
                 });
                 merge(&mut ranges.into_iter().flatten());
             }
-            if state.is_none_or(|state| round.rows.of(state) > 0) {
+            if state == Some(JobState::Waiting)
+                && let Some(rows) = self.waiting_rows(key)?
+            {
+                merge(&mut rows.range(from..).copied());
+            } else if state.is_none_or(|state| round.rows.of(state) > 0) {
                 let first = if round.copies > 0 { 0 } else { self.head.first.max(round.floor) };
                 let (from, mut rows) = (from.max(first).to_be_bytes(), Vec::new());
                 after_rows = self.rows.page(
@@ -199,3 +255,5 @@ fn timed_cursor(subject: &[u8]) -> JobCursor {
 
 /// The maximum number of rows that a page examines.
 const EXAMINED_MAX: usize = 10_000;
+/// The number of rows that a scan passes in the time of one point read.
+const POINT_READ_ROWS: u64 = 4;

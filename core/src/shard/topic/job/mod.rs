@@ -3,7 +3,8 @@
 //!
 //! A *plain* job has no key, priority, due time or schedule, and is claimed from the log like any
 //! record. Every other job, and every job that fails, has a *job row* in the store. Memory holds
-//! one summary for each queue. *Queue time* is the shard time since the queue was created.
+//! one summary for each queue. *Queue time* is the shard time since the queue was created. A job
+//! is *active* while it waits, runs or retries.
 //!
 //! Invariants, which `check.rs` asserts:
 //!
@@ -24,6 +25,8 @@
 //! | `editor` | moves a job between states, and places its key |
 //! | `apply`, `schedules` | applies commands on jobs and queues; on schedules |
 //! | `claims` | grants and ends claims |
+//! | `meter` | counts starts against a rate |
+//! | `seek`, `destroy` | what outlasts a seek; what outlasts a queue |
 //! | `background` | indexing, timers, expiry, and the pass over the keys |
 //! | `retention` | copies the records that retention removes |
 //! | `read`, `list` | answers queries; lists jobs and keys |
@@ -38,13 +41,16 @@ mod apply;
 mod background;
 mod check;
 mod claims;
+mod destroy;
 mod editor;
 mod lines;
 mod list;
+mod meter;
 mod read;
 mod retention;
 mod rows;
 mod schedules;
+mod seek;
 mod summary;
 
 pub(super) use read::{answer, granted, read_copy};
@@ -64,6 +70,9 @@ use super::{CRON, QUEUE};
 use crate::shard::allowance::{DEFERRAL_MS, SpaceNews};
 use crate::shard::key::{self, TOPIC};
 use crate::shard::records::Records;
+
+/// The entry version that revised the rules of queues, as `docs/internals/jobs.md` lists.
+pub(crate) const REVISED: u8 = 8;
 
 /// A queue's key in `Topics::procs`, and the name of one of its schedules.
 pub(super) type CronKey = (Bytes, Bytes);
@@ -182,11 +191,17 @@ impl Jobs {
     }
 
     /// For the suffix of a queue's row, returns whether the row is in use, and the start that it
-    /// shares with the other rows of its round.
-    pub(in crate::shard) fn round_of(&self, suffix: &[u8]) -> Option<(bool, Vec<u8>)> {
+    /// shares with the other rows of its round. `generation` is that of the row's topic.
+    pub(in crate::shard) fn round_of(
+        &self,
+        suffix: &[u8],
+        generation: u64,
+    ) -> Option<(bool, Vec<u8>)> {
         let (topic, space, _) = Space::split(suffix)?;
         let owns = |its: Space| its.number == space.number && [0, its.round].contains(&space.round);
-        Some((self.queues_of(topic).any(|(_, queue)| owns(queue.space)), space.suffix(topic)))
+        let is_live = space == Space::of_topic(generation)
+            || self.queues_of(topic).any(|(_, queue)| owns(queue.space));
+        Some((is_live, space.suffix(topic)))
     }
 
     fn drop_rows(&mut self, topic: &[u8], space: Space) {

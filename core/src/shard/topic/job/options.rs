@@ -197,8 +197,6 @@ impl Default for KeyLimits {
     }
 }
 
-/// A rate's *state* is one time, as in the generic cell rate algorithm (ITU-T I.371): the time at
-/// which the starts so far would have ended if they had been evenly spaced.
 impl Rate {
     /// Creates a rate whose burst is 1 plus the whole starts of 100 ms.
     #[must_use]
@@ -213,24 +211,12 @@ impl Rate {
         Self { burst, ..self }
     }
 
-    /// Limits a state to what this rate can reach, so that a raised limit applies at once.
-    pub(super) fn capped(rate: Option<Self>, state: u64, now: u64) -> u64 {
-        let most = |rate: Self| rate.interval().saturating_mul(rate.burst.into());
-        rate.map_or(0, |rate| state.min(now.saturating_add(most(rate))))
+    /// The time in which the rate allows a whole burst.
+    pub(super) fn burst_time(self) -> u64 {
+        self.interval().saturating_mul(self.burst.into())
     }
 
-    /// The time from which a state allows a start.
-    pub(super) fn allows_at(rate: Option<Self>, state: u64) -> u64 {
-        let slack = |it: Self| it.interval().saturating_mul(it.burst.saturating_sub(1).into());
-        rate.map_or(0, |rate| state.saturating_sub(slack(rate)))
-    }
-
-    /// The state after a start.
-    pub(super) fn after_start(rate: Option<Self>, state: u64, now: u64) -> u64 {
-        rate.map_or(0, |rate| state.max(now).saturating_add(rate.interval()))
-    }
-
-    fn interval(self) -> u64 {
+    pub(super) fn interval(self) -> u64 {
         nanos(self.per).div_ceil(self.limit.max(1).into())
     }
 

@@ -61,6 +61,21 @@ pub enum JobQuery {
         /// Later occurrences, in milliseconds since 1970, are left out.
         until_ms: u64,
     },
+    /// As `Status`, but answered with `Measured`. This and the following queries exist since
+    /// version 8. In an older cluster, a node sends the closest older query.
+    Measure,
+    /// As `Queues`, but answered with `Measured`.
+    MeasureAll,
+    /// As `Jobs` for the dead jobs, without their payloads.
+    #[non_exhaustive]
+    Dead {
+        /// Where the page begins.
+        from: JobCursor,
+        /// As in `Jobs`.
+        until: Option<u64>,
+    },
+    /// As `Status`, but answered with `LeftTopic` if that applies.
+    Remains,
 }
 
 /// The response to a [`JobQuery`].
@@ -119,6 +134,17 @@ pub enum JobAnswer {
         /// Whether the queue or a key has a rate. A claim that is read ahead would waste a start.
         has_rate: bool,
     },
+    /// As `Queues`, with the usage of each queue. [`JobAnswer::into_queues`] reads both.
+    #[non_exhaustive]
+    Measured {
+        /// The queues.
+        #[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")]
+        queues: Vec<(QueueStatus, Usage)>,
+        /// Whether more queues follow.
+        has_more: bool,
+    },
+    /// The queue is destroyed, but its topic remains, and has received no record since.
+    LeftTopic,
 }
 
 /// The state of a job.
@@ -203,6 +229,21 @@ pub struct QueueStatus {
     pub schedules: u32,
     /// The earliest occurrence that a schedule has not handled, in milliseconds since 1970.
     pub next_occurrence_ms: Option<u64>,
+    /// The size of the payloads and headers that the queue and its topic keep; `None` before
+    /// format 8.
+    #[serde(skip)]
+    pub bytes: Option<u64>,
+    /// The oldest job that is waiting, running or retrying; `None` before format 8. A job behind
+    /// over 1,000 other retained records may be missed until retention has passed those.
+    #[serde(skip)]
+    pub oldest_job: Option<LogId>,
+}
+
+/// The fields of a [`QueueStatus`] that version 8 added, as encoded on the wire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Usage {
+    pub(super) bytes: u64,
+    pub(super) oldest_job: Option<LogId>,
 }
 
 /// A number of jobs for each [`JobState`].
@@ -287,6 +328,24 @@ pub struct DueSchedule {
 }
 
 impl JobQuery {
+    /// Returns the query [`JobQuery::Dead`].
+    #[must_use]
+    pub fn dead(from: JobCursor, until: Option<u64>) -> Self {
+        Self::Dead { from, until }
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other queries stay as they are")]
+    pub(crate) fn before_8(self) -> Self {
+        match self {
+            Self::Measure | Self::Remains => Self::Status,
+            Self::MeasureAll => Self::Queues,
+            Self::Dead { from, until } => {
+                Self::Jobs { state: Some(JobState::Dead), key: None, from, until, limit: u32::MAX }
+            }
+            older => older,
+        }
+    }
+
     /// Whether the response may carry payloads.
     pub(crate) fn reads_payloads(&self) -> bool {
         matches!(self, Self::Get(_) | Self::Jobs { .. } | Self::Schedules { .. })
@@ -294,17 +353,33 @@ impl JobQuery {
 
     /// Whether the query is about all queues of a shard.
     pub(crate) fn is_of_shard(&self) -> bool {
-        matches!(self, Self::Queues | Self::Due { .. })
+        matches!(self, Self::Queues | Self::MeasureAll | Self::Due { .. })
     }
 }
 
 impl JobAnswer {
+    /// Converts `Measured` into `Queues`, whose statuses then have their usage.
+    #[must_use]
+    pub fn into_queues(self) -> Self {
+        let Self::Measured { queues, has_more } = self else { return self };
+        let queues = queues.into_iter().map(|(status, Usage { bytes, oldest_job })| QueueStatus {
+            bytes: Some(bytes),
+            oldest_job,
+            ..status
+        });
+        Self::Queues { queues: queues.collect(), has_more }
+    }
+
     /// Estimates the memory that the response holds.
     pub(crate) fn size(&self) -> usize {
         match self {
             Self::Queues { queues, .. } => {
                 queues.iter().map(|it| size_of_val(it) + it.name.len() + it.proc.len()).sum()
             }
+            Self::Measured { queues, .. } => {
+                queues.iter().map(|it| size_of_val(it) + it.0.name.len() + it.0.proc.len()).sum()
+            }
+            Self::LeftTopic => 0,
             Self::Jobs { jobs, .. } => jobs.iter().map(JobRecord::size).sum(),
             Self::Keys { keys, .. } => keys.iter().map(|it| size_of_val(it) + it.key.len()).sum(),
             Self::Schedules { schedules, .. } => {
@@ -337,6 +412,10 @@ impl JobState {
             Self::Dead => "dead",
             Self::Completed => "completed",
         }
+    }
+
+    pub(super) fn is_active(self) -> bool {
+        matches!(self, Self::Waiting | Self::Running | Self::Retrying)
     }
 
     /// Whether the job is dead or completed.

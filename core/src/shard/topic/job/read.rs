@@ -6,11 +6,12 @@ use core::ops::{Bound, Range};
 
 use bytes::Bytes;
 
+use super::destroy::has_left_topic;
 use super::query::{
     DueSchedule, JobAnswer, JobCounts, JobDetails, JobQuery, JobRecord, JobState, QueueStatus,
-    ScheduleStatus,
+    ScheduleStatus, Usage,
 };
-use super::rows::{Job, Key, Record, Rows, Table};
+use super::rows::{Job, Key, Record, Rows, Table, number};
 use super::summary::Queue;
 use crate::caps::Cap;
 use crate::shard::key;
@@ -19,7 +20,7 @@ use crate::shard::state::State;
 use crate::shard::topic::Head;
 use crate::shard::topic::blocks::Blocks;
 use crate::shard::topic::command::TopicError;
-use crate::shard::topic::id::{is_proc, is_topic};
+use crate::shard::topic::id::{LogId, is_proc, is_topic};
 use crate::shard::topic::proc::Proc;
 use crate::shard::topic::query::{LISTED_MAX, OpenClaim, Timeouts, TopicAnswer};
 use crate::shard::topic::queue::Held;
@@ -57,7 +58,19 @@ pub(in crate::shard::topic) fn answer(
     let both = (is_topic(topic) && is_proc(name)).then(|| Bytes::from(key::name(topic, name)));
     let (topics, pending, new) = (&state.topics, &mut Pending::default(), Queue::new(0, 0));
     let answer = match (query, both.as_ref().and_then(|both| topics.procs.get_key_value(both))) {
-        (JobQuery::Queues, _) => queues(state, view, both)?,
+        (JobQuery::Queues, _) => {
+            let (queues, has_more) = queues(state, view, both, |reader| reader.status())?;
+            JobAnswer::Queues { queues, has_more }
+        }
+        (JobQuery::MeasureAll, _) => {
+            let (queues, has_more) = queues(state, view, both, |reader| reader.measure())?;
+            JobAnswer::Measured { queues, has_more }
+        }
+        (JobQuery::Remains, None)
+            if both.as_ref().map_or(Ok(false), |both| has_left_topic(state, view, both))? =>
+        {
+            JobAnswer::LeftTopic
+        }
         (JobQuery::Due { after, until_ms }, _) => due(state, after.as_deref(), *until_ms),
         (_, None) => return Ok(TopicAnswer::Refused(TopicError::NoProc)),
         (_, Some((_, proc))) if !proc.is_shared() => {
@@ -102,15 +115,21 @@ pub(in crate::shard::topic) fn read_copy(
     Rows { blocks, space: queue.space }.existing(Table::Copies, &seq.to_be_bytes())
 }
 
-fn queues(state: &State, view: &impl View, after: Option<Bytes>) -> Result<JobAnswer, StoreError> {
+/// Reads one page of queues, and returns whether more follow.
+fn queues<V: View, T>(
+    state: &State,
+    view: &V,
+    after: Option<Bytes>,
+    read: impl Fn(&mut Reader<'_, V>) -> Result<T, StoreError>,
+) -> Result<(Vec<T>, bool), StoreError> {
     let from = after.map_or(Bound::Unbounded, Bound::Excluded);
     let all = state.topics.jobs.queues.range((from, Bound::Unbounded));
     let mut all =
         all.filter_map(|(both, queue)| Some((both, state.topics.procs.get(both)?, &**queue)));
     let page = all.by_ref().take(state.caps.get(Cap::ListedTopics, LISTED_MAX));
-    let status = |queue| Reader::new(state, (view, &mut Pending::default()), queue).status();
+    let status = |queue| read(&mut Reader::new(state, (view, &mut Pending::default()), queue));
     let queues = page.map(status).collect::<Result<_, _>>()?;
-    Ok(JobAnswer::Queues { queues, has_more: all.next().is_some() })
+    Ok((queues, all.next().is_some()))
 }
 
 fn due(state: &State, after: Option<&DueSchedule>, until_ms: u64) -> JobAnswer {
@@ -180,7 +199,17 @@ impl<'a, V: View> Reader<'a, V> {
             }
             JobQuery::Keys { from, limit } => self.list_keys(from, *limit)?,
             JobQuery::Schedules { from } => self.schedules(from, bytes_max)?,
-            JobQuery::Status | JobQuery::Queues | JobQuery::Due { .. } => {
+            JobQuery::Dead { .. } => {
+                let mut answer = self.answer(&query.clone().before_8(), bytes_max)?;
+                if let JobAnswer::Jobs { jobs, .. } = &mut answer {
+                    jobs.iter_mut().for_each(|job| job.payload = Bytes::new());
+                }
+                answer
+            }
+            JobQuery::Measure | JobQuery::MeasureAll => {
+                JobAnswer::Measured { queues: Vec::from([self.measure()?]), has_more: false }
+            }
+            JobQuery::Status | JobQuery::Remains | JobQuery::Queues | JobQuery::Due { .. } => {
                 JobAnswer::Queues { queues: Vec::from([self.status()?]), has_more: false }
             }
         })
@@ -191,7 +220,10 @@ impl<'a, V: View> Reader<'a, V> {
         let plain =
             self.head.next.saturating_sub(self.proc.next) + queue.round.ranged + load.retrying;
         let (rows, (name, proc)) = (queue.round.rows, names(self.both));
-        let crons = || self.state.topics.jobs.crons_of(self.both, Bytes::new());
+        let mut schedules = 0;
+        let crons = self.state.topics.jobs.crons_of(self.both, Bytes::new());
+        let occurrences = crons.map(|(_, cron)| cron.timing.due.unwrap_or(cron.timing.after).ms);
+        let next_occurrence_ms = occurrences.inspect(|_| schedules += 1).min();
         Ok(QueueStatus {
             name: self.both.slice_ref(name),
             proc: self.both.slice_ref(proc),
@@ -199,12 +231,45 @@ impl<'a, V: View> Reader<'a, V> {
             is_paused: queue.is_paused,
             counts: JobCounts { waiting: rows.waiting + plain, running: load.pending, ..rows },
             totals: queue.totals,
-            schedules: u32::try_from(crons().count()).unwrap_or(u32::MAX),
-            next_occurrence_ms: crons()
-                .map(|(_, cron)| cron.timing.due.unwrap_or(cron.timing.after).ms)
-                .min(),
+            schedules,
+            next_occurrence_ms,
+            bytes: None,
+            oldest_job: None,
             waiting_since_ms: if queue.is_paused { None } else { self.waiting_since_ms()? },
         })
+    }
+
+    fn measure(&mut self) -> Result<(QueueStatus, Usage), StoreError> {
+        let in_log = self.head.bytes - self.head.removed_bytes;
+        let bytes = in_log.saturating_add(self.queue.round.extras.copy_bytes);
+        Ok((self.status()?, Usage { bytes, oldest_job: self.oldest_job()? }))
+    }
+
+    /// Finds the oldest active job, with a bounded number of reads.
+    fn oldest_job(&mut self) -> Result<Option<LogId>, StoreError> {
+        let round = &self.queue.round;
+        let mut copied = None;
+        if round.extras.active_copies > 0 {
+            self.rows.page(Table::ActiveCopies, (&[], SEARCHED_MAX), |seq, ms| {
+                copied = Some(LogId { ms, seq: number(seq) });
+                false
+            })?;
+        }
+        if copied.is_some() {
+            return Ok(copied);
+        }
+        let mut row = None;
+        if round.rows.waiting + round.rows.retrying > 0 {
+            let from = self.head.first.max(round.floor).to_be_bytes();
+            self.rows.page(Table::Jobs, (&from, SEARCHED_MAX), |seq, job: Job| {
+                row = job.state.is_active().then(|| number(seq));
+                row.is_none()
+            })?;
+        }
+        let held = self.state.topics.queues.held_from(self.both, self.head.first).next();
+        let all = [row, held.map(|it| it.first), self.queue.first_ranged(), Some(self.proc.next)];
+        let oldest = all.into_iter().flatten().min().filter(|seq| self.head.kept().contains(seq));
+        oldest.map(|seq| Ok(self.rows.blocks.mark(seq)?.id)).transpose()
     }
 
     fn waiting_since_ms(&mut self) -> Result<Option<u64>, StoreError> {
@@ -281,3 +346,6 @@ impl Place {
         }
     }
 }
+
+/// The most rows that a status searches for the oldest job.
+const SEARCHED_MAX: usize = 1000;

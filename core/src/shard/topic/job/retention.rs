@@ -1,5 +1,8 @@
-//! Lets retention pass the jobs that may stay for long. A delayed, dead or completed job holds its
-//! record in the log for a minute, and then gets a copy of it. All other jobs hold the log.
+//! Lets retention pass the jobs that may stay for long, by giving them copies of their records.
+//!
+//! A delayed, dead or completed job gets its copy after a minute. Since version 8, so does an active
+//! job after one to two minutes, if it holds back at least as many finished records as the log has
+//! active jobs. A backlog that is worked off in order is therefore never copied.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -7,9 +10,11 @@ use core::ops::Range;
 use bytes::Bytes;
 
 use super::editor::Editor;
-use super::query::JobState;
-use super::rows::{Job, Record, Table, number};
+use super::query::{JobDetails, JobState};
+use super::rows::{CopyInfo, Job, Record, Table, number};
+use super::summary::Queue;
 use crate::caps::Cap;
+use crate::ids::len_u64;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::topic::ops::{POSTPONED, proc_lock};
 use crate::shard::topic::shared::names;
@@ -25,6 +30,24 @@ pub(in crate::shard::topic) struct Barrier {
     pub(in crate::shard::topic) ends: Option<u64>,
 }
 
+/// The active jobs that one run of retention may copy. The default is none.
+#[derive(Clone, Copy, Default)]
+struct Passable {
+    /// The jobs below it hold back enough finished records.
+    sparse_end: u64,
+    /// The jobs below it are old enough. It next advances at the shard time `ages_at`.
+    aged_end: u64,
+    ages_at: u64,
+}
+
+impl Passable {
+    /// The barrier of an active job, unless the job may be copied.
+    fn barrier(self, seq: u64) -> Option<Barrier> {
+        let ends = (seq < self.sparse_end).then_some(self.ages_at);
+        (seq >= self.sparse_end.min(self.aged_end)).then_some(Barrier { seq, ends })
+    }
+}
+
 impl<V: View> Applier<'_, V> {
     /// Prepares the removal of the first retained records, `seqs`. Every queue gets copies of those
     /// before the barrier that it still needs.
@@ -33,10 +56,15 @@ impl<V: View> Applier<'_, V> {
         topic: &[u8],
         mut seqs: Range<u64>,
     ) -> Result<Option<Barrier>, Stop> {
-        let queues = self.state.topics.jobs.queues_of(topic).filter(|it| it.1.has_rows_in_log());
+        let topics = &self.state.topics;
+        let queues = topics.jobs.queues_of(topic).filter(|(both, queue)| match self.is_revised() {
+            true => topics.holds_records(both, queue),
+            false => queue.has_rows_in_log(),
+        });
+        let end = seqs.end;
         let (mut barrier, mut copies) = (None, Vec::new());
         for both in queues.map(|(both, _)| both.clone()).collect::<Vec<Bytes>>() {
-            let found = self.edit_queue(&both, |editor| Ok(editor.read_copies(seqs.clone())?))?;
+            let found = self.edit_queue(&both, |editor| Ok(editor.pass(seqs.clone(), end)?))?;
             let Some((its_copies, its_barrier)) = found else { continue };
             barrier = its_barrier.or(barrier);
             seqs.end = barrier.map_or(seqs.end, |barrier: Barrier| barrier.seq);
@@ -57,20 +85,139 @@ impl Topics {
     /// Makes the retention of queues due, if it may have been postponed for lack of room.
     pub(in crate::shard::topic) fn resume_copies(&mut self, now: u64) {
         let soon = self.heads_due.iter().take_while(|(at, _)| *at <= now.saturating_add(POSTPONED));
-        let has_rows = |topic: &Bytes| self.jobs.queues_of(topic).any(|it| it.1.has_rows_in_log());
+        let has_rows =
+            |topic: &Bytes| self.jobs.queues_of(topic).any(|it| self.holds_records(it.0, it.1));
         let postponed = soon.filter(|(at, topic)| *at > now && has_rows(topic));
         for topic in postponed.map(|(_, topic)| topic.clone()).collect::<Vec<Bytes>>() {
             self.set_head(&topic, Head { due: Some(now), ..self.head(&topic) });
         }
+    }
+
+    /// Whether a job below the proc's `next` may depend on a record in the log.
+    fn holds_records(&self, both: &[u8], queue: &Queue) -> bool {
+        queue.has_rows_in_log() || queue.round.ranged + self.queues.load(both).total() > 0
     }
 }
 
 type Copies = Vec<(Job, Record)>;
 
 impl<V: View> Editor<'_, '_, V> {
+    /// Finds how far this queue lets retention go among `seqs`. Retention would stop at `end` if no
+    /// queue had a job.
+    fn pass(
+        &mut self,
+        seqs: Range<u64>,
+        end: u64,
+    ) -> Result<(Copies, Option<Barrier>), StoreError> {
+        if !self.applier.is_revised() {
+            return self.read_copies(seqs, Passable::default());
+        }
+        let passable = self.passable(end);
+        let plain = self.give_rows(seqs.clone(), passable)?;
+        self.write_rows();
+        let seqs = seqs.start..plain.map_or(seqs.end, |plain| plain.seq);
+        let (copies, barrier) = self.read_copies(seqs, passable)?;
+        // The copies leave fewer jobs in the log, which may make the next one passable.
+        let again = (!copies.is_empty()).then(|| self.applier.state.meta.stamp.saturating_add(1));
+        let barrier = barrier.or(plain).map(|it| Barrier { ends: it.ends.or(again), ..it });
+        Ok((copies, barrier))
+    }
+
+    fn passable(&mut self, end: u64) -> Passable {
+        let held = self.applier.state.topics.queues.load(self.both).total();
+        let round = &self.queue.round;
+        let active = (self.queue.backlog() + held).saturating_sub(round.extras.active_copies);
+        let plain = round.ranged + held.saturating_sub(round.rows.running);
+        let in_log = plain + self.queue.job_rows().saturating_sub(round.copies);
+        let hold_time = self.hold_time();
+        let extras = &mut self.queue.round.extras;
+        if extras.sampled_at.saturating_add(hold_time) <= self.now {
+            extras.aged_end = extras.sampled_next;
+            extras.sampled_next = self.proc.next;
+            extras.sampled_at = self.now;
+        }
+        Passable {
+            sparse_end: (end + 1).saturating_sub(in_log + active),
+            aged_end: extras.aged_end,
+            ages_at: extras.sampled_at.saturating_add(hold_time).saturating_add(self.queue.origin),
+        }
+    }
+
+    /// Gives rows to the passable plain jobs among `seqs`, because only a row can have a copy. No
+    /// plain job precedes the returned barrier.
+    fn give_rows(
+        &mut self,
+        mut seqs: Range<u64>,
+        passable: Passable,
+    ) -> Result<Option<Barrier>, StoreError> {
+        let stamp = self.applier.state.meta.stamp;
+        let mut rows_left = (self.applier.budget.rows / 2).max(1);
+        loop {
+            let held = self.applier.state.topics.queues.held_from(self.both, seqs.start).next();
+            let firsts = held.map(|held| held.first).into_iter().chain(self.queue.first_ranged());
+            let Some(seq) = firsts.min().filter(|seq| seqs.contains(seq)) else { return Ok(None) };
+            if let Some(barrier) = passable.barrier(seq) {
+                return Ok(Some(barrier));
+            }
+            if rows_left == 0 {
+                return Ok(Some(Barrier { seq, ends: Some(stamp.saturating_add(1)) }));
+            }
+            if self.job(seq)?.is_none()
+                && let Some(barrier) = self.give_row(seq)?
+            {
+                return Ok(Some(barrier));
+            }
+            rows_left -= 1;
+            self.applier.budget.rows = self.applier.budget.rows.saturating_sub(1);
+            seqs.start = seq + 1;
+        }
+    }
+
+    /// Gives a row to the first job of a claim, of a retry, or of the first range. Returns a
+    /// barrier if that must wait.
+    fn give_row(&mut self, seq: u64) -> Result<Option<Barrier>, StoreError> {
+        let stamp = self.applier.state.meta.stamp;
+        let topics = &mut self.applier.state.topics;
+        let claim = topics.queues.claim_of_record(self.both, seq);
+        let retry = topics.queues.retry(&(self.both.clone(), seq));
+        let due = retry.map(|retry| retry.due).filter(|due| *due > stamp);
+        if due.is_some() || claim.is_some_and(|(_, claim)| claim.count > 1) {
+            return Ok(Some(Barrier { seq, ends: due }));
+        }
+        if !self.applier.budget.for_queues.take_row(0, &mut topics.space) {
+            return Ok(Some(Barrier { seq, ends: Some(stamp.saturating_add(POSTPONED)) }));
+        }
+        let mut job = Job::new(JobState::Waiting, JobDetails::default());
+        if let Some((number, mut claim)) = claim {
+            claim.trailer.has_row = true;
+            topics.queues.take_claim(&(self.both.clone(), number));
+            topics.queues.put_claim((self.both.clone(), number), claim);
+            job = Job::of_plain(JobState::Running, claim.attempts, claim.trailer.timeouts);
+        } else if let Some(retry) = retry {
+            topics.remove_from_retry((self.both.clone(), seq), seq);
+            job = Job::of_plain(JobState::Waiting, retry.attempts, retry.timeouts);
+        } else if let Some(range) = self.queue.round.first_range.clone() {
+            self.split_range(range, seq)?;
+        }
+        self.move_job(seq, None, Some(job))?;
+        // The row must not hide how long the job has waited.
+        let since_ms = self.rows().blocks.mark(seq)?.id.ms;
+        let job = Job { since_ms, ..self.existing_job(seq)? };
+        self.put_job(seq, job);
+        Ok(None)
+    }
+
+    fn hold_time(&self) -> u64 {
+        self.applier.state.caps.get(Cap::HoldMs, HOLD_MS) * 1_000_000
+    }
+
     /// Reads the jobs among `seqs` with their records, up to the first that holds the log or
     /// exceeds the entry's budget or allowance.
-    fn read_copies(&mut self, seqs: Range<u64>) -> Result<(Copies, Option<Barrier>), StoreError> {
+    fn read_copies(
+        &mut self,
+        seqs: Range<u64>,
+        passable: Passable,
+    ) -> Result<(Copies, Option<Barrier>), StoreError> {
         let (stamp, from) = (self.applier.state.meta.stamp, seqs.start.max(self.queue.round.floor));
         if from >= seqs.end {
             return Ok((Vec::new(), None));
@@ -81,15 +228,16 @@ impl<V: View> Editor<'_, '_, V> {
         let mut barrier = (to < seqs.end).then(|| next_entry(to));
         let (mut jobs, most) = (Vec::new(), self.applier.budget.rows.max(1));
         let (now, origin) = (self.now, self.queue.origin);
-        let hold_time = self.applier.state.caps.get(Cap::HoldMs, HOLD_MS) * 1_000_000;
-        // A prepared seek was allowed because no unfinished job had a copy.
+        let hold_time = self.hold_time();
+        // A prepared seek was allowed for the copies that existed then.
         let is_locked = self.applier.has_writer(|| proc_lock(self.topic, names(self.both).1));
         let bounds = [from, to].map(u64::to_be_bytes);
         self.rows().visit(Table::Jobs, (&bounds[0], Some(&bounds[1])), |seq, job: Job| {
-            let (seq, free_at) = (number(seq), job.since.saturating_add(hold_time));
-            let may_stay = job.state == JobState::Delayed || job.state.is_finished();
-            barrier = Some(if !may_stay {
-                Barrier { seq, ends: None }
+            let seq = number(seq);
+            let is_active = job.state.is_active();
+            let free_at = if is_active { 0 } else { job.since.saturating_add(hold_time) };
+            barrier = Some(if let Some(barrier) = passable.barrier(seq).filter(|_| is_active) {
+                barrier
             } else if free_at > now || is_locked {
                 let ends = free_at.saturating_add(origin).max(stamp.saturating_add(POSTPONED));
                 Barrier { seq, ends: Some(ends) }
@@ -122,18 +270,45 @@ impl<V: View> Editor<'_, '_, V> {
         Ok((copies, barrier))
     }
 
-    fn put_copy(&mut self, job: Job, record: &Record) {
+    pub(super) fn put_copy(&mut self, job: Job, record: &Record) {
         let (seq, round) = (record.0.id.seq, &mut self.queue.round);
         self.applier.state.caps.note(Cap::HoldMs, true);
         round.copies += 1;
         round.unfinished_copies += u64::from(!job.state.is_finished());
+        let mut copied = Job { is_copied: true, ..job };
+        if self.applier.is_revised() {
+            let bytes = len_u64(record.0.body.len() + record.1.encoded().len());
+            copied.copy = Some(CopyInfo { ms: record.0.id.ms, bytes });
+            round.extras.last_copy = record.0.id;
+            self.track_copy(seq, None, Some(&copied));
+        }
         self.rows().put(Table::Copies, &seq.to_be_bytes(), Some(record));
-        self.put_job(seq, Job { is_copied: true, ..job });
+        self.put_job(seq, copied);
+    }
+
+    /// Updates the sizes and the index of copies when a job's row changes.
+    pub(super) fn track_copy(&mut self, seq: u64, old: Option<&Job>, new: Option<&Job>) {
+        let extras = &mut self.queue.round.extras;
+        let bytes = |job: Option<&Job>| job.and_then(|job| job.copy).map_or(0, |copy| copy.bytes);
+        extras.copy_bytes = extras.copy_bytes.saturating_add(bytes(new)).saturating_sub(bytes(old));
+        match (old.and_then(Job::active_copy), new.and_then(Job::active_copy)) {
+            (None, Some(copy)) => {
+                extras.active_copies = extras.active_copies.saturating_add(1);
+                extras.active_copy_bytes = extras.active_copy_bytes.saturating_add(copy.bytes);
+                self.rows().put(Table::ActiveCopies, &seq.to_be_bytes(), Some(&copy.ms));
+            }
+            (Some(copy), None) => {
+                extras.active_copies = extras.active_copies.saturating_sub(1);
+                extras.active_copy_bytes = extras.active_copy_bytes.saturating_sub(copy.bytes);
+                self.rows().delete(Table::ActiveCopies, &seq.to_be_bytes());
+            }
+            (None, None) | (Some(_), Some(_)) => {}
+        }
     }
 }
 
-/// How long a delayed, dead or completed job holds its record. Most delays are shorter, and their
-/// jobs are never copied.
+/// How long a job holds its record at least. Most delays are shorter, and their jobs are never
+/// copied.
 const HOLD_MS: u64 = 60_000;
 /// The maximum number of `seq`s that one step searches for job rows. The row of every finished job
 /// among them is a deleted row to pass.

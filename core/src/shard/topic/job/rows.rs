@@ -8,14 +8,16 @@
 //! | `03 seq:8` | the [`Record`] of a job, once retention has removed it from the log |
 //! | `04 key` | an [`Override`] |
 //! | `05 name` | the payload of a schedule |
-//! | `06 ms:8 seq:8` | empty: a delayed job is due at this wall time |
+//! | `06 ms:8 seq:8` | empty: a delayed job, or one with a long retry delay, is due at this wall time |
 //! | `07 time:8 seq:8` | empty: a retrying job is due |
 //! | `08 time:8 key` | empty: a key's rate allows a start, or its row can be deleted |
 //! | `09 time:8 seq:8`, `0a time:8 seq:8` | empty: a job died, or completed, at this time |
+//! | `0b seq:8` | the `ms` of the id of an active job that has a [`CopyInfo`] |
+//! | `0c proc` | the topic's end when the queue of this proc was destroyed |
 //!
 //! A *space* numbers the queues of a topic, and a *round* the seeks of a queue. Overrides and
 //! schedules have round 0, so they outlast seeks. Neither number is reused, so obsolete rows are
-//! never read, and each replica deletes them at its own pace.
+//! never read, and each replica deletes them at its own pace. Space 0 belongs to the topic itself.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -26,6 +28,7 @@ use serde::{Deserialize, Serialize};
 
 use super::command::{problem_of_key, problem_of_options};
 use super::lines::{Lines, Links};
+use super::meter::LastStart;
 use super::options::KeySettings;
 use super::query::{JobDetails, JobState};
 use crate::encoding::encode;
@@ -35,8 +38,9 @@ use crate::shard::records::decode;
 use crate::shard::state::COUNTER_MAX;
 use crate::shard::topic::blocks::Blocks;
 use crate::shard::topic::headers::{Headers, are_headers};
-use crate::shard::topic::id::is_topic;
+use crate::shard::topic::id::{is_proc, is_topic};
 use crate::shard::topic::query::Log;
+use crate::shard::topic::{is_default, or_default};
 use crate::store::{StoreError, View};
 
 /// Access to the rows of one queue, and to the records of its topic.
@@ -64,6 +68,8 @@ pub(super) enum Table {
     KeyTimers,
     Dead,
     Completed,
+    ActiveCopies,
+    Destroyed,
 }
 
 /// The state of a job that is not plain, or has failed, or is kept after its end.
@@ -87,6 +93,18 @@ pub(super) struct Job {
     pub(super) retry_at: u64,
     /// The neighbours of a waiting job.
     pub(super) links: Links<u64>,
+    /// Set if version 8 or later has copied the record.
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "or_default")]
+    pub(super) copy: Option<CopyInfo>,
+}
+
+/// What is known of a copy without reading it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct CopyInfo {
+    /// The `ms` of the job's id.
+    pub(super) ms: u64,
+    /// The size of the payload and the headers.
+    pub(super) bytes: u64,
 }
 
 /// The order of waiting jobs: by priority, and then those that have started.
@@ -105,6 +123,8 @@ pub(super) struct Key {
     pub(super) ready: Option<Ready>,
     /// The key's earliest row in `Table::KeyTimers`.
     pub(super) timer: Option<u64>,
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "or_default")]
+    pub(super) last_start: Option<LastStart>,
 }
 
 /// A key's place among the keys that can start a job.
@@ -263,6 +283,11 @@ impl<V: View> Rows<'_, V> {
 }
 
 impl Space {
+    /// The space of the rows that last until a topic is deleted.
+    pub(super) fn of_topic(generation: u64) -> Self {
+        Self { number: 0, round: generation }
+    }
+
     /// The common start of the suffixes of this round's rows.
     pub(super) fn suffix(self, topic: &[u8]) -> Vec<u8> {
         let mut suffix = Vec::new();
@@ -285,7 +310,7 @@ impl Space {
 }
 
 impl Table {
-    pub(super) const ALL: [Self; 11] = [
+    pub(super) const ALL: [Self; 13] = [
         Self::Jobs,
         Self::Keys,
         Self::Ranges,
@@ -297,6 +322,8 @@ impl Table {
         Self::KeyTimers,
         Self::Dead,
         Self::Completed,
+        Self::ActiveCopies,
+        Self::Destroyed,
     ];
 
     /// The table that orders the jobs of a state by time.
@@ -330,11 +357,30 @@ impl Job {
             since_ms: 0,
             retry_at: 0,
             links: Links::default(),
+            copy: None,
         }
+    }
+
+    /// The row of a plain job that has been granted.
+    pub(super) fn of_plain(state: JobState, attempts: u32, timeouts: u32) -> Self {
+        Self { attempts, timeouts, has_started: true, ..Self::new(state, JobDetails::default()) }
     }
 
     pub(super) fn rank(&self) -> Rank {
         (self.details.priority, self.has_started)
+    }
+
+    /// The wall-clock time of a second timer, which ends a long retry delay if queue time has stood
+    /// still during an outage. Queue time still ends the delay if the wall clock goes back.
+    pub(super) fn wall_timer(&self) -> Option<u64> {
+        let is_long = self.retry_at.saturating_sub(self.since) >= LONG_DELAY;
+        let due_ms = self.details.due_ms.filter(|_| self.state == JobState::Retrying && is_long);
+        due_ms.map(|due_ms| due_ms.saturating_add(WALL_TIMER_SLACK_MS))
+    }
+
+    /// The copy, if the job has a row in `Table::ActiveCopies`.
+    pub(super) fn active_copy(&self) -> Option<CopyInfo> {
+        self.copy.filter(|_| self.state.is_active())
     }
 
     /// The table and the time under which the job is listed, if its state has such a table.
@@ -391,9 +437,16 @@ pub(in crate::shard) fn is_job_row(suffix: &[u8], value: &[u8]) -> bool {
                     && decode(value).is_some_and(|it: Override| it.settings.problem().is_none())
             }
             Table::Templates => is_key(subject) && decode::<Bytes>(value).is_some(),
+            Table::ActiveCopies => is_seq(subject) && decode::<u64>(value).is_some(),
+            Table::Destroyed => is_proc(subject) && decode::<u64>(value).is_some(),
             Table::KeyTimers => after_time.is_some_and(is_key),
             Table::Delays | Table::Retries | Table::Dead | Table::Completed => {
                 after_time.is_some_and(is_seq)
             }
         }
 }
+
+/// The shortest retry delay that gets a timer on the wall clock: 10 s.
+const LONG_DELAY: u64 = 10_000_000_000;
+/// How much later that timer is due, so that a small difference between clocks shortens no delay.
+const WALL_TIMER_SLACK_MS: u64 = 1000;

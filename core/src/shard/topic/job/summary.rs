@@ -9,11 +9,14 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::lines::Lines;
+use super::meter::{LastStart, Meter};
 use super::options::{KeyLimits, QueueOptions, Rate};
 use super::query::{JobCounts, JobState, JobTotals};
 use super::rows::{Rank, Space, Table};
 use crate::shard::state::COUNTER_MAX;
+use crate::shard::topic::id::LogId;
 use crate::shard::topic::proc::Proc;
+use crate::shard::topic::{is_default, or_default};
 
 /// The options of a queue that its proc lacks, and a summary of its rows.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -67,6 +70,26 @@ pub(super) struct Round {
     pub(super) is_behind: bool,
     /// The next key of a pass that applies changed limits.
     pub(super) pass: Option<Bytes>,
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "or_default")]
+    pub(super) extras: RoundExtras,
+}
+
+/// The fields of a [`Round`] that version 8 added. They are stored only if one of them is set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct RoundExtras {
+    last_start: Option<LastStart>,
+    /// The size of all copies with a `CopyInfo`.
+    pub(super) copy_bytes: u64,
+    /// The number and the size of those that belong to active jobs.
+    pub(super) active_copies: u64,
+    pub(super) active_copy_bytes: u64,
+    /// No copy has a greater id.
+    pub(super) last_copy: LogId,
+    /// The proc's `next` at a recent run of retention, and the queue time of that run.
+    pub(super) sampled_next: u64,
+    pub(super) sampled_at: u64,
+    /// The previous sample. The active jobs below it have held their records for long enough.
+    pub(super) aged_end: u64,
 }
 
 /// Where the next job to start comes from.
@@ -75,6 +98,17 @@ pub(super) enum Source {
     Key(i8, Bytes),
     Line(Rank, u64),
     Plain,
+}
+
+impl Round {
+    pub(super) fn meter(&self) -> Meter {
+        Meter { state: self.rate_state, last: self.extras.last_start }
+    }
+
+    pub(super) fn set_meter(&mut self, meter: Meter) {
+        self.rate_state = meter.state;
+        self.extras.last_start = meter.last;
+    }
 }
 
 impl Queue {
@@ -152,18 +186,22 @@ impl Queue {
         self.round.first_range.as_ref().map(|range| range.start)
     }
 
-    /// Whether a seek would lose an unfinished job, because the log no longer has its record.
-    pub(in crate::shard::topic) fn has_unfinished_copy(&self) -> bool {
-        self.round.unfinished_copies > 0
+    /// The number of job rows.
+    pub(super) fn job_rows(&self) -> u64 {
+        JobState::ALL.map(|state| self.round.rows.of(state)).iter().sum()
     }
 
     /// Whether any job row depends on a record in the log.
     pub(super) fn has_rows_in_log(&self) -> bool {
-        JobState::ALL.map(|state| self.round.rows.of(state)).iter().sum::<u64>() > self.round.copies
+        self.job_rows() > self.round.copies
     }
 
     pub(super) fn has_rate(&self) -> bool {
-        self.rate.is_some() || self.per_key.rate.is_some() || self.overridden_rates > 0
+        self.rate.is_some() || self.has_key_rate()
+    }
+
+    pub(super) fn has_key_rate(&self) -> bool {
+        self.per_key.rate.is_some() || self.overridden_rates > 0
     }
 
     /// The number of failed attempts after which a job is dead.

@@ -212,6 +212,8 @@ fn queue() -> QueueStatus {
         waiting_since_ms: Some(12),
         schedules: 13,
         next_occurrence_ms: Some(14),
+        bytes: None,
+        oldest_job: None,
     }
 }
 
