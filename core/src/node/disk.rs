@@ -410,12 +410,19 @@ impl Node {
     /// Rule 6: whether a Raft message may be handled. An append loses the entries from the first
     /// that does not fit. The leader repeats whatever is dropped.
     pub(super) fn admit_message(&mut self, body: &mut Body) -> bool {
-        if let Body::Append { entries, .. } = body {
-            let mut bytes = 0;
-            let first_dropped = entries.iter().position(|entry| {
-                bytes += len_u64(entry.body.size());
-                !self.has_room_for_entries(bytes)
-            });
+        if let Body::Append { entries, commit, .. } = body {
+            let first_without_room = |mut bytes: u64| {
+                entries.iter().position(|entry| {
+                    bytes += len_u64(entry.body.size());
+                    !self.has_room_for_entries(bytes)
+                })
+            };
+            let mut first_dropped = first_without_room(0);
+            // A part that ends before the commit index completes no majority. It must leave an
+            // eighth of the reserve to the shards that need this member now.
+            if first_dropped.is_some_and(|first| entries[first].index <= *commit) {
+                first_dropped = first_without_room(self.disks.reserve() / 16);
+            }
             entries.truncate(first_dropped.unwrap_or(usize::MAX));
             return first_dropped != Some(0);
         }

@@ -350,7 +350,9 @@ impl Cluster {
         sim.timeline(|timeline| timeline.on_down(m, if state.idle { "not a member" } else { how }));
         let disk = &mut *lock(&machine.disk);
         if power {
+            let before = disk.bytes();
             disk.power_cut(&mut self.rng);
+            machine.return_foreign_space(disk.bytes().saturating_sub(before));
             let blind = self.rng.chance(1, 2);
             let late = if blind { self.rng.below(8_000_000_000) } else { 0 };
             sim.net.half_open(m, sim.now() + late);

@@ -94,6 +94,13 @@ impl Machine {
         Some(DiskSpace::new(total.saturating_sub(own + lock(&self.state).foreign_bytes), total))
     }
 
+    /// A power cut has brought deleted files back. A file system does not give their blocks to
+    /// another program before the deletion is durable.
+    pub(crate) fn return_foreign_space(&self, bytes: u64) {
+        let state = &mut *lock(&self.state);
+        state.foreign_bytes = state.foreign_bytes.saturating_sub(bytes);
+    }
+
     /// What takes the space of its disk.
     pub(crate) fn describe_disk(&self, now: Nanos) -> String {
         let wal = lock(&self.disk).bytes();

@@ -194,18 +194,31 @@ fn acquires_leave_the_last_eighth_of_the_reserve_to_deletions() {
 
 #[test]
 fn a_follower_takes_the_entries_of_an_append_that_it_has_room_for() {
-    let mut cluster = Cluster::with_free([500, 500, 8]);
+    // Each needs twice its size, beyond a margin of 3 MiB.
+    assert_eq!(admitted_entries(8, LogIndex(0)), 2);
+}
+
+#[test]
+fn a_backlog_that_does_not_fit_leaves_room_for_other_shards() {
+    assert_eq!(admitted_entries(8, LogIndex(2)), 2);
+    assert_eq!(admitted_entries(8, LogIndex(20)), 0);
+    assert_eq!(admitted_entries(20, LogIndex(20)), 2);
+}
+
+/// How many of 20 entries of 1 MiB a follower takes.
+fn admitted_entries(free_mib: u64, commit: LogIndex) -> usize {
+    let mut cluster = Cluster::with_free([500, 500, free_mib]);
     let entry = |index| Entry {
         index: LogIndex(index),
         term: Term(1),
         body: EntryBody::Data(Bytes::from(alloc::vec![0; 1 << 20])),
     };
-    let entries = (1..=5).map(entry).collect();
-    let mut append =
-        Body::Append { prev_index: LogIndex(0), prev_term: Term(0), entries, commit: LogIndex(0) };
-    assert!(cluster.members[2].node.admit_message(&mut append));
-    // Each needs twice its size, beyond a margin of 3 MiB.
-    assert!(matches!(append, Body::Append { entries, .. } if entries.len() == 2));
+    let entries = (1..=20).map(entry).collect();
+    let mut append = Body::Append { prev_index: LogIndex(0), prev_term: Term(0), entries, commit };
+    let is_admitted = cluster.members[2].node.admit_message(&mut append);
+    let Body::Append { entries, .. } = append else { unreachable!() };
+    assert_eq!(is_admitted, !entries.is_empty());
+    entries.len()
 }
 
 #[test]
