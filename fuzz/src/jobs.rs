@@ -30,7 +30,7 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<JobCommand<Bytes>> {
                 *u.choose(&[retry, JobFailure::Permanent, JobFailure::Postponed(later)])?;
             JobCommand::Finish { id: claim(u)?, failure, error: name(u)? }
         }
-        5 if u.arbitrary()? => JobCommand::Withdraw(claim(u)?),
+        5 if u.arbitrary()? => JobCommand::defer(claim(u)?, number(u, TIME)?),
         5 => JobCommand::Retry(id(u)?),
         6 => JobCommand::Remove(id(u)?),
         7 => JobCommand::SetKey { key: name(u)?, settings: limits(u)?, paused: u.arbitrary()? },

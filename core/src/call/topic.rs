@@ -204,7 +204,10 @@ impl TopicAction {
             // Before version 4 a node holds no claims, so these actions have nothing to release.
             Self::Cancel(_) | Self::Close => 1,
             Self::Write(command) => command.since(),
-            Self::Job { .. } | Self::Ask { query: TopicQuery::Job { .. }, .. } => 7,
+            // Any cluster with shared procs can return a claim.
+            Self::Job { command: JobCommand::Defer { delay: 0, .. }, .. } => 6,
+            Self::Job { command, .. } => command.since(),
+            Self::Ask { query: TopicQuery::Job { .. }, .. } => 7,
             Self::Proc { op, .. } => op.since(),
             Self::Claim(request) => request.procs.iter().map(source).fold(4, u8::max),
             Self::ClaimWith { wish: request, given, .. } => {

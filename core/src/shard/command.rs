@@ -19,7 +19,6 @@ use super::semaphore::command::{
 };
 use super::topic::command::{APPENDS_MAX, ProcStep, TopicCommand, TopicOutcome, name_since};
 use super::topic::id::LogId;
-use super::topic::job::REVISED;
 use super::topic::job::command::JobCommand;
 use super::topic::query::{TopicAnswer, TopicQuery};
 use super::transaction::command::{Op, OpenTransactions, TransactionCommand, TransactionOutcome};
@@ -254,8 +253,7 @@ impl<B: AsRef<[u8]>> Command<B> {
             Self::Topic { topic, command } => command.since().max(name_since(topic.as_ref())),
             Self::Key { command, .. } => command.since(),
             Self::Proc { .. } => 6,
-            Self::Job { command: JobCommand::Withdraw(_), .. } => REVISED,
-            Self::Job { .. } => 7,
+            Self::Job { command, .. } => command.since(),
             Self::Backup { .. } => 5,
         }
     }

@@ -219,7 +219,8 @@ impl Oracle {
             return Ok(outcome == TopicOutcome::Refused(error));
         }
         let clock = self.clock;
-        let is_locked = matches!(command, JobCommand::Finish { id, .. } | JobCommand::Withdraw(id) if self.is_acking(*id));
+        let is_locked = matches!(command,
+            JobCommand::Finish { id, .. } | JobCommand::Defer { id, .. } if self.is_acking(*id));
         let queue = self.open(proc);
         let state_of = |id: &LogId| {
             queue.jobs.get(&id.seq).filter(|it| it.record.id == *id).map(|it| it.state)
@@ -235,7 +236,7 @@ impl Oracle {
                 queue.is_paused = paused.unwrap_or(queue.is_paused);
                 TopicOutcome::Done
             }
-            JobCommand::Finish { id, .. } | JobCommand::Withdraw(id)
+            JobCommand::Finish { id, .. } | JobCommand::Defer { id, .. }
                 if !queue.claims.contains_key(id) =>
             {
                 return Ok(matches!(outcome, TopicOutcome::Refused(_)));
@@ -244,8 +245,8 @@ impl Oracle {
                 queue.fail(*id, *failure, Some(LastFailure::Error(error.clone())), clock);
                 return Ok(outcome == TopicOutcome::Done && !is_locked);
             }
-            JobCommand::Withdraw(id) => {
-                queue.withdraw(*id, clock);
+            JobCommand::Defer { id, delay, .. } => {
+                queue.defer(*id, *delay, clock);
                 return Ok(outcome == TopicOutcome::Done && !is_locked);
             }
             JobCommand::Retry(id) => {

@@ -198,6 +198,18 @@ impl Queue {
         self.release(id, clock);
     }
 
+    /// Whether a claim is open, and its job is sure to have a row.
+    pub(super) fn has_row(&self, id: ClaimId) -> bool {
+        self.claims.get(&id).is_some_and(|claim| self.jobs[&claim.seqs[0]].key().is_some())
+    }
+
+    /// Defers a job that has a row, or any claim by 0.
+    pub(super) fn defer(&mut self, id: ClaimId, delay: u64, clock: Clock) {
+        let seq = self.claims[&id].seqs[0];
+        self.withdraw(id, clock);
+        self.retry_at(seq, self.due_after(Some(delay), 0, clock), clock);
+    }
+
     pub(super) fn fail(
         &mut self,
         id: ClaimId,

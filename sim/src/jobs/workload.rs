@@ -156,15 +156,19 @@ impl Workload {
             return self.take(proc);
         }
         let ((proc, id), delay) = (self.pick(&claims), self.pick(&[0, 1, 3, 200]) * SECOND);
+        let has_row = self.trial.oracle.queues.get(proc).is_some_and(|queue| queue.has_row(id));
         let failure = match self.rng.below(12) {
             0..=4 => return self.transact(on_proc(proc, ProcOp::End { id, ending: Ending::Ack })),
             5 if self.trial.shard.version >= REVISED && self.rng.chance(1, 2) => {
-                return self.trial.job(proc, JobCommand::Withdraw(id)).map(drop);
+                return self.trial.job(proc, JobCommand::defer(id, 0)).map(drop);
             }
             5 => return self.trial.end(proc, id, Ending::Return).map(drop),
             6 | 7 => JobFailure::Retry(None),
             8 => JobFailure::Retry(Some(delay)),
             9 => JobFailure::Permanent,
+            10 if has_row && self.trial.shard.version >= REVISED => {
+                return self.trial.job(proc, JobCommand::defer(id, delay)).map(drop);
+            }
             _ => JobFailure::Postponed(delay),
         };
         let error = self.unique();

@@ -43,11 +43,11 @@ fn only_the_latest_claim_that_reached_no_handler_is_refunded() {
     for set in SETTERS {
         let mut queue = limited(set, Rate::new(1, seconds(4)));
         let (claim, _) = queue.take_one();
-        queue.run(JobCommand::Withdraw(claim));
+        queue.run(JobCommand::defer(claim, 0));
         let (claim, _) = queue.take_one();
 
         next_starts_after(&mut queue, 4);
-        queue.run(JobCommand::Withdraw(claim));
+        queue.run(JobCommand::defer(claim, 0));
         assert_eq!(queue.take(1), []);
 
         queue.pass(4);

@@ -6,7 +6,7 @@ use core::mem;
 
 use bytes::Bytes;
 
-use super::command::{JobCommand, NewJob, default_proc};
+use super::command::{JobCommand, JobFailure, NewJob, default_proc};
 use super::editor::Editor;
 use super::options::{KeySettings, QueueSettings};
 use super::query::{JobDetails, JobState};
@@ -73,6 +73,9 @@ impl<V: View> Applier<'_, V> {
         if let Err(error) = self.state.topics.check_queue(topic, name, command.creates()) {
             return Ok(Outcome::Topic(TopicOutcome::Refused(error)));
         }
+        if let JobCommand::Defer { id, delay } = *command {
+            return self.defer(topic, name, id, delay);
+        }
         let both = self.open_queue(topic, name)?;
         let copy = Bytes::copy_from_slice;
         let outcome = match command {
@@ -85,9 +88,9 @@ impl<V: View> Applier<'_, V> {
             })?,
             JobCommand::Finish { id, failure, error } => {
                 let error = LastFailure::Error(copy(error));
-                self.finish(&both, *id, |editor| editor.fail(id.number, *failure, Some(error)))?
+                self.edit_queue(&both, |editor| editor.finish(*id, *failure, error))?.flatten()
             }
-            JobCommand::Withdraw(id) => self.finish(&both, *id, |it| it.withdraw(id.number))?,
+            JobCommand::Defer { .. } => unreachable!("it was applied above"),
             JobCommand::Retry(id) => self.edit_queue(&both, |editor| editor.retry(*id))?.flatten(),
             JobCommand::Remove(id) => {
                 self.edit_queue(&both, |editor| editor.remove(*id))?.flatten()
@@ -188,26 +191,6 @@ impl<V: View> Applier<'_, V> {
         };
         let claim = topics.queues.claim_of_record(both, seq);
         claim.is_some_and(|(number, _)| self.is_claim_locked(&(both.clone(), number), proc))
-    }
-
-    /// Ends a claim if it is open. Returns `None` if a transaction has locked it.
-    fn finish(
-        &mut self,
-        both: &Bytes,
-        id: ClaimId,
-        end: impl FnOnce(&mut Editor<'_, '_, V>) -> Result<(), StoreError>,
-    ) -> Result<Option<TopicOutcome>, Stop> {
-        let outcome = self.edit_queue(both, |editor| {
-            if let Err(error) = editor.applier.state.topics.check_claim(both, editor.proc, id) {
-                return Ok(Some(TopicOutcome::Refused(error)));
-            }
-            if editor.applier.is_claim_locked(&(both.clone(), id.number), editor.proc) {
-                return Ok(None);
-            }
-            end(editor)?;
-            Ok(Some(TopicOutcome::Done))
-        })?;
-        Ok(outcome.flatten())
     }
 
     /// Creates the proc unless it exists, and makes it a queue unless it is one. Returns its key.
@@ -313,6 +296,22 @@ impl<V: View> Editor<'_, '_, V> {
             queue.round.pass = Some(Bytes::new());
         }
         self.settle_rate();
+    }
+
+    fn finish(
+        &mut self,
+        id: ClaimId,
+        failure: JobFailure,
+        error: LastFailure,
+    ) -> Result<Option<TopicOutcome>, Stop> {
+        if let Err(error) = self.applier.state.topics.check_claim(self.both, self.proc, id) {
+            return Ok(Some(TopicOutcome::Refused(error)));
+        }
+        if self.applier.is_claim_locked(&(self.both.clone(), id.number), self.proc) {
+            return Ok(None);
+        }
+        self.fail(id.number, failure, Some(error))?;
+        Ok(Some(TopicOutcome::Done))
     }
 
     fn retry(&mut self, id: LogId) -> Result<Option<TopicOutcome>, Stop> {

@@ -71,7 +71,7 @@ impl<V: View> Applier<'_, V> {
         Ok(())
     }
 
-    /// Returns an open claim that has reached no caller, of a shared proc that may be a queue.
+    /// Returns an open claim that has reached no handler, of a shared proc that may be a queue.
     pub(in crate::shard::topic) fn release_claim(
         &mut self,
         key: RowKey,
@@ -152,7 +152,7 @@ impl<V: View> Editor<'_, '_, V> {
     }
 
     /// Returns a claim that has reached no handler, and refunds its start to the rates.
-    pub(super) fn withdraw(&mut self, number: u64) -> Result<(), StoreError> {
+    fn withdraw(&mut self, number: u64) -> Result<(), StoreError> {
         let row = self.claim(number).filter(|claim| claim.trailer.has_row);
         let job = row.map(|claim| self.existing_job(claim.first)).transpose()?;
         if let Some(name) = job.and_then(|job| job.details.key) {
@@ -283,7 +283,7 @@ impl<V: View> Editor<'_, '_, V> {
     }
 
     /// The row of a job that runs again after `delay`, or that is dead.
-    fn after_attempt(&mut self, mut job: Job, delay: Option<u64>) -> Option<Job> {
+    pub(super) fn after_attempt(&mut self, mut job: Job, delay: Option<u64>) -> Option<Job> {
         match delay {
             Some(0) => job.state = JobState::Waiting,
             Some(delay) => {

@@ -7,6 +7,7 @@ use core::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
+use super::REVISED;
 use super::cron::{CronSpec, CronStep};
 use super::options::{KeySettings, QueueSettings};
 use crate::bounded;
@@ -91,9 +92,17 @@ pub enum JobCommand<B> {
         /// The new times.
         step: CronStep,
     },
-    /// Returns a claim that has reached no handler, so that it costs neither an attempt nor a start
-    /// of a rate. Answered with `Done`. Since version 8; before, a node only returns the claim.
-    Withdraw(ClaimId),
+    /// Returns a claim whose handler has not begun, and delays its records. They keep their counts
+    /// of attempts and of timeouts, and rates are refunded. A shared proc does not become a queue by
+    /// this command. Answered with `Done`. Since entry version 8; before, a node sends an ordinary
+    /// return if the delay is 0.
+    #[non_exhaustive]
+    Defer {
+        /// The claim.
+        id: ClaimId,
+        /// The delay in nanoseconds.
+        delay: u64,
+    },
 }
 
 /// A job to add.
@@ -125,6 +134,17 @@ pub enum JobFailure {
 }
 
 impl<B> JobCommand<B> {
+    /// Creates a [`JobCommand::Defer`].
+    #[must_use]
+    pub fn defer(id: ClaimId, delay: u64) -> Self {
+        Self::Defer { id, delay }
+    }
+
+    /// The lowest entry version that supports the command.
+    pub(crate) fn since(&self) -> u8 {
+        if matches!(self, Self::Defer { .. }) { REVISED } else { QUEUES_SINCE }
+    }
+
     /// Whether the command may append a record.
     #[must_use]
     pub fn appends(&self) -> bool {
@@ -154,9 +174,9 @@ impl<B: AsRef<[u8]>> JobCommand<B> {
                 data.as_ref().len()
             }
             Self::Configure { .. }
+            | Self::Defer { .. }
             | Self::Retry(_)
             | Self::Remove(_)
-            | Self::Withdraw(_)
             | Self::SetKey { .. }
             | Self::ResetKey(_)
             | Self::RemoveCron(_)
@@ -184,7 +204,10 @@ impl<B: AsRef<[u8]>> JobCommand<B> {
                 unless(!is_far, "a delay of more than 10 years")
                     .or(unless(error.as_ref().len() <= ERROR_BYTES_MAX, "an error above 1 KiB"))
             }
-            Self::Retry(_) | Self::Remove(_) | Self::Withdraw(_) => None,
+            Self::Defer { delay, .. } => {
+                unless(*delay <= LIFE_MAX, "a delay of more than 10 years")
+            }
+            Self::Retry(_) | Self::Remove(_) => None,
             Self::SetKey { key, settings, .. } => {
                 problem_of_key(key.as_ref()).or(settings.problem())
             }
@@ -266,3 +289,4 @@ pub const KEY_BYTES_MAX: usize = 255;
 pub const PRIORITIES: RangeInclusive<i8> = -5..=5;
 /// The maximum size of a schedule's payload in bytes.
 pub const TEMPLATE_BYTES_MAX: usize = 64 << 10;
+const QUEUES_SINCE: u8 = 7;

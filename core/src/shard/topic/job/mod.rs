@@ -24,7 +24,7 @@
 //! | `summary` | a queue's state in memory |
 //! | `editor` | moves a job between states, and places its key |
 //! | `apply`, `schedules` | applies commands on jobs and queues; on schedules |
-//! | `claims` | grants and ends claims |
+//! | `claims`, `defer` | grants and ends claims; returns one with a delay |
 //! | `meter` | counts starts against a rate |
 //! | `seek`, `destroy` | what outlasts a seek; what outlasts a queue |
 //! | `background` | indexing, timers, expiry, and the pass over the keys |
@@ -41,6 +41,7 @@ mod apply;
 mod background;
 mod check;
 mod claims;
+mod defer;
 mod destroy;
 mod editor;
 mod lines;
