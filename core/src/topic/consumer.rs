@@ -11,8 +11,8 @@
 //!    or a seek invalidated the offer that the call tried to claim.
 //! 4. The node has one *waiting query* (a long poll) per idle proc, regardless of the number of
 //!    calls.
-//! 5. Except for the release of a claim, no internal operation outlives its call by more than
-//!    `STEP_TIME`.
+//! 5. Except for the release of a claim and the read of its records, no internal operation outlives
+//!    its call by more than `STEP_TIME`.
 //! 6. A call skips a disabled proc only after the node has reported it with `Event::ProcDisabled`.
 
 mod dead_letter;
@@ -68,11 +68,11 @@ pub(crate) struct Consumer {
     /// The options that this node last applied to each proc before a claim.
     applied: BTreeMap<ProcKey, GivenOptions>,
     /// The demands of the procs that are known to be shared. `changed` lists the demands that
-    /// `drive` must advance. `stock_due` holds the times at which unused read-ahead claims must be
-    /// released.
+    /// `drive` must advance. `demands_due` holds the times at which unused read-ahead claims must
+    /// be released, or unread ones extended.
     demands: BTreeMap<DemandKey, Demand>,
     changed: BTreeSet<DemandKey>,
-    stock_due: BTreeSet<(Instant, DemandKey)>,
+    demands_due: BTreeSet<(Instant, DemandKey)>,
     /// The pending calls that report a claim as failed.
     failing: BTreeMap<RequestId, Failing>,
     rng: Rng,
@@ -169,7 +169,7 @@ impl Consumer {
     pub(crate) fn new(rng: Rng) -> Self {
         let (all, due, watches, looks, closing, served, steps) = Default::default();
         let (disabled, applied) = Default::default();
-        let (demands, changed, stock_due, failing) = Default::default();
+        let (demands, changed, demands_due, failing) = Default::default();
         Self {
             all,
             due,
@@ -184,7 +184,7 @@ impl Consumer {
             applied,
             demands,
             changed,
-            stock_due,
+            demands_due,
             failing,
             rng,
             steps,
@@ -360,7 +360,7 @@ impl Consumer {
     /// When `drive` must next be called.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let calls = self.due.first().into_iter().chain(self.closing.first()).map(|&(at, _)| at);
-        calls.chain(self.stock_due.first().map(|&(at, _)| at)).min()
+        calls.chain(self.demands_due.first().map(|&(at, _)| at)).min()
     }
 
     pub(crate) fn take_steps(&mut self) -> Vec<Step> {

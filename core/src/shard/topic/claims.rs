@@ -1,5 +1,6 @@
 //! Reads the records of open claims.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::Range;
 
@@ -9,6 +10,7 @@ use super::Topics;
 use super::blocks::Blocks;
 use super::command::CLAIMS_MAX;
 use super::id::ClaimId;
+use super::job::query::JobAnswer;
 use super::job::read_copy;
 use super::proc::Proc;
 use super::query::{OpenClaim, RecordPage, Timeouts, TopicAnswer};
@@ -116,6 +118,16 @@ impl Topics {
         page.push(log, headers);
         Ok(page)
     }
+}
+
+/// The response to `TopicQuery::Granted` of a proc that is no queue. Only a queue's form of the
+/// response can keep a node from reading last attempts ahead, and all nodes accept both forms.
+pub(super) fn granted(proc: &Proc, claims: Vec<(OpenClaim, Timeouts)>, next: u64) -> TopicAnswer {
+    if !claims.iter().any(|(claim, _)| is_dead(proc, claim.attempts.saturating_add(1))) {
+        return TopicAnswer::Granted { claims, next };
+    }
+    let claims = claims.into_iter().map(|(claim, timeouts)| (claim, timeouts, None)).collect();
+    TopicAnswer::Job(Box::new(JobAnswer::Granted { claims, next, has_rate: true }))
 }
 
 /// Records run alone after two consecutive timeouts. One timeout is enough before their last

@@ -6,6 +6,7 @@ use core::ops::{Bound, Range};
 use bytes::Bytes;
 
 use super::blocks::Blocks;
+use super::claims::granted;
 use super::command::TopicError;
 use super::dedupe::was_cancelled;
 use super::id::{LogId, Position};
@@ -139,7 +140,7 @@ fn answer_proc(
                 Some(queue) => {
                     job::granted(state, blocks.view, (both, proc, queue), (claims, next))
                 }
-                None => Ok(TopicAnswer::Granted { claims, next }),
+                None => Ok(granted(proc, claims, next)),
             };
         }
         let claims = claims.into_iter().map(|(claim, _)| claim).collect();

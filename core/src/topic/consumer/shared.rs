@@ -10,23 +10,22 @@
 //!    counting an attempt. If this node dies first, the claim times out.
 //! 3. A call treats the proc as empty only after a poll that began during the call.
 
+mod reading;
+
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::mem;
-use core::time::Duration;
 
+use self::reading::{Extension, Unread};
 use super::{CallPurpose, Consumer, Place, ProcKey, REMEMBERED_MAX, Step, refusal_in};
-use crate::call::{Claimed, Delivery, Failure, Reply};
+use crate::call::{Delivery, Failure, Reply};
 use crate::caps::Cap;
 use crate::outstanding::Outstanding;
-use crate::shard::semaphore::command::countable;
 use crate::shard::topic::command::{
     CLAIMS_MAX, Ending, Grant, ProcOp, ProcStep, TopicError, TopicOutcome,
 };
-use crate::shard::topic::id::{ClaimId, ClaimToken};
-use crate::shard::topic::job::query::JobAnswer;
-use crate::shard::topic::query::{Idle, LastFailure, OpenClaim, TopicAnswer, TopicQuery};
+use crate::shard::topic::query::{Idle, TopicAnswer, TopicQuery};
 use crate::time::Instant;
 use crate::transaction::coordinator::STEP_TIME;
 
@@ -44,8 +43,12 @@ pub(super) struct Demand {
     /// Whether the latest call asked to read ahead. If it did not, spare claims are released at
     /// once.
     keeps_stock: bool,
-    /// Whether the latest claims were too large to read ahead, or were limited by a rate.
+    /// Whether the latest claims were too large to read ahead, or the shard advised against it.
     is_costly: bool,
+    /// Whether the stock may hold a claim that must not wait for a call, such as a last attempt.
+    forbids_stock: bool,
+    /// Whether the waiting query has found records, and no `Take` has been granted since.
+    is_woken: bool,
     /// Why the proc last had nothing to grant; `None` if it may have records.
     idle: Option<Idle>,
     /// Whether the latest response showed that the proc is destroyed or is not shared.
@@ -54,8 +57,11 @@ pub(super) struct Demand {
     is_taking: bool,
     is_polling: bool,
     is_watching: bool,
-    /// The number of granted claims whose records are being read.
-    reading: u32,
+    unread: Vec<Unread>,
+    /// The maximum number of unread claims, if the latest page was large.
+    reading_max: Option<u32>,
+    /// The latest timer that was set for `unread`.
+    wakes_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -78,7 +84,10 @@ pub(crate) enum Purpose {
         claims: u32,
         sent: Instant,
     },
-    Read(Unread),
+    Read {
+        holder: u64,
+    },
+    Extend(Extension),
     /// Releases claims that reached no call. The release is retried until its outcome is known.
     /// `ends_take` is set if the next `Take` must wait for the release.
     Release {
@@ -86,17 +95,6 @@ pub(crate) enum Purpose {
         from: u64,
         ends_take: bool,
     },
-}
-
-/// Granted claims whose records have not been read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Unread {
-    first: ClaimId,
-    claims: u32,
-    holder: u64,
-    /// The claims do not time out before this time.
-    until: Instant,
-    timeout: u64,
 }
 
 impl Demand {
@@ -118,7 +116,7 @@ impl Demand {
         let is_covered = self.is_idle()
             && self.idle != Some(Idle::Disabled)
             && self.stock.is_empty()
-            && self.reading == 0;
+            && self.unread.is_empty();
         if is_covered {
             self.waiting.insert(place, Waiter::Idle);
             (self.ahead, self.keeps_stock) = (ahead, ahead > 0);
@@ -135,7 +133,7 @@ impl Demand {
     }
 
     fn is_unused(&self) -> bool {
-        let is_busy = self.is_taking || self.is_polling || self.is_watching || self.reading > 0;
+        let is_busy = self.is_taking || self.is_polling || self.is_watching || self.reading() > 0;
         !is_busy && self.waiting.is_empty() && self.stock.is_empty()
     }
 
@@ -156,7 +154,7 @@ impl Demand {
     pub(super) fn count_outstanding(&self, all: &mut Outstanding) {
         all.add("calls that wait for shared claims", self.waiting.len());
         all.add("claims read ahead", self.stock.len());
-        let steps = [self.is_taking, self.is_polling, self.is_watching, self.reading > 0];
+        let steps = [self.is_taking, self.is_polling, self.is_watching, self.reading() > 0];
         all.add("steps for shared claims", steps.into_iter().map(usize::from).sum());
     }
 }
@@ -164,7 +162,8 @@ impl Demand {
 impl Purpose {
     /// Whether abandoning this call could leave claims open.
     pub(super) fn holds_claims(self) -> bool {
-        !matches!(self, Self::Poll | Self::Watch)
+        // A closing node releases its unread claims at once.
+        matches!(self, Self::Take { .. } | Self::Release { .. })
     }
 }
 
@@ -195,11 +194,12 @@ impl Consumer {
     /// Advances the demands that have changed. Calls that joined a demand since this method last
     /// ran share one `Take`.
     pub(super) fn drive_demands(&mut self, now: Instant) {
-        while self.stock_due.first().is_some_and(|&(at, _)| at <= now) {
-            self.changed.extend(self.stock_due.pop_first().map(|(_, key)| key));
+        while self.demands_due.first().is_some_and(|&(at, _)| at <= now) {
+            self.changed.extend(self.demands_due.pop_first().map(|(_, key)| key));
         }
         while let Some(key) = self.changed.pop_first() {
             self.hand_out(now, &key);
+            self.extend_unread(now, &key);
             self.request(now, key);
         }
     }
@@ -210,8 +210,8 @@ impl Consumer {
             && let Some(&(expires, _)) = demand.stock.front()
         {
             let waiter = demand.waiting.keys().next().copied().filter(|_| now < expires);
-            if waiter.is_none() && now < expires && demand.keeps_stock {
-                self.stock_due.insert((expires, key.clone()));
+            if waiter.is_none() && now < expires && demand.keeps_stock && !demand.forbids_stock {
+                self.demands_due.insert((expires, key.clone()));
                 return;
             }
             let (_, delivery) = demand.stock.pop_front().expect("it has a front");
@@ -234,9 +234,11 @@ impl Consumer {
         let Some(idle) = demand.idle else {
             let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
             let ahead = if demand.is_costly { 0 } else { demand.ahead };
+            let reading = demand.reading();
             let claims = count(demand.waiting.len())
                 .saturating_add(ahead)
-                .saturating_sub(count(demand.stock.len()).saturating_add(demand.reading))
+                .saturating_sub(count(demand.stock.len()).saturating_add(reading))
+                .min(demand.reading_max.unwrap_or(u32::MAX).saturating_sub(reading))
                 .min(CLAIMS_MAX);
             if claims > 0 && !demand.is_taking {
                 (demand.is_taking, demand.ahead) = (true, 0);
@@ -249,7 +251,7 @@ impl Consumer {
         // The claims whose records are being read may be enough for the waiting calls. Those calls
         // then need no poll.
         let polls = !demand.is_polling
-            && demand.reading == 0
+            && demand.unread.is_empty()
             && !demand.change(Waiter::New, Waiter::Polled).is_empty();
         let watches = !demand.is_watching && demand.waiting.values().any(|it| *it == Waiter::Idle);
         demand.is_polling |= polls;
@@ -280,17 +282,17 @@ impl Consumer {
                 let Ok(Reply::Topic(TopicOutcome::Granted(grant))) = result else {
                     return self.on_not_granted(now, key, holder, &result);
                 };
-                let Grant { first, claims: granted, timeout } = grant;
-                if granted < claims {
+                // An idle worker has one call, and makes more when that gets a claim. The record
+                // that woke it was probably the only one, so they poll before they write.
+                let was_woken = mem::take(&mut demand.is_woken);
+                if grant.claims < claims || (was_woken && claims == 1) {
                     demand.idle = Some(Idle::Nothing);
                 }
-                let (claims, until) = (granted.min(claims), sent + countable(timeout));
-                self.read(now, key, Unread { first, claims, holder, until, timeout });
+                let grant = Grant { claims: grant.claims.min(claims), ..grant };
+                self.read(now, key, Unread::new(grant, holder, sent));
             }
-            Purpose::Read(unread) => {
-                demand.reading = demand.reading.saturating_sub(unread.claims);
-                self.on_read(now, key, unread, result);
-            }
+            Purpose::Read { holder } => self.on_read(now, key, holder, result),
+            Purpose::Extend(extension) => self.on_extended(now, key, extension, &result),
             Purpose::Release { holder, from, ends_take } => match result {
                 Err(Failure::Deadline | Failure::OutcomeUnknown | Failure::Locked) => {
                     self.write(now, key, ProcStep::Release { holder, from }, purpose);
@@ -323,6 +325,7 @@ impl Consumer {
             }
             return;
         };
+        demand.is_woken |= purpose == Purpose::Watch && idle.is_none();
         // An idle response may be stale, so it must not override a response that found records.
         if idle.is_none() || demand.idle.is_some() {
             demand.set_idle(idle);
@@ -365,61 +368,6 @@ impl Consumer {
         }
     }
 
-    /// Requests the records of granted claims.
-    fn read(&mut self, now: Instant, key: DemandKey, unread: Unread) {
-        let Unread { first, claims: claims @ 1.., .. } = unread else { return };
-        self.demands.entry(key.clone()).or_default().reading += claims;
-        let query = TopicQuery::Granted { name: key.0.1.clone(), first, claims };
-        let query = if self.knows_failures { query } else { query.before_7() };
-        self.query(now, key, query, Purpose::Read(unread));
-    }
-
-    fn on_read(
-        &mut self,
-        now: Instant,
-        key: DemandKey,
-        unread: Unread,
-        result: Result<Reply, Failure>,
-    ) {
-        let Unread { first, claims: count, holder, until, timeout } = unread;
-        let answer = result.ok().and_then(granted_in).filter(|_| now < until);
-        let Some(JobAnswer::Granted { claims, next, has_rate }) = answer else {
-            let (from, ends_take) = (first.number, false);
-            let purpose = Purpose::Release { holder, from, ends_take };
-            return self.write(now, key, ProcStep::Release { holder, from }, purpose);
-        };
-        let expires = now + STOCK_TIME.min(until.since(now) / 4).max(Duration::from_nanos(1));
-        for (claim, timeouts, job) in claims.into_iter().filter(|it| !it.0.page.logs.is_empty()) {
-            let id = ClaimId { number: claim.number, ..first };
-            if claim.dead_letter.is_some() {
-                let deadline = now + STEP_TIME;
-                let cause = (timeouts.count > 0).then_some(LastFailure::TimedOut);
-                let cause = cause.or(job.and_then(|job| job.last_error));
-                self.move_dead_letter((key.0.clone(), id), (claim, cause), deadline, None);
-                continue;
-            }
-            let OpenClaim { attempts: reclaims, page, .. } = claim;
-            let demand = self.demands.entry(key.clone()).or_default();
-            demand.is_costly =
-                has_rate || page.logs.iter().map(|log| log.body.len()).sum::<usize>() > LARGE_BYTES;
-            let token = ClaimToken { topic: key.0.0.clone(), name: key.0.1.clone(), id };
-            let claimed = Claimed { token, logs: page.logs, reclaims, until: Some(until) };
-            let delivery = Delivery {
-                claimed,
-                headers: page.headers,
-                has_backoff: true,
-                runs_alone: timeouts.runs_alone,
-                job,
-                timeout: Some(Duration::from_nanos(timeout)),
-            };
-            demand.stock.push_back((expires, Box::new(delivery)));
-        }
-        let read =
-            u32::try_from(next.saturating_sub(first.number)).unwrap_or(count).clamp(1, count);
-        let first = ClaimId { number: first.number.saturating_add(read.into()), ..first };
-        self.read(now, key, Unread { first, claims: count - read, ..unread });
-    }
-
     /// Removes all calls from the demand, because the proc is destroyed or is not shared. Each call
     /// then polls on its own, or fails if `result` is an error.
     fn dissolve(&mut self, now: Instant, key: &DemandKey, result: &Result<Reply, Failure>) {
@@ -446,19 +394,3 @@ impl Consumer {
         self.steps.push(Step::Ask { topic, query, deadline: now + STEP_TIME, what });
     }
 }
-
-/// Converts the response of any shared proc into that of a queue.
-fn granted_in(reply: Reply) -> Option<JobAnswer> {
-    let Reply::TopicAnswer(answer) = reply else { return None };
-    let answer = answer.since_7();
-    let TopicAnswer::Granted { claims, next } = answer else {
-        return if let TopicAnswer::Job(answer) = answer { Some(*answer) } else { None };
-    };
-    let claims = claims.into_iter().map(|(claim, timeouts)| (claim, timeouts, None)).collect();
-    Some(JobAnswer::Granted { claims, next, has_rate: false })
-}
-
-/// The maximum time for which an unused read-ahead claim is kept.
-const STOCK_TIME: Duration = Duration::from_millis(100);
-/// Claims of more than this number of bytes are not read ahead.
-const LARGE_BYTES: usize = 64 << 10;

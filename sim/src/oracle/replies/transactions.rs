@@ -215,7 +215,7 @@ impl Applied {
         matches!(self.outcome, Outcome::Placed { .. } | Outcome::Transaction(Committed | Prepared))
     }
 
-    /// The timeout of a claim, if this command granted the claim.
+    /// The timeout of a claim, if this command granted the claim, or extended a shared one.
     fn timeout_of(&self, token: &ClaimToken) -> Option<Option<u64>> {
         let ClaimToken { topic, name, id } = token;
         if let Command::Proc { topic: of, name: proc, step: ProcStep::Take { .. } } = &self.command
@@ -224,6 +224,13 @@ impl Applied {
             let Grant { first, claims, timeout } = grant;
             let granted = first..ClaimId { number: first.number + u64::from(claims), ..first };
             return ((of, proc) == (topic, name) && granted.contains(id)).then_some(Some(timeout));
+        }
+        if let Command::Proc { topic: of, name: proc, step } = &self.command
+            && let ProcStep::Extend { id: extended, time } = step
+            && self.outcome == Outcome::Topic(TopicOutcome::Done)
+        {
+            let is_its = id.is_shared() && (of, proc, extended) == (topic, name, id);
+            return is_its.then_some(Some(*time));
         }
         let [Op::Topic { topic: of, op: TopicOp::Proc { name: proc, op } }] = self.ops() else {
             return None;

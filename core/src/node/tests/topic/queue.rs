@@ -1,5 +1,7 @@
 //! Shared procs, dead letters and scheduled records, as the caller of a node sees them.
 
+mod unread;
+
 use core::ops::Bound::Unbounded;
 
 use super::*;

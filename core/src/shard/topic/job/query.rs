@@ -124,14 +124,15 @@ pub enum JobAnswer {
         /// The occurrence of the first schedule after this page.
         next_ms: Option<u64>,
     },
-    /// A queue's response to `TopicQuery::Granted`.
+    /// A queue's response to `TopicQuery::Granted`. Other shared procs use it to set `has_rate`.
     Granted {
         /// The claims, by number. A plain job has no details.
         #[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")]
         claims: Vec<(OpenClaim, Timeouts, Option<Box<JobDetails>>)>,
         /// The number of the first claim that the page does not cover.
         next: u64,
-        /// Whether the queue or a key has a rate. A claim that is read ahead would waste a start.
+        /// Whether claims must not be read ahead: the queue or a key has a rate, so that an unused
+        /// claim would waste a start, or the page holds a last attempt, which a crash would use up.
         has_rate: bool,
     },
     /// As `Queues`, with the usage of each queue. [`JobAnswer::into_queues`] reads both.

@@ -93,16 +93,19 @@ pub(in crate::shard::topic) fn granted(
 ) -> Result<TopicAnswer, StoreError> {
     let pending = &mut Pending::default();
     let mut rows = Reader::new(state, (view, pending), (both, proc, queue)).rows;
+    let mut has_last_attempt = false;
     let claims = claims.into_iter().map(|(claim, mut timeouts)| {
         let open = state.topics.queues.claim(&(both.clone(), claim.number));
         let row = open.filter(|open| open.trailer.has_row).map(|open| open.first.to_be_bytes());
         let job = row.map(|seq| rows.existing::<Job>(Table::Jobs, &seq)).transpose()?;
         let is_last = queue.attempts(proc).is_some_and(|most| claim.attempts >= most - 1);
+        has_last_attempt |= is_last;
         timeouts.runs_alone |= is_last && timeouts.count > 0;
         Ok((claim, timeouts, job.map(|job| Box::new(job.details))))
     });
     let claims = claims.collect::<Result<_, StoreError>>()?;
-    Ok(TopicAnswer::Job(Box::new(JobAnswer::Granted { claims, next, has_rate: queue.has_rate() })))
+    let has_rate = queue.has_rate() || has_last_attempt;
+    Ok(TopicAnswer::Job(Box::new(JobAnswer::Granted { claims, next, has_rate })))
 }
 
 /// Reads the record of a job that retention has passed.

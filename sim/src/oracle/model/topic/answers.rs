@@ -9,6 +9,7 @@ use ring_core::ids::{len_u64, len_usize};
 use ring_core::shard::topic::ProcCounts;
 use ring_core::shard::topic::command::TopicError;
 use ring_core::shard::topic::id::{ClaimId, LogId, Offset, Position};
+use ring_core::shard::topic::job::query::JobAnswer;
 use ring_core::shard::topic::query::{
     Idle, Offer, OpenClaim, ProcInfo, ProcStatus, RecordPage, ScheduleInfo, Timeouts, TopicAnswer,
     TopicInfo, TopicQuery, TopicStatus,
@@ -44,6 +45,12 @@ impl Topics {
         if let (TopicQuery::Claims { first, .. }, TopicAnswer::Claims { next, .. })
         | (TopicQuery::Granted { first, .. }, TopicAnswer::Granted { next, .. }) =
             (question.1, &reported)
+        {
+            room = len_usize(next.saturating_sub(first.number));
+        }
+        if let (TopicQuery::Granted { first, .. }, TopicAnswer::Job(answer)) =
+            (question.1, &reported)
+            && let JobAnswer::Granted { next, .. } = **answer
         {
             room = len_usize(next.saturating_sub(first.number));
         }
@@ -118,7 +125,11 @@ impl Topics {
             }),
             TopicQuery::Granted { ref name, first, claims } => of_proc(name, &|proc| {
                 let (claims, next) = self.open_claims(proc, first, len_u64(most(claims, room)));
-                TopicAnswer::Granted { claims, next }
+                if claims.iter().all(|(claim, _)| !proc.is_exhausted(claim.attempts + 1)) {
+                    return TopicAnswer::Granted { claims, next };
+                }
+                let claims = claims.into_iter().map(|it| (it.0, it.1, None)).collect();
+                TopicAnswer::Job(Box::new(JobAnswer::Granted { claims, next, has_rate: true }))
             }),
             TopicQuery::Diagnose { ref name } => of_proc(name, &|proc| {
                 TopicAnswer::Diagnosis(self.status(state, proc), proc.last_failure.clone())

@@ -1,0 +1,75 @@
+//! Claims between their grant and their delivery to a call.
+
+use super::*;
+use crate::shard::command::Answer;
+use crate::shard::topic::job::command::JobCommand;
+
+fn is_page(message: &Message) -> bool {
+    matches!(message, Message::Answer { result: Ok(Answer::Topic(answer)), .. }
+        if matches!(**answer, TopicAnswer::Granted { .. }))
+}
+
+/// A cluster in which a call has waited 1 s for the record of its claim.
+fn reading() -> (Cluster, RequestId) {
+    let mut cluster = Cluster::with_queue(&["a"]);
+    cluster.net.loses = Some(is_page);
+    let request = cluster.work(CALLER, SECOND * 60, 0);
+    cluster.run(SECOND);
+    assert_eq!(cluster.load(), (1, 0));
+    (cluster, request)
+}
+
+#[test]
+fn a_read_that_outlasts_the_timeout_costs_no_attempt() {
+    let (mut cluster, request) = reading();
+    assert_eq!(cluster.after(SECOND * 20, CALLER, request), None);
+    cluster.net.loses = None;
+    assert_eq!(cluster.job(SECOND * 2, CALLER, request).reclaims, 0);
+}
+
+#[test]
+fn a_page_waits_for_the_responses_to_its_extensions() {
+    let (mut cluster, request) = reading();
+    cluster.net.loses = Some(|it| is_page(it) || matches!(it, Message::Proposed { .. }));
+    cluster.run(SECOND * 4);
+    cluster.net.loses = Some(|it| matches!(it, Message::Proposed { .. }));
+    assert_eq!(cluster.after(SECOND * 2, CALLER, request), None);
+    cluster.net.loses = Some(is_page);
+    assert_eq!(cluster.job(SECOND * 2, CALLER, request).reclaims, 0);
+}
+
+#[test]
+fn an_unread_claim_is_released_when_its_call_or_its_node_ends() {
+    for closes in [false, true] {
+        let (mut cluster, request) = reading();
+        let action = if closes { TopicAction::Close } else { TopicAction::Cancel(request) };
+        let end = cluster.submit(CALLER, "", Action::Topic(action));
+        assert_eq!(cluster.after(ZERO, CALLER, end), Some(Ok(Reply::Committed)));
+        cluster.run(if closes { ZERO } else { SECOND });
+        assert_eq!(cluster.load(), (0, 1));
+    }
+}
+
+#[test]
+fn a_last_attempt_that_was_read_ahead_is_released_at_once() {
+    let mut cluster = Cluster::with_queue(&["a", "b"]);
+    cluster.next_job(ZERO, 0);
+    cluster.next_job(ZERO, 0);
+    cluster.run(SECOND * 7);
+    assert_eq!(cluster.next_job(ZERO, 1).reclaims, 1);
+    assert_eq!(cluster.load(), (1, 1));
+}
+
+#[test]
+fn a_cluster_of_version_7_refuses_to_defer() {
+    let mut cluster = Cluster::start(3);
+    cluster.net.old.insert(2);
+    cluster.net.old_version = Some(7);
+    cluster.run(SECOND * 10);
+    cluster.on_topic(0, 1, logs(&["a"]));
+    let request = cluster.work(0, SECOND, 0);
+    let command = JobCommand::defer(cluster.job(SECOND, 0, request).token.id, 1);
+    let action = Action::Topic(TopicAction::Job { name: proc(1), command });
+    let request = cluster.submit(0, &topic(1), action);
+    assert_eq!(cluster.after(MOMENT, 0, request), Some(Err(Failure::Older)));
+}
