@@ -1,5 +1,9 @@
 //! The worker loop on a whole node, and the rules that protect jobs from their workers.
 
+mod attempts;
+mod fixture;
+mod slots;
+
 use std::future::pending;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -25,7 +25,7 @@ use ring_core::shard::topic::headers::ERROR_BYTES_MAX;
 use ring_core::shard::topic::id::ClaimToken;
 use ring_core::shard::topic::job::command::{JobCommand, JobFailure};
 use ring_core::shard::transaction::command::Op;
-use ring_core::time::Instant;
+use ring_core::time::{Instant, nanos};
 use tokio::sync::Notify;
 
 use self::state::{ABANDON_TIME, Effect, RunId, State, Terms};
@@ -278,9 +278,9 @@ impl Driver {
     fn perform(self: &Arc<Self>, effect: Effect<Box<Delivery>>) {
         match effect {
             Effect::Claim { lane, ahead, waits } => self.claim(lane, ahead, waits),
-            Effect::CancelClaimCalls => {
+            Effect::CancelClaimCalls { keeps } => {
                 let requests = self.inner.lock().claim_calls.clone();
-                for request in requests {
+                for request in requests.into_iter().skip(keeps) {
                     self.node.abandon(request);
                 }
             }
@@ -306,6 +306,11 @@ impl Driver {
             Effect::Release { id, token, timeout } => {
                 let op = ProcOp::Return { id: token.id, holder: None };
                 let action = TopicAction::Proc { name: token.name, op };
+                self.end(id, &token.topic, Action::Topic(action), timeout);
+            }
+            Effect::Defer { id, token, delay, timeout } => {
+                let command = JobCommand::defer(token.id, nanos(delay));
+                let action = TopicAction::Job { name: token.name, command };
                 self.end(id, &token.topic, Action::Topic(action), timeout);
             }
             Effect::ReleaseUnawaited(token) => self.node.release_claim(&token),

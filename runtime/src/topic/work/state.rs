@@ -9,7 +9,9 @@
 //!    is *withdrawn*: its claim is released, and its slot stays unused until the host shows life.
 //! 3. While a run with `runs_alone` is offered or running, the loop holds no other claim.
 
+mod budget;
 mod run;
+mod window;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -22,7 +24,9 @@ use ring_core::shard::topic::id::ClaimToken;
 use ring_core::shard::topic::job::command::JobFailure;
 use ring_core::time::Instant;
 
+use self::budget::Budget;
 use self::run::{Context, Gate, Run};
+use self::window::Window;
 use super::{Cancellation, Outcome, Report};
 use crate::error::Error;
 
@@ -40,7 +44,11 @@ pub(super) struct State<C> {
     resumes_at: Option<Instant>,
     /// Whether the latest run was short enough for the node to read claims ahead.
     is_quick: bool,
+    window: Window,
     isolation: Isolation,
+    /// When the isolated run stops waiting for the other runs to end.
+    defers_at: Option<Instant>,
+    budget: Budget,
     host: Host,
     /// When an aborted loop stops waiting for its claims to end.
     gives_up_at: Option<Instant>,
@@ -87,16 +95,18 @@ pub(super) struct Terms {
 pub(super) struct RunId(u64);
 
 /// Work for the driver. `Claim` completes with `on_claimed`, `Extend` with `on_extended`, and
-/// `Ack`, `Fail` and `Release` with `on_ended`.
+/// `Ack`, `Fail`, `Release` and `Defer` with `on_ended`. `CancelClaimCalls` spares the `keeps`
+/// oldest calls.
 pub(super) enum Effect<C> {
     Claim { lane: usize, ahead: u32, waits: bool },
-    CancelClaimCalls,
+    CancelClaimCalls { keeps: usize },
     Offer { id: RunId, claim: C, until: Option<Arc<AtomicU64>> },
     Cancel(OnCancel, Cancellation),
     Extend { id: RunId, token: ClaimToken, time: Duration },
     Ack { id: RunId, token: ClaimToken, output: Vec<bytes::Bytes>, timeout: Duration },
     Fail { id: RunId, token: ClaimToken, error: String, failure: JobFailure, timeout: Duration },
     Release { id: RunId, token: ClaimToken, timeout: Duration },
+    Defer { id: RunId, token: ClaimToken, delay: Duration, timeout: Duration },
     ReleaseUnawaited(ClaimToken),
     Report(OnReport, Report),
     WarnOfStall(Duration),
@@ -150,7 +160,11 @@ impl<C> State<C> {
             timers: BTreeSet::new(),
             resumes_at: None,
             is_quick: false,
+            // Serial procs have at most one call each in any case.
+            window: Window::new(if plan.is_shared { 1 } else { plan.slots }),
             isolation: Isolation::None,
+            defers_at: None,
+            budget: Budget::new(),
             host: Host::default(),
             gives_up_at: None,
             effects: VecDeque::new(),
@@ -164,7 +178,10 @@ impl<C> State<C> {
     /// When `on_timer` must next be called.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let runs = self.timers.first().map(|&(at, _)| at);
-        [runs, self.resumes_at, self.aborts_at(), self.gives_up_at].into_iter().flatten().min()
+        let Self { resumes_at, gives_up_at, defers_at, .. } = *self;
+        let all =
+            [runs, resumes_at, self.aborts_at(), gives_up_at, defers_at, self.window.shrinks_at];
+        all.into_iter().flatten().min()
     }
 
     pub(super) fn on_timer(&mut self, now: Instant) {
@@ -174,6 +191,16 @@ impl<C> State<C> {
         }
         if self.gives_up_at.is_some_and(|at| at <= now) {
             self.give_up(now);
+        }
+        if self.window.on_timer(now) {
+            self.effects.push_back(Effect::CancelClaimCalls { keeps: self.window.size });
+        }
+        if self.defers_at.take_if(|at| *at <= now).is_some()
+            && let Isolation::Of(id) = self.isolation
+        {
+            self.isolation = Isolation::None;
+            let delay = self.budget.on_wait_timeout(now);
+            self.change(now, id, |run, _| run.defer(delay));
         }
         while let Some(&(at, id)) = self.timers.first()
             && at <= now
@@ -256,6 +283,10 @@ impl<C> State<C> {
     }
 
     pub(super) fn on_ended(&mut self, now: Instant, id: RunId, result: Result<(), Error>) {
+        // The claim is released instead, and would return at once for the rest of the recess.
+        if result.is_err() && self.runs.get(&id).is_some_and(|run| run.is_deferring()) {
+            self.budget.end_recess(now);
+        }
         self.change(now, id, |run, context| run.on_ended(context, result));
         self.proceed(now);
     }
@@ -296,7 +327,7 @@ impl<C> State<C> {
     }
 
     fn wind_down(&mut self, now: Instant) {
-        self.effects.push_back(Effect::CancelClaimCalls);
+        self.effects.push_back(Effect::CancelClaimCalls { keeps: 0 });
         for id in self.runs.keys().copied().collect::<Vec<RunId>>() {
             self.change(now, id, Run::on_stopping);
         }
@@ -308,13 +339,18 @@ impl<C> State<C> {
         let id = RunId(self.last_id);
         let gate = if self.phase != Phase::Working || self.isolation != Isolation::None {
             Gate::Closed
-        } else if terms.runs_alone {
-            self.isolation = Isolation::Of(id);
-            self.effects.push_back(Effect::CancelClaimCalls);
-            if is_alone { Gate::Open } else { Gate::OtherClaims }
-        } else {
+        } else if !terms.runs_alone {
+            self.budget.on_ordinary_claim(now);
             Gate::Open
+        } else if let Some(delay) = self.budget.delay(now, self.lanes[lane].busy > 0) {
+            Gate::Deferred(delay)
+        } else {
+            self.isolation = Isolation::Of(id);
+            self.defers_at = Some(self.budget.begin(now)).filter(|_| !is_alone);
+            self.effects.push_back(Effect::CancelClaimCalls { keeps: 0 });
+            if is_alone { Gate::Open } else { Gate::OtherClaims }
         };
+        self.window.on_claim(now, self.plan.slots);
         let run = Run::new((id, lane), terms, claim, gate, (now, &self.plan));
         self.lanes[lane].runs += 1;
         self.lanes[lane].busy += 1;
@@ -342,7 +378,11 @@ impl<C> State<C> {
             lane.runs -= 1;
             self.runs.remove(&id);
             if self.isolation == Isolation::Of(id) {
-                self.isolation = Isolation::Probing;
+                let was_alone = self.defers_at.take().is_none();
+                // Isolation leaves no slot idle in a loop that has only one.
+                let has_recess = plan.slots > 1 && self.budget.end(now);
+                self.isolation =
+                    if was_alone && !has_recess { Isolation::Probing } else { Isolation::None };
             }
         }
     }
@@ -363,6 +403,9 @@ impl<C> State<C> {
             (Phase::Ended, _) => {}
             _ if has_calls() => {}
             (Phase::Working, Isolation::Of(id)) if self.runs.len() == 1 => {
+                if self.defers_at.take().is_some() {
+                    self.budget.on_alone(now);
+                }
                 self.change(now, id, Run::on_alone);
             }
             (Phase::Working, Isolation::Probing) if self.runs.is_empty() => {
@@ -380,10 +423,15 @@ impl<C> State<C> {
 
     fn fill_slots(&mut self) {
         let Plan { slots, is_shared, .. } = self.plan;
-        let ahead = if is_shared && self.is_quick { slots.try_into().unwrap_or(0) } else { 0 };
+        let calls_max = self.window.size;
+        let reads_ahead = is_shared && self.is_quick && calls_max == slots;
+        let ahead = if reads_ahead { slots.try_into().unwrap_or(0) } else { 0 };
         for (index, lane) in self.lanes.iter_mut().enumerate() {
             // Each slot may have one more claim whose end is in flight.
-            while lane.calls + lane.busy < slots && lane.calls + lane.runs < 2 * slots {
+            while lane.calls < calls_max
+                && lane.calls + lane.busy < slots
+                && lane.calls + lane.runs < 2 * slots
+            {
                 lane.calls += 1;
                 self.effects.push_back(Effect::Claim { lane: index, ahead, waits: true });
             }

@@ -46,6 +46,8 @@ pub(super) enum Gate {
     Open,
     /// The claim is not wanted.
     Closed,
+    /// The claim is not wanted for this time.
+    Deferred(Duration),
     OtherClaims,
     /// The node still releases the claims that it has read ahead.
     Until(Instant),
@@ -95,18 +97,23 @@ enum Claim {
 }
 
 enum Ending {
-    Ack {
-        output: Vec<Bytes>,
-        is_repeated: bool,
-        /// When the claim is released if the ack is still pending, so that an outage of the
-        /// output's shard costs no attempt. Only the first of the two calls to commit takes effect.
-        releases_at: Option<Instant>,
-    },
-    Fail {
-        error: String,
-        failure: JobFailure,
-    },
+    Ack { output: Vec<Bytes>, is_repeated: bool, fallback: Fallback },
+    Fail { error: String, failure: JobFailure },
     Release,
+    Defer(Duration),
+}
+
+/// Releases a claim whose ack is held up by its output, so that an outage of the output's shard
+/// costs no attempt. Only the first of the two calls to commit takes effect.
+///
+/// An extension first shows that the claim's own shard is available. After an outage of that shard,
+/// a release would precede the repeated ack, and finished work would run again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fallback {
+    None,
+    ExtendsAt(Instant),
+    Extending,
+    ReleasesAt(Instant),
 }
 
 impl<C> Run<C> {
@@ -181,8 +188,8 @@ impl<C> Run<C> {
         };
         let claim = match self.claim {
             Claim::Open { extends_at, .. } => extends_at,
-            Claim::Ending { ending: Ending::Ack { releases_at, .. }, sends_at, .. } => {
-                earliest(releases_at, sends_at)
+            Claim::Ending { ending: Ending::Ack { fallback, .. }, sends_at, .. } => {
+                earliest(fallback.due(), sends_at)
             }
             Claim::Ending { sends_at, .. } => sends_at,
             Claim::AckedByHandler | Claim::Ended => None,
@@ -207,8 +214,9 @@ impl<C> Run<C> {
         match outcome {
             Outcome::Succeeded(output) => {
                 let now = context.now;
-                let releases_at = left(&self.terms, now).map(|left| now + left / 4 * 3);
-                self.end(context, Ending::Ack { output, is_repeated: false, releases_at });
+                let left = left(&self.terms, now).filter(|_| has_output);
+                let fallback = left.map_or(Fallback::None, |it| Fallback::ExtendsAt(now + it / 2));
+                self.end(context, Ending::Ack { output, is_repeated: false, fallback });
             }
             Outcome::Failed { error, delay } => {
                 self.end(
@@ -234,6 +242,17 @@ impl<C> Run<C> {
         }
     }
 
+    /// Ends the wait of a run that is not yet alone.
+    pub(super) fn defer(&mut self, delay: Duration) {
+        if let Handler::Waiting(_, gate) = &mut self.handler {
+            *gate = Gate::Deferred(delay);
+        }
+    }
+
+    pub(super) fn is_deferring(&self) -> bool {
+        matches!(self.claim, Claim::Ending { ending: Ending::Defer(_), .. })
+    }
+
     pub(super) fn on_stopping(&mut self, context: &mut Context<C>) {
         let is_aborted = context.phase == Phase::Aborted;
         let has_begun = matches!(
@@ -254,6 +273,17 @@ impl<C> Run<C> {
     }
 
     pub(super) fn on_extended(&mut self, context: &mut Context<C>, result: Result<Instant, Error>) {
+        if let Claim::Ending { ending: Ending::Ack { fallback, .. }, .. } = &mut self.claim
+            && *fallback == Fallback::Extending
+        {
+            *fallback = match result {
+                Ok(_) => Fallback::ReleasesAt(context.now + period(&self.terms) / 4),
+                Err(Error::Failed(Failure::Deadline | Failure::OutcomeUnknown)) => {
+                    Fallback::ExtendsAt(context.now + RETRY_PAUSE)
+                }
+                Err(_) => Fallback::ReleasesAt(context.now),
+            };
+        }
         if !matches!(self.claim, Claim::Open { .. }) {
             return;
         }
@@ -293,6 +323,9 @@ impl<C> Run<C> {
             return;
         };
         let Err(error) = result else { return };
+        if let Ending::Defer(_) = ending {
+            return context.effects.push_back(Effect::ReleaseUnawaited(self.terms.token.clone()));
+        }
         // The node itself repeats a release.
         let repeats = !matches!(ending, Ending::Release) && !context.time_for(since).is_zero();
         if error.is_transient() && repeats {
@@ -340,6 +373,10 @@ impl<C> Run<C> {
             Handler::Waiting(_, gate) if has_timed_out || *gate == Gate::Closed => {
                 self.handler = Handler::Ended;
                 self.end(context, Ending::Release);
+            }
+            &mut Handler::Waiting(_, Gate::Deferred(delay)) => {
+                self.handler = Handler::Ended;
+                self.end(context, Ending::Defer(delay));
             }
             Handler::Waiting(_, Gate::Open) => self.offer(context),
             Handler::Waiting(_, gate) if matches!(*gate, Gate::Until(at) if at <= now) => {
@@ -408,11 +445,6 @@ impl<C> Run<C> {
                 }
             }
             Claim::Ending { ending, since, sends_at } => {
-                let is_late = if let Ending::Ack { releases_at, .. } = ending {
-                    is_due(releases_at)
-                } else {
-                    false
-                };
                 if is_due(sends_at) {
                     let (token, timeout) = (token(), context.time_for(*since).max(LAST_TRY));
                     context.effects.push_back(match ending {
@@ -427,10 +459,23 @@ impl<C> Run<C> {
                             timeout,
                         },
                         Ending::Release => Effect::Release { id, token, timeout },
+                        &mut Ending::Defer(delay) => {
+                            // In an older cluster the call may wait, and a release must follow.
+                            let left = left(&self.terms, context.now).unwrap_or(timeout);
+                            Effect::Defer { id, token, delay, timeout: timeout.min(left / 3) }
+                        }
                     });
                 }
-                if is_late {
-                    context.effects.push_back(Effect::ReleaseUnawaited(token()));
+                if let Ending::Ack { fallback, .. } = ending
+                    && is_due(&mut fallback.due())
+                {
+                    if let Fallback::ExtendsAt(_) = mem::replace(fallback, Fallback::None) {
+                        *fallback = Fallback::Extending;
+                        let time = period(&self.terms);
+                        context.effects.push_back(Effect::Extend { id, token: token(), time });
+                    } else {
+                        context.effects.push_back(Effect::ReleaseUnawaited(token()));
+                    }
                 }
             }
             Claim::AckedByHandler | Claim::Ended => {}
@@ -499,6 +544,12 @@ impl<C> Run<C> {
         if let Some(until) = &self.terms.until {
             until.fetch_max(to.0, Ordering::Relaxed);
         }
+    }
+}
+
+impl Fallback {
+    fn due(self) -> Option<Instant> {
+        if let Self::ExtendsAt(at) | Self::ReleasesAt(at) = self { Some(at) } else { None }
     }
 }
 

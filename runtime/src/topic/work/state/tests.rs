@@ -33,14 +33,15 @@ impl Fixture {
     fn new(plan: Plan) -> Self {
         let mut this =
             Self { state: State::new(plan, 1), now: Instant(0), called: mpsc::channel() };
-        assert_eq!(this.step(State::on_timer), vec!["claim"; plan.slots]);
+        assert_eq!(this.step(State::on_timer), ["claim"]);
         this
     }
 
     /// A loop whose run 1 has begun.
     fn running(plan: Plan) -> Self {
         let mut this = Self::new(plan);
-        assert_eq!(this.grant(false), ["offer 1"]);
+        let claims = vec!["claim"; (plan.slots - 1).min(4)];
+        assert_eq!(this.grant(false), [vec!["offer 1"], claims].concat());
         assert!(this.begin(1));
         this
     }
@@ -86,12 +87,31 @@ impl Fixture {
         self.step(State::on_timer)
     }
 
+    /// Advances the clock to `ms`, and grants all extensions. Returns the other effects.
+    fn run_until(&mut self, ms: u64) -> Vec<String> {
+        let end = Instant(0) + Duration::from_millis(ms);
+        let mut effects = Vec::new();
+        while let Some(due) = self.state.deadline().filter(|&due| due <= end) {
+            self.now = due;
+            for effect in self.step(State::on_timer) {
+                match effect.strip_prefix("extend ") {
+                    Some(id) => effects.extend(self.extended(id.parse().unwrap(), Ok(()))),
+                    None => effects.push(effect),
+                }
+            }
+        }
+        self.now = end;
+        effects
+    }
+
     fn step(&mut self, input: impl FnOnce(&mut State<()>, Instant)) -> Vec<String> {
         input(&mut self.state, self.now);
         let effects = std::iter::from_fn(|| self.state.next_effect());
         let texts = effects.map(|effect| match effect {
             Effect::Claim { waits, .. } => String::from(if waits { "claim" } else { "probe" }),
-            Effect::CancelClaimCalls => "cancel claim calls".into(),
+            Effect::CancelClaimCalls { keeps: 0 } => "cancel claim calls".into(),
+            Effect::CancelClaimCalls { keeps } => format!("keep {keeps} of the claim calls"),
+            Effect::Defer { id, delay, .. } => format!("defer {} by {delay:?}", id.0),
             Effect::Offer { id, .. } => format!("offer {}", id.0),
             Effect::Extend { id, .. } => format!("extend {}", id.0),
             Effect::Ack { id, .. } => format!("ack {}", id.0),
@@ -247,6 +267,8 @@ fn an_ack_with_an_unknown_outcome_is_repeated() {
 fn a_slow_ack_costs_no_attempt() {
     let mut it = Fixture::running(SERIAL);
     assert_eq!(it.succeed(1), ["ack 1"]);
+    assert_eq!(it.wake_at(450), ["extend 1"]);
+    assert_eq!(it.extended(1, Ok(())), NOTHING);
     assert_eq!(it.wake_at(675), ["release 1 too"]);
     let fenced = Err(TopicError::Fenced.into());
     assert_eq!(it.ended(1, fenced), ["report 1: NotAcked(Topic(Fenced))", "claim"]);
@@ -276,7 +298,7 @@ fn an_aborted_loop_waits_one_second_for_its_claims_to_end() {
     let mut it = Fixture::running(SERIAL);
     assert_eq!(it.succeed(1), ["ack 1"]);
     assert_eq!(it.step(|state, now| state.abort(now, None)), ["cancel claim calls"]);
-    assert_eq!(it.wake_at(675), ["release 1 too"]);
+    assert_eq!(it.wake_at(450), ["extend 1"]);
     let report = "report 1: NotAcked(Failed(OutcomeUnknown))";
     assert_eq!(it.wake_at(1000), ["release 1 too", report, "end: None"]);
     assert_eq!(it.state.deadline(), None);
@@ -297,4 +319,36 @@ fn a_record_that_may_have_killed_its_worker_runs_alone() {
     assert_eq!(it.succeed(2), ["ack 2"]);
     assert_eq!(it.ended(2, Ok(())), ["report 2: Done", "probe"]);
     assert_eq!(it.grant_nothing(), ["claim"; 4]);
+}
+
+#[test]
+fn a_suspect_that_cannot_be_deferred_is_released_and_waits_longer() {
+    let mut it = Fixture::running(Plan { slots: 2, ..SHARED });
+    assert_eq!(it.grant(true), ["cancel claim calls"]);
+    it.run_until(9_999);
+    assert_eq!(it.run_until(10_000), ["defer 2 by 5s", "claim"]);
+    assert_eq!(it.ended(2, Err(Failure::Older.into())), ["release 2 too"]);
+
+    assert_eq!(it.grant(true), ["cancel claim calls"]);
+    it.run_until(29_999);
+    assert_eq!(it.run_until(30_000), ["defer 3 by 10s", "claim"]);
+}
+
+#[test]
+fn a_suspect_that_is_lost_while_it_waits_ends_the_isolation() {
+    let mut it = Fixture::running(Plan { slots: 2, ..SHARED });
+    assert_eq!(it.grant(true), ["cancel claim calls"]);
+    assert_eq!(it.wake_at(300), ["extend 1", "extend 2"]);
+    assert_eq!(it.extended(2, Err(TopicError::Fenced.into())), ["release 2"]);
+    assert_eq!(it.ended(2, Ok(())), ["claim"]);
+}
+
+#[test]
+fn a_loop_without_new_claims_returns_to_one_call() {
+    let mut it = Fixture::running(Plan { slots: 64, ..SHARED });
+    assert_eq!(it.run_until(6_000), ["keep 1 of the claim calls"]);
+    for _ in 0..3 {
+        assert_eq!(it.grant_nothing(), NOTHING);
+    }
+    assert_eq!(it.grant_nothing(), ["claim"]);
 }

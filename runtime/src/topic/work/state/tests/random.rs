@@ -96,6 +96,7 @@ impl World {
             Effect::Extend { id, .. } => self.calls.push(Call::Extend(id)),
             Effect::Ack { id, token, .. }
             | Effect::Fail { id, token, .. }
+            | Effect::Defer { id, token, .. }
             | Effect::Release { id, token, .. } => {
                 self.open.remove(&token.id.number);
                 self.calls.push(Call::End(id));
@@ -108,7 +109,7 @@ impl World {
             }
             Effect::WarnOfAbandoned(token) => _ = self.abandoned.insert(token.id.number),
             Effect::End(_) => assert!(!std::mem::replace(&mut self.has_ended, true)),
-            Effect::CancelClaimCalls
+            Effect::CancelClaimCalls { .. }
             | Effect::Cancel(..)
             | Effect::ReleaseUnawaited(_)
             | Effect::Report(..)
