@@ -10,12 +10,14 @@
 //! | `journal` | what the programs of a run have seen |
 //! | `checker` | the checks of a journal |
 //! | `scenario`, `workloads` | the phases of a run, and the Rust programs |
+//! | `steady` | the checks of a worker's attempts and slots, in a phase without faults |
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the run")]
 
 mod checker;
 mod journal;
 mod scenario;
+mod steady;
 mod workloads;
 
 use std::process::ExitCode;

@@ -11,9 +11,9 @@ use libring::simulation::Sim;
 use libring::{Claim, Data, Error, Node, OpenError, Options, ProcessorSettings, SemaphoreError};
 use tokio::time::sleep;
 
-use crate::checker;
 use crate::journal::{Event, Journal};
 use crate::workloads::{KEYS, Life, number};
+use crate::{checker, steady};
 
 /// What the scenario and the hosts share.
 #[derive(Default)]
@@ -57,6 +57,8 @@ pub(crate) async fn run(sim: Sim) -> Result<(), String> {
     observer.abort();
     check_stop(&nodes[0]).await;
     check_remains(&nodes, &journal).await;
+    let client = control.idle.borrow()[CLIENTS[0]].clone();
+    steady::check(&sim, CLIENTS[0], &client).await;
     checker::check(&journal.entries())
 }
 
