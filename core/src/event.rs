@@ -68,7 +68,8 @@ pub enum Event {
         address: String,
     },
     /// More than half of the registered members are connected to this node. A member counts itself
-    /// as connected. Operations that need a majority can proceed.
+    /// as connected. Operations that need a majority can proceed. A client first waits for the
+    /// registry.
     Ready,
     /// A majority is no longer connected. Operations that need a majority wait.
     NotReady,

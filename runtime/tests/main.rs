@@ -13,6 +13,7 @@ mod common;
 mod compact;
 mod datagrams;
 mod faults;
+mod grown;
 mod jobs;
 mod join;
 mod kv;

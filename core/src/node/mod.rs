@@ -48,6 +48,7 @@
 //! | `transaction.rs` | runs the steps of transactions |
 //! | `topic.rs` | calls on topics and procs |
 //! | `jobs.rs` | calls on queues; a leader's timers and schedules for them |
+//! | `majority.rs` | reports the gain and the loss of a connected majority |
 //! | `readiness.rs` | whether the node has a majority and has caught up |
 //! | `offers.rs` | transfers leadership, after asking whether the target is ready |
 //! | `stopping.rs` | moves requests and leaderships away before a clean shutdown |
@@ -65,6 +66,7 @@ mod groups;
 mod jobs;
 mod kv;
 mod link;
+mod majority;
 mod membership;
 mod names;
 mod offers;
@@ -265,6 +267,11 @@ pub struct Node {
     is_ready: bool,
     /// The connected or registered members have changed since readiness was computed.
     ready_due: bool,
+    /// Whether the members may differ from the initial ones while this node has no table. A client
+    /// assumes so until an initial member reports that it has no table either.
+    expects_table: bool,
+    /// Until this time, the first dial of a new member postpones `Event::NotReady`.
+    first_dials_until: Instant,
     /// Whether [`Node::check_readiness`] has succeeded since this node started.
     has_been_ready: bool,
     /// Set by [`Node::resign`].

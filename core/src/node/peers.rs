@@ -85,34 +85,6 @@ impl Node {
         Ok(())
     }
 
-    /// Emits `Ready` or `NotReady` when this node gains or loses a connected majority of the
-    /// registered members.
-    pub(super) fn emit_ready(&mut self) {
-        if !core::mem::take(&mut self.ready_due)
-            || (self.is_up, self.config.client) == (false, false)
-        {
-            return;
-        }
-        let Some((connected, registered)) = self.count_connected() else { return };
-        let is_ready = connected * 2 > registered;
-        if is_ready != self.is_ready {
-            self.is_ready = is_ready;
-            self.event(if is_ready { Event::Ready } else { Event::NotReady });
-        }
-    }
-
-    /// Returns the number of connected registered members (including this node, if it is one) and
-    /// the total number of registered members. `None` if this node does not know the members yet.
-    pub(super) fn count_connected(&self) -> Option<(usize, usize)> {
-        let registered: Vec<MemberId> = match (&self.table, &self.genesis) {
-            (Some(table), _) => table.members.iter().map(|member| member.id).collect(),
-            (None, Some(genesis)) => genesis.members.iter().map(|founder| founder.id).collect(),
-            (None, None) => return None,
-        };
-        let is_here = |id: &&MemberId| **id == self.me || self.links.conn_of(**id).is_some();
-        Some((registered.iter().filter(is_here).count(), registered.len()))
-    }
-
     /// Pings idle links and closes those that stay silent. A network can lose a connection without
     /// notifying either end.
     pub(super) fn keep_alive(&mut self, now: Instant) {

@@ -329,6 +329,9 @@ impl Node {
     /// Handles a peer's table version. Clients and unregistered members request tables but never
     /// send them.
     pub(super) fn on_table_version(&mut self, from: MemberId, version: u64) {
+        if version == 0 && self.is_initial_member(from) {
+            self.ready_due |= core::mem::take(&mut self.expects_table);
+        }
         // Send the settings first, so that the peer evaluates the table with the matching ones.
         self.send_replication(from);
         self.send_zones(from);
@@ -415,6 +418,9 @@ impl Node {
             let is_new = known.is_none();
             self.members.insert(member.id, (member.name.clone(), member.address.clone()));
             self.links.readdress(now, member.id, Some(&member.address));
+            if is_new {
+                self.first_dials_until = now + self.config.timers.handshake;
+            }
             if is_new && !self.config.client {
                 self.note_boot(member.id);
             }

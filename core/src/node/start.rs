@@ -181,6 +181,8 @@ impl Node {
             is_up: recovered.founded,
             is_ready: false,
             ready_due: true,
+            expects_table: config.client,
+            first_dials_until: Instant(0),
             has_been_ready: false,
             stopping: None,
             offers: Default::default(),

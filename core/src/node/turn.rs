@@ -76,7 +76,7 @@ impl Node {
             self.drive_alive(now);
             self.drive_requests(now);
             self.emit_ring_events();
-            self.emit_ready();
+            self.emit_ready(now);
         } else {
             self.router.expire(now, &mut self.outputs.0);
             if !self.halted {

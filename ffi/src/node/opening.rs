@@ -102,9 +102,10 @@ impl Request {
 
     /// If a queue receives the node's events, the host can also cancel the wait through that queue.
     async fn until_up(self, is_cancelled: &Watched<bool>) -> Result<Arc<Handle>, Fault> {
-        let Self { options, events, .. } = self;
+        let Self { options, events, timeout, .. } = self;
         let Some(queue) = events else {
-            return Ok(Handle::new(Node::open(options.clone()).await?, &options, None));
+            let opened = Node::open_within(options.clone(), None, std::future::pending(), timeout);
+            return Ok(Handle::new(opened.await?.ok_or_else(cancelled)?, &options, None));
         };
         if *queue.cancels_opens.borrow() {
             return Err(cancelled());
@@ -118,7 +119,8 @@ impl Request {
             }
         };
         let listener = Arc::clone(&audience);
-        let opened = Node::open_until(options.clone(), move |event| listener.emit(&event), cancel);
+        let listener = Box::new(move |event| listener.emit(&event));
+        let opened = Node::open_within(options.clone(), Some(listener), cancel, timeout);
         Ok(Handle::new(opened.await?.ok_or_else(cancelled)?, &options, Some(audience)))
     }
 }

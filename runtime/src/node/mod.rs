@@ -89,8 +89,8 @@ impl Node {
     ///
     /// A member is up once it knows that the cluster is bootstrapped; this wait has no deadline. A
     /// client is up once a member has admitted it, and fails if its deadline passes first. It then
-    /// waits up to 0.5 s for its connections to a majority. Dropping the future stops the node and
-    /// waits up to 5 s for its port and data directory to be released.
+    /// waits up to 0.5 s for the registry and its connections to a majority. Dropping the future
+    /// stops the node and waits up to 5 s for its port and data directory to be released.
     ///
     /// # Errors
     /// See [`OpenError`]. Each error names the cause, its location and the remedy.
@@ -122,18 +122,30 @@ impl Node {
         listener: impl FnMut(Event) + Send + 'static,
         cancelled: impl Future<Output = ()>,
     ) -> Result<Option<Self>, OpenError> {
-        let node = Starting::begin(options, Some(Box::new(listener)))?.node().await?;
+        Self::open_within(options, Some(Box::new(listener)), cancelled, None).await
+    }
+
+    /// Like [`Node::open_until`], for a caller that cancels the open after `timeout`. A client that
+    /// is up stops waiting for a majority early enough to succeed. Only for the C library.
+    #[doc(hidden)]
+    pub async fn open_within(
+        options: Options,
+        listener: Option<Box<dyn FnMut(Event) + Send>>,
+        cancelled: impl Future<Output = ()>,
+        timeout: Option<Duration>,
+    ) -> Result<Option<Self>, OpenError> {
+        let node = Starting::begin(options, listener)?.node().await?;
         tokio::select! {
             biased;
             () = on_any_executor(cancelled) => return Ok(None),
-            up = on_any_executor(node.wait_until_up()) => up?,
+            up = on_any_executor(node.wait_until_up(timeout)) => up?,
         }
         Ok(Some(node))
     }
 
     async fn open_with(options: Options, listener: Option<Listener>) -> Result<Self, OpenError> {
         let node = Starting::begin(options, listener)?.node().await?;
-        on_any_executor(node.wait_until_up()).await?;
+        on_any_executor(node.wait_until_up(None)).await?;
         Ok(node)
     }
 
@@ -393,12 +405,13 @@ impl Node {
         Ok(Self { inner })
     }
 
-    async fn wait_until_up(&self) -> Result<(), OpenError> {
+    async fn wait_until_up(&self, timeout: Option<Duration>) -> Result<(), OpenError> {
         let shared = &self.inner.shared;
         let up = shared.events.phase().until(open_result);
         if !shared.options.client {
             return up.await;
         }
+        let begun = time::now();
         let late = self.inner.alarm(shared.options.deadline);
         let given_up = async {
             tokio::select! {
@@ -418,10 +431,11 @@ impl Node {
                 return Err(OpenError::Unreachable { join: shared.options.join.clone(), refused });
             }
         }
+        let left = timeout.unwrap_or(Duration::MAX).saturating_sub(time::now() - begun);
         tokio::select! {
             biased;
             () = self.connected() => {}
-            () = self.inner.alarm(CONNECT_TIME) => {}
+            () = self.inner.alarm(CONNECT_TIME.min(left / 2)) => {}
         }
         Ok(())
     }

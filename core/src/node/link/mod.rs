@@ -770,6 +770,12 @@ impl Links {
         None
     }
 
+    /// Whether a member is being dialled, and no dial of it has succeeded or failed yet.
+    pub(crate) fn is_first_dial(&self, member: MemberId) -> bool {
+        let is_untried = |target: &Target| target.member == Some(member) && target.fruitless == 0;
+        !self.was_up(member) && self.targets.values().any(is_untried)
+    }
+
     /// True for a member that was connected before.
     pub(crate) fn was_up(&self, member: MemberId) -> bool {
         self.reached.contains(&member)

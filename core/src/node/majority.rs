@@ -1,0 +1,50 @@
+//! Reports whether this node is connected to a majority of the registered members.
+
+use alloc::vec::Vec;
+
+use super::Node;
+use crate::event::Event;
+use crate::ids::MemberId;
+use crate::time::Instant;
+
+impl Node {
+    /// Emits `Ready` or `NotReady` when this node gains or loses a connected majority.
+    pub(super) fn emit_ready(&mut self, now: Instant) {
+        if !core::mem::take(&mut self.ready_due)
+            || (self.is_up, self.config.client) == (false, false)
+        {
+            return;
+        }
+        let Some((connected, registered)) = self.count_connected() else { return };
+        let is_ready = connected * 2 > registered;
+        if is_ready == self.is_ready {
+            return;
+        }
+        // A cluster that has grown has lost no majority while its new members are being dialled.
+        if !is_ready && (connected + self.count_first_dials(now)) * 2 > registered {
+            self.ready_due = true;
+            return;
+        }
+        self.is_ready = is_ready;
+        self.event(if is_ready { Event::Ready } else { Event::NotReady });
+    }
+
+    /// Returns the number of connected registered members (including this node, if it is one) and
+    /// the total number of registered members. `None` if this node does not know the members yet.
+    pub(super) fn count_connected(&self) -> Option<(usize, usize)> {
+        let registered: Vec<MemberId> = match (&self.table, &self.genesis) {
+            (Some(table), _) => table.members.iter().map(|member| member.id).collect(),
+            (None, Some(genesis)) if !self.expects_table => {
+                genesis.members.iter().map(|founder| founder.id).collect()
+            }
+            (None, _) => return None,
+        };
+        let is_here = |id: &&MemberId| **id == self.me || self.links.conn_of(**id).is_some();
+        Some((registered.iter().filter(is_here).count(), registered.len()))
+    }
+
+    fn count_first_dials(&self, now: Instant) -> usize {
+        let table = self.table.iter().filter(|_| now < self.first_dials_until);
+        table.flat_map(|table| &table.members).filter(|it| self.links.is_first_dial(it.id)).count()
+    }
+}
