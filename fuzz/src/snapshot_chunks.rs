@@ -147,6 +147,7 @@ impl Play {
                 | StoreDone::Cancelled { .. }
                 | StoreDone::AwaitSent { .. }
                 | StoreDone::Unfinished
+                | StoreDone::PollsHeld
                 | StoreDone::InstallRefused { .. } => {}
             }
         }

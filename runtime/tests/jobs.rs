@@ -1,5 +1,6 @@
 //! `Queue` through the whole runtime: the life of a job, and the calls on a whole queue.
 
+mod idle;
 mod input;
 mod keys;
 mod procs;

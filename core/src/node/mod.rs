@@ -526,6 +526,7 @@ impl Node {
             StoreDone::Cancelled { read } => self.on_read_cancelled(read),
             StoreDone::AwaitSent { peer } => self.await_sent(now, peer),
             StoreDone::Unfinished => self.on_store_unfinished(now),
+            StoreDone::PollsHeld => self.reads.has_held_polls = true,
             StoreDone::Locked { read } => self.on_read_locked(now, read),
             StoreDone::Persisted { groups } => self.on_persisted(now, &groups),
             StoreDone::Loaded { id, chunk, data, last, state } => {

@@ -44,6 +44,7 @@ impl Node {
             self.router.on_disconnected(now, member);
             self.suspect_peer_data_loss(now, member);
             self.cancel_reads_sent_to(member);
+            self.close_polls_of(member);
             self.lose_leader(now, member);
             self.miss_link(now, member);
             if let Some(discovery) = &mut self.discovery {

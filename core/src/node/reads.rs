@@ -11,6 +11,7 @@ use crate::io::Output;
 use crate::outstanding::Outstanding;
 use crate::shard::command::{Answer, Query, WATCH_WAIT};
 use crate::shard::task::StoreTask;
+use crate::shard::topic::query::TopicQuery;
 use crate::time::Instant;
 use crate::wire::message::{AskError, Message};
 
@@ -69,6 +70,8 @@ impl Node {
         if waits && matches!(query, Query::Topic { .. }) {
             self.name_leader(caller, call, id);
         }
+        let is_poll = matches!(&query, Query::Topic { query, .. }
+            if matches!(**query, TopicQuery::Poll { .. }));
         let is_local = !linearizable && matches!(query, Query::Get { .. } | Query::Scan(_));
         let (group, since, stage, known) = (id, now, ReadStage::Stored, None);
         let mut pending = PendingRead {
@@ -79,6 +82,7 @@ impl Node {
             cursor,
             is_watch,
             waits,
+            is_poll,
             is_local,
             is_locked: false,
             is_deferred: false,
@@ -191,6 +195,18 @@ impl Node {
         // End the queries that have waited `WATCH_WAIT` for a change. Each caller then repeats its
         // query, which forces the replica to confirm again that it is up to date.
         self.close_waits(|read| now.since(read.since) >= WATCH_WAIT);
+    }
+
+    /// Runs on each heartbeat.
+    pub(super) fn wake_held_polls(&mut self) {
+        if mem::take(&mut self.reads.has_held_polls) {
+            self.outputs.0.push(Output::Store(StoreTask::WakePolls));
+        }
+    }
+
+    /// Ends the long polls of a disconnected node, so that it is not the one that a job wakes.
+    pub(super) fn close_polls_of(&mut self, caller: MemberId) {
+        self.close_waits(|read| read.is_poll && read.caller == caller);
     }
 
     /// Answers all queries that wait for a change, using the current state. Call this before a
@@ -326,6 +342,8 @@ pub(super) struct PendingRead {
     pub(super) is_watch: bool,
     /// Whether the read may still wait in the store for a change.
     pub(super) waits: bool,
+    /// Whether the read polls a proc for records.
+    pub(super) is_poll: bool,
     /// Whether this is a local read, which may return stale data.
     pub(super) is_local: bool,
     /// Whether the read waits in the store for a transaction's lock.
@@ -375,6 +393,8 @@ pub(super) struct Reads {
     watches: usize,
     /// Slow reads in the store, by caller and call. Most reads complete without being listed here.
     running: BTreeMap<(MemberId, u64), ReadId>,
+    /// Whether the store waits for [`StoreTask::WakePolls`].
+    pub(super) has_held_polls: bool,
 }
 
 impl Reads {

@@ -152,6 +152,7 @@ impl Node {
         self.disk_tick(now);
         self.drive_local_reads(now);
         self.time_out_old_reads(now);
+        self.wake_held_polls();
         self.time_out_locked_reads(now);
         self.drive_responses(now);
         self.let_blocked_writes_go(now);

@@ -37,7 +37,7 @@
 //! | `apply` | applies one entry to a group: order, sessions, digest |
 //! | `read` | queries, the snapshots of scans, and long reads in steps |
 //! | `admission`, `size` | response budgets, and the reads that wait for them |
-//! | `waits` | queries that wait for a change |
+//! | `waits`, `wave` | queries that wait for a change; how many workers a job wakes |
 //! | `history`, `watches` | recent changes; the watched ranges and their backlogs |
 //! | `growth`, `allowance` | for a full disk: which commands add data; limits of background work |
 //! | `last_changes` | a durable bound on each partition's last change |
@@ -99,6 +99,7 @@ mod state;
 mod transfer;
 mod waits;
 mod watches;
+mod wave;
 mod worker;
 
 #[cfg(test)]

@@ -77,7 +77,8 @@ pub enum StoreTask {
         cursor: CursorId,
     },
     /// Ends a long poll with a response that reports no change. Answered with [`StoreDone::Read`],
-    /// unless the read was already answered.
+    /// unless the read was already answered. A poll for records that other nodes are about to take
+    /// is answered after later tasks.
     CloseWatch {
         /// The read.
         read: ReadId,
@@ -141,6 +142,9 @@ pub enum StoreTask {
         /// The group.
         group: GroupId,
     },
+    /// Answers further long polls for records that no node has taken, as a
+    /// [`StoreDone::PollsHeld`] requested.
+    WakePolls,
 }
 
 /// A result from the store thread.
@@ -250,6 +254,8 @@ pub enum StoreDone {
         /// A description of the failure.
         problem: String,
     },
+    /// Requests a [`StoreTask::WakePolls`] at the next heartbeat. At most one is outstanding.
+    PollsHeld,
 }
 
 /// Information from applying entries, for the group's leader to act on. Every replica receives it,

@@ -4,6 +4,8 @@
 //! A long poll is answered when an applied entry satisfies it. If it times out, it gets the current
 //! state, and the caller polls again. A replica keeps long polls only in memory. Losing a long poll
 //! is harmless, because a caller that gets no response also polls again.
+//!
+//! The records of a shared proc satisfy only some of its polls: see `wave.rs`.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -17,7 +19,8 @@ use super::pending::Pending;
 use super::semaphore::command::{SemaphoreAnswer, SemaphoreQuery};
 use super::state::State;
 use super::task::StoreDone;
-use super::topic::query::TopicAnswer;
+use super::topic::query::{TopicAnswer, TopicQuery};
+use super::wave::Wave;
 use crate::ids::{ReadId, Token};
 use crate::outstanding::Outstanding;
 use crate::store::{StoreError, View};
@@ -31,7 +34,13 @@ pub(super) struct Waits {
     topics: BTreeMap<((Bytes, Bytes), ReadId), Read>,
     /// The subject of each long poll.
     asked: BTreeMap<ReadId, WaitKind>,
+    waves: BTreeMap<Names, Wave>,
+    /// Set whenever a wave holds a poll. The worker then requests a heartbeat, and clears it.
+    pub(super) has_held: bool,
 }
+
+/// A topic and a proc.
+type Names = (Bytes, Bytes);
 
 #[derive(Clone, Debug)]
 enum WaitKind {
@@ -68,34 +77,99 @@ impl Waits {
         self.topics.insert((names, read.id), read);
     }
 
+    /// Whether a new query must wait, although it has something to report.
+    pub(super) fn holds(&mut self, state: &State, read: &Read) -> bool {
+        let is_held = is_held(&mut self.waves, state, read);
+        self.has_held |= is_held;
+        is_held
+    }
+
     /// Takes the topic queries that can be answered now. Checks those that `changed` names, as in
-    /// `Topics::woken`, or all if it is `None`.
+    /// `Topics::woken`, or all if it is `None`. Polls that end with their wave go to `answers`.
     pub(super) fn take_woken(
         &mut self,
         (state, view, pending): (&State, &impl View, &mut Pending),
         changed: Option<BTreeSet<(Bytes, Bytes)>>,
+        answers: &mut Vec<StoreDone>,
     ) -> Result<Vec<Read>, StoreError> {
-        let all = || self.topics.keys().map(|(names, _)| names.clone()).collect();
+        let polled = self.topics.keys().map(|(names, _)| names);
+        let all = || polled.chain(self.waves.keys()).cloned().collect();
         let mut woken = Vec::new();
-        for (topic, name) in changed.unwrap_or_else(all) {
-            let its = self.topics.range(((topic.clone(), name.clone()), ReadId(0))..);
-            let its =
-                its.take_while(|((it, _), _)| it.0 == topic && (name.is_empty() || it.1 == name));
-            let mut its = its.peekable();
+        let mut overdue = Vec::new();
+        for names in changed.unwrap_or_else(all) {
+            self.update_waves(state, &names, &mut overdue);
+            let its = self.topics.range((names.clone(), ReadId(0))..);
+            let mut its = its.take_while(|((it, _), _)| covers(&names, it)).peekable();
             if its.peek().is_none() {
                 continue;
             }
-            let head = state.find_head(view, pending, &topic)?;
-            let free = its.filter(|(_, read)| {
-                let Query::Topic { query, .. } = &read.query else { return true };
-                !state.topics.must_wait((&topic, &head), query, state.meta.stamp)
-            });
-            for key in free.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+            let head = state.find_head(view, pending, &names.0)?;
+            // The workers of a queue all send the same query, which is evaluated once.
+            let mut last = None;
+            let mut free = Vec::new();
+            for (key, read) in its {
+                let Query::Topic { topic, query } = &read.query else { continue };
+                let must_wait = match last {
+                    Some((same, must_wait)) if same == query => must_wait,
+                    _ => state.topics.must_wait((topic, &head), query, state.meta.stamp),
+                };
+                last = Some((query, must_wait));
+                if must_wait {
+                    continue;
+                }
+                if is_held(&mut self.waves, state, read) {
+                    self.has_held = true;
+                } else {
+                    free.push(key.clone());
+                }
+            }
+            for key in free {
                 self.asked.remove(&key.1);
                 woken.extend(self.topics.remove(&key));
             }
         }
+        for read in overdue {
+            answers.extend(self.close(read, None).map(|answer| StoreDone::Read { read, answer }));
+        }
         Ok(woken)
+    }
+
+    /// Advances the waves of changed procs, and ends those whose procs have nothing to grant.
+    fn update_waves(&mut self, state: &State, changed: &Names, overdue: &mut Vec<ReadId>) {
+        let mut ended = Vec::new();
+        let waves = self.waves.range_mut(changed..);
+        for (names, wave) in waves.take_while(|(names, _)| covers(changed, names)) {
+            match state.topics.supply(&names.0, &names.1, state.meta.stamp) {
+                Some(supply) => wave.on_supply(supply),
+                None => ended.push(names.clone()),
+            }
+        }
+        let ended = ended.iter().filter_map(|names| self.waves.remove(names));
+        overdue.extend(ended.flat_map(|wave| wave.overdue));
+    }
+
+    /// Passes a heartbeat to the waves. Returns their procs, for `take_woken`.
+    pub(super) fn on_heartbeat(&mut self) -> BTreeSet<Names> {
+        self.waves.values_mut().for_each(Wave::on_heartbeat);
+        self.waves.keys().cloned().collect()
+    }
+
+    /// Postpones the timeout of a poll that a wave holds, because the current state would wake its
+    /// node. Returns whether it did.
+    pub(super) fn postpone_close(&mut self, read: ReadId) -> bool {
+        let Some(WaitKind::Topic(names)) = self.asked.get(&read) else { return false };
+        let Some(wave) = self.waves.get_mut(names) else { return false };
+        if self.topics.get(&(names.clone(), read)).and_then(polled_proc).is_none() {
+            return false;
+        }
+        wave.overdue.insert(read);
+        self.has_held = true;
+        true
+    }
+
+    /// Ends all waves, so that every poll can be closed.
+    pub(super) fn end_waves(&mut self) {
+        self.waves.clear();
     }
 
     /// Answers the semaphore queries that the group's latest changes satisfy.
@@ -182,6 +256,29 @@ impl Waits {
         all.add("long polls", self.asked.len());
         all.add("indexed long polls", self.turns.len() + self.elections.len() + self.topics.len());
     }
+}
+
+/// Whether a wave holds a query that has something to report. Begins the wave if necessary.
+fn is_held(waves: &mut BTreeMap<Names, Wave>, state: &State, read: &Read) -> bool {
+    let Some(names) = polled_proc(read) else { return false };
+    if let Some(wave) = waves.get_mut(&names) {
+        return !wave.wakes(read.id, read.peer);
+    }
+    let Some(supply) = state.topics.supply(&names.0, &names.1, state.meta.stamp) else {
+        return false;
+    };
+    !waves.entry(names).or_insert(Wave::new(supply)).wakes(read.id, read.peer)
+}
+
+fn polled_proc(read: &Read) -> Option<Names> {
+    let Query::Topic { topic, query } = &read.query else { return None };
+    let TopicQuery::Poll { name, .. } = &**query else { return None };
+    Some((topic.clone(), name.clone()))
+}
+
+/// Whether an element of `Topics::woken` concerns a proc.
+fn covers(changed: &Names, names: &Names) -> bool {
+    names.0 == changed.0 && (changed.1.is_empty() || names.1 == changed.1)
 }
 
 fn semaphore(answer: SemaphoreAnswer) -> Answer {

@@ -26,7 +26,7 @@ mod reads;
 mod topics;
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -70,6 +70,8 @@ pub struct Worker<S: Store> {
     reader: Reader<S>,
     /// Long polls, by group.
     waits: BTreeMap<GroupId, Waits>,
+    /// The groups that wait for [`StoreTask::WakePolls`].
+    holding: BTreeSet<GroupId>,
     watches: BTreeMap<GroupId, Watches>,
     memory: Memory,
     /// Groups whose history of changes may exceed its limit, oldest first.
@@ -157,6 +159,7 @@ impl<S: Store> Worker<S> {
             closing: Vec::new(),
             reader: Reader::new(limits),
             waits: BTreeMap::new(),
+            holding: BTreeSet::new(),
             watches: BTreeMap::new(),
             memory: Memory::new(limits),
             oversized: VecDeque::new(),
@@ -308,6 +311,7 @@ impl<S: Store> Worker<S> {
                 done.extend(self.sender.step(self.reader.step_keys)?);
                 return self.step_read();
             }
+            StoreTask::WakePolls => return self.wake_held_polls(done),
             StoreTask::CloseWatch { read, group } => {
                 self.close_wait(read, group);
                 return Ok(());

@@ -438,6 +438,7 @@ impl CoverageTracker {
             | StoreTask::Drop { .. }
             | StoreTask::CloseCursor { .. }
             | StoreTask::CloseWatch { .. }
+            | StoreTask::WakePolls
             | StoreTask::CloseLocked { .. }
             | StoreTask::CancelRead { .. }
             | StoreTask::Sent { .. }
@@ -483,6 +484,7 @@ impl CoverageTracker {
             | StoreDone::Read { .. }
             | StoreDone::AwaitSent { .. }
             | StoreDone::Unfinished
+            | StoreDone::PollsHeld
             | StoreDone::Applied { .. }
             | StoreDone::Persisted { .. }
             | StoreDone::Loaded { .. }

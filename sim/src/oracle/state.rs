@@ -65,6 +65,7 @@ impl Oracle {
             | StoreTask::Read { .. }
             | StoreTask::CloseCursor { .. }
             | StoreTask::CloseWatch { .. }
+            | StoreTask::WakePolls
             | StoreTask::CloseLocked { .. }
             | StoreTask::CancelRead { .. }
             | StoreTask::Sent { .. }
@@ -212,6 +213,7 @@ impl Oracle {
             | StoreDone::Cancelled { .. }
             | StoreDone::AwaitSent { .. }
             | StoreDone::Unfinished
+            | StoreDone::PollsHeld
             | StoreDone::Loaded { .. }
             | StoreDone::Failed { .. } => None,
         };
@@ -270,6 +272,7 @@ impl Oracle {
             | StoreDone::Cancelled { .. }
             | StoreDone::AwaitSent { .. }
             | StoreDone::Unfinished
+            | StoreDone::PollsHeld
             | StoreDone::Loaded { .. }
             | StoreDone::Staged { .. }
             | StoreDone::InstallRefused { .. }

@@ -772,6 +772,7 @@ fn trace_done(done: &StoreDone) -> u64 {
         | StoreDone::Cancelled { read } => read.0,
         StoreDone::AwaitSent { peer } => peer.0,
         StoreDone::Unfinished => 3,
+        StoreDone::PollsHeld => 4,
         StoreDone::Persisted { groups } => ring_core::ids::len_u64(groups.len()),
         StoreDone::Loaded { chunk, .. } => *chunk,
         StoreDone::Staged { next, .. } => *next,

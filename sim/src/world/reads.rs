@@ -79,6 +79,7 @@ impl StoreReads {
                 | StoreDone::Cancelled { .. }
                 | StoreDone::AwaitSent { .. }
                 | StoreDone::Unfinished
+                | StoreDone::PollsHeld
                 | StoreDone::Locked { .. }
                 | StoreDone::Loaded { .. }
                 | StoreDone::Staged { .. }

@@ -46,6 +46,7 @@ mod queue;
 mod read;
 mod schedule;
 mod shared;
+mod supply;
 
 pub(super) use apply::is_within_limits;
 pub(super) use blocks::{is_block, moved_block};
@@ -56,6 +57,7 @@ pub(super) use ops::{claims_lock, end_lock, fits, is_claims_lock, lock_of, proc_
 pub(super) use read::{answer, locks_of};
 pub(super) use schedule::{Budget, is_scheduled};
 pub(super) use shared::is_step;
+pub(super) use supply::Supply;
 
 use crate::caps::Caps;
 use alloc::boxed::Box;

@@ -32,6 +32,7 @@ impl Clone for Worker<MemoryStore> {
             closing: Vec::new(),
             reader: Reader::new(&limits),
             waits: self.waits.clone(),
+            holding: self.holding.clone(),
             watches: self.watches.clone(),
             memory: self.memory,
             oversized: self.oversized.clone(),

@@ -3,6 +3,7 @@
 //! | condition | the read waits for | kept in |
 //! |---|---|---|
 //! | a topic has nothing to report | records, or a change of a consumer | `waits.rs` |
+//! | other nodes were woken for a proc's records | their `Take`, or a heartbeat | `waits.rs` |
 //! | a prepared transaction writes the data | the lock | `shard/transaction/blocked_reads.rs` |
 //! | expired keys are in its range | their removal | `shard/transaction/blocked_reads.rs` |
 //! | the response budget of its peer is used up | the connection | `admission.rs` |
@@ -40,10 +41,14 @@ impl<S: Store> Worker<S> {
         if let Query::Topic { topic, query } = &read.query
             && query.may_wait()
             && let head = state.find_head(&self.store, &mut self.pending, topic)?
-            && state.topics.must_wait((topic, &head), query, state.meta.stamp)
+            && let waits = self.waits.entry(read.group).or_default()
+            && (state.topics.must_wait((topic, &head), query, state.meta.stamp)
+                || waits.holds(state, &read))
         {
             let names = (topic.clone(), bytes::Bytes::copy_from_slice(query.proc()));
-            self.waits.entry(read.group).or_default().keep_topic(names, read);
+            let group = read.group;
+            waits.keep_topic(names, read);
+            self.request_heartbeat(group);
             return Ok(());
         }
         if self.locked.keep(&read, state) {
@@ -263,6 +268,9 @@ impl<S: Store> Worker<S> {
 
     /// Ends a long poll that has timed out.
     pub(super) fn close_wait(&mut self, read: ReadId, group: GroupId) {
+        if self.waits.get_mut(&group).is_some_and(|waits| waits.postpone_close(read)) {
+            return self.request_heartbeat(group);
+        }
         let state = self.groups.get(&group).and_then(|group| group.state.as_ref());
         let answer = self.watches.get_mut(&group).and_then(|watches| watches.close(read));
         match answer.or_else(|| self.waits.get_mut(&group)?.close(read, state)) {
@@ -282,6 +290,7 @@ impl<S: Store> Worker<S> {
     pub(super) fn end_reads(&mut self, group: GroupId) {
         self.locked.remove_group(group);
         self.reader.pinned.follow(group, None);
+        self.waits.entry(group).and_modify(|waits| waits.end_waves());
         let watching = self.watches.get(&group).map(Watches::waiting).unwrap_or_default();
         let waiting = self.waits.get(&group).map(|waits| waits.reads()).unwrap_or_default();
         for read in watching.into_iter().chain(waiting) {

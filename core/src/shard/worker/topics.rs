@@ -1,7 +1,10 @@
 //! Wakes long polls and schedules garbage collection after topics change.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::mem;
+
+use bytes::Bytes;
 
 use super::{SEARCHES_MAX, Stop, TIDY_KEYS, Turn, Worker, key, state_of};
 use crate::ids::GroupId;
@@ -19,18 +22,51 @@ impl<S: Store> Worker<S> {
     ) -> Result<(), Stop> {
         let state = state_of(&mut self.groups, group);
         let changed = Some(mem::take(&mut state.topics.woken)).filter(|_| !as_whole);
-        let woken = match self.waits.get_mut(&group) {
-            Some(waits) => waits.take_woken((state, &self.store, &mut self.pending), changed)?,
-            None => Vec::new(),
-        };
         self.take_removed_logs(group);
         if as_whole {
             self.begin_search(group);
         }
+        self.wake_polls(group, changed, done)
+    }
+
+    /// Wakes further nodes for the records that the nodes woken so far have not taken.
+    pub(super) fn wake_held_polls(&mut self, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
+        for group in mem::take(&mut self.holding) {
+            let Some(waits) = self.waits.get_mut(&group) else { continue };
+            let procs = waits.on_heartbeat();
+            self.wake_polls(group, Some(procs), done)?;
+        }
+        Ok(())
+    }
+
+    fn wake_polls(
+        &mut self,
+        group: GroupId,
+        changed: Option<BTreeSet<(Bytes, Bytes)>>,
+        done: &mut Vec<StoreDone>,
+    ) -> Result<(), Stop> {
+        let Some(waits) = self.waits.get_mut(&group) else { return Ok(()) };
+        let state = state_of(&mut self.groups, group);
+        let woken = waits.take_woken(
+            (state, &self.store, &mut self.pending),
+            changed,
+            &mut self.answers,
+        )?;
         for read in woken {
             self.admit(read, Turn::New, done)?;
         }
+        self.request_heartbeat(group);
         Ok(())
+    }
+
+    /// Asks the node for `WakePolls` if a poll was held. An idle store thus gets no periodic task.
+    pub(super) fn request_heartbeat(&mut self, group: GroupId) {
+        if self.waits.get_mut(&group).is_some_and(|waits| mem::take(&mut waits.has_held)) {
+            if self.holding.is_empty() {
+                self.answers.push(StoreDone::PollsHeld);
+            }
+            self.holding.insert(group);
+        }
     }
 
     /// Marks a block of records as garbage once its last record has been removed. The removal is

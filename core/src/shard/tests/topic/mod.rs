@@ -13,6 +13,7 @@ mod publish;
 mod replicas;
 mod shared;
 mod store;
+mod waves;
 
 use core::ops::Bound;
 
@@ -75,6 +76,7 @@ impl Bench {
             assert_eq!(counts_in(&run(&mut twin, [task])), counts_in(&done));
             assert_eq!(standing(&twin), standing(&self.worker));
         }
+        done.retain(|done| *done != StoreDone::PollsHeld);
         self.woken = done.drain(1..).map(answer_in).collect();
         let [StoreDone::Applied { outcomes, news, .. }] = &done[..] else { panic!("{done:?}") };
         self.news = news.clone();
