@@ -235,6 +235,7 @@ coverage_points! {
     QueueDestroyed: "jobs: a queue was destroyed",
     ScheduleFired: "jobs: a schedule added a job",
     TimersChecked: "jobs: the timers of a rate were measured in a healthy cluster",
+    JobCostChecked: "jobs: the cost of a job was measured among idle workers",
     GatewayChanged: "gateway: a client lost its gateway and opened tunnels through a new one",
     RingSwapped: "ring: one member was added and another removed at the same moment",
     RingChangedTwice: "ring: two members were added or removed in one turn",

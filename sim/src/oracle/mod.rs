@@ -43,6 +43,7 @@
 //!   `oracle/transaction.rs`.
 //! - TOPIC, CLAIM, NAME, WAKE, LOG, EFFECT: topic records and claims. See `oracle/topic.rs`.
 //! - JOB, TIMELY: job queues, as their callers see them. See `oracle/jobs.rs`.
+//! - HERD: the cost of a job does not grow with the idle workers. See `oracle/job_cost.rs`.
 //! - KEY, COUNT: writes with an expiry, increments and gets of many keys. See `oracle/keys.rs`.
 //! - BACKUP, SALVAGE, RESTORE: see `oracle/backup.rs` and `oracle/restored.rs`.
 //! - LEAVE: no member may leave, except by force, if the remaining members would lack a majority.
@@ -88,6 +89,7 @@
 //! | `transaction` | the steps of transactions in all shards, and their outcomes |
 //! | `topic` | replies about records and procs |
 //! | `jobs` | the jobs that workers receive, and the time limits of queues |
+//! | `job_cost` | the commands that idle workers write for one job |
 //! | `backup`, `restored` | backups, recoveries, and the cluster restored from one |
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -103,6 +105,7 @@ mod bootstrap;
 mod config;
 mod derived;
 mod format;
+mod job_cost;
 mod jobs;
 mod keys;
 mod leave;
@@ -176,6 +179,7 @@ pub struct Oracle {
     streams: Streams,
     topics: TopicCalls,
     jobs: jobs::JobCalls,
+    job_costs: job_cost::JobCosts,
     transactions: Transactions,
     watches: Watches,
     answers: Answers,

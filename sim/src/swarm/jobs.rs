@@ -76,6 +76,10 @@ impl JobUsers {
             all_ended(cluster, &self.tasks, "jobs", ENDED_MAX).await?;
         }
         self.tasks.push(self.crowd.spawn(self.user(cluster, 0).run_paced_jobs()));
+        self.ended(cluster).await?;
+        let heartbeat = cluster.plan().timers.heartbeat;
+        self.tasks
+            .push(self.crowd.spawn(self.user(cluster, 0).run_jobs_among_idle_workers(heartbeat)));
         self.ended(cluster).await
     }
 

@@ -6,6 +6,7 @@
 //! | `workers` | workers, which complete, fail, postpone and abandon jobs |
 //! | `manager` | settings, schedules, `retry`, `remove`, `clear`, `destroy` and lists |
 //! | `heavy` | loads that fill a disk |
+//! | `idle` | idle workers on every node |
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,6 +31,7 @@ use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 
 mod heavy;
+mod idle;
 mod manager;
 mod workers;
 
@@ -48,7 +50,7 @@ pub(crate) struct Scene {
     pub(crate) queues: Vec<Source>,
     /// The queues that only a heavy load uses.
     heavy: Vec<Source>,
-    /// The queue whose timers are measured in the healthy cluster.
+    /// The queue whose timers and costs are measured in the healthy cluster.
     paced: Source,
     partitions: Vec<String>,
     load: JobLoad,

@@ -29,6 +29,7 @@ fn queues_pass_in_clusters() {
         CoveragePoint::QueueDestroyed,
         CoveragePoint::ScheduleFired,
         CoveragePoint::TimersChecked,
+        CoveragePoint::JobCostChecked,
     ];
     pass_until_reached(plans, 18, &required);
 }

@@ -142,7 +142,7 @@ impl JobUser {
         }
     }
 
-    async fn complete(&self, queue: &Source, delivery: &Delivery) {
+    pub(super) async fn complete(&self, queue: &Source, delivery: &Delivery) {
         self.let_go(&delivery.claimed.token);
         self.change(queue, ProcOp::Ack(delivery.claimed.token.id)).await;
     }
