@@ -232,6 +232,28 @@ async fn a_replay_can_select_a_proc_and_warns_of_the_other_procs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_gc_of_all_topics_warns_of_letters_that_were_never_replayed() {
+    let (node, log_output) = open().await;
+    node.topic("jobs").commit("a").await.unwrap();
+    node.topic("plain-dead").commit("a").await.unwrap();
+    for name in ["lost", "orphaned", "replayed"] {
+        let policy = OnMaxReclaims::DeadLetter(name.into());
+        let settings = shared().max_reclaims(1).on_max_reclaims(policy);
+        claim(&node, name, settings).await.reclaim().await.unwrap();
+        first_headers(&node, name).await;
+    }
+    node.topic("jobs").existing_proc("orphaned").destroy().await.unwrap();
+    assert_eq!(node.topic("replayed").replay(None).await, Ok(1));
+
+    assert_eq!(node.gc(Prune { age: Some(HOUR), ..Prune::default() }).await, Ok(0));
+    assert_eq!(node.gc(Prune { count: Some(0), ..Prune::default() }).await, Ok(5));
+    let mut lines = log_output.lines("");
+    lines.retain(|line| line.contains("never replayed"));
+    let [lost, orphaned] = &lines[..] else { panic!("{lines:?}") };
+    assert!(lost.contains("1 from \"lost\"") && orphaned.contains("orphaned"), "{lines:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_starting_processor_keeps_a_concurrent_update() {
     let (node, _) = open().await;
     let proc = node.topic("jobs").proc_with("work", ProcSettings::new());

@@ -161,14 +161,26 @@ impl Node {
         Ok((all, late))
     }
 
-    /// Runs [`Topic::gc`] on every topic.
+    /// Runs [`Topic::gc`] on every topic. A warning names the topics that lose dead letters which
+    /// were never replayed.
     ///
     /// # Errors
     /// See [`Topic`]. Some topics may already have been pruned.
     pub async fn gc(&self, prune: Prune) -> Result<u64, Error> {
         let mut removed = 0;
         for info in self.topics().await? {
-            removed += self.topic(&show_name(&info.topic)).gc(prune).await?;
+            let topic = self.topic(&show_name(&info.topic));
+            // The warning is no reason for the call to fail.
+            let has_letters = info.length > 0 && topic.has_unprotected_letters().await == Ok(true);
+            let count = topic.gc(prune).await?;
+            if has_letters && count > 0 {
+                self.warn_of_proc(&format!(
+                    "gc of all topics has removed dead letters that were never replayed: {count} \
+                     from {:?}. To keep them, run gc on single topics",
+                    topic.name()
+                ));
+            }
+            removed += count;
         }
         Ok(removed)
     }

@@ -63,6 +63,15 @@ impl Topic {
         let from = progress.map_or(Bound::Unbounded, |it| Bound::Included(Position::Seq(it.next)));
         Ok(self.range((from, Bound::Unbounded)))
     }
+
+    /// Whether the oldest record is a dead letter, and no replay keeps letters from being pruned.
+    pub(super) async fn has_unprotected_letters(&self) -> Result<bool, Error> {
+        let oldest = self.range(..).limit(1).next_with_headers().await?;
+        if oldest.is_none_or(|(_, headers)| headers.get(Headers::DEAD_TOPIC).is_none()) {
+            return Ok(false);
+        }
+        Ok(unless_gone(self.existing_proc(&proc_name(self.name())).inspect().await)?.is_none())
+    }
 }
 
 impl<'a> Replay<'a> {
