@@ -365,3 +365,34 @@ tests:
             exp_annotations:
               summary: >-
                 A job has waited over 15 minutes to start. Check this queue's workers and limits.
+
+  # The occurrences that an outage drops are counted by the next leader.
+  - interval: 1m
+    input_series:
+      - series: 'ring_queue_skipped_occurrences_total{instance="a", queue="mails"}'
+        values: 2x5 stale
+      - series: 'ring_queue_skipped_occurrences_total{instance="b", queue="mails"}'
+        values: _x10 6x90
+      - series: 'ring_queue_next_occurrence_timestamp_seconds{instance="b", queue="mails"}'
+        values: 60+60x60
+      - series: 'ring_queue_next_occurrence_timestamp_seconds{instance="b", queue="hooks"}'
+        values: 0x60
+      - series: 'ring_queue_next_occurrence_timestamp_seconds{instance="b", queue="reports"}'
+        values: 60x60
+    alert_rule_test:
+      - {eval_time: 5m, alertname: RingScheduleSkips, exp_alerts: []}
+      - eval_time: 12m
+        alertname: RingScheduleSkips
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: mails}
+            exp_annotations:
+              summary: >-
+                A schedule has skipped occurrences. Look for a slow job, an outage or a bad clock.
+      - {eval_time: 80m, alertname: RingScheduleSkips, exp_alerts: []}
+      - {eval_time: 10m, alertname: RingScheduleOverdue, exp_alerts: []}
+      - eval_time: 15m
+        alertname: RingScheduleOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: reports}
+            exp_annotations:
+              summary: A schedule of this queue is overdue. Check the log output, disks and clocks.

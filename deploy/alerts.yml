@@ -144,6 +144,21 @@ groups:
         annotations:
           summary: A job has waited over 15 minutes to start. Check this queue's workers and limits.
 
+      - alert: RingScheduleOverdue
+        expr: time() - max without (instance) (ring_queue_next_occurrence_timestamp_seconds > 0) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A schedule of this queue is overdue. Check the log output, disks and clocks.
+
+      # Exclude the queues whose scheduled jobs are meant to outlast their interval.
+      - alert: RingScheduleSkips
+        expr: delta((max without (instance) (ring_queue_skipped_occurrences_total))[1h:1m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A schedule has skipped occurrences. Look for a slow job, an outage or a bad clock.
+
       - alert: RingShardNearlyFull
         expr: ring_shard_topics_max > 50000 or ring_shard_procs_max > 50000
         for: 10m

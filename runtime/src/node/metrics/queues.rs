@@ -84,6 +84,10 @@ impl Text {
         });
         let help = "Occurrences of schedules that added no job";
         by_queue("ring_queue_skipped_occurrences_total", "counter", help, &|it| it.totals.skipped);
+        let help = "The Unix time of the next occurrence of a schedule; 0 without schedules";
+        by_queue("ring_queue_next_occurrence_timestamp_seconds", "gauge", help, &|it| {
+            it.next_occurrence_ms.unwrap_or(0) / 1000
+        });
     }
 
     pub(super) fn job_runs(&mut self, meters: &Meters) {
