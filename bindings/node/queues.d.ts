@@ -208,7 +208,7 @@ export type ScheduleStatus<T = any> = Decoded<T> & {
   lastJob?: JobId;
   /** The number of jobs that the schedule has added. */
   added: number;
-  /** The number of occurrences that added no job, because the last job was unfinished. */
+  /** The occurrences that added no job: they were missed, or the last job was unfinished. */
   skipped: number;
 };
 

@@ -199,8 +199,8 @@ pub enum Event {
         /// A description of the violation.
         what: &'static str,
     },
-    /// This member leads a queue's shard, and cannot compute the next occurrence of a schedule. The
-    /// schedule adds no job until it can. Emitted once a minute for each shard.
+    /// This member leads a queue's shard, and cannot compute the next occurrence of a schedule, or
+    /// finds the schedule ahead of its clock. Emitted once a minute for each shard.
     ScheduleStalled {
         /// The queue.
         queue: String,

@@ -41,7 +41,9 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<JobCommand<Bytes>> {
             let spec = from_fields(&(rule, rarely(u, name)?, priority(u)?, u.arbitrary::<bool>()?));
             JobCommand::SetCron { name: name(u)?, spec, body: name(u)? }
         }
+        10 if u.ratio(1, 4)? => from_fields(&(REWIND_CRON, name(u)?, step(u)?)),
         10 => JobCommand::PlanCron { name: name(u)?, step: step(u)? },
+        11 if u.ratio(1, 4)? => from_fields(&(FIRE_LATE, name(u)?, step(u)?, count(u)?)),
         11 => JobCommand::Fire { name: name(u)?, step: step(u)? },
         _ => {
             let dedupe = rarely(u, |u| Ok(Dedupe { key: name(u)?, window: number(u, TIME)? }))?;
@@ -130,3 +132,7 @@ fn from_fields<T: DeserializeOwned>(fields: &impl Serialize) -> T {
     let encoded = postcard::to_allocvec(fields).expect("encoding into memory succeeds");
     postcard::from_bytes(&encoded).expect("the fields are those of the struct")
 }
+
+/// The numbers of the variants of `JobCommand` that only core can construct.
+const FIRE_LATE: u8 = 12;
+const REWIND_CRON: u8 = 13;

@@ -11,13 +11,14 @@ use bytes::Bytes;
 use ring_core::call::GivenOptions;
 use ring_core::caps::{Cap, Caps};
 use ring_core::ids::{GroupId, SessionId};
+use ring_core::rng::Rng;
 use ring_core::shard::command::{Command, Outcome};
 use ring_core::shard::topic::command::{
     Due, Ending, ProcOp, ProcStep, TopicCommand, TopicError, TopicOp, TopicOutcome,
 };
 use ring_core::shard::topic::id::{ClaimId, LogId, Offset};
 use ring_core::shard::topic::job::command::{JobCommand, JobFailure, NewJob};
-use ring_core::shard::topic::job::cron::{CronSpec, Recurrence};
+use ring_core::shard::topic::job::cron::{CronSpec, REWINDS_SINCE, Recurrence};
 use ring_core::shard::topic::job::options::{KeySettings, QueueSettings, Rate};
 use ring_core::shard::topic::job::query::{JobAnswer, JobQuery, JobState};
 use ring_core::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
@@ -352,6 +353,44 @@ fn a_clock_that_was_a_year_ahead_stops_no_schedule() {
     queue.lead(0);
     queue.pass(9);
     assert_eq!(queue.lead(0), 2);
+}
+
+#[test]
+fn a_schedule_of_format_7_repeats_nothing_after_a_clock_error_and_an_upgrade() {
+    let mut queue = Queue::new();
+    queue.0.shard.version = REWINDS_SINCE - 1;
+    queue.schedule("9");
+    for day in 0..10 {
+        assert_eq!(queue.lead(0), day);
+        queue.pass(20);
+    }
+
+    queue.0.shard.wall_ms -= 200_000;
+    for day in 0..10 {
+        queue.0.shard.version += u8::from(day == 2);
+        assert_eq!(queue.lead(0), 9);
+        queue.pass(20);
+    }
+    assert_eq!(queue.lead(0), 10);
+}
+
+/// The oracle checks that no occurrence fires twice.
+#[test]
+fn clock_errors_under_changing_rules_and_zones_repeat_no_occurrence() {
+    for seed in 0..20 {
+        let mut rng = Rng::new(seed);
+        let mut queue = Queue::scheduled();
+        let start_ms = queue.0.shard.wall_ms;
+        for _ in 0..200 {
+            match rng.below(40) {
+                0 => queue.schedule("9"),
+                1 => queue.schedule("12"),
+                2..8 => queue.0.shard.wall_ms = start_ms + rng.below(1_000_000),
+                _ => queue.pass(rng.below(15)),
+            }
+            queue.lead(usize::from(rng.below(2) == 0));
+        }
+    }
 }
 
 #[test]

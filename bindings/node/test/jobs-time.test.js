@@ -221,3 +221,18 @@ test('the id of a job in another queue names no job', () =>
     const results = [await queue.get(id), await queue.retry(id), await queue.remove(id)];
     assert.deepEqual(results, [undefined, false, false]);
   }));
+
+test('a clock error is reported, and does not stop a schedule', () =>
+  simulate({}, async (sim) => {
+    const node = await sim.on('a', () => open({ memory: true, shards: 1 }));
+    const queue = node.queue('q');
+    await queue.schedule('tick', { every: 10_000 }, null, { overlap: true });
+    sim.stepClock('a', 8 * 3_600_000);
+    await sleep(1000);
+    sim.stepClock('a', -8 * 3_600_000);
+    const [{ problem }] = await once(node, 'scheduleStalled');
+    assert.match(problem, /ahead of this member's clock/);
+    await sleep(31_000);
+    assert.equal((await queue.schedules())[0].added, 3);
+    await node.close();
+  }));

@@ -12,6 +12,7 @@ use crate::shard::topic::command::{ProcOp, ProcRules, TopicCommand, name_since};
 use crate::shard::topic::headers::Headers;
 use crate::shard::topic::id::{ClaimId, ClaimToken, Offset};
 use crate::shard::topic::job::command::JobCommand;
+use crate::shard::topic::job::expression::WRAPPING_SINCE;
 use crate::shard::topic::job::query::JobDetails;
 use crate::shard::topic::options::GivenOptions;
 use crate::shard::topic::query::{Log, TopicQuery};
@@ -95,7 +96,7 @@ pub enum TopicAction {
     Job {
         /// The queue's proc.
         name: Bytes,
-        /// Any command except `PlanCron` and `Fire`.
+        /// Any command except the steps of a schedule.
         command: JobCommand<Bytes>,
     },
 }
@@ -204,8 +205,9 @@ impl TopicAction {
             // Before version 4 a node holds no claims, so these actions have nothing to release.
             Self::Cancel(_) | Self::Close => 1,
             Self::Write(command) => command.since(),
-            // Any cluster with shared procs can return a claim.
-            Self::Job { command: JobCommand::Defer { delay: 0, .. }, .. } => 6,
+            Self::Job { command: JobCommand::SetCron { spec, .. }, .. } if spec.rule.wraps() => {
+                WRAPPING_SINCE
+            }
             Self::Job { command, .. } => command.since(),
             Self::Ask { query: TopicQuery::Job { .. }, .. } => 7,
             Self::Proc { op, .. } => op.since(),

@@ -76,7 +76,7 @@ pub(super) fn check(
     if let JobCommand::Add { jobs, .. } = command {
         check_added(names, jobs, limits)?;
     }
-    let is_own = matches!(command, JobCommand::PlanCron { .. } | JobCommand::Fire { .. });
+    let is_own = command.is_cron_step();
     let own = is_own.then_some("a command of a schedule that is reserved for internal use");
     refuse(problem_of_names(names.0, names.1).or(own).or(command.problem()))
 }

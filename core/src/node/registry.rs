@@ -177,6 +177,7 @@ impl Node {
                         Now { instant: now, wall_ms: self.wall_ms },
                         what,
                         result,
+                        self.versions.cluster,
                     );
                 }
                 Some(Purpose::Subscription) | None => {}

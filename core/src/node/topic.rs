@@ -18,9 +18,8 @@ use crate::shard::topic::command::{
     PERIOD_MIN, ProcOp, ProcRules, ProcStep, Publish, TopicCommand, TopicOp,
 };
 use crate::shard::topic::headers::Headers;
-use crate::shard::topic::id::{ClaimId, Offset, is_proc, is_subscription, is_topic};
+use crate::shard::topic::id::{Offset, is_proc, is_subscription, is_topic};
 use crate::shard::topic::job::REVISED;
-use crate::shard::topic::job::command::JobCommand;
 use crate::shard::topic::query::TopicQuery;
 use crate::shard::transaction::command::Op;
 use crate::shard::ttl::LIFE_MAX;
@@ -76,9 +75,6 @@ impl Node {
                     &Command::Proc { topic, name, step },
                 );
             }
-            TopicAction::Job { name, command: JobCommand::Defer { id, delay: 0 } } => {
-                self.withdraw(now, request, deadline, (topic, name), id);
-            }
             TopicAction::Job { name, command } => {
                 self.router.write(
                     now,
@@ -108,27 +104,6 @@ impl Node {
                 self.outputs.0.push(Output::Reply { request, result: Ok(Reply::Committed) });
             }
         }
-    }
-
-    /// Returns a claim that has reached no handler. If that fails, an ordinary return follows.
-    fn withdraw(
-        &mut self,
-        now: Instant,
-        request: RequestId,
-        deadline: Instant,
-        proc: ProcKey,
-        id: ClaimId,
-    ) {
-        let op = ProcOp::End { id, ending: Ending::Return };
-        if self.versions.cluster < REVISED {
-            return self.change_proc(now, (request, deadline), proc, op);
-        }
-        let what = self.consumer.on_returning(proc.clone(), op);
-        self.own.asked.insert(request, Purpose::Claim(what));
-        let (topic, name) = proc;
-        let group = crate::ring::home_shard(&topic, self.shards());
-        let command = Command::Job { topic, name, command: JobCommand::defer(id, 0) };
-        self.router.write(now, request, deadline, group, &command);
     }
 
     /// Starts the transaction that changes a proc.

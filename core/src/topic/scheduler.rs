@@ -20,7 +20,7 @@ use crate::call::{Failure, Reply};
 use crate::ids::{GroupId, Term};
 use crate::shard::command::{Command, Query, show_name};
 use crate::shard::topic::job::JobNews;
-use crate::shard::topic::job::cron::{Calendar, Moment};
+use crate::shard::topic::job::cron::{CLOCK_SKEW_MS, Calendar, Moment, REWINDS_SINCE};
 use crate::shard::topic::job::query::{DueSchedule, JobAnswer, JobQuery};
 use crate::shard::topic::query::{TopicAnswer, TopicQuery};
 use crate::time::{Instant, Now};
@@ -49,6 +49,8 @@ struct Shard {
     term: Term,
     pass: Option<Pass>,
     audit_at: Instant,
+    /// The latest time that the clock has shown since it last stepped back.
+    latest_ms: u64,
     /// While an overdue schedule stays, a pass begins only when a schedule has changed, at
     /// `retry_at`, or at the next occurrence.
     changes: Option<u64>,
@@ -57,7 +59,7 @@ struct Shard {
     quiet_until: Instant,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Pass {
     until_ms: u64,
     /// The calls in flight.
@@ -65,6 +67,7 @@ struct Pass {
     /// The last schedule of the current page, if another page follows.
     after: Option<Box<DueSchedule>>,
     has_failed: bool,
+    has_clock_error: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -82,6 +85,11 @@ impl Scheduler {
         if shard.term != term {
             *shard = Shard { term, ..Shard::default() };
         }
+        shard.latest_ms = shard.latest_ms.max(now.wall_ms);
+        if shard.pass.is_none() && shard.latest_ms - now.wall_ms > CLOCK_SKEW_MS {
+            shard.latest_ms = now.wall_ms;
+            shard.audit_at = now.instant;
+        }
         let is_audit = now.instant >= shard.audit_at;
         let may_differ = shard.changes != Some(news.cron_changes)
             || now.instant >= shard.retry_at
@@ -91,12 +99,18 @@ impl Scheduler {
         }
         let until_ms = if is_audit { u64::MAX } else { now.wall_ms };
         (shard.changes, shard.next_ms) = (Some(news.cron_changes), None);
-        shard.pass = Some(Pass { until_ms, calls: 1, after: None, has_failed: false });
+        shard.pass = Some(Pass { until_ms, calls: 1, ..Pass::default() });
         self.steps.push(read((group, term), None, until_ms));
     }
 
-    /// Handles the reply to an internal call.
-    pub(crate) fn on_reply(&mut self, now: Now, what: CallPurpose, result: Result<Reply, Failure>) {
+    /// Handles the reply to an internal call. `version` is the cluster version.
+    pub(crate) fn on_reply(
+        &mut self,
+        now: Now,
+        what: CallPurpose,
+        result: Result<Reply, Failure>,
+        version: u8,
+    ) {
         let Some(shard) = self.shards.get_mut(&what.0).filter(|it| it.term == what.1) else {
             return;
         };
@@ -115,19 +129,32 @@ impl Scheduler {
             let later = schedules.iter().filter_map(|it| it.timing.due).map(|due| due.ms);
             let later = later.chain(next_ms).filter(|ms| *ms > now.wall_ms);
             shard.next_ms = later.chain(shard.next_ms).min();
+            let calendar = self.calendar.0;
+            let missed_max = MISSED_MAX.div_ceil(schedules.len().max(1));
             for DueSchedule { topic, proc, name, timing } in schedules {
-                match timing.next_command(name.clone(), now.wall_ms, self.calendar.0) {
-                    Ok(Some(command)) => {
-                        pass.calls += 1;
-                        self.steps
-                            .push(Step::Write(what, Command::Job { topic, name: proc, command }));
-                    }
-                    Err(problem) if now.instant >= shard.quiet_until => {
-                        shard.quiet_until = now.instant + STALLED_INTERVAL;
-                        let (queue, name) = (show_name(&topic), show_name(&name));
-                        self.steps.push(Step::Stalled { queue, name, problem });
-                    }
-                    Ok(None) | Err(_) => {}
+                let command = if version >= REWINDS_SINCE {
+                    timing.next_command_with_recovery(
+                        name.clone(),
+                        now.wall_ms,
+                        calendar,
+                        missed_max,
+                    )
+                } else {
+                    timing.next_command(name.clone(), now.wall_ms, calendar)
+                };
+                let is_ahead = timing.step_back(now.wall_ms, calendar).is_some();
+                pass.has_clock_error |= is_ahead;
+                let clock_error = is_ahead.then(|| explain_lead(timing.after.ms - now.wall_ms));
+                if let Some(problem) = command.as_ref().err().cloned().or(clock_error)
+                    && now.instant >= shard.quiet_until
+                {
+                    shard.quiet_until = now.instant + STALLED_INTERVAL;
+                    let queue = show_name(&topic);
+                    self.steps.push(Step::Stalled { queue, name: show_name(&name), problem });
+                }
+                if let Ok(Some(command)) = command {
+                    pass.calls += 1;
+                    self.steps.push(Step::Write(what, Command::Job { topic, name: proc, command }));
                 }
             }
         }
@@ -146,6 +173,9 @@ impl Scheduler {
         if pass.until_ms == u64::MAX {
             shard.audit_at = after(AUDIT_INTERVAL);
         }
+        if pass.has_clock_error {
+            shard.audit_at = shard.audit_at.min(shard.retry_at);
+        }
     }
 
     pub(crate) fn take_steps(&mut self) -> Vec<Step> {
@@ -156,6 +186,14 @@ impl Scheduler {
 fn read(what: CallPurpose, after: Option<Box<DueSchedule>>, until_ms: u64) -> Step {
     let query = TopicQuery::Job { name: Bytes::new(), query: JobQuery::Due { after, until_ms } };
     Step::Read(what, Query::Topic { topic: Bytes::new(), query: Box::new(query) })
+}
+
+fn explain_lead(ms: u64) -> String {
+    format!(
+        "it has already handled a time {} s ahead of this member's clock: check the clocks of all \
+         members",
+        ms / 1000
+    )
 }
 
 impl Default for Installed {
@@ -179,8 +217,10 @@ impl Hash for Installed {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
+/// The missed occurrences that the cron expressions of one page may count, which bounds a turn.
+const MISSED_MAX: usize = 2000;
 const AUDIT_INTERVAL: Duration = Duration::from_secs(3600);
 /// The pause after a pass in which a call has failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a schedule that cannot be evaluated is tried, and reported.
+/// How often a schedule that cannot be evaluated, or is ahead of the clock, is tried, and reported.
 const STALLED_INTERVAL: Duration = Duration::from_secs(60);

@@ -153,3 +153,59 @@ fn an_outage_or_a_step_of_the_clock_yields_one_job() {
         assert_eq!(occurrence(&mut worker).await, seconds(3670));
     });
 }
+
+#[test]
+fn missed_occurrences_count_as_skipped() {
+    simulation().run(async |sim| {
+        let queue: Texts = client(&sim.cluster_with(1, &small())).await.queue("mail");
+        queue.schedule("cron", Schedule::cron("*/10 * 23-1 * * *"), "a".into()).await.unwrap();
+        queue.schedule("every", Schedule::every(seconds(10)), "a".into()).await.unwrap();
+        sim.crash("m1");
+        sleep(seconds(41) - sim.now()).await;
+        sim.restart("m1");
+        sleep(seconds(5)).await;
+
+        for status in queue.schedules().await.unwrap() {
+            assert_eq!((status.added, status.skipped), (1, 3), "{status:?}");
+        }
+        assert_eq!(queue.status().await.unwrap().unwrap().totals.skipped, 6);
+    });
+}
+
+#[test]
+fn after_a_clock_error_a_schedule_omits_only_what_has_fired() {
+    simulation().run(async |sim| {
+        let queue: Texts = client(&sim.cluster_with(1, &small())).await.queue("mail");
+        queue.schedule("tick", Schedule::every(seconds(20)).overlap(), "a".into()).await.unwrap();
+        let mut worker = Manual::start(&queue).await;
+        sim.step_clock("m1", 100_000);
+        for expected in [20, 120, 140] {
+            assert_eq!(occurrence(&mut worker).await, seconds(expected));
+        }
+
+        sim.step_clock("m1", -100_000);
+        assert_eq!(occurrence(&mut worker).await, seconds(60));
+        super::drained(&queue).await;
+        sim.crash("m1");
+        sim.restart("m1");
+        for expected in [80, 100, 160] {
+            assert_eq!(occurrence(&mut worker).await, seconds(expected));
+        }
+    });
+}
+
+#[test]
+fn the_next_leader_resumes_a_schedule_that_was_set_under_a_wrong_clock() {
+    simulation().run(async |sim| {
+        let node = client(&sim.cluster_with(3, &small())).await;
+        let queue: Texts = node.queue("mail");
+        let mut worker = Manual::start(&queue).await;
+        let first = leader(&node).await;
+        step_clocks(&sim, &[&first], DAY / 3);
+        queue.schedule("tick", Schedule::cron("30 * * * * *"), "a".into()).await.unwrap();
+        sleep(seconds(1)).await;
+
+        sim.crash(&first);
+        assert_eq!(occurrence(&mut worker).await, seconds(30));
+    });
+}

@@ -1,10 +1,12 @@
 //! The model of schedules, and calendars whose days last 20 s.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use ring_core::shard::topic::command::TopicOutcome;
 use ring_core::shard::topic::id::LogId;
 use ring_core::shard::topic::job::command::JobCommand;
-use ring_core::shard::topic::job::cron::{Calendar, CronSpec, Moment, Recurrence};
+use ring_core::shard::topic::job::cron::{Calendar, CronSpec, Moment, REWINDS_SINCE, Recurrence};
 use ring_core::shard::topic::job::query::{JobAnswer, JobDetails, JobQuery, ScheduleStatus};
 use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
 
@@ -27,8 +29,12 @@ pub(super) struct Schedule {
     body: Bytes,
     pub(super) next_ms: Option<u64>,
     /// The last occurrence, and whether it belonged to the current rule. A clock error of over a
-    /// day clears it.
+    /// day clears it, and so does a rewind.
     pub(super) last: Option<(u64, bool)>,
+    /// All occurrences, and the days of those of the current rule. A rewind keeps them.
+    fired: BTreeSet<u64>,
+    fired_days: BTreeSet<u64>,
+    missed: u64,
     /// Whether `next_ms` belongs to an earlier rule.
     is_inherited: bool,
     /// The latest time that a leader's clock showed at one of its commands.
@@ -52,7 +58,9 @@ impl Oracle {
         }
         let (JobCommand::SetCron { name, .. }
         | JobCommand::PlanCron { name, .. }
-        | JobCommand::Fire { name, .. }) = command
+        | JobCommand::Fire { name, .. }
+        | JobCommand::FireLate { name, .. }
+        | JobCommand::RewindCron { name, .. }) = command
         else {
             return Ok(false);
         };
@@ -64,12 +72,17 @@ impl Oracle {
         if let JobCommand::SetCron { spec, body, .. } = command {
             let old = queue.schedules.entry(name.clone()).or_insert_with(|| Schedule::new(spec));
             if old.spec.rule != spec.rule {
+                old.fired_days.clear();
                 old.next_ms = old.next_ms.filter(|due| *due <= wall_ms);
                 (old.last, old.is_inherited) =
                     (old.last.map(|(ms, _)| (ms, false)), old.next_ms.is_some());
             }
             (old.spec, old.body) = (CronSpec::clone(spec), body.clone());
         } else if outcome == TopicOutcome::Changed(true) {
+            if let JobCommand::FireLate { missed, .. } = *command {
+                queue.totals.skipped += u64::from(missed);
+                self.schedule(proc, name).missed += u64::from(missed);
+            }
             if command.appends() {
                 self.on_fire(proc, &found)?;
             }
@@ -77,8 +90,14 @@ impl Oracle {
             let schedule = self.schedule(proc, name);
             (schedule.next_ms, schedule.is_inherited) = (found.next_ms, false);
             let handled_ms = schedule.handled_ms.max(wall_ms);
-            if may_go_back && found.next_ms.is_some_and(|next| handled_ms > next + CLOCK_ERROR_MS) {
+            if matches!(command, JobCommand::RewindCron { .. }) {
                 schedule.last = None;
+            } else if may_go_back
+                && found.next_ms.is_some_and(|next| handled_ms > next + CLOCK_ERROR_MS)
+            {
+                schedule.last = None;
+                schedule.fired.clear();
+                schedule.fired_days.clear();
                 schedule.handled_ms = 0;
             }
         }
@@ -89,7 +108,7 @@ impl Oracle {
             &schedule.body,
             schedule.next_ms,
             schedule.last_job,
-            schedule.occurrences,
+            schedule.occurrences + schedule.missed,
         );
         let shown = (
             &found.spec,
@@ -113,6 +132,9 @@ impl Oracle {
             due <= last || (is_daily && is_of_rule && due / DAY_MS == last / DAY_MS)
         };
         ensure!(!schedule.last.is_some_and(is_repeated), "CRON: {schedule:?} fired again");
+        let is_new = schedule.fired.insert(due)
+            && (!is_daily || schedule.is_inherited || schedule.fired_days.insert(due / DAY_MS));
+        ensure!(is_new, "CRON: {schedule:?} fired again after a rewind");
         (schedule.last, schedule.occurrences) =
             (Some((due, !schedule.is_inherited)), schedule.occurrences + 1);
         let (last_job, body) =
@@ -147,6 +169,9 @@ impl Schedule {
             body,
             next_ms: None,
             last: None,
+            fired: BTreeSet::new(),
+            fired_days: BTreeSet::new(),
+            missed: 0,
             is_inherited: false,
             handled_ms: 0,
             last_job: None,
@@ -174,7 +199,11 @@ impl Trial {
         {
             after = Some(Box::new(last.clone()));
             steps.extend(schedules.into_iter().filter_map(|it| {
-                let command = it.timing.next_command(it.name, wall_ms, calendar).ok()??;
+                let command = match self.shard.version >= REWINDS_SINCE {
+                    true => it.timing.next_command_with_recovery(it.name, wall_ms, calendar, 100),
+                    false => it.timing.next_command(it.name, wall_ms, calendar),
+                };
+                let command = command.ok()??;
                 Some((String::from_utf8_lossy(&it.proc).into_owned(), command))
             }));
         }

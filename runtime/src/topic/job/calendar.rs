@@ -7,6 +7,7 @@ use croner::parser::{CronParser, FixedTimeRule, Year};
 use jiff::Timestamp;
 use jiff::tz::{self, Offset, TimeZone, TimeZoneDatabase};
 use ring_core::shard::topic::job::cron::{Calendar, Moment};
+use ring_core::shard::topic::job::expression::{has_step_in_time, unwrap_ranges};
 
 use crate::error::input::InvalidInput;
 use crate::shared::Shared;
@@ -52,7 +53,13 @@ impl Zones {
         };
         let parser = CronParser::builder().year(Year::Disallowed).sloppy_ranges(true);
         let parser = parser.fixed_time_rule(FixedTimeRule::NoWildcard).build();
-        let cron = parser.parse(expression).map_err(|error| invalid(error.to_string()))?;
+        let parsed = parser.parse(unwrap_ranges(expression).as_deref().unwrap_or(expression));
+        let mut cron = parsed.map_err(|error| match has_year(expression) {
+            true => invalid("a year, as in AWS and Quartz, is not supported".into()),
+            false => invalid(error.to_string()),
+        })?;
+        // The parser takes a step of 1, and the list of an unwrapped range, for fixed times.
+        cron.pattern.hours.from_wildcard |= has_step_in_time(expression);
         let zone = self.find(zone).ok_or_else(|| InvalidInput::TimeZone(zone.into()))?;
         let is_fixed = cron.determine_job_type() == JobType::FixedTime;
         let next = start_of_search(after, &zone, is_fixed)
@@ -70,6 +77,15 @@ impl Zones {
         let is_portable = bundled.is_some() || name.contains('/');
         let system = (matches!(self, Self::System) && is_portable).then(|| tz::db().get(name).ok());
         system.flatten().filter(|zone| !zone.is_unknown()).or(bundled)
+    }
+}
+
+/// Whether a malformed expression seems to end with a year.
+fn has_year(expression: &str) -> bool {
+    match expression.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, _, day, _, weekday, year] => day == "?" || weekday == "?" || year.starts_with("20"),
+        [_, _, _, _, _, _, year] => year.starts_with(['*', '2']),
+        _ => false,
     }
 }
 
@@ -123,6 +139,57 @@ mod tests {
     fn a_wildcard_follows_real_time() {
         let hourly = occurrences("30 * * * *", "America/New_York", "2026-11-01 05:00");
         assert_eq!(hourly, ["2026-11-01 05:30", "2026-11-01 06:30", "2026-11-01 07:30"]);
+    }
+
+    #[test]
+    fn every_step_follows_real_time() {
+        for expression in
+            ["0 0/1 * * *", "0 0-23/1 * * *", "0 0 0/1 * * ?", "0 22-4/1 * * *", "0-0/1 2,3 * * *"]
+        {
+            let all = occurrences(expression, "Europe/Paris", "2026-10-24 23:59");
+            assert_eq!(all, ["2026-10-25 00:00", "2026-10-25 01:00"], "{expression}");
+        }
+        for fixed in ["0 22-4 * * *", "0 2,3 1/1 * *"] {
+            let all = occurrences(fixed, "Europe/Paris", "2026-10-24 23:59");
+            assert_eq!(all, ["2026-10-25 00:00", "2026-10-25 02:00"], "{fixed}");
+        }
+    }
+
+    #[test]
+    fn each_row_of_the_manual_holds() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/cron.md");
+        let page = std::fs::read_to_string(path).unwrap();
+        let rows: Vec<_> = page.lines().filter(|line| line.starts_with("| ")).skip(1).collect();
+        assert!(rows.len() > 20);
+        let zone = Zones::Bundled.find("Europe/Paris").unwrap();
+        for row in rows {
+            let cells: Vec<_> = row.split('|').map(str::trim).collect();
+            for expression in cells[2].split(", ").map(|it| it.trim_matches('`')) {
+                let mut after = moment("2025-12-31 23:00");
+                for expected in cells[3].split(", ") {
+                    let next = Zones::Bundled.next(expression, "Europe/Paris", after);
+                    assert_eq!(next.is_err(), expected == "refused", "{expression}: {next:?}");
+                    let Ok(next) = next else { continue };
+                    after = next;
+                    let time = Timestamp::from_millisecond(next.ms.try_into().unwrap()).unwrap();
+                    let full =
+                        time.to_zoned_datetime(zone.clone()).strftime("%-d %b %Y %T;").to_string();
+                    let defaults = ["1 Jan 2026 ", " 2026", " 00:00:00", ":00;", ";"];
+                    let short = full.strip_prefix(defaults[0]).unwrap_or(&full).to_owned();
+                    let short = defaults[1..].iter().fold(short, |it, part| it.replace(part, ""));
+                    assert_eq!(short, expected, "{expression}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_error_for_a_year_names_it() {
+        for expression in ["0 12 * * ? *", "cron(0 8 ? * MON *)", "0 0 1 1 * 2030", "0 0 0 * * ? *"]
+        {
+            let error = BUNDLED_CALENDAR(expression, "UTC", Moment::at(0)).unwrap_err();
+            assert!(error.contains("a year"), "{error}");
+        }
     }
 
     #[test]

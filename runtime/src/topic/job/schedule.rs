@@ -6,6 +6,7 @@ use bytes::Bytes;
 use ring_core::call::Failure;
 use ring_core::shard::topic::job::command::JobCommand;
 use ring_core::shard::topic::job::cron::{CronSpec, Moment, Recurrence};
+use ring_core::shard::topic::job::expression::doubt;
 use ring_core::shard::topic::job::query::{JobAnswer, JobQuery, ScheduleStatus};
 
 use super::calendar::Zones;
@@ -67,6 +68,12 @@ impl<T: Payload> Queue<T> {
         if let Recurrence::Cron { expression, time_zone } = &spec.rule {
             let now = Moment::at(shared.clock.wall_ms());
             Zones::of(shared).next(expression, time_zone, now)?;
+            if let Some(doubt) = doubt(expression) {
+                let text = format!(
+                    "schedule {name:?} has the expression {expression:?}, in which {doubt}"
+                );
+                self.topic.node.warn_of_proc(&text);
+            }
         }
         let (name, body) = (Bytes::from(name.to_owned()), data.encode()?);
         self.set_schedule(name, spec, body).await

@@ -7,7 +7,6 @@ use ring_core::shard::command::{Command, Outcome};
 use ring_core::shard::kv::command::{Expiry, KeyCommand, Write};
 use ring_core::shard::semaphore::command::{SemaphoreCommand, SemaphoreOutcome};
 use ring_core::shard::topic::command::ProcStep;
-use ring_core::shard::topic::job::command::JobCommand;
 use ring_core::shard::ttl::Life;
 
 use super::{Applied, Found, OpenCall, Oracle, Replies, reliable};
@@ -118,9 +117,7 @@ pub(super) fn is_only_from_callers(command: &Command<Bytes>) -> bool {
         | Command::Key { .. }
         | Command::Topic { .. }
         | Command::Backup { .. } => true,
-        Command::Job { command, .. } => {
-            !matches!(command, JobCommand::PlanCron { .. } | JobCommand::Fire { .. })
-        }
+        Command::Job { command, .. } => !command.is_cron_step(),
         Command::Semaphore(command) => matches!(
             command,
             SemaphoreCommand::Create { .. }

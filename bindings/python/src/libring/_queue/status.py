@@ -75,7 +75,7 @@ class JobTotals:
     """The attempts that have failed or timed out."""
     dead: int = 0
     skipped: int = 0
-    """The occurrences that added no job, because the schedule's last job was unfinished."""
+    """The occurrences that added no job: they were missed, or the last job was unfinished."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +108,7 @@ class ScheduleStatus(Encoded[T]):
     last_job: LogId | None
     added: int
     skipped: int
-    """The occurrences that added no job, because the last job was unfinished."""
+    """The occurrences that added no job: they were missed, or the last job was unfinished."""
 
 
 def to_queue_status(found: dict[str, Any]) -> QueueStatus:

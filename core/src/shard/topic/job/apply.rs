@@ -109,7 +109,13 @@ impl<V: View> Applier<'_, V> {
             }
             JobCommand::RemoveCron(name) => Some(self.remove_cron(&(both, copy(name)))?),
             JobCommand::PlanCron { name, step } => Some(self.plan_cron((both, copy(name)), *step)),
-            JobCommand::Fire { name, step } => Some(self.fire((both, copy(name)), *step)?),
+            JobCommand::Fire { name, step } => Some(self.fire((both, copy(name)), *step, 0)?),
+            JobCommand::FireLate { name, step, missed } => {
+                Some(self.fire((both, copy(name)), *step, *missed)?)
+            }
+            JobCommand::RewindCron { name, step } => {
+                Some(self.rewind_cron((both, copy(name)), *step))
+            }
         };
         Ok(outcome.map_or(Outcome::Skipped, Outcome::Topic))
     }

@@ -94,14 +94,32 @@ pub enum JobCommand<B> {
     },
     /// Returns a claim whose handler has not begun, and delays its records. They keep their counts
     /// of attempts and of timeouts, and rates are refunded. A shared proc does not become a queue by
-    /// this command. Answered with `Done`. Since entry version 8; before, a node sends an ordinary
-    /// return if the delay is 0.
+    /// this command. Answered with `Done`. Since entry version 8.
     #[non_exhaustive]
     Defer {
         /// The claim.
         id: ClaimId,
         /// The delay in nanoseconds.
         delay: u64,
+    },
+    /// Like `Fire`, if later occurrences have passed too. Since entry version 8.
+    #[non_exhaustive]
+    FireLate {
+        /// The schedule's name.
+        name: B,
+        /// The new times.
+        step: CronStep,
+        /// The number of those occurrences.
+        missed: u32,
+    },
+    /// Moves a schedule back to the present after a clock error. Answered with `Changed`. Since
+    /// entry version 8.
+    #[non_exhaustive]
+    RewindCron {
+        /// The schedule's name.
+        name: B,
+        /// The new times.
+        step: CronStep,
     },
 }
 
@@ -142,13 +160,27 @@ impl<B> JobCommand<B> {
 
     /// The lowest entry version that supports the command.
     pub(crate) fn since(&self) -> u8 {
-        if matches!(self, Self::Defer { .. }) { REVISED } else { QUEUES_SINCE }
+        let is_new =
+            matches!(self, Self::Defer { .. } | Self::FireLate { .. } | Self::RewindCron { .. });
+        if is_new { REVISED } else { QUEUES_SINCE }
     }
 
     /// Whether the command may append a record.
     #[must_use]
     pub fn appends(&self) -> bool {
-        matches!(self, Self::Add { .. } | Self::Fire { .. })
+        matches!(self, Self::Add { .. } | Self::Fire { .. } | Self::FireLate { .. })
+    }
+
+    /// Whether the command moves a schedule, which only a shard's leader may do.
+    #[must_use]
+    pub fn is_cron_step(&self) -> bool {
+        matches!(
+            self,
+            Self::PlanCron { .. }
+                | Self::Fire { .. }
+                | Self::FireLate { .. }
+                | Self::RewindCron { .. }
+        )
     }
 
     /// Whether the command creates a missing queue.
@@ -181,7 +213,9 @@ impl<B: AsRef<[u8]>> JobCommand<B> {
             | Self::ResetKey(_)
             | Self::RemoveCron(_)
             | Self::PlanCron { .. }
-            | Self::Fire { .. } => 0,
+            | Self::Fire { .. }
+            | Self::FireLate { .. }
+            | Self::RewindCron { .. } => 0,
         }
     }
 
@@ -218,7 +252,10 @@ impl<B: AsRef<[u8]>> JobCommand<B> {
                 problem_of_schedule(name.as_ref()).or(spec.problem()).or(size)
             }
             Self::RemoveCron(name) => problem_of_schedule(name.as_ref()),
-            Self::PlanCron { name, step } | Self::Fire { name, step } => {
+            Self::PlanCron { name, step }
+            | Self::Fire { name, step }
+            | Self::FireLate { name, step, .. }
+            | Self::RewindCron { name, step } => {
                 let order = unless(step.after.ms < step.due.ms, "an occurrence in the past");
                 problem_of_schedule(name.as_ref()).or(order)
             }
@@ -279,6 +316,7 @@ pub(super) fn problem_of_schedule(name: &[u8]) -> Option<&'static str> {
     (!is_valid).then_some("a schedule's name: use 1 to 255 bytes of UTF-8")
 }
 
+const QUEUES_SINCE: u8 = 7;
 /// What precedes the topic's name in the default name of a queue's proc.
 pub const DEFAULT_PREFIX: &str = "queue:";
 /// The maximum number of jobs in one `Add`.

@@ -3,11 +3,13 @@
 //! their zone rules differ.
 
 use alloc::string::String;
+use core::iter::successors;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::command::{JobCommand, problem_of_options};
+use super::expression::unwrap_ranges;
 use crate::shard::topic::command::DELAY_MS_MAX;
 
 /// Returns the first occurrence after a moment, given a cron expression and a time zone. An error
@@ -114,6 +116,25 @@ impl Recurrence {
         };
         if next.ms > after.ms { Ok(next) } else { Err("it has no further occurrence".into()) }
     }
+
+    /// Whether the rule has a range that wraps.
+    pub(crate) fn wraps(&self) -> bool {
+        matches!(self, Self::Cron { expression, .. } if unwrap_ranges(expression).is_some())
+    }
+
+    /// Counts the occurrences after a moment, up to `until_ms`. The count of a cron expression ends
+    /// at `count_max`, because each occurrence takes an evaluation.
+    fn count(&self, after: Moment, until_ms: u64, calendar: Calendar, count_max: usize) -> u32 {
+        match *self {
+            _ if until_ms <= after.ms => Ok(0),
+            Self::Every(ms) => u32::try_from(until_ms / ms.max(1) - after.ms / ms.max(1)),
+            Self::Cron { .. } => {
+                let all = successors(Some(after), |last| self.next(*last, calendar).ok()).skip(1);
+                u32::try_from(all.take(count_max).take_while(|it| it.ms <= until_ms).count())
+            }
+        }
+        .unwrap_or(u32::MAX)
+    }
 }
 
 impl Moment {
@@ -154,6 +175,36 @@ impl Timing {
         Ok((Some(step.due) != self.due).then_some(JobCommand::PlanCron { name, step }))
     }
 
+    /// Like [`Timing::next_command`], with the commands of entry version 8. It counts up to
+    /// `missed_max` missed occurrences of a cron expression.
+    ///
+    /// # Errors
+    /// The calendar cannot evaluate the expression.
+    pub fn next_command_with_recovery(
+        &self,
+        name: Bytes,
+        wall_ms: u64,
+        calendar: Calendar,
+        missed_max: usize,
+    ) -> Result<Option<JobCommand<Bytes>>, String> {
+        let command = self.next_command(name.clone(), wall_ms, calendar)?;
+        if let Some(JobCommand::Fire { step, .. }) = command
+            && let Some(fired) = self.due.max(Some(self.after))
+            && let missed @ 1.. = self.rule.count(fired, step.after.ms, calendar, missed_max)
+        {
+            return Ok(Some(JobCommand::FireLate { name, step, missed }));
+        }
+        let rewind = |step| JobCommand::RewindCron { name, step };
+        Ok(command.or_else(|| self.step_back(wall_ms, calendar).map(rewind)))
+    }
+
+    /// The step to the present, if a clock error has moved the schedule past a future occurrence.
+    pub(crate) fn step_back(&self, wall_ms: u64, calendar: Calendar) -> Option<CronStep> {
+        let after = self.is_ahead_by(CLOCK_SKEW_MS, wall_ms).then_some(Moment::at(wall_ms))?;
+        let due = self.rule.next(after, calendar).ok().filter(|due| due.ms <= self.after.ms)?;
+        Some(CronStep { revision: self.revision, after, due })
+    }
+
     /// Adopts a step. Only the correction of a clock error lowers `after`: an occurrence would
     /// otherwise fire again under a leader whose clock is slower.
     pub(super) fn advance(&mut self, step: CronStep, revision: u64, wall_ms: u64) {
@@ -175,10 +226,18 @@ impl Timing {
     }
 
     fn is_far_ahead(&self, wall_ms: u64) -> bool {
-        self.after.ms > wall_ms.saturating_add(CLOCK_ERROR_MS)
+        self.is_ahead_by(CLOCK_ERROR_MS, wall_ms)
+    }
+
+    fn is_ahead_by(&self, ms: u64, wall_ms: u64) -> bool {
+        self.after.ms > wall_ms.saturating_add(ms)
     }
 }
 
+/// The entry version from which a schedule can be rewound, and counts its missed occurrences.
+pub const REWINDS_SINCE: u8 = 8;
+/// A schedule that is at most this far ahead of the leader's clock waits for that clock.
+pub(crate) const CLOCK_SKEW_MS: u64 = 60_000;
 const TEXT_BYTES_MAX: usize = 255;
-/// A handled time that is further ahead of the leader's clock came from a wrong clock.
+/// A handled time that is further ahead of the leader's clock is reset, so occurrences may repeat.
 const CLOCK_ERROR_MS: u64 = 24 * 3600 * 1000;

@@ -20,6 +20,7 @@
 //! |---|---|
 //! | [`command`], [`query`], [`options`] | commands, queries, their results, and options |
 //! | [`cron`] | schedules, and the rules that the leader applies to them |
+//! | [`expression`], `fired` | the text of cron expressions; the occurrences that have fired |
 //! | `rows`, `lines` | the rows in the store; the lists that they form |
 //! | `summary` | a queue's state in memory |
 //! | `editor` | moves a job between states, and places its key |
@@ -34,6 +35,7 @@
 
 pub mod command;
 pub mod cron;
+pub mod expression;
 pub mod options;
 pub mod query;
 
@@ -44,6 +46,7 @@ mod claims;
 mod defer;
 mod destroy;
 mod editor;
+mod fired;
 mod lines;
 mod list;
 mod meter;

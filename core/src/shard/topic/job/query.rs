@@ -270,7 +270,7 @@ pub struct JobTotals {
     pub failed: u64,
     /// The jobs that have died.
     pub dead: u64,
-    /// The occurrences that added no job, because the schedule's last job was unfinished.
+    /// The occurrences that added no job: they were missed, or the last job was unfinished.
     pub skipped: u64,
 }
 
@@ -310,7 +310,7 @@ pub struct ScheduleStatus {
     pub last_job: Option<LogId>,
     /// The number of jobs that it has added.
     pub added: u64,
-    /// The number of occurrences that added no job, because the last job was unfinished.
+    /// The occurrences that added no job: they were missed, or the last job was unfinished.
     pub skipped: u64,
 }
 

@@ -5,14 +5,15 @@ use serde::{Deserialize, Serialize};
 
 use super::CronKey;
 use super::command::{NewJob, problem_of_options, problem_of_schedule};
-use super::cron::{CronSpec, CronStep, Moment, Timing};
+use super::cron::{CronSpec, CronStep, Moment, REWINDS_SINCE, Timing};
+use super::fired::Fired;
 use super::rows::Table;
 use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::state::COUNTER_MAX;
-use crate::shard::topic::RECORDS_MAX;
 use crate::shard::topic::command::{TopicError, TopicOutcome};
 use crate::shard::topic::id::LogId;
 use crate::shard::topic::shared::names;
+use crate::shard::topic::{RECORDS_MAX, or_default};
 use crate::store::View;
 
 /// A schedule. Its payload is a row in the store.
@@ -25,6 +26,8 @@ pub(in crate::shard) struct Cron {
     pub(super) last_job: Option<LogId>,
     pub(super) added: u64,
     pub(super) skipped: u64,
+    #[serde(skip_serializing_if = "Fired::is_empty", deserialize_with = "or_default")]
+    fired: Fired,
 }
 
 impl Cron {
@@ -38,6 +41,7 @@ impl Cron {
             .or(problem_of_options(self.key.as_deref(), self.priority))
             .is_none()
             && self.added.max(self.skipped) < COUNTER_MAX
+            && self.fired.is_sound()
     }
 }
 
@@ -55,6 +59,7 @@ impl<V: View> Applier<'_, V> {
             Some(mut cron) => {
                 if cron.timing.rule != rule {
                     cron.timing.change_rule(&rule, self.next_serial(topic), self.wall_ms);
+                    cron.fired.forget_offsets();
                 }
                 Cron { key: job_key, priority, overlap, ..cron }
             }
@@ -72,6 +77,7 @@ impl<V: View> Applier<'_, V> {
                     last_job: None,
                     added: 0,
                     skipped: 0,
+                    fired: Fired::default(),
                 }
             }
         };
@@ -93,13 +99,38 @@ impl<V: View> Applier<'_, V> {
         self.advance_cron(key, cron, step)
     }
 
-    pub(super) fn fire(&mut self, key: CronKey, step: CronStep) -> Result<TopicOutcome, Stop> {
+    /// Continues at the step, or after the span of fired occurrences that it leads into.
+    pub(super) fn rewind_cron(&mut self, key: CronKey, step: CronStep) -> TopicOutcome {
+        let Some(mut cron) = self.cron_at(&key, step) else { return TopicOutcome::Changed(false) };
+        let end = cron.fired.end_of(step.due);
+        let after = end.unwrap_or(step.after);
+        if after.ms >= cron.timing.after.ms {
+            return TopicOutcome::Changed(false);
+        }
+        cron.timing.after = after;
+        cron.timing.due = end.is_none().then_some(step.due);
+        cron.timing.revision = self.next_serial(names(&key.0).0);
+        self.keep_cron(key, cron);
+        TopicOutcome::Changed(true)
+    }
+
+    pub(super) fn fire(
+        &mut self,
+        key: CronKey,
+        step: CronStep,
+        missed: u32,
+    ) -> Result<TopicOutcome, Stop> {
         let due = |cron: &Cron| cron.timing.due.filter(|due| due.ms <= self.wall_ms);
         let Some((due, mut cron)) = self.cron_at(&key, step).and_then(|it| Some((due(&it)?, it)))
         else {
             return Ok(TopicOutcome::Changed(false));
         };
+        if self.state.meta.version >= REWINDS_SINCE {
+            cron.fired.insert(cron.timing.after, due);
+        }
+        cron.skipped += u64::from(missed);
         let body = self.edit_queue(&key.0, |editor| {
+            editor.queue.totals.skipped += u64::from(missed);
             let last = cron.last_job.filter(|_| !cron.overlap);
             let place = last.map(|id| editor.locate(id.seq)).transpose()?.flatten();
             if place.is_some_and(|place| !place.state().is_finished()) {
@@ -122,11 +153,26 @@ impl<V: View> Applier<'_, V> {
     /// The schedule, unless it has changed since the leader computed the step.
     fn cron_at(&self, key: &CronKey, step: CronStep) -> Option<Cron> {
         let cron = self.state.topics.jobs.crons.get(key);
-        cron.filter(|cron| cron.timing.revision == step.revision).cloned()
+        let mut cron = cron.filter(|cron| cron.timing.revision == step.revision).cloned()?;
+        // After an upgrade or a reset, any earlier occurrence may have fired.
+        if self.state.meta.version >= REWINDS_SINCE && cron.fired.is_empty() && cron.added > 0 {
+            cron.fired = Fired::until(cron.timing.after);
+        }
+        Some(cron)
     }
 
     fn advance_cron(&mut self, key: CronKey, mut cron: Cron, step: CronStep) -> TopicOutcome {
+        let before = cron.timing.after;
         cron.timing.advance(step, self.next_serial(names(&key.0).0), self.wall_ms);
+        if cron.timing.after < before {
+            // A job that ran over a day early is no substitute for the one at the right time.
+            cron.fired = Fired::default();
+        }
+        if let Some(end) = cron.fired.end_of(step.due).filter(|end| end.ms != cron.timing.after.ms)
+        {
+            cron.timing.after = end;
+            cron.timing.due = None;
+        }
         self.keep_cron(key, cron);
         TopicOutcome::Changed(true)
     }
