@@ -193,3 +193,28 @@ test('a member has the zone that it was opened with', async (t) => {
   while (node.members()[0].zone === null) await node.partition('p').put('k', 'v');
   assert.equal(node.members()[0].zone, 'east');
 });
+
+test('an object after the options causes one warning', async (t) => {
+  /** @type {any} */
+  const node = await openOne(t);
+  const seen = warnings(t);
+  const queue = node.queue('q');
+  const late = { delay: 1000 };
+  for (const name of ['a', 'b']) await queue.add(name, {}, late);
+  assert.deepEqual(seen(), [
+    'add(data, options): an object after the options is ignored; ' +
+      'a job has no name, so put one into its data',
+  ]);
+
+  await node.transact((/** @type {any} */ it) => it.add(queue, 'name', {}, late));
+  await queue.key('k').pause(undefined, late);
+  await node.queues({}, late);
+  await node.partition('p').increment('k', 1, {}, late);
+  await node.lock('l').run(() => {}, {}, late);
+  const calls = seen().map((text) => text.split('(')[0]);
+  assert.deepEqual(calls, ['add', 'pause', 'queues', 'increment', 'run']);
+
+  await node.partition('p').increment('k', 1, {});
+  await queue.status(undefined, 0, []);
+  assert.deepEqual(seen(), []);
+});

@@ -371,5 +371,6 @@ function idOf(id) {
 }
 
 exports.Queue = Queue;
+exports.QueueKey = QueueKey;
 exports.Target = Target;
 exports.queues = queues;
