@@ -9,8 +9,9 @@ import queue as queues
 import threading
 import time
 from collections.abc import Callable
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, timezone
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import job_handlers
 import pytest
@@ -458,6 +459,7 @@ BAD_CALLS: list[tuple[Callable[[Any], Any], type[Exception], str]] = [
     (lambda q: q.schedule("s", 1, cron="61 * * * *"), InvalidArgument, "61"),
     (lambda q: q.schedule("s", 1, cron="0 0 30 2 *"), InvalidArgument, "0 0 30 2"),
     (lambda q: q.schedule("s", 1, cron="@daily", time_zone="Mars/X"), InvalidArgument, "Mars/X"),
+    (lambda q: q.schedule("s", 1, cron="@daily", time_zone=timezone.max), TypeError, "IANA"),
     (lambda q: q.schedule("s", 1, every=5, time_zone="UTC"), InvalidArgument, "(?i)zone"),
     (lambda q: q.schedule("s", 1, every=0.5), InvalidArgument, "1 s"),
     (lambda q: q.work(hang, concurrency=0), InvalidArgument, "(?i)concurrency"),
@@ -510,6 +512,9 @@ def test_the_blocking_api() -> None:
         queue.schedule("s", "data", cron="@yearly", time_zone="Asia/Tokyo", key="k", overlap=True)
         [it] = queue.schedules()
         assert (it.data, it.time_zone, it.key, it.overlap) == ("data", "Asia/Tokyo", "k", True)
+        for zone in (ZoneInfo("Europe/Paris"), UTC):
+            queue.schedule("s", "data", cron="@yearly", time_zone=zone)
+            assert queue.schedules()[0].time_zone == str(zone)
         assert queue.unschedule("s")
         assert [(it.name, it.paused) for it in node.queues()] == [("q", True)]
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
+from datetime import UTC, tzinfo
 from itertools import repeat
 from typing import Any, Generic, Literal, Self, TypeVar, Unpack, overload
 
@@ -252,7 +253,7 @@ class Queue(Generic[T]):
         data: T,
         *,
         cron: str | None = None,
-        time_zone: str | None = None,
+        time_zone: str | tzinfo | None = None,
         every: Duration | None = None,
         key: Data | None = None,
         priority: int | None = None,
@@ -265,7 +266,7 @@ class Queue(Generic[T]):
         keeps its next occurrence, so every process may make this call when it starts. Without
         `overlap`, an occurrence adds nothing while the schedule's last job is unfinished.
         """
-        zone = None if time_zone is None else to_text(time_zone, "time_zone")
+        zone = None if time_zone is None else to_text(_zone_name(time_zone), "time_zone")
         args = (
             Arg(lib.RING_ARG_CRON, None if cron is None else to_text(cron, "cron", most=4096)),
             Arg(lib.RING_ARG_TIME_ZONE, zone),
@@ -398,3 +399,13 @@ def to_id(id: LogId | str) -> bytes:
     if not isinstance(id, (LogId, str)):
         raise TypeError(f"id: expected a job's id or its text, not {type(id).__name__}")
     return to_text(str(id), "id")
+
+
+def _zone_name(zone: str | tzinfo) -> str:
+    if not isinstance(zone, tzinfo):
+        return zone
+    # `ZoneInfo` has its name in `key`, and pytz in `zone`.
+    name = "UTC" if zone == UTC else getattr(zone, "key", getattr(zone, "zone", None))
+    if not isinstance(name, str):
+        raise TypeError(f'time_zone: {zone!r} has no IANA name; use one such as "Europe/Paris"')
+    return name

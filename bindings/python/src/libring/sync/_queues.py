@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from datetime import tzinfo
 from typing import Any, Generic, Literal, Self, TypeVar, overload
 
 import libring
@@ -147,7 +148,7 @@ class Queue(Generic[T]):
         data: T,
         *,
         cron: str | None = None,
-        time_zone: str | None = None,
+        time_zone: str | tzinfo | None = None,
         every: Duration | None = None,
         key: Data | None = None,
         priority: int | None = None,
