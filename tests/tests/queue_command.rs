@@ -180,6 +180,27 @@ fn a_schedule_adds_jobs_for_a_worker() {
     assert!(cluster.text("schedules q").ends_with("0 9 1 1 * (Europe/Paris)"));
 }
 
+#[test]
+fn doubtful_input_is_accepted_with_a_warning() {
+    let cluster = Cluster::start();
+    let file = cluster.0.dir().join("job.json");
+    fs::write(&file, "{\n  \"to\": 1,\n}\n").expect("the temporary directory can be written");
+    for (words, lines, warning) in [
+        ("queue add q", 3, "jq -c"),
+        ("queue add q --whole", 1, "not one valid JSON value"),
+        ("queue add q --delay 30 m", 1, "stdin is not read"),
+        ("queue schedule q s 1 --cron */90\t*\t*\t*\t*", 1, "use `every`"),
+        ("queue schedule q s {to:ada} --every 5min", 1, "not valid JSON"),
+        ("queue schedule q s 1 --cron @yearly", 1, "-01-01T00:00:00Z, "),
+    ] {
+        let command = cluster.0.calling(&[0], &words.split(' ').collect::<Vec<_>>());
+        let input = File::open(&file).expect("just written").into();
+        let exit = Program::spawn_with_input(command, input).wait_exit();
+        assert!(exit.ok().lines().count() == lines && exit.stderr.contains(warning), "{exit:?}");
+    }
+    cluster.run("add q x --priority 1000").refused(2, &["-5 to 5"]);
+}
+
 #[tokio::test]
 async fn each_queue_has_its_own_series_up_to_a_limit() {
     let listen = Some(String::from("127.0.0.1:0"));

@@ -62,8 +62,7 @@ fn rfc_3339(text: &str) -> Option<SystemTime> {
 /// Whether a word could be the rest of a time that contains a blank, as in `30 m` or `1h 30m`.
 pub(crate) fn is_time_or_unit(word: &str) -> bool {
     let unit = word.to_ascii_lowercase();
-    let is_spelled_out = UNIT_WORDS.contains(&unit.trim_end_matches('s'));
-    is_spelled_out || UNITS.iter().any(|(name, _)| *name == unit) || parse_age(word).is_ok()
+    millis_of(&unit).is_some() || matches!(&*unit, "week" | "weeks") || parse_age(word).is_ok()
 }
 
 /// A whole number of seconds, which may be zero.
@@ -96,14 +95,25 @@ fn parse(text: &str) -> Result<Duration, String> {
         if number.is_empty() || unit.is_empty() {
             return Err(String::from("not a time like 500ms, 10s, 2m, 1h30m or 7d"));
         }
-        let factor = UNITS.iter().find(|(name, _)| *name == unit).map(|(_, factor)| *factor);
-        let factor = factor.ok_or("the unit must be ms, s, m, h or d")?;
+        let factor = millis_of(unit).ok_or("the unit must be ms, s, m, h or d")?;
         let part = number.parse::<u64>().ok().and_then(|number| number.checked_mul(factor));
         millis = part.and_then(|part| millis.checked_add(part)).ok_or("the number is too large")?;
         rest = after.trim_start();
         if rest.is_empty() {
             return Ok(Duration::from_millis(millis));
         }
+    }
+}
+
+/// The length of a unit in milliseconds.
+fn millis_of(unit: &str) -> Option<u64> {
+    match unit {
+        "ms" | "msec" | "millisecond" | "milliseconds" => Some(1),
+        "s" | "sec" | "secs" | "second" | "seconds" => Some(1_000),
+        "m" | "min" | "mins" | "minute" | "minutes" => Some(60_000),
+        "h" | "hr" | "hrs" | "hour" | "hours" => Some(3_600_000),
+        "d" | "day" | "days" => Some(DAY * 1_000),
+        _ => None,
     }
 }
 
@@ -119,10 +129,6 @@ fn at_most(time: Duration, max: Duration) -> Result<Duration, String> {
     if time <= max { Ok(time) } else { Err(format!("must be at most {}d", max.as_secs() / DAY)) }
 }
 
-/// Each unit with its length in milliseconds.
-const UNITS: [(&str, u64); 5] =
-    [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", DAY * 1_000)];
-const UNIT_WORDS: [&str; 8] = ["sec", "second", "min", "minute", "hr", "hour", "day", "week"];
 const DAY: u64 = 86_400;
 /// The time from 1970 to 3000. The library refuses later dates.
 const YEAR_3000: Duration = Duration::from_secs(376_200 * DAY);
@@ -143,6 +149,8 @@ mod tests {
             ("3", 3_000),
             ("+3s", 3_000),
             ("2m", 120_000),
+            ("5min", 300_000),
+            ("1 hour 30 seconds", 3_630_000),
             ("1h30m", 5_400_000),
             (" 1 d 1ms ", 86_400_001),
         ] {

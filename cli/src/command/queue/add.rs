@@ -35,7 +35,7 @@ pub(super) struct Add {
     #[arg(long)]
     key: Option<OsString>,
     /// From -5 to 5; higher runs first [default: 0]
-    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = parse_priority)]
     priority: Option<i8>,
     #[command(flatten)]
     record: RecordFlags,
@@ -71,7 +71,11 @@ impl Add {
         if self.is_stdin() {
             let mut batches = input::read_stdin(self.whole, "job");
             while let Some(batch) = batches.recv().await {
-                for payloads in batch?.chunks(JOBS_MAX) {
+                let batch = batch?;
+                if self.whole && batch.iter().any(|payload| input::is_broken_json(payload)) {
+                    warn("warning: stdin is not one valid JSON value, and is added as it is");
+                }
+                for payloads in batch.chunks(JOBS_MAX) {
                     self.add(node, payloads, json).await?;
                 }
             }
@@ -108,4 +112,9 @@ impl Add {
             result => result,
         }
     }
+}
+
+/// The library checks the range of a number that fits its type.
+pub(super) fn parse_priority(text: &str) -> Result<i8, &'static str> {
+    text.parse().map_err(|_| "expected a whole number from -5 to 5")
 }

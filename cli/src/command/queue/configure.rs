@@ -114,9 +114,14 @@ fn parse_rate(text: &str) -> Result<Limit<Rate>, &'static str> {
         return Ok(Limit(None));
     }
     let number = |text: &str| text.trim().parse().map_err(|_| SYNTAX);
-    let (rate, burst) = text.split_once(",burst=").map_or((text, None), |(a, b)| (a, Some(b)));
+    let (rate, burst) = match text.split_once(',').map(|(rate, rest)| (rate, rest.split_once('=')))
+    {
+        None => (text, None),
+        Some((rate, Some((name, burst)))) if name.trim() == "burst" => (rate, Some(burst)),
+        Some(_) => return Err(SYNTAX),
+    };
     let (limit, per) = rate.split_once('/').ok_or(SYNTAX)?;
-    let one = if per.starts_with(char::is_alphabetic) { "1" } else { "" };
+    let one = if per.trim_start().starts_with(char::is_alphabetic) { "1" } else { "" };
     let rate = Rate::new(number(limit)?, parse_age(&format!("{one}{per}")).map_err(|_| SYNTAX)?);
     Ok(Limit(Some(burst.map(number).transpose()?.map_or(rate, |burst| rate.burst(burst)))))
 }
@@ -132,6 +137,14 @@ mod tests {
             assert_eq!(show::rate(parse_rate(text).expect(text).0), text);
         }
         assert_eq!(parse_rate("5/1s"), Ok(Limit(Some(Rate::new(5, Duration::from_secs(1))))));
+        for (text, short) in [
+            ("100/min", "100/m"),
+            ("10 / hour", "10/h"),
+            ("1/2 days", "1/2d"),
+            ("5/sec, burst = 20", "5/s,burst=20"),
+        ] {
+            assert_eq!(show::rate(parse_rate(text).expect(text).0), short);
+        }
         for text in ["", "5", "5/", "5/10", "/s", "-1/s", "0.5/s", "5/week", "5/s,burst=", "5/s,2"]
         {
             assert!(parse_rate(text).is_err(), "{text}");

@@ -211,7 +211,7 @@ pub(crate) async fn run(common: &Common, args: &Queue) -> Result<(), Stop> {
             let existed = name.handle(node).destroy().await.map_err(name.failed("destroy of"))?;
             existed.then_some("destroyed").ok_or_else(|| name.missing())
         }
-        Verb::Schedule(schedule) => schedule.run(node).await.map(|()| "scheduled"),
+        Verb::Schedule(schedule) => schedule.run(node, json).await.map(|()| "scheduled"),
         Verb::Unschedule { name, schedule } => {
             schedule::remove(node, name, schedule).await.map(|()| "unscheduled")
         }

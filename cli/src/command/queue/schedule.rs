@@ -1,14 +1,18 @@
 //! `ring queue schedule`, `unschedule` and `schedules`.
 
 use std::ffi::OsString;
-use std::time::Duration;
+use std::iter::successors;
+use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
-use libring::Node;
+use libring::{BUNDLED_CALENDAR, Node};
+use ring_core::shard::topic::job::cron::{Moment, Recurrence};
 use serde_json::{Value, json};
 
+use super::add::parse_priority;
 use super::{Name, bytes_of, show};
-use crate::exit::{Code, Stop};
+use crate::command::topic::typos::json_warning;
+use crate::exit::{self, Code, Stop};
 use crate::flags::time::parse_age;
 use crate::output;
 
@@ -34,7 +38,7 @@ pub(super) struct Schedule {
     #[arg(long)]
     key: Option<OsString>,
     /// The priority of its jobs, from -5 to 5 [default: 0]
-    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = parse_priority)]
     priority: Option<i8>,
     /// Add a job even while the previous one is unfinished
     #[arg(long)]
@@ -42,7 +46,7 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    pub(super) async fn run(&self, node: &Node) -> Result<(), Stop> {
+    pub(super) async fn run(&self, node: &Node, json: bool) -> Result<(), Stop> {
         let expression = self.cron.as_deref().unwrap_or_default();
         let rule = match (self.every, &self.time_zone) {
             (Some(interval), _) => libring::Schedule::every(interval),
@@ -54,7 +58,30 @@ impl Schedule {
         let rule = if self.overlap { rule.overlap() } else { rule };
         let queue = self.name.handle(node);
         let set = queue.schedule(&self.schedule, rule, bytes_of(&self.payload)).await;
-        set.map_err(self.name.failed("schedule of"))
+        set.map_err(self.name.failed("schedule of"))?;
+        if let Some(warning) = json_warning(&self.payload) {
+            exit::warn(&warning);
+        }
+        let next = self.next_occurrences();
+        if !json && !next.is_empty() {
+            exit::aside(&format!("(next: {})", next.join(", ")));
+        }
+        Ok(())
+    }
+
+    /// Computes them here, because the shard's leader does so only after the call has returned.
+    fn next_occurrences(&self) -> Vec<String> {
+        let millis = |time: Duration| time.as_millis().try_into().unwrap_or(u64::MAX);
+        let rule = match self.every {
+            Some(interval) => Recurrence::Every(millis(interval)),
+            None => Recurrence::Cron {
+                expression: self.cron.clone().unwrap_or_default(),
+                time_zone: self.time_zone.as_deref().map_or("UTC", str::trim).into(),
+            },
+        };
+        let now = Moment::at(UNIX_EPOCH.elapsed().map_or(0, millis));
+        let all = successors(Some(now), |last| rule.next(*last, BUNDLED_CALENDAR).ok()).skip(1);
+        all.take(OCCURRENCES_SHOWN).map(|next| output::date(next.ms)).collect()
     }
 }
 
@@ -73,3 +100,5 @@ pub(super) async fn list(node: &Node, name: &Name, json: bool) -> Result<(), Sto
     let rows = || all.iter().map(show::json_of_schedule).collect::<Value>();
     output::emit(json, || show::schedules(&all), || json!({ "schedules": rows() }))
 }
+
+const OCCURRENCES_SHOWN: usize = 3;

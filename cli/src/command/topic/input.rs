@@ -4,6 +4,7 @@ use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 use std::{mem, thread};
 
 use libring::Bytes;
+use serde::de::IgnoredAny;
 use tokio::sync::mpsc;
 
 use crate::exit::{self, Code, Stop, warn};
@@ -68,6 +69,7 @@ fn split(
 ) -> Result<(), Stop> {
     let (mut bodies, mut warn, mut has_committed) = (Vec::new(), Some(warn), false);
     let mut doubt = None;
+    let mut mixture = Mixture::default();
     for number in 1_u64.. {
         if line.is_empty() {
             break;
@@ -82,7 +84,8 @@ fn split(
                 format!("stdin is binary (line {number}): use --whole to commit it as one record");
             return Err(Stop::new(Code::Usage, text));
         }
-        doubt = doubt.or_else(|| Some((number, oddity(body)?)));
+        doubt =
+            doubt.or_else(|| Some((number, oddity(body)?))).or_else(|| mixture.check(number, body));
         if !body.is_empty() {
             bodies.push(checked(body, format_args!("line {number} of stdin"))?);
         }
@@ -110,7 +113,7 @@ fn read_line(input: &mut impl BufRead, end: u8) -> Result<Vec<u8>, Stop> {
     Ok(line)
 }
 
-/// Returns the reason why a line does not look like text, if there is one.
+/// Returns the reason why a line does not look like a record of text, if there is one.
 fn oddity(body: &[u8]) -> Option<&'static str> {
     if body.contains(&0) {
         Some("has a NUL byte")
@@ -118,8 +121,47 @@ fn oddity(body: &[u8]) -> Option<&'static str> {
         Some("is not UTF-8")
     } else if body.contains(&b'\r') || body.contains(&b'\n') {
         Some("has a different line ending")
+    } else if is_broken_json(body) {
+        Some("is not a whole JSON value (`jq -c` prints one on each line)")
+    } else if !body.is_empty() && str::from_utf8(body).is_ok_and(|text| text.trim().is_empty()) {
+        Some("has only blanks")
     } else {
         None
+    }
+}
+
+/// Whether a body was evidently meant as JSON, and is not valid. Text such as `[INFO] ready` and
+/// `{name}` was not.
+pub(crate) fn is_broken_json(body: &[u8]) -> bool {
+    let text = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body).trim_ascii();
+    let is_meant = match text.strip_prefix(b"'").unwrap_or(text) {
+        [b'{', rest @ ..] => rest.is_empty() || rest.contains(&b':'),
+        [b'[', rest @ ..] => matches!(rest.trim_ascii(), [] | [b'{' | b'"' | b'\'', ..]),
+        _ => false,
+    };
+    is_meant && !is_json(body)
+}
+
+pub(super) fn is_json(body: &[u8]) -> bool {
+    serde_json::from_slice::<IgnoredAny>(body).is_ok()
+}
+
+/// Finds text among JSON objects, such as a comment, a title or a code fence.
+#[derive(Default)]
+struct Mixture {
+    has_object: bool,
+    /// The number of the first line that is not JSON.
+    text_line: Option<u64>,
+}
+
+impl Mixture {
+    fn check(&mut self, number: u64, body: &[u8]) -> Option<(u64, &'static str)> {
+        if body.starts_with(b"{") {
+            self.has_object = self.has_object || is_json(body);
+        } else if self.text_line.is_none() && !body.is_empty() && !is_json(body) {
+            self.text_line = Some(number);
+        }
+        Some((self.text_line.filter(|_| self.has_object)?, "is not JSON, unlike other lines"))
     }
 }
 
@@ -202,11 +244,25 @@ mod tests {
             (b"\xff\0", "has a NUL byte"),
             (b"K\xe4se", "is not UTF-8"),
             (b"one\rtwo", "has a different line ending"),
+            (b"{", "is not a whole JSON value"),
+            (b"[ ", "is not a whole JSON value"),
+            (b"{\"to\": 1},", "is not a whole JSON value"),
+            (b"{'to': 'ada'}", "is not a whole JSON value"),
+            (b" \t", "has only blanks"),
         ] {
             let (bodies, message) = read(b"a\n".chain(odd).chain(&b"\nb\n"[..]));
             assert_eq!(bodies, [b"a", odd, b"b"]);
             assert!(message.contains(&format!("line 2 of stdin {why}")), "{message}");
         }
+    }
+
+    #[test]
+    fn text_among_json_objects_causes_a_warning() {
+        for (text, line) in [("```json\n{}\n```\n", 1), ("{}\n\n17\n// end\n", 4)] {
+            let (_, message) = read(text.as_bytes());
+            assert!(message.contains(&format!("line {line} of stdin is not JSON")), "{message}");
+        }
+        assert_eq!(read(&b"# title\n17\n{name}\n"[..]).1, "");
     }
 
     #[test]

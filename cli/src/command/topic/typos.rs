@@ -1,17 +1,36 @@
 //! Warns about arguments of `ring topic commit` and `ring queue add` that were probably meant as
-//! part of a flag.
+//! part of a flag, or as JSON.
 //!
 //! Every loose word is a record, so `--delay 30 m` appends the record `m`. Any text is a valid
 //! record, so these are not errors.
 
 use std::ffi::OsString;
+use std::io;
 
 use clap::ArgMatches;
+use rustix::fs::{FileType, fstat, tell};
+use rustix::io::ioctl_fionread;
 
+use super::input::{is_broken_json, is_json};
 use crate::flags::time::is_time_or_unit;
 
 /// Returns a warning about the first suspicious body on a command line.
 pub(crate) fn warning(all: &ArgMatches) -> Option<String> {
+    warning_with(all, Stdin::inspect())
+}
+
+/// Returns a warning if an argument was meant as JSON, and is not valid.
+pub(crate) fn json_warning(body: &OsString) -> Option<String> {
+    is_broken_json(body.as_encoded_bytes()).then(|| {
+        format!(
+            "warning: {:?} is not valid JSON, and is stored as it is; in a shell, put JSON in \
+             single quotes",
+            body.to_string_lossy().chars().take(SHOWN_CHARS_MAX).collect::<String>()
+        )
+    })
+}
+
+fn warning_with(all: &ArgMatches, stdin: Stdin) -> Option<String> {
     let (command, verbs) = all.subcommand()?;
     let (verb, commit) = verbs.subcommand()?;
     let (effect, own_flag) = match (command, verb) {
@@ -24,20 +43,62 @@ pub(crate) fn warning(all: &ArgMatches) -> Option<String> {
     let follows = |flag: &str, index: usize| {
         commit.indices_of(flag).is_some_and(|mut values| values.any(|value| value + 1 == index))
     };
-    bodies.iter().zip(&indices).enumerate().find_map(|(position, (body, &index))| {
+    let broken = bodies.iter().copied().find_map(json_warning);
+    let stray = bodies.iter().zip(&indices).enumerate().find_map(|(position, (body, &index))| {
         let body = body.to_string_lossy();
         let flag = VALUED.into_iter().chain(own_flag).find(|flag| follows(flag, index));
         let is_time = flag.is_some_and(|flag| TIMES.contains(&flag)) && is_time_or_unit(&body);
+        // A shell loop leaves its input open beside a real body, so a pipe alone is no evidence.
+        let drops_input = body != "-"
+            && match stdin {
+                Stdin::UnreadFile => true,
+                Stdin::Pipe { .. } if flag.is_some() => !body.starts_with(['{', '[', '"']),
+                Stdin::Pipe { has_data } => {
+                    has_data && command == "queue" && !is_json(body.as_bytes())
+                }
+                Stdin::Other => false,
+            };
         let remedy = match flag {
             _ if has_typographic_dash(&body) => String::from("a flag begins with two hyphens, --"),
             // Bodies usually stand together, before or after the flags.
             Some(flag) if position > 0 || (is_time && bodies.len() > 1) => {
                 format!("if it belongs to --{}, quote the whole value", flag.replace('_', "-"))
             }
+            _ if drops_input => String::from(
+                "quote a value that has a blank, or add </dev/null if this is intended",
+            ),
             _ => return None,
         };
-        Some(format!("warning: {body:?} is {effect}; {remedy}"))
-    })
+        let loss = if drops_input { ", and stdin is not read" } else { "" };
+        Some(format!("warning: {body:?} is {effect}{loss}; {remedy}"))
+    });
+    stray.or(broken)
+}
+
+/// What can be learned about stdin without reading it.
+#[derive(Clone, Copy, Debug)]
+enum Stdin {
+    /// A file with contents, of which no process has read any.
+    UnreadFile,
+    Pipe {
+        has_data: bool,
+    },
+    Other,
+}
+
+impl Stdin {
+    fn inspect() -> Self {
+        let stdin = io::stdin();
+        let Ok(stat) = fstat(&stdin) else { return Self::Other };
+        let kind = FileType::from_raw_mode(stat.st_mode);
+        if kind == FileType::Fifo {
+            Self::Pipe { has_data: ioctl_fionread(&stdin).is_ok_and(|bytes| bytes > 0) }
+        } else if kind == FileType::RegularFile && stat.st_size > 0 && tell(&stdin) == Ok(0) {
+            Self::UnreadFile
+        } else {
+            Self::Other
+        }
+    }
 }
 
 fn has_typographic_dash(word: &str) -> bool {
@@ -47,6 +108,7 @@ fn has_typographic_dash(word: &str) -> bool {
         && !name.contains(' ')
 }
 
+const SHOWN_CHARS_MAX: usize = 60;
 /// The ids of the flags whose value may contain a blank.
 const VALUED: [&str; 6] = ["at", "dedupe", "dedupe_window", "delay", "header", "timeout"];
 const TIMES: [&str; 3] = ["dedupe_window", "delay", "timeout"];
@@ -59,9 +121,40 @@ mod tests {
     use crate::args;
 
     fn warning_of(line: &str) -> Option<String> {
-        let words = format!("ring topic commit jobs {line}");
+        warning_beside(&format!("topic commit jobs {line}"), Stdin::Other)
+    }
+
+    fn warning_beside(line: &str, stdin: Stdin) -> Option<String> {
+        let words = format!("ring {line}");
         let all = args::matches(words.split(' ').map(OsString::from).collect()).expect(line);
-        warning(&all)
+        warning_with(&all, stdin)
+    }
+
+    #[test]
+    fn a_word_that_turns_off_stdin_causes_a_warning() {
+        let inputs =
+            [Stdin::UnreadFile, Stdin::Pipe { has_data: true }, Stdin::Pipe { has_data: false }];
+        for (line, expected) in [
+            ("queue add q --delay 30 m", [true, true, true]),
+            ("queue add q --key Acme Inc", [true, true, true]),
+            ("topic commit t --header to=Ada Lovelace", [true, true, true]),
+            ("queue add my queue", [true, true, false]),
+            ("queue add q --key k {}", [true, false, false]),
+            ("topic commit t line", [true, false, false]),
+            ("queue add q --key k -", [false, false, false]),
+        ] {
+            let warns = |stdin| warning_beside(line, stdin).is_some_and(|it| it.contains("stdin"));
+            assert_eq!(inputs.map(warns), expected, "{line}");
+            assert_eq!(warning_beside(line, Stdin::Other), None, "{line}");
+        }
+    }
+
+    #[test]
+    fn broken_json_causes_a_warning() {
+        for line in ["{to:ada}", "{\"to\": 1}", "'{\"to\":1}'", "ok [{to:ada}]"] {
+            assert!(warning_of(line).is_some_and(|it| it.contains("not valid JSON")), "{line}");
+        }
+        assert_eq!(warning_of("{\"to\":1} [] [INFO] {name}"), None);
     }
 
     #[test]
