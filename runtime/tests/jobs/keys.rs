@@ -159,3 +159,18 @@ fn the_rate_of_a_key_outlives_its_jobs_and_a_raised_rate_applies_at_once() {
         worker.expect("a2").await.complete();
     });
 }
+
+#[test]
+fn an_offer_that_the_host_does_not_begin_costs_no_start_of_the_rate() {
+    with_queue(async |_, _, queue| {
+        let rate = KeySettings::new().rate(Rate::new(1, seconds(600)));
+        queue.key("ada").configure(rate).await.unwrap();
+        add(&queue, "once", keyed("ada")).await;
+        let (sender, mut offers) = mpsc::unbounded_channel();
+        let blocked = queue.prepare_work(&WorkerOptions::new().concurrency(1)).await.unwrap();
+        blocked.start(move |run| drop(sender.send(run)), drop);
+        let _offer = offers.recv().await;
+
+        assert_eq!(Manual::start(&queue).await.expect("once").await.job.attempt, 1);
+    });
+}

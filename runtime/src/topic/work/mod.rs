@@ -303,7 +303,10 @@ impl Driver {
                 let action = self.failure(&token, error, failure);
                 self.end(id, &token.topic, Action::Topic(action), timeout);
             }
-            Effect::Release { id, token, timeout } => {
+            Effect::Release { id, token, has_begun, timeout } => {
+                if self.is_queue && !has_begun {
+                    self.refund(&token, timeout);
+                }
                 let op = ProcOp::Return { id: token.id, holder: None };
                 let action = TopicAction::Proc { name: token.name, op };
                 self.end(id, &token.topic, Action::Topic(action), timeout);
@@ -380,6 +383,14 @@ impl Driver {
             None
         };
         TopicAction::Fail { name, id, delay, error: Some(error) }
+    }
+
+    /// Returns a claim so that it costs no start of a rate. An older cluster cannot do this, so the
+    /// ordinary release follows in the same session, and usually finds the claim ended.
+    fn refund(self: &Arc<Self>, token: &ClaimToken, timeout: Duration) {
+        let command = JobCommand::defer(token.id, 0);
+        let action = Action::Topic(TopicAction::Job { name: token.name.clone(), command });
+        self.call(&token.topic, action, Some(timeout), |_, _, _| ());
     }
 
     /// Makes a call that ends a claim.

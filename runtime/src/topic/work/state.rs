@@ -105,7 +105,7 @@ pub(super) enum Effect<C> {
     Extend { id: RunId, token: ClaimToken, time: Duration },
     Ack { id: RunId, token: ClaimToken, output: Vec<bytes::Bytes>, timeout: Duration },
     Fail { id: RunId, token: ClaimToken, error: String, failure: JobFailure, timeout: Duration },
-    Release { id: RunId, token: ClaimToken, timeout: Duration },
+    Release { id: RunId, token: ClaimToken, has_begun: bool, timeout: Duration },
     Defer { id: RunId, token: ClaimToken, delay: Duration, timeout: Duration },
     ReleaseUnawaited(ClaimToken),
     Report(OnReport, Report),

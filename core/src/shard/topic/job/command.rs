@@ -327,4 +327,3 @@ pub const KEY_BYTES_MAX: usize = 255;
 pub const PRIORITIES: RangeInclusive<i8> = -5..=5;
 /// The maximum size of a schedule's payload in bytes.
 pub const TEMPLATE_BYTES_MAX: usize = 64 << 10;
-const QUEUES_SINCE: u8 = 7;

@@ -26,6 +26,7 @@ pub(super) struct Run<C> {
     pub(super) due: Option<Instant>,
     terms: Terms,
     handler: Handler<C>,
+    has_begun: bool,
     claim: Claim,
     /// The receiver and the content of the report that follows the end of the claim.
     report: Option<(OnReport, Report)>,
@@ -131,7 +132,7 @@ impl<C> Run<C> {
         }
         let (handler, claim) =
             (Handler::Waiting(content, gate), Claim::Open { extends_at, last_error: None });
-        Self { id, lane, due: None, terms, handler, claim, report: None }
+        Self { id, lane, due: None, terms, handler, has_begun: false, claim, report: None }
     }
 
     pub(super) fn is_offered(&self) -> bool {
@@ -198,6 +199,7 @@ impl<C> Run<C> {
     }
 
     pub(super) fn begin(&mut self, now: Instant, on_cancel: OnCancel) {
+        self.has_begun = true;
         self.handler = Handler::Running { since: now, on_cancel };
     }
 
@@ -458,7 +460,9 @@ impl<C> Run<C> {
                             failure: *failure,
                             timeout,
                         },
-                        Ending::Release => Effect::Release { id, token, timeout },
+                        Ending::Release => {
+                            Effect::Release { id, token, has_begun: self.has_begun, timeout }
+                        }
                         &mut Ending::Defer(delay) => {
                             // In an older cluster the call may wait, and a release must follow.
                             let left = left(&self.terms, context.now).unwrap_or(timeout);
