@@ -199,26 +199,10 @@ impl Oracle {
         if self.members[member].lost {
             return;
         }
-        let answered = match done {
-            StoreDone::Staged { group, .. } | StoreDone::InstallRefused { group, .. } => {
-                Some(group)
-            }
-            StoreDone::Installed { state, .. } => Some(&state.group),
-            StoreDone::Dropped { .. }
-            | StoreDone::Applied { .. }
-            | StoreDone::Read { .. }
-            | StoreDone::Persisted { .. }
-            | StoreDone::Locked { .. }
-            | StoreDone::Deferred { .. }
-            | StoreDone::Cancelled { .. }
-            | StoreDone::AwaitSent { .. }
-            | StoreDone::Unfinished
-            | StoreDone::PollsHeld
-            | StoreDone::Loaded { .. }
-            | StoreDone::Failed { .. } => None,
-        };
-        if let Some(group) = answered {
+        if let StoreDone::Staged { group, .. } | StoreDone::InstallRefused { group, .. } = done {
             self.members[member].replacing.remove(group);
+        } else if let StoreDone::Installed { state, .. } = done {
+            self.members[member].replacing.remove(&state.group);
         }
         let dropping = self.members[member].dropping.clone();
         let of_group = |group| dropping.contains(group);

@@ -125,11 +125,7 @@ impl Topics {
             }),
             TopicQuery::Granted { ref name, first, claims } => of_proc(name, &|proc| {
                 let (claims, next) = self.open_claims(proc, first, len_u64(most(claims, room)));
-                if claims.iter().all(|(claim, _)| !proc.is_exhausted(claim.attempts + 1)) {
-                    return TopicAnswer::Granted { claims, next };
-                }
-                let claims = claims.into_iter().map(|it| (it.0, it.1, None)).collect();
-                TopicAnswer::Job(Box::new(JobAnswer::Granted { claims, next, has_rate: true }))
+                granted(proc, claims, next)
             }),
             TopicQuery::Diagnose { ref name } => of_proc(name, &|proc| {
                 TopicAnswer::Diagnosis(self.status(state, proc), proc.last_failure.clone())
@@ -456,4 +452,13 @@ fn page_of<'a>(records: impl Iterator<Item = &'a Record>) -> RecordPage {
 
 fn most(limit: u32, room: usize) -> usize {
     room.min(len_usize(limit.into()))
+}
+
+/// A page with a last attempt has the form of a queue's, which can forbid reading ahead.
+fn granted(proc: &Proc, claims: Vec<(OpenClaim, Timeouts)>, next: u64) -> TopicAnswer {
+    if claims.iter().all(|(claim, _)| !proc.is_exhausted(claim.attempts + 1)) {
+        return TopicAnswer::Granted { claims, next };
+    }
+    let claims = claims.into_iter().map(|it| (it.0, it.1, None)).collect();
+    TopicAnswer::Job(Box::new(JobAnswer::Granted { claims, next, has_rate: true }))
 }
