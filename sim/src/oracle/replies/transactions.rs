@@ -216,7 +216,7 @@ impl Applied {
     }
 
     /// The timeout of a claim, if this command granted the claim, or extended a shared one.
-    fn timeout_of(&self, token: &ClaimToken) -> Option<Option<u64>> {
+    pub(super) fn timeout_of(&self, token: &ClaimToken) -> Option<Option<u64>> {
         let ClaimToken { topic, name, id } = token;
         if let Command::Proc { topic: of, name: proc, step: ProcStep::Take { .. } } = &self.command
             && let Outcome::Topic(TopicOutcome::Granted(grant)) = self.outcome

@@ -7,6 +7,7 @@ use ring_core::shard::command::{Command, Outcome};
 use ring_core::shard::kv::command::{Expiry, KeyCommand, Write};
 use ring_core::shard::semaphore::command::{SemaphoreCommand, SemaphoreOutcome};
 use ring_core::shard::topic::command::ProcStep;
+use ring_core::shard::topic::id::ClaimToken;
 use ring_core::shard::ttl::Life;
 
 use super::{Applied, Found, OpenCall, Oracle, Replies, reliable};
@@ -91,7 +92,7 @@ impl Replies {
 
     /// Records that one call of `command` has been applied, or has definitely failed.
     pub(super) fn take_unapplied(&mut self, group: GroupId, command: &Command<Bytes>) -> Found {
-        if !is_only_from_callers(command) {
+        if !is_only_from_callers(command) || self.may_extend_download(command) {
             return Ok(());
         }
         let key = (group, command.clone());
@@ -104,9 +105,21 @@ impl Replies {
         }
         Ok(())
     }
+
+    /// Whether a command extends a shared claim by the timeout of its grant, as a node does by
+    /// itself while it reads the claim's records.
+    fn may_extend_download(&self, command: &Command<Bytes>) -> bool {
+        let Command::Proc { topic, name, step: ProcStep::Extend { id, time } } = command else {
+            return false;
+        };
+        let token = ClaimToken { topic: topic.clone(), name: name.clone(), id: *id };
+        id.is_shared()
+            && self.journal.iter().find_map(|it| it.timeout_of(&token)) == Some(Some(*time))
+    }
 }
 
-/// Whether a node sends this command only for a call, and only once.
+/// Whether a node sends this command only for a call, and only once, apart from the extensions of
+/// `may_extend_download`.
 pub(super) fn is_only_from_callers(command: &Command<Bytes>) -> bool {
     match command {
         Command::Put { .. }
