@@ -215,7 +215,7 @@ static void with_job_queue(member_t *on, uint16_t code) {
   if (done(on, &op, &ev)) {
     char *json = strndup(ev.data.len ? (const char *)ev.data.ptr : "", ev.data.len);
     if (is("queue_status") && *json == '{') put_queue(json);
-    for (const char *at = json; is("queues") && (at = strstr(at, "{\"counts\":")); at++) {
+    for (const char *at = json; is("queues") && (at = strstr(at, "{\"bytes\":")); at++) {
       put_json(" queue=", at, "name");
       put_json(",", at, "proc");
     }

@@ -8,7 +8,7 @@ use std::ffi::OsString;
 use std::io;
 
 use clap::ArgMatches;
-use rustix::fs::{FileType, fstat, tell};
+use rustix::fs::{FileType, SeekFrom, fstat, seek};
 use rustix::io::ioctl_fionread;
 
 use super::input::{is_broken_json, is_json};
@@ -38,6 +38,9 @@ fn warning_with(all: &ArgMatches, stdin: Stdin) -> Option<String> {
         ("queue", "add") => ("added as a job", Some("key")),
         _ => return None,
     };
+    if commit.get_flag("whole") {
+        return None; // A body is then an error.
+    }
     let bodies: Vec<&OsString> = commit.get_many("body")?.collect();
     let indices: Vec<usize> = commit.indices_of("body")?.collect();
     let follows = |flag: &str, index: usize| {
@@ -93,7 +96,10 @@ impl Stdin {
         let kind = FileType::from_raw_mode(stat.st_mode);
         if kind == FileType::Fifo {
             Self::Pipe { has_data: ioctl_fionread(&stdin).is_ok_and(|bytes| bytes > 0) }
-        } else if kind == FileType::RegularFile && stat.st_size > 0 && tell(&stdin) == Ok(0) {
+        } else if kind == FileType::RegularFile
+            && stat.st_size > 0
+            && seek(&stdin, SeekFrom::Current(0)) == Ok(0)
+        {
             Self::UnreadFile
         } else {
             Self::Other
