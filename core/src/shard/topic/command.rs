@@ -506,7 +506,7 @@ impl fmt::Display for TopicError {
             Self::Full => "the shard has 65,536 topics, procs or schedules: use fewer",
             Self::Collected => {
                 "records were removed before they were read: read with a proc, which prevents that. \
-                 A queue with a long-delayed or revived job can seek only to its end"
+                 If a queue's seek would lose a long-lived job, finish or remove that job first"
             }
             Self::Deleted => "the topic was deleted: start a new tail to read its new records",
             Self::InUse => "the topic has procs or subscriptions: destroy them, or use force",

@@ -23,7 +23,7 @@
 //! | `schedule`, `dedupe` | scheduled records; deduplication keys |
 //! | `ops` | operations in transactions, and timeouts |
 //! | `read`, `claims` | answers queries; reads the records of open claims |
-//! | `counts` | statistics of procs, for metrics |
+//! | `counts`, `supply` | statistics of procs, for metrics; what a proc can grant |
 //! | `backup` | the summary of topics in a backup, and the state that a restore clears |
 
 pub mod command;

@@ -93,8 +93,8 @@ pub enum JobCommand<B> {
         step: CronStep,
     },
     /// Returns a claim whose handler has not begun, and delays its records. They keep their counts
-    /// of attempts and of timeouts, and rates are refunded. A shared proc does not become a queue by
-    /// this command. Answered with `Done`. Since entry version 8.
+    /// of attempts and of timeouts, and rates are refunded. A shared proc does not become a queue
+    /// by this command. Answered with `Done`. Since entry version 8.
     #[non_exhaustive]
     Defer {
         /// The claim.

@@ -122,8 +122,8 @@ impl<V: View> Reader<'_, V> {
         Ok((found, Some(timed_cursor(&from))))
     }
 
-    /// Finds the waiting job rows through their lines. Returns `None` if they are so many that a
-    /// scan of all rows is cheaper, or if their keys are not found among those that a page examines.
+    /// Finds the waiting job rows through their lines. Returns `None` if a scan of all rows is
+    /// cheaper, or if their keys are not among those that a page examines.
     fn waiting_rows(&mut self, key: Option<&Bytes>) -> Result<Option<BTreeSet<u64>>, StoreError> {
         let round = &self.queue.round;
         let key = key.map(|name| self.rows.get::<Key>(Table::Keys, name)).transpose()?;

@@ -1,7 +1,7 @@
 //! Lets retention pass the jobs that may stay for long, by giving them copies of their records.
 //!
-//! A delayed, dead or completed job gets its copy after a minute. Since version 8, so does an active
-//! job after one to two minutes, if it holds back at least as many finished records as the log has
+//! A delayed, dead or completed job gets its copy after a minute. Since version 8, so does an
+//! active job after one to two minutes, if it holds back as many finished records as the log has
 //! active jobs. A backlog that is worked off in order is therefore never copied.
 
 use alloc::vec::Vec;

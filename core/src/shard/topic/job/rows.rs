@@ -8,7 +8,7 @@
 //! | `03 seq:8` | the [`Record`] of a job, once retention has removed it from the log |
 //! | `04 key` | an [`Override`] |
 //! | `05 name` | the payload of a schedule |
-//! | `06 ms:8 seq:8` | empty: a delayed job, or one with a long retry delay, is due at this wall time |
+//! | `06 ms:8 seq:8` | empty: a delayed job, or a long retry, is due at this wall time |
 //! | `07 time:8 seq:8` | empty: a retrying job is due |
 //! | `08 time:8 key` | empty: a key's rate allows a start, or its row can be deleted |
 //! | `09 time:8 seq:8`, `0a time:8 seq:8` | empty: a job died, or completed, at this time |

@@ -131,8 +131,8 @@ impl Consumer {
             && let Some(unread) = demand.unread.iter().min_by_key(|unread| unread.extends_at)
         {
             let Unread { first, claims, holder, timeout: time, extends_at, .. } = *unread;
-            let is_unwanted = demand.waiting.is_empty();
-            if now < extends_at && (!is_unwanted || self.closing.is_empty()) {
+            let has_no_call = demand.waiting.is_empty();
+            if now < extends_at && (!has_no_call || self.closing.is_empty()) {
                 if demand.wakes_at.is_none_or(|at| at <= now || extends_at < at) {
                     demand.wakes_at = Some(extends_at);
                     self.demands_due.insert((extends_at, key.clone()));
@@ -141,7 +141,7 @@ impl Consumer {
             }
             let mut unread = demand.take_unread(holder).expect("it was just found");
             // A response may wait behind a page, so a round does not wait for the previous one.
-            if is_unwanted || unread.extending >= EXTENDING_MAX {
+            if has_no_call || unread.extending >= EXTENDING_MAX {
                 self.release_unread(now, key.clone(), &unread);
                 continue;
             }
