@@ -52,7 +52,7 @@ fn warning_with(all: &ArgMatches, stdin: Stdin) -> Option<String> {
         let flag = VALUED.into_iter().chain(own_flag).find(|flag| follows(flag, index));
         let is_time = flag.is_some_and(|flag| TIMES.contains(&flag)) && is_time_or_unit(&body);
         // A shell loop leaves its input open beside a real body, so a pipe alone is no evidence.
-        let drops_input = body != "-"
+        let drops_input = bodies.iter().all(|body| *body != "-")
             && match stdin {
                 Stdin::UnreadFile => true,
                 Stdin::Pipe { .. } if flag.is_some() => !body.starts_with(['{', '[', '"']),
