@@ -269,8 +269,9 @@ fn empty(cluster: &mut Cluster, m: usize) {
     machine.store.wipe();
     cluster.sim.oracle(|oracle| oracle.on_renewed(m));
     let state = &mut *lock(&machine.state);
-    let (slow, slow_store) = (state.slow, state.slow_store);
-    *state = MachineState { slow, slow_store, ..MachineState::default() };
+    let MachineState { slow, slow_store, added_bytes, may_be_too_small, .. } = *state;
+    *state =
+        MachineState { slow, slow_store, added_bytes, may_be_too_small, ..MachineState::default() };
 }
 
 /// Whether the remaining members keep their majorities after the member on machine `m` leaves. The
