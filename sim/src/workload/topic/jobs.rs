@@ -50,7 +50,10 @@ impl TopicUser {
     pub(crate) async fn hold_and_return(mut self, until: Nanos) {
         self.home = self.sim.machines.len() - 1;
         while self.sim.now() < until {
-            if self.sim.oracle(|oracle| oracle.log_at(&self.scene.held, HELD_RECORDS).is_none()) {
+            let lacks_records =
+                self.sim.oracle(|oracle| oracle.log_at(&self.scene.held, HELD_RECORDS).is_none());
+            // The last machine may be a spare that never joins.
+            if lacks_records && self.sim.machines[self.home].inbox.is_up() {
                 let bodies = (0..=HELD_RECORDS).map(|_| self.number().to_string().into()).collect();
                 self.call(&self.scene.held, Call::Write(TopicCommand::Commit { bodies })).await;
             }
