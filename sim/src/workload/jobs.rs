@@ -54,6 +54,8 @@ pub(crate) struct Scene {
     paced: Source,
     partitions: Vec<String>,
     load: JobLoad,
+    /// The plan has no faults, so only a lack of space can delay a call.
+    is_calm: bool,
     /// The capacity of each disk, or 0 if it is not limited.
     disk_bytes: u64,
     /// The average pause between two actions of a user.
@@ -84,6 +86,7 @@ impl Scene {
             paced,
             partitions,
             load: plan.workload.job_load,
+            is_calm: plan.faults.is_empty() && !plan.unreliable,
             disk_bytes: plan.disk_bytes.unwrap_or(0),
             period: (plan.chaos / ACTIONS).max(Duration::from_millis(200)),
             round_trip: 2 * plan.latency.1 + machine_time,

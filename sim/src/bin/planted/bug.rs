@@ -224,7 +224,7 @@ const SUITES: [(&str, Suite); 16] = [
     ("mixed", Suite::Swarm("--mixed")),
     ("production", Suite::Swarm("--production")),
     ("limits", Suite::Swarm("--mixed --small-limits")),
-    ("queues", Suite::Swarm("--production --queues")),
+    ("queues", Suite::Swarm("--production --queues --calm")),
     ("gossip", Suite::Gossip),
     ("jobs", Suite::Jobs),
     ("failovers", Suite::Failovers),

@@ -71,8 +71,27 @@ impl JobUser {
         }
         self.hoard(None, until).await;
         let slots = (0..SLOTS).map(|_| self.fork().fail_jobs(queue.clone(), until));
-        for slot in slots.map(madsim::task::spawn).collect::<Vec<_>>() {
+        let slots: Vec<_> = slots.map(madsim::task::spawn).collect();
+        if self.scene.is_calm {
+            self.check_deletions(until).await;
+        }
+        for slot in slots {
             slot.await.expect("a client that panics ends the run");
+        }
+    }
+
+    /// Checks that the failures of jobs never hold up a deletion on the same node. The cleared
+    /// queue is empty, so the disks stay full.
+    async fn check_deletions(&self, until: Nanos) {
+        while self.sim.now() < until {
+            let begun = self.sim.now();
+            let ended = self.change(&self.scene.paced, ProcOp::Seek(Offset::Live)).await;
+            let elapsed = Duration::from_nanos(self.sim.now() - begun);
+            if !matches!(ended, Ended::Answered(Ok(_))) || elapsed > DELETION_TIME_MAX {
+                let problem = format!("a deletion ended after {elapsed:?} with {ended:?}");
+                self.sim.oracle(|oracle| oracle.fail("SPACE", problem));
+            }
+            self.sim.time.sleep(Duration::from_millis(500)).await;
         }
     }
 
@@ -95,6 +114,8 @@ impl JobUser {
     }
 }
 
+/// The longest time that a deletion may wait for a compaction in a cluster without faults.
+const DELETION_TIME_MAX: Duration = Duration::from_secs(5);
 /// The size of each failure's error.
 const ERROR_BYTES: u64 = 1_000;
 /// The number of jobs that fail at once.
