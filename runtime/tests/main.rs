@@ -8,6 +8,7 @@ mod backpressure;
 mod backup;
 mod bad_input;
 mod block_on;
+mod closing;
 mod cluster;
 mod common;
 mod compact;

@@ -2,7 +2,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `starting`, `threads` | starting and stopping a node's threads |
+//! | `starting`, `threads`, `stopped` | starting and stopping a node's threads |
 //! | `engine` | feeds inputs to core and carries out its outputs |
 //! | `connection`, `access` | accepting, dialling and serving connections; permission checks |
 //! | `datagrams`, `resolve` | the tasks that carry UDP datagrams; repeated host name lookups |
@@ -27,6 +27,7 @@ mod placements;
 mod replication;
 mod resolve;
 mod starting;
+mod stopped;
 mod submit;
 pub(crate) mod threads;
 pub(crate) mod view;
@@ -48,6 +49,7 @@ use tokio::sync::oneshot;
 
 use self::metrics::{Metrics, measure};
 use self::starting::Starting;
+use self::stopped::Stopped;
 use self::threads::{DRAIN_TIME, Threads};
 use crate::error::{Error, OpenError};
 use crate::net::{Connections, DatagramCounts};
@@ -82,6 +84,7 @@ pub(crate) struct Inner {
     pub(crate) requests: Arc<Requests>,
     address: Option<SocketAddr>,
     pub(crate) threads: Mutex<Option<Threads>>,
+    stopped: Stopped,
 }
 
 impl Node {
@@ -365,7 +368,8 @@ impl Node {
     /// data is written and synced, and connections, threads and files are closed.
     ///
     /// When this resolves, another node can open the data directory. Closing a halted node only
-    /// releases its resources, and closing a closed node does nothing.
+    /// releases its resources, and closing a closed node does nothing. If a shutdown has already
+    /// begun, this waits for its end, and does not change its time limit.
     ///
     /// # Errors
     /// [`Failure::OutcomeUnknown`] if an unresponsive disk prevents a thread from exiting. The data
@@ -382,15 +386,10 @@ impl Node {
     pub async fn close_within(self, time: Duration) -> Result<(), Error> {
         let threads = self.inner.threads.lock().take();
         if let Some(threads) = threads {
-            let (done, stopped) = oneshot::channel();
-            threads.close(time, move |gone| {
-                let _: Result<(), bool> = done.send(gone);
-            });
-            // The channel fails only if the shutdown thread could not start. The node was then
-            // stopped by dropping its `Threads`.
-            if !on_any_executor(stopped).await.unwrap_or(true) {
-                return Err(Failure::OutcomeUnknown.into());
-            }
+            threads.close(time);
+        }
+        if !self.inner.stopped.wait().await {
+            return Err(Failure::OutcomeUnknown.into());
         }
         Ok(())
     }
@@ -398,7 +397,9 @@ impl Node {
     pub(crate) fn start(options: Options, listener: Option<Listener>) -> Result<Self, OpenError> {
         let (shared, threads, address) = threads::start(with_derived_keys(options)?, listener)?;
         let requests = Arc::clone(&threads.requests);
-        let inner = Inner { shared, requests, address, threads: Mutex::new(Some(threads)) };
+        let stopped = threads.stopped();
+        let inner =
+            Inner { shared, requests, address, threads: Mutex::new(Some(threads)), stopped };
         let inner = Arc::new(inner);
         inner.requests.hand_out(&inner);
         request::add_monitoring(&inner).expect("a new node has no routes");

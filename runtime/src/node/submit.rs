@@ -102,12 +102,20 @@ impl Node {
     /// Stops the node, for all clones of this handle, and blocks until it has stopped. With
     /// `in_order` it shuts down cleanly, like [`Node::close`]; otherwise it stops immediately, as
     /// if the process had been killed. Returns false if an unresponsive disk prevents a thread from
-    /// exiting.
+    /// exiting. If a shutdown has already begun, this waits for its end.
     ///
     /// Do not call this on a node's thread or inside an executor.
     pub fn shut_down(&self, in_order: bool) -> bool {
         let threads = self.inner.threads.lock().take();
-        threads.is_none_or(|threads| threads.stop_here(in_order))
+        match (threads, self.inner.shared.lane.get()) {
+            (Some(threads), _) => threads.stop_here(in_order),
+            (None, None) => self.inner.stopped.wait_blocking(),
+            // A simulated host cannot block, so the node stops at once.
+            (None, Some(lane)) => {
+                lane.end();
+                true
+            }
+        }
     }
 
     /// Stops the node without waiting. Nothing more is written to its data directory, and its calls

@@ -23,6 +23,7 @@ use tracing::field::display;
 use super::connection::Net;
 use super::datagrams::{receive, scope_of, transmit};
 use super::engine::{Engine, Log};
+use super::stopped::{StopGuard, Stopped};
 use super::{http, placements};
 use crate::data_dir::clean_shutdown;
 use crate::data_dir::quarantine;
@@ -73,6 +74,8 @@ pub(crate) struct Threads {
     ports: Vec<Port>,
     /// The locked data directory, released last.
     directory: Option<Directory>,
+    /// The last field, so that it is dropped after all resources.
+    guard: StopGuard,
 }
 
 /// The recovered state, and the bodies of the WAL and store threads.
@@ -129,6 +132,7 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
             .chain(scraped.iter().filter_map(Port::of_listener))
             .collect(),
         directory,
+        guard: StopGuard::default(),
     };
     if let Some(listener) = listener {
         threads.listen(Events::of(&shared.events), listener);
@@ -350,9 +354,12 @@ impl Threads {
         }
     }
 
-    /// Shuts down cleanly on a new thread, then calls `done`. The argument of `done` is true if all
-    /// threads have exited.
-    pub(crate) fn close(mut self, drain_time: Duration, done: impl FnOnce(bool) + Send + 'static) {
+    pub(super) fn stopped(&self) -> Stopped {
+        self.guard.stopped.clone()
+    }
+
+    /// Begins a clean shutdown on a new thread.
+    pub(crate) fn close(mut self, drain_time: Duration) {
         self.shared.set_stopping();
         self.drain_time = drain_time;
         // A client without leases or claims can stop immediately. A member must first respond to
@@ -362,17 +369,13 @@ impl Threads {
         }
         if let Some(lane) = self.shared.lane.get().cloned() {
             return lane.spawn(async move {
-                let gone = self.shut_logged(true).await;
-                drop(self);
-                done(gone);
+                self.shut_logged(true).await;
             });
         }
         let thread = std::thread::Builder::new().name("ring-stop".into());
         // If the thread cannot start, dropping the closure stops the node.
         let _ = thread.spawn(move || {
-            let gone = self.shut(true);
-            drop(self);
-            done(gone);
+            self.shut(true);
         });
     }
 
@@ -444,6 +447,7 @@ impl Threads {
         let ended = disconnected(&mut self.gone, CORE_TIME).await;
         if !ended {
             tracing::error!("a thread of this node does not end; the data directory stays locked");
+            self.guard.is_stuck = true;
             std::mem::forget(self.directory.take());
         } else if !is_node_thread() {
             for thread in self.handles.get_mut().drain(..) {
