@@ -66,6 +66,7 @@ struct Place {
 /// A holder that is paused for longer than its lease may resume work before it notices the loss. To
 /// protect a resource, pass the [fencing token](Lease::token) with each access, and have the
 /// resource reject any token lower than the last one it saw.
+#[must_use = "a lease is released when it is dropped"]
 pub struct Lease {
     shared: Arc<Shared>,
     name: Arc<str>,

@@ -18,6 +18,7 @@ mod grown;
 mod jobs;
 mod join;
 mod kv;
+mod must_use;
 mod opening;
 mod operator;
 mod outage;

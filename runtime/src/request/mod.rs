@@ -159,6 +159,7 @@ impl<T: Into<Bytes>> From<T> for Response {
 }
 
 /// A request in flight. Dropping it before the response arrives cancels it.
+#[must_use = "a request is cancelled when its call is dropped"]
 pub struct Call {
     request: RequestId,
     operation: Operation,

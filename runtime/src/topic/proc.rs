@@ -69,6 +69,7 @@ pub struct Claim {
 /// An anonymous proc that lasts as long as this value. If the process dies or is disconnected, the
 /// proc expires after 60 s.
 #[derive(Debug)]
+#[must_use = "a subscription ends when it is dropped"]
 pub struct Subscription {
     proc: Proc,
     count: u32,
