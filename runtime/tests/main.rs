@@ -13,6 +13,7 @@ mod cluster;
 mod common;
 mod compact;
 mod datagrams;
+mod errors;
 mod faults;
 mod grown;
 mod jobs;

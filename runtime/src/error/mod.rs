@@ -1,5 +1,6 @@
 //! Error types. Each message gives the cause, its location and the remedy.
 
+pub(crate) mod causes;
 pub(crate) mod hint;
 pub(crate) mod incomplete;
 pub(crate) mod input;
@@ -248,7 +249,11 @@ impl fmt::Display for Error {
     }
 }
 
-impl std::error::Error for Error {}
+impl std::error::Error for Error {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        matches!(self, Self::Failed(Failure::DiskFull(_))).then_some(&causes::NoSpace)
+    }
+}
 
 impl From<Refused> for Error {
     fn from(refused: Refused) -> Self {

@@ -23,6 +23,7 @@ use tokio::sync::Notify;
 
 use super::stream::Open;
 use super::{Requests, Response, StreamReader, StreamWriter};
+use crate::error::causes::with_causes;
 use crate::node::Node;
 use crate::partition::Partition;
 use crate::shared::inbox::Inbox;
@@ -34,7 +35,24 @@ use crate::sys::panics::{catch, panic_text};
 /// A handler's error: a code and a message, which reach the caller as
 /// [`Failure::Handler`](ring_core::request::Failure::Handler).
 ///
-/// `?` converts any error into it, with the code [`HandlerError::UNNAMED`] and the error's message.
+/// `?` converts any [`std::error::Error`], an `anyhow::Error`, a `Box<dyn Error>` or a string. The
+/// code is then [`HandlerError::UNNAMED`], and the text has the messages of the error and of its
+/// causes. A `Box<dyn Error + Send + Sync>` needs a cast:
+///
+/// ```
+/// use std::error::Error;
+///
+/// fn send() -> Result<(), Box<dyn Error + Send + Sync>> {
+///     Err("refused".into())
+/// }
+///
+/// fn handle() -> Result<(), libring::HandlerError> {
+///     send().map_err(|error| error as Box<dyn Error>)?;
+///     Ok(())
+/// }
+///
+/// assert_eq!(handle().unwrap_err().text, "refused");
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandlerError {
     /// An application-defined code. The highest values are reserved: see the constants.
@@ -61,9 +79,9 @@ impl HandlerError {
     }
 }
 
-impl<E: std::error::Error> From<E> for HandlerError {
+impl<'a, E: Into<Box<dyn std::error::Error + 'a>>> From<E> for HandlerError {
     fn from(error: E) -> Self {
-        Self::new(Self::UNNAMED, error.to_string())
+        Self::new(Self::UNNAMED, with_causes(&*error.into()))
     }
 }
 

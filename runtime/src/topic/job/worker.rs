@@ -1,12 +1,11 @@
 //! Workers: handlers that run on the jobs of a queue, each as a task.
 
-use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use ring_core::call::{Delivery, Failure};
+use ring_core::call::Delivery;
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::headers::Headers;
 use ring_core::shard::topic::id::{ClaimToken, LogId};
@@ -15,6 +14,7 @@ use ring_core::shard::topic::job::options::QueueSettings;
 use super::lists::system_time;
 use super::{Payload, Queue};
 use crate::error::Error;
+use crate::error::causes::{is_disk_full, with_causes};
 use crate::error::input::InvalidInput;
 use crate::topic::processor::run_handler;
 use crate::topic::work::{Cancellation, Outcome, Prepared, Report, Run};
@@ -46,8 +46,14 @@ pub struct Job<T = Bytes> {
     pub token: ClaimToken,
 }
 
-/// Why a handler has not completed its job. Any error converts into a failed attempt, except that
-/// an [`Error`] for a full disk postpones the job.
+/// Why a handler has not completed its job.
+///
+/// `?` converts the same errors as for a [`HandlerError`](crate::HandlerError) into a failed
+/// attempt, whose text includes the causes. If the error or one of its causes is an [`Error`] for a
+/// full disk, the job is postponed instead.
+///
+/// The constructors format their argument with `{:#}`, which includes the causes of an
+/// `anyhow::Error`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobError(Outcome);
 
@@ -161,17 +167,17 @@ impl Job {
 impl JobError {
     /// A failed attempt. The job is retried after the queue's backoff.
     pub fn new(error: impl fmt::Display) -> Self {
-        Self(Outcome::Failed { error: error.to_string(), delay: None })
+        Self(Outcome::Failed { error: format!("{error:#}"), delay: None })
     }
 
     /// A failed attempt, after which the job is retried in `delay`.
     pub fn retry_after(delay: Duration, error: impl fmt::Display) -> Self {
-        Self(Outcome::Failed { error: error.to_string(), delay: Some(delay) })
+        Self(Outcome::Failed { error: format!("{error:#}"), delay: Some(delay) })
     }
 
     /// A failure that makes the job dead at once.
     pub fn permanent(error: impl fmt::Display) -> Self {
-        Self(Outcome::FailedPermanently { error: error.to_string() })
+        Self(Outcome::FailedPermanently { error: format!("{error:#}") })
     }
 
     /// Runs the job again after `delay`, without counting an attempt.
@@ -181,12 +187,13 @@ impl JobError {
     }
 }
 
-impl<E: std::error::Error + 'static> From<E> for JobError {
+impl<E: Into<Box<dyn std::error::Error>>> From<E> for JobError {
     fn from(error: E) -> Self {
-        let any: &dyn Any = &error;
-        match any.downcast_ref() {
-            Some(Error::Failed(Failure::DiskFull(_))) => Self(Outcome::DISK_FULL),
-            Some(_) | None => Self::new(error),
+        let error = error.into();
+        if is_disk_full(&*error) {
+            Self(Outcome::DISK_FULL)
+        } else {
+            Self::new(with_causes(&*error))
         }
     }
 }
