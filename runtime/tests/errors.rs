@@ -5,7 +5,10 @@ use std::rc::Rc;
 use std::sync::PoisonError;
 
 use anyhow::anyhow;
-use libring::{DiskFull, Error, Failure, HandlerError, JobError, OpenError};
+use libring::{
+    DiskFull, Error, Failure, HandlerError, JobError, OpenError, Refused, RequestFailure,
+    SemaphoreError, TopicError, Waited,
+};
 
 use crate::common::hosts::seconds;
 
@@ -56,4 +59,32 @@ fn an_error_may_borrow_lack_send_or_have_its_own_conversion() {
     let text = HandlerError::from(PoisonError::new(&local)).text;
     assert_eq!(JobError::from(PoisonError::new(local)), JobError::new(text));
     assert_eq!(JobError::from(OwnError), JobError::new("own"));
+}
+
+#[test]
+fn only_transient_errors_without_effect_are_retryable() {
+    for error in [
+        disk_full(),
+        Failure::Deadline.into(),
+        Failure::Locked.into(),
+        Refused::Full { what: "the call table", limit: 1 }.into(),
+        RequestFailure::Deadline { waited: Waited::Owner }.into(),
+        SemaphoreError::Taken.into(),
+        SemaphoreError::Full.into(),
+        TopicError::Full.into(),
+    ] {
+        assert!(error.is_retryable() && !error.is_outcome_unknown(), "{error:?}");
+    }
+    for error in [
+        Error::from(Failure::OutcomeUnknown),
+        Failure::Closed { maybe: false }.into(),
+        Failure::Older.into(),
+        Refused::Halted.into(),
+        RequestFailure::OutcomeUnknown.into(),
+        RequestFailure::NoRoute.into(),
+        SemaphoreError::Fenced.into(),
+        TopicError::NoProc.into(),
+    ] {
+        assert!(!error.is_retryable(), "{error:?}");
+    }
 }

@@ -185,6 +185,41 @@ impl Error {
         !self.is_outcome_unknown()
     }
 
+    /// Whether the call certainly had no effect, and its cause is transient: an outage, load, a
+    /// full disk, or a lock that another holder has. Repeating the same call after a pause is safe
+    /// even if it is not idempotent, and may succeed.
+    ///
+    /// This is false for an [unknown outcome](Self::is_outcome_unknown), for a closed node, and for
+    /// a conflict, after which the caller must read again.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use libring::{Data, Node, Options};
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await?;
+    /// let orders = node.topic("orders");
+    /// while let Err(error) = orders.commit("one pizza").await {
+    ///     if !error.is_retryable() {
+    ///         return Err(error.into());
+    ///     }
+    ///     tokio::time::sleep(Duration::from_secs(1)).await;
+    /// }
+    /// assert_eq!(orders.length().await?, 1);
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn is_retryable(&self) -> bool {
+        (self.is_transient() && !self.is_outcome_unknown())
+            || matches!(
+                self,
+                Self::Request(request::Failure::Deadline { .. })
+                    | Self::Semaphore(SemaphoreError::Taken | SemaphoreError::Full)
+                    | Self::Topic(TopicError::Full)
+            )
+    }
+
     /// Whether the cause is an outage, load or a full disk, so that a retry may succeed.
     pub(crate) fn is_transient(&self) -> bool {
         matches!(
