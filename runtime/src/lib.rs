@@ -89,6 +89,7 @@
 //! | 6 | `request` | requests, handlers and streams |
 //! | 6 | `ring` | the hash ring: key ownership and its changes |
 //! | 7 | [`backup`] | backup, restore and recovery |
+//! | 7 | `json` | JSON in values, records, requests and jobs, with the feature of this name |
 //! | 7 | `simulation` | applications on simulated hosts, with the feature of this name |
 //! | 7 | `bench` | internals exposed to the library's own benchmarks |
 
@@ -98,6 +99,8 @@ pub mod backup;
 pub mod bench;
 mod data_dir;
 mod error;
+#[cfg(feature = "json")]
+mod json;
 mod logger;
 mod net;
 mod node;
@@ -123,6 +126,8 @@ pub use bytes::Bytes;
 pub use error::operation::Operation;
 pub use error::proc_warnings::{explain_disabled, explain_ignored_offset};
 pub use error::{Error, OpenError, ScanError, SemaphoreError, explain};
+#[cfg(feature = "json")]
+pub use json::Json;
 #[doc(hidden)]
 pub use logger::is_hidden;
 pub use net::listen::Listening;
@@ -207,8 +212,6 @@ pub use shared::events::Events;
 pub use shared::meters::Histogram;
 pub use store::{DirectoryProblem, DirectoryReport, TableReport, inspect_directory};
 pub use sys::fd_limit::raise_descriptor_limit;
-#[cfg(feature = "json")]
-pub use topic::job::Json;
 #[doc(hidden)]
 pub use topic::job::calendar::BUNDLED_CALENDAR;
 pub use topic::job::{

@@ -18,6 +18,7 @@ mod faults;
 mod grown;
 mod jobs;
 mod join;
+mod json;
 mod kv;
 mod must_use;
 mod opening;

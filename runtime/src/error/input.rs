@@ -1,4 +1,4 @@
-//! Errors in the texts and payloads that the calls of queues take.
+//! Errors in the texts and payloads that calls take.
 
 use std::fmt;
 
@@ -19,12 +19,23 @@ pub enum InvalidInput {
     },
     /// There is no time zone with this name.
     TimeZone(String),
+    /// A value could not be converted to or from JSON.
+    #[non_exhaustive]
+    Json {
+        /// The value's Rust type.
+        type_name: &'static str,
+        /// What is wrong, and where.
+        problem: String,
+    },
 }
 
 impl fmt::Display for InvalidInput {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Payload(problem) => write!(f, "invalid: the job's payload: {problem}"),
+            Self::Json { type_name, problem } => {
+                write!(f, "invalid: the JSON of a `{type_name}`: {problem}")
+            }
             Self::Cron { expression, problem } => write!(
                 f,
                 "invalid: the cron expression {expression:?}: {problem}. Write minute, hour, day, \

@@ -59,7 +59,7 @@ pub enum Error {
     /// A call of several steps, such as the deletion of a range, failed after some steps had taken
     /// effect. Its outcome counts as unknown.
     Incomplete(Box<Incomplete>),
-    /// A payload, a cron expression or a time zone is invalid. Nothing changed.
+    /// A payload, JSON, a cron expression or a time zone is invalid. Nothing changed.
     Input(Box<InvalidInput>),
 }
 

@@ -20,8 +20,6 @@ mod worker;
 
 pub use add::{Added, JobOptions};
 pub use lists::{JobFilter, JobInfo, JobPage, Jobs, KeyPage};
-#[cfg(feature = "json")]
-pub use payload::Json;
 pub use payload::Payload;
 pub use schedule::Schedule;
 pub use worker::{Job, JobError, Worker, WorkerOptions};

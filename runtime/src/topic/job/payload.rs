@@ -38,21 +38,3 @@ impl Payload for String {
         Self::from_utf8(bytes.into()).map_err(|error| InvalidInput::Payload(error.to_string()))
     }
 }
-
-/// A payload that is stored as JSON, as the Node.js and Python packages store theirs.
-#[cfg(feature = "json")]
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Json<T>(pub T);
-
-#[cfg(feature = "json")]
-impl<T: serde::Serialize + serde::de::DeserializeOwned + Send + 'static> Payload for Json<T> {
-    fn encode(self) -> Result<Bytes, InvalidInput> {
-        let encoded = serde_json::to_vec(&self.0).map(Bytes::from);
-        encoded.map_err(|error| InvalidInput::Payload(error.to_string()))
-    }
-
-    fn decode(bytes: Bytes) -> Result<Self, InvalidInput> {
-        let decoded = serde_json::from_slice(&bytes).map(Self);
-        decoded.map_err(|error| InvalidInput::Payload(error.to_string()))
-    }
-}
