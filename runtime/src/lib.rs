@@ -142,6 +142,8 @@ pub use options::address::{AddressError, parse_address};
 #[doc(hidden)]
 pub use options::preflight::{SHARDS_ADVISED, explain_many_shards};
 pub use options::transport::{Acceptor, Connection, Pending, Transport};
+#[doc(hidden)]
+pub use options::units;
 pub use options::{Data, Options};
 pub use partition::scan::{Item, Range, Scan};
 pub use partition::watch::{Watch, WatchError};

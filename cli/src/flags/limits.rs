@@ -2,13 +2,12 @@
 
 use std::sync::OnceLock;
 
+use libring::units::parse_limit;
 use libring::{Limits, Options, Timers};
-use ring_core::config::{LIMITS, Limit, Scope, Unit};
+use ring_core::config::{LIMITS, Limit, Scope};
 
 use crate::exit::warn;
-use crate::flags::parse_size;
 use crate::flags::suggest::nearest;
-use crate::flags::time::parse_wait;
 
 /// A limit with a value in its range.
 #[derive(Clone, Copy, Debug)]
@@ -27,19 +26,7 @@ impl Setting {
 
     /// Reads a value of a limit.
     pub(crate) fn of(limit: &'static Limit, text: &str) -> Result<Self, String> {
-        let text = text.trim();
-        let value = match limit.unit {
-            Unit::Count => text.parse().map_err(|_| String::from("not a whole number")),
-            Unit::Bytes => parse_size(text).map_err(String::from),
-            Unit::Nanos => {
-                parse_wait(text).map(|time| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX))
-            }
-        };
-        match value {
-            Ok(value) if (limit.min..=limit.max).contains(&value) => Ok(Self { limit, value }),
-            Ok(_) => Err(format!("out of range; {}", limit.allowed())),
-            Err(problem) => Err(format!("{problem}; {}", limit.allowed())),
-        }
+        parse_limit(limit, text).map(|value| Self { limit, value })
     }
 }
 

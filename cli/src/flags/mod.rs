@@ -154,16 +154,5 @@ pub(crate) fn parse_permits() -> RangedU64ValueParser<u32> {
     RangedU64ValueParser::new().range(1..=u64::from(u32::MAX))
 }
 
-pub(crate) fn parse_size(text: &str) -> Result<u64, &'static str> {
-    let units = [("", 1), ("B", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)];
-    scaled(text, &units).ok_or("not a size like 4096, 64KiB, 10MiB or 2GiB")
-}
-
-fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
-    units.iter().find_map(|&(unit, factor)| {
-        text.strip_suffix(unit)?.trim_end().parse::<u64>().ok()?.checked_mul(factor)
-    })
-}
-
 /// The timeout of a call without `--timeout`.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(10);

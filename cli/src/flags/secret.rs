@@ -1,8 +1,6 @@
 //! The shared secret of a command: from `--secret-file`, or from the environment.
 
 use std::env;
-use std::fs::File;
-use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
@@ -39,18 +37,8 @@ pub(crate) fn read_for_client(common: &Common) -> Result<Option<Secret>, Stop> {
 }
 
 fn from_file(setting: &str, path: &Path) -> Result<Secret, Stop> {
-    let source = format!("{setting} {}", path.display());
-    let bytes = read_file(path).map_err(|e| wrong(&source, &e.to_string()))?;
-    Secret::new(bytes).map_err(|error| wrong(&source, &error.problem))
-}
-
-/// Reads a file, but stops once it is too long for a secret: the path may name an endless device.
-fn read_file(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path)?
-        .take(ring_core::ids::len_u64(2 * Secret::BYTES_MAX))
-        .read_to_end(&mut bytes)?;
-    Ok(bytes)
+    Secret::read(path)
+        .map_err(|error| Stop::new(Code::Usage, format!("{setting} {}", error.problem)))
 }
 
 fn wrong(source: &str, problem: &str) -> Stop {

@@ -5,25 +5,17 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use libring::units::{above_zero, at_most, millis_of, parse_time};
+pub(crate) use libring::units::{parse_duration, parse_wait};
 use ring_core::shard::semaphore::command::LEASE_MAX;
 use ring_core::shard::ttl::LIFE_MAX;
 
-/// Parses a positive duration of at most a century. The library may enforce a lower maximum.
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    above_zero(parse_wait(text)?)
-}
-
-/// A time to wait, which may be zero.
-pub(crate) fn parse_wait(text: &str) -> Result<Duration, String> {
-    at_most(parse(text)?, TIME_MAX)
-}
-
 pub(crate) fn parse_lease(text: &str) -> Result<Duration, String> {
-    above_zero(at_most(parse(text)?, LEASE_MAX)?)
+    above_zero(at_most(parse_time(text)?, LEASE_MAX)?)
 }
 
 pub(crate) fn parse_ttl(text: &str) -> Result<Duration, String> {
-    above_zero(at_most(parse(text)?, Duration::from_nanos(LIFE_MAX))?)
+    above_zero(at_most(parse_time(text)?, Duration::from_nanos(LIFE_MAX))?)
 }
 
 /// Parses the age of a record. The unit is required: `--age 7`, meant as days but read as seconds,
@@ -32,7 +24,7 @@ pub(crate) fn parse_age(text: &str) -> Result<Duration, String> {
     if text.trim().parse::<u64>().is_ok() {
         return Err(String::from("needs a unit, as in 0s, 90m, 12h or 7d"));
     }
-    parse(text)
+    parse_time(text)
 }
 
 /// Parses a date and time in RFC 3339 format. The time zone is required, so that a local time is
@@ -78,62 +70,9 @@ pub(crate) fn parse_seconds_above_zero(text: &str) -> Result<u64, String> {
     parse_duration(text).and_then(|_| parse_seconds(text))
 }
 
-/// Parses a bare number of seconds, or a sequence of whole numbers with units, such as `1h30m`.
-fn parse(text: &str) -> Result<Duration, String> {
-    let mut rest = text.trim();
-    if let Ok(seconds) = rest.parse() {
-        return Ok(Duration::from_secs(seconds));
-    }
-    rest = rest.strip_prefix('+').unwrap_or(rest);
-    let mut millis = 0_u64;
-    loop {
-        let (number, after) = split_while(rest, |c| c.is_ascii_digit());
-        let (unit, after) = split_while(after.trim_start(), char::is_alphabetic);
-        if unit.is_empty() && after.starts_with('.') {
-            return Err(String::from("fractions are not allowed: write 1500ms instead of 1.5s"));
-        }
-        if number.is_empty() || unit.is_empty() {
-            return Err(String::from("not a time like 500ms, 10s, 2m, 1h30m or 7d"));
-        }
-        let factor = millis_of(unit).ok_or("the unit must be ms, s, m, h or d")?;
-        let part = number.parse::<u64>().ok().and_then(|number| number.checked_mul(factor));
-        millis = part.and_then(|part| millis.checked_add(part)).ok_or("the number is too large")?;
-        rest = after.trim_start();
-        if rest.is_empty() {
-            return Ok(Duration::from_millis(millis));
-        }
-    }
-}
-
-/// The length of a unit in milliseconds.
-fn millis_of(unit: &str) -> Option<u64> {
-    match unit {
-        "ms" | "msec" | "millisecond" | "milliseconds" => Some(1),
-        "s" | "sec" | "secs" | "second" | "seconds" => Some(1_000),
-        "m" | "min" | "mins" | "minute" | "minutes" => Some(60_000),
-        "h" | "hr" | "hrs" | "hour" | "hours" => Some(3_600_000),
-        "d" | "day" | "days" => Some(DAY * 1_000),
-        _ => None,
-    }
-}
-
-fn split_while(text: &str, matches: impl Fn(char) -> bool) -> (&str, &str) {
-    text.split_at(text.find(|c| !matches(c)).unwrap_or(text.len()))
-}
-
-fn above_zero(time: Duration) -> Result<Duration, String> {
-    if time.is_zero() { Err(String::from("must be greater than zero")) } else { Ok(time) }
-}
-
-fn at_most(time: Duration, max: Duration) -> Result<Duration, String> {
-    if time <= max { Ok(time) } else { Err(format!("must be at most {}d", max.as_secs() / DAY)) }
-}
-
 const DAY: u64 = 86_400;
 /// The time from 1970 to 3000. The library refuses later dates.
 const YEAR_3000: Duration = Duration::from_secs(376_200 * DAY);
-/// The longest duration, a century. Adding it to a clock reading cannot overflow.
-const TIME_MAX: Duration = Duration::from_secs(36_500 * DAY);
 
 #[cfg(test)]
 mod tests {

@@ -3,6 +3,7 @@
 pub(crate) mod address;
 pub(crate) mod preflight;
 pub(crate) mod transport;
+pub mod units;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -9,6 +9,9 @@
 //! cannot connect.
 
 use std::collections::VecDeque;
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -21,6 +24,7 @@ use rcgen::{
     ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, PKCS_ED25519, SanType, date_time_ymd,
 };
 use ring_core::ConfigError;
+use ring_core::ids::len_u64;
 
 use super::datagram;
 use super::keys::Keys;
@@ -69,6 +73,24 @@ impl Secret {
             return wrong(format!("longer than {} bytes; {GENERATE}", Self::BYTES_MAX));
         }
         Ok(Self(bytes.into()))
+    }
+
+    /// Reads a secret from a file.
+    ///
+    /// # Errors
+    /// The file cannot be read, or [`Secret::new`] rejects its contents.
+    pub fn read(path: impl AsRef<Path>) -> Result<Self, ConfigError> {
+        let path = path.as_ref();
+        let wrong = |problem: String| ConfigError {
+            field: "secret_file",
+            problem: format!("{}: {problem}", path.display()),
+        };
+        let mut bytes = Vec::new();
+        // The path may name an endless device.
+        File::open(path)
+            .and_then(|file| file.take(len_u64(2 * Self::BYTES_MAX)).read_to_end(&mut bytes))
+            .map_err(|error| wrong(error.to_string()))?;
+        Self::new(bytes).map_err(|error| wrong(error.problem))
     }
 
     /// Issues the keys of one node. Blocks during key derivation, unless the result is cached.

@@ -14,6 +14,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use libring::units::parse_size;
 use libring::{
     Bytes, Diagnostics, Error, Logs, Node, Offset, Position, Prune, ScheduleId, TopicError,
     TopicStatus,
@@ -24,7 +25,7 @@ use self::record::{json_of_record, show_record};
 use crate::connect::connect;
 use crate::exit::{self, Code, Stop};
 use crate::flags::time::{parse_age, parse_duration};
-use crate::flags::{Common, DEADLINE, parse_size};
+use crate::flags::{Common, DEADLINE};
 use crate::{output, text};
 
 /// `ring topic`.
