@@ -139,6 +139,7 @@ pub use node::diagnostics::Diagnostics;
 pub use node::metrics::Metrics;
 pub use node::view::{Member, View};
 pub use options::address::{AddressError, parse_address};
+pub use options::file::NodeConfig;
 #[doc(hidden)]
 pub use options::preflight::{SHARDS_ADVISED, explain_many_shards};
 pub use options::transport::{Acceptor, Connection, Pending, Transport};

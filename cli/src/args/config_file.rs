@@ -437,6 +437,8 @@ const EXAMPLES: [(&str, &str); 29] = [
 
 #[cfg(test)]
 mod tests {
+    mod node_config;
+
     use super::*;
     use crate::args::Command as Verb;
     use crate::command::serve::Serve;

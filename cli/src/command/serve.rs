@@ -267,7 +267,7 @@ async fn follow_one(
     }
 }
 
-fn options(common: &Common, args: &Serve) -> Result<Options, Stop> {
+pub(crate) fn options(common: &Common, args: &Serve) -> Result<Options, Stop> {
     let default = crate::flags::limits::options();
     let data = match (&args.data, args.memory) {
         (Some(dir), _) => Data::Dir(dir.clone()),

@@ -1,6 +1,7 @@
 //! Node configuration.
 
 pub(crate) mod address;
+pub(crate) mod file;
 pub(crate) mod preflight;
 pub(crate) mod transport;
 pub mod units;
