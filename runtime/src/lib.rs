@@ -90,6 +90,7 @@
 //! | 6 | `ring` | the hash ring: key ownership and its changes |
 //! | 7 | [`backup`] | backup, restore and recovery |
 //! | 7 | `json` | JSON in values, records, requests and jobs, with the feature of this name |
+//! | 7 | `status_json` | the JSON of statuses that the C library and the command share |
 //! | 7 | `simulation` | applications on simulated hosts, with the feature of this name |
 //! | 7 | `bench` | internals exposed to the library's own benchmarks |
 
@@ -113,6 +114,9 @@ mod semaphore;
 mod shared;
 #[cfg(feature = "simulation")]
 pub mod simulation;
+#[cfg(feature = "json")]
+#[doc(hidden)]
+pub mod status_json;
 mod store;
 mod sys;
 mod topic;

@@ -3,8 +3,8 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use libring::{
-    JobInfo, JobState, KeyLimits, KeyStatus, QueueOptions, QueueStatus, Rate, Recurrence,
-    ScheduleStatus,
+    JobInfo, JobState, KeyStatus, QueueOptions, QueueStatus, Rate, Recurrence, ScheduleStatus,
+    status_json,
 };
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::job::command::default_proc;
@@ -68,38 +68,10 @@ pub(super) fn status(queue: &QueueStatus) -> String {
 }
 
 pub(crate) fn json_of_queue(queue: &QueueStatus) -> Value {
-    let QueueStatus { options, totals, .. } = queue;
-    let counts = JobState::ALL.map(|state| (state.to_string(), queue.counts.of(state).into()));
-    let (min, max) = options.backoff;
-    json!({
-        "queue": show_name(&queue.name),
-        "proc": show_name(&queue.proc),
-        "paused": queue.is_paused,
-        "counts": Map::from_iter(counts),
-        "totals": {
-            "completed": totals.completed,
-            "failed": totals.failed,
-            "dead": totals.dead,
-            "skipped": totals.skipped,
-        },
-        "wait_ms": wait(queue).map(|time| time.as_millis()),
-        "oldest_job": queue.oldest_job.map(|id| id.to_string()),
-        "bytes": queue.bytes,
-        "schedules": queue.schedules,
-        "next_occurrence_ms": queue.next_occurrence_ms,
-        "options": {
-            "attempts": options.attempts,
-            "backoff": { "min_ms": min.as_millis(), "max_ms": max.as_millis() },
-            "jitter": jitter(options),
-            "stall_timeout_ms": options.stall_timeout.as_millis(),
-            "max_running": options.max_running,
-            "rate": json_of_rate(options.rate),
-            "per_key": json_of_limits(options.per_key),
-            "keep_dead_ms": options.keep_dead.as_millis(),
-            "keep_completed_ms": options.keep_completed.as_millis(),
-            "dead_letter": options.dead_letter.as_deref().map(show_name),
-        },
-    })
+    let mut json = status_json::queue(queue);
+    json["queue"] = json!(show_name(&queue.name));
+    json["wait_ms"] = json!(wait(queue).map(|time| time.as_millis()));
+    json
 }
 
 /// A job on one line: its id, state and payload, and `NAME=VALUE` for each of its details, all
@@ -167,14 +139,8 @@ pub(super) fn keys(all: &[KeyStatus]) -> String {
 }
 
 pub(crate) fn json_of_key(key: &KeyStatus) -> Value {
-    let rest = json!({
-        "paused": key.is_paused,
-        "waiting": key.waiting,
-        "running": key.running,
-        "retrying": key.retrying,
-        "limits": json_of_limits(key.limits),
-        "overrides": overrides(key),
-    });
+    let mut rest = status_json::key(key);
+    rest["overrides"] = json!(overrides(key));
     with_key(Map::new(), Some(&key.key), rest)
 }
 
@@ -200,27 +166,9 @@ pub(super) fn schedules(all: &[ScheduleStatus]) -> String {
 }
 
 pub(super) fn json_of_schedule(schedule: &ScheduleStatus) -> Value {
-    let spec = &schedule.spec;
-    let mut rest = json!({
-        "name": show_name(&schedule.name),
-        "cron": null,
-        "time_zone": null,
-        "every_ms": null,
-        "priority": spec.priority,
-        "overlap": spec.overlap,
-        "next_ms": schedule.next_ms,
-        "last_job": schedule.last_job.map(|id| id.to_string()),
-        "added": schedule.added,
-        "skipped": schedule.skipped,
-    });
-    if let Recurrence::Cron { expression, time_zone } = &spec.rule {
-        (rest["cron"], rest["time_zone"]) = (json!(expression), json!(time_zone));
-    } else if let Recurrence::Every(ms) = spec.rule {
-        rest["every_ms"] = ms.into();
-    }
     let mut object = Map::new();
     output::put_bytes(&mut object, "payload", &schedule.payload);
-    with_key(object, spec.key.as_deref(), rest)
+    with_key(object, schedule.spec.key.as_deref(), status_json::schedule(schedule))
 }
 
 pub(crate) fn rule(rule: &Recurrence) -> String {
@@ -238,16 +186,6 @@ pub(crate) fn rate(rate: Option<Rate>) -> String {
     let unit = period.strip_prefix('1').filter(|rest| rest.starts_with(char::is_alphabetic));
     let text = format!("{limit}/{}", unit.unwrap_or(&period));
     if rate == Rate::new(limit, per) { text } else { format!("{text},burst={burst}") }
-}
-
-fn json_of_limits(limits: KeyLimits) -> Value {
-    json!({ "concurrency": limits.concurrency, "rate": json_of_rate(limits.rate) })
-}
-
-fn json_of_rate(rate: Option<Rate>) -> Value {
-    let of =
-        |it: Rate| json!({ "limit": it.limit, "per_ms": it.per.as_millis(), "burst": it.burst });
-    rate.map(of).into()
 }
 
 /// Joins two objects, and adds `key` or `key_hex`.

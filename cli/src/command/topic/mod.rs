@@ -17,7 +17,7 @@ use clap::{Args, Subcommand};
 use libring::units::parse_size;
 use libring::{
     Bytes, Diagnostics, Error, Logs, Node, Offset, Position, Prune, ScheduleId, TopicError,
-    TopicStatus,
+    TopicStatus, status_json,
 };
 use serde_json::{Value, json};
 
@@ -400,24 +400,12 @@ fn kept(Prune { age, bytes, count }: Prune, only_finished: bool) -> String {
 }
 
 pub(crate) fn json_of(topic: &TopicStatus) -> Value {
-    let info = &topic.info;
-    let retention = info.retention.map(|retention| {
-        json!({
-            "age_ms": retention.excess.age.map(|age| age / 1_000_000),
-            "bytes": retention.excess.bytes,
-            "count": retention.excess.count,
-            "interval_ms": retention.interval / 1_000_000,
-            "finished": topic.removes_only_finished,
-        })
-    });
-    json!({
-        "topic": String::from_utf8_lossy(&info.topic),
-        "length": info.length,
-        "bytes": info.bytes,
-        "last": info.last.to_string(),
-        "retention": retention,
-        "scheduled": topic.scheduled,
-    })
+    let mut json = status_json::topic(topic);
+    if topic.info.retention.is_some() {
+        json["retention"]["finished"] = json!(topic.removes_only_finished);
+    }
+    json["scheduled"] = json!(topic.scheduled);
+    json
 }
 
 fn failed(call: &str, topic: &str) -> impl Fn(Error) -> Stop {

@@ -3,10 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
-use libring::{
-    Backoff, ClaimToken, Error, Node, Offset, OnMaxReclaims, ProcInfo, ProcOptions, ProcStatus,
-    TopicError,
-};
+use libring::{ClaimToken, Error, Node, Offset, ProcOptions, ProcStatus, TopicError, status_json};
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::options::UNFINISHED_MAX;
 use serde_json::{Value, json};
@@ -229,7 +226,7 @@ pub(crate) fn table(all: &[ProcStatus]) -> String {
             format!(":{}", info.next),
             info.lag.to_string(),
             info.reclaims.to_string(),
-            token(info).unwrap_or_else(|| String::from("-")),
+            status_json::claim_token(info).unwrap_or_else(|| String::from("-")),
             String::from(if proc.is_shared { "shared" } else { "serial" }),
             proc.pending.to_string(),
             proc.retries.to_string(),
@@ -241,37 +238,11 @@ pub(crate) fn table(all: &[ProcStatus]) -> String {
 }
 
 pub(crate) fn json_of(proc: &ProcStatus) -> Value {
-    let ProcStatus { info, backoff, .. } = proc;
-    let backoff = (*backoff != Backoff::default())
-        .then(|| json!({ "min_ms": backoff.min / 1_000_000, "max_ms": backoff.max / 1_000_000 }));
-    let (on_max_reclaims, dead_letter) = match &info.rules.on_max_reclaims {
-        OnMaxReclaims::Disable => ("disable", None),
-        OnMaxReclaims::Continue => ("continue", None),
-        OnMaxReclaims::DeadLetter(topic) => ("dead_letter", Some(String::from_utf8_lossy(topic))),
-    };
-    json!({
-        "topic": String::from_utf8_lossy(&info.topic),
-        "name": String::from_utf8_lossy(&info.name),
-        "status": status(proc),
-        "offset": info.offset.to_string(),
-        "next": info.next,
-        "lag": info.lag,
-        "claim": token(info),
-        "reclaims": info.reclaims,
-        "max_reclaims": info.rules.max_reclaims,
-        "reclaim_timeout_ms": info.rules.reclaim_timeout.map(|time| time / 1_000_000),
-        "on_max_reclaims": on_max_reclaims,
-        "dead_letter": dead_letter,
-        "created_ms": info.created_ms,
-        "claimed_ms": info.claimed_ms,
-        "acked_ms": info.acked_ms,
-        "shared": proc.is_shared,
-        "max_pending": proc.max_pending,
-        "backoff": backoff,
-        "pending": proc.pending,
-        "retries": proc.retries,
-        "oldest_age_ms": oldest_age(proc).map(|age| age.as_millis()),
-    })
+    let mut json = status_json::proc(proc);
+    json["status"] = json!(status(proc));
+    json["claim"] = json!(status_json::claim_token(&proc.info));
+    json["oldest_age_ms"] = json!(oldest_age(proc).map(|age| age.as_millis()));
+    json
 }
 
 /// The age of the oldest unfinished record, by this machine's clock.
@@ -291,11 +262,6 @@ fn status(proc: &ProcStatus) -> &'static str {
         (false, true) => "full",
         (false, false) => "active",
     }
-}
-
-fn token(info: &ProcInfo) -> Option<String> {
-    let (id, _) = info.claim?;
-    Some(ClaimToken { topic: info.topic.clone(), name: info.name.clone(), id }.to_string())
 }
 
 pub(super) fn refused(call: &str, name: &[u8], error: &Error) -> Stop {

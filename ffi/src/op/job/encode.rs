@@ -6,11 +6,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::{BufMut, Bytes};
 use libring::work::Run;
 use libring::{
-    Headers, Job, JobCursor, JobInfo, JobState, KeyLimits, KeyPage, KeyStatus, LogId, QueueStatus,
-    Rate, Recurrence, ScheduleStatus,
+    Headers, Job, JobCursor, JobInfo, KeyPage, KeyStatus, LogId, QueueStatus, ScheduleStatus,
+    status_json,
 };
 use ring_core::ids::len_u64;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::header::job::*;
 use crate::header::topic::RING_CLAIM_HEADERS;
@@ -55,41 +55,18 @@ pub(super) fn keys(keys: &KeyPage) -> (u64, Bytes) {
 }
 
 pub(super) fn schedules(all: &[ScheduleStatus]) -> (u64, Bytes) {
-    page(&[], all.iter().map(|it| described(it.spec.key.as_deref(), &rule_json(it), &it.payload)))
+    page(
+        &[],
+        all.iter()
+            .map(|it| described(it.spec.key.as_deref(), &status_json::schedule(it), &it.payload)),
+    )
 }
 
 pub(super) fn queue_json(queue: &QueueStatus) -> Value {
-    let (options, totals) = (&queue.options, queue.totals);
-    let count = |state: JobState| (state.name().to_owned(), queue.counts.of(state).into());
-    json!({
-        "name": text(&queue.name),
-        "proc": text(&queue.proc),
-        "paused": queue.is_paused,
-        "options": {
-            "attempts": options.attempts,
-            "backoff": { "min_ms": millis(options.backoff.0), "max_ms": millis(options.backoff.1) },
-            "jitter": f64::from(options.jitter) / 1000.0,
-            "stall_timeout_ms": millis(options.stall_timeout),
-            "max_running": options.max_running,
-            "rate": rate_json(options.rate),
-            "per_key": limits_json(options.per_key),
-            "keep_dead_ms": millis(options.keep_dead),
-            "keep_completed_ms": millis(options.keep_completed),
-            "dead_letter": options.dead_letter.as_deref().map(text),
-        },
-        "counts": Map::from_iter(JobState::ALL.map(count)),
-        "totals": {
-            "completed": totals.completed,
-            "failed": totals.failed,
-            "dead": totals.dead,
-            "skipped": totals.skipped,
-        },
-        "waiting_since_ms": queue.waiting_since_ms,
-        "bytes": queue.bytes,
-        "oldest_job": queue.oldest_job.map(|id| id.to_string()),
-        "schedules": queue.schedules,
-        "next_occurrence_ms": queue.next_occurrence_ms,
-    })
+    let mut json = status_json::queue(queue);
+    json["name"] = json!(text(&queue.name));
+    json["waiting_since_ms"] = json!(queue.waiting_since_ms);
+    json
 }
 
 /// Returns the fields `a` and `data` of a page.
@@ -140,42 +117,9 @@ fn described<'a>(key: Option<&[u8]>, json: &Value, body: &'a [u8]) -> Item<'a> {
 
 fn key_json(key: &KeyStatus) -> Value {
     let overrides = with(json!({}), "concurrency", key.overrides.concurrency);
-    json!({
-        "waiting": key.waiting,
-        "running": key.running,
-        "retrying": key.retrying,
-        "paused": key.is_paused,
-        "limits": limits_json(key.limits),
-        "overrides": with(overrides, "rate", key.overrides.rate.map(rate_json)),
-    })
-}
-
-fn rule_json(schedule: &ScheduleStatus) -> Value {
-    let (cron, time_zone, every_ms) = match &schedule.spec.rule {
-        Recurrence::Cron { expression, time_zone } => (Some(expression), Some(time_zone), None),
-        Recurrence::Every(ms) => (None, None, Some(ms)),
-        _ => (None, None, None),
-    };
-    json!({
-        "name": text(&schedule.name),
-        "cron": cron,
-        "time_zone": time_zone,
-        "every_ms": every_ms,
-        "priority": schedule.spec.priority,
-        "overlap": schedule.spec.overlap,
-        "next_ms": schedule.next_ms,
-        "last_job": schedule.last_job.map(|id| id.to_string()),
-        "added": schedule.added,
-        "skipped": schedule.skipped,
-    })
-}
-
-fn limits_json(limits: KeyLimits) -> Value {
-    json!({ "concurrency": limits.concurrency, "rate": rate_json(limits.rate) })
-}
-
-fn rate_json(rate: Option<Rate>) -> Value {
-    rate.map(|it| json!({ "limit": it.limit, "per_ms": millis(it.per), "burst": it.burst })).into()
+    let mut json = status_json::key(key);
+    json["overrides"] = with(overrides, "rate", key.overrides.rate.map(status_json::rate));
+    json
 }
 
 fn millis(time: Duration) -> u64 {

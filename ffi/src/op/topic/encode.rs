@@ -5,17 +5,15 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use libring::{
-    ClaimToken, Error, LastFailure, Log, LogId, OnMaxReclaims, Reply, Retention, TopicAnswer,
-    TopicError, TopicOutcome, TopicStatus,
+    Error, LastFailure, Log, LogId, Reply, TopicAnswer, TopicError, TopicOutcome, TopicStatus,
+    status_json,
 };
 use ring_core::call::Delivery;
 use ring_core::ids::len_u64;
 use ring_core::shard::topic::headers::Headers;
-use ring_core::shard::topic::options::Backoff;
 use ring_core::shard::topic::query::ProcStatus;
 use serde_json::{Value, json};
 
-use super::text;
 use crate::error::Fault;
 use crate::header::status;
 use crate::header::topic::{RING_CLAIM_BACKOFF, RING_CLAIM_HEADERS, RING_EV_RECORD};
@@ -136,23 +134,10 @@ pub(crate) fn nanos_left(left: Option<Duration>) -> u64 {
 
 /// Fields that release 0.3.0 lacks are present only on request, or if their feature is in use.
 pub(super) fn topic_json(topic: &TopicStatus, has_scheduled: bool) -> Value {
-    let info = &topic.info;
-    let retention = |Retention { excess, interval }| {
-        let rule = json!({
-            "age_ms": excess.age.map(millis),
-            "bytes": excess.bytes,
-            "count": excess.count,
-            "interval_ms": millis(interval),
-        });
-        with(rule, "finished", topic.removes_only_finished.then_some(true))
-    };
-    let json = json!({
-        "topic": text(&info.topic),
-        "length": info.length,
-        "bytes": info.bytes,
-        "last": info.last.to_string(),
-        "retention": info.retention.map(retention),
-    });
+    let mut json = status_json::topic(topic);
+    if topic.info.retention.is_some() && topic.removes_only_finished {
+        json["retention"]["finished"] = json!(true);
+    }
     with(json, "scheduled", has_scheduled.then_some(topic.scheduled))
 }
 
@@ -162,38 +147,13 @@ pub(super) fn diagnosis_json(proc: &ProcStatus, failure: Option<&LastFailure>) -
 
 pub(super) fn proc_json(proc: &ProcStatus) -> Value {
     let info = &proc.info;
-    let (on_max_reclaims, dead_letter) = match &info.rules.on_max_reclaims {
-        OnMaxReclaims::Disable => ("disable", None),
-        OnMaxReclaims::Continue => ("continue", None),
-        OnMaxReclaims::DeadLetter(topic) => ("dead_letter", Some(text(topic))),
-    };
-    let backoff = |Backoff { min, max }| json!({ "min_ms": millis(min), "max_ms": millis(max) });
-    let token = |(id, _)| ClaimToken { topic: info.topic.clone(), name: info.name.clone(), id };
-    json!({
-        "topic": text(&info.topic),
-        "name": text(&info.name),
-        "offset": info.offset.to_string(),
-        "max_reclaims": info.rules.max_reclaims,
-        "reclaim_timeout_ms": info.rules.reclaim_timeout.map(millis),
-        "on_max_reclaims": on_max_reclaims,
-        "dead_letter": dead_letter,
-        "disabled": info.is_disabled,
-        "next": info.next,
-        "lag": info.lag,
-        "claimed": info.claim.map_or(0, |(_, count)| count),
-        "token": info.claim.map(|claim| token(claim).to_string()),
-        "reclaims": info.reclaims,
-        "created_ms": info.created_ms,
-        "claimed_ms": info.claimed_ms,
-        "acked_ms": info.acked_ms,
-        "shared": proc.is_shared,
-        "max_pending": proc.max_pending,
-        "backoff": (proc.backoff != Backoff::default()).then(|| backoff(proc.backoff)),
-        "pending": proc.pending,
-        "retries": proc.retries,
-        "oldest": proc.oldest.map(|id| id.to_string()),
-        "oldest_ms": proc.oldest.map(|id| id.ms),
-    })
+    let mut json = status_json::proc(proc);
+    json["disabled"] = json!(info.is_disabled);
+    json["claimed"] = json!(info.claim.map_or(0, |(_, count)| count));
+    json["token"] = json!(status_json::claim_token(info));
+    json["oldest"] = json!(proc.oldest.map(|id| id.to_string()));
+    json["oldest_ms"] = json!(proc.oldest.map(|id| id.ms));
+    json
 }
 
 pub(crate) fn with(mut object: Value, name: &str, value: Option<impl Into<Value>>) -> Value {
@@ -211,10 +171,6 @@ fn fields_of(headers: &Headers) -> Bytes {
 
 fn wrong_kind(event: &Event) -> Event {
     failed(event.tag, event.id, &Fault::panicked("an answer of the wrong kind"))
-}
-
-fn millis(nanos: u64) -> u64 {
-    nanos / 1_000_000
 }
 
 /// The size of the id and lengths that precede a claimed record.
