@@ -378,7 +378,9 @@ impl Handle {
         let action = match op.command {
             Command::Call(action) => action,
             Command::Topic(call) => return self.begin_topic((tag, timeout), *call, sink),
-            Command::Job(job) => return self.begin_job((tag, partition, timeout), *job, sink),
+            Command::TopicTask(task) => {
+                return self.begin_topic_task((tag, partition, timeout), *task, sink);
+            }
             Command::Loop(work) => return self.begin_loop((tag, partition, timeout), work, sink),
             Command::Queue(op) => return self.begin_queue((tag, timeout), *op, sink),
             Command::Work(op) => return self.begin_work(tag, op, sink),

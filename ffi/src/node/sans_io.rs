@@ -177,7 +177,7 @@ impl Machine {
         let (action, scan) = match op.command {
             Command::Call(action) => (action, None),
             Command::Topic(call) => return self.begin_topic((op.tag, operation), *call, timeout),
-            Command::Job(_) | Command::Loop(_) | Command::Queue(_) | Command::Work(_) => {
+            Command::TopicTask(_) | Command::Loop(_) | Command::Queue(_) | Command::Work(_) => {
                 let text = "a sans-IO member does not support this operation: open a node";
                 return Err(Fault::new(status::RING_UNSUPPORTED, text));
             }

@@ -94,7 +94,7 @@ pub(crate) struct Op<'a> {
 pub(crate) enum Command {
     Call(Action),
     Topic(Box<topic::Call>),
-    Job(Box<topic::jobs::Job>),
+    TopicTask(Box<topic::tasks::TopicTask>),
     Loop(Loop),
     Queue(Box<job::QueueOp>),
     Work(WorkOp),
@@ -138,7 +138,7 @@ impl Command {
     pub(crate) fn outlives_its_submission(&self) -> bool {
         match self {
             Self::Pages(_) | Self::Request(_) | Self::Respond(_) => true,
-            Self::Handle(_) | Self::Track(..) | Self::Hold(_) | Self::Job(_) => true,
+            Self::Handle(_) | Self::Track(..) | Self::Hold(_) | Self::TopicTask(_) => true,
             Self::Loop(_) | Self::Queue(_) => false,
             Self::Work(op) => matches!(op, WorkOp::Start(_)),
             Self::Topic(call) => call.wait().is_some(),
@@ -245,7 +245,7 @@ impl Op<'_> {
         match &self.command {
             Command::Call(action) => Operation::of(self.partition, action),
             Command::Topic(call) => Operation::of(&call.topic, &call.action),
-            Command::Job(job) => job.operation(self.partition),
+            Command::TopicTask(task) => task.operation(self.partition),
             Command::Loop(work) => work.operation(self.partition),
             Command::Queue(op) => op.operation,
             Command::Work(op) => op.operation(),

@@ -19,7 +19,7 @@ use libring::{
     Schedule,
 };
 
-use super::topic::jobs::{NO_LIMIT, list};
+use super::topic::tasks::{NO_LIMIT, list};
 use crate::error::Fault;
 use crate::node::Handle;
 use crate::queue::sink::Sink;

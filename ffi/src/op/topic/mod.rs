@@ -7,14 +7,14 @@
 //! | `mod.rs` | operations that are a single call to core |
 //! | `encode.rs` | encoding of ids, claims and states for events |
 //! | `claims.rs` | claims and subscriptions, which are undone if the host never receives them |
-//! | `jobs.rs` | operations that run a future of the Rust API |
+//! | `tasks.rs` | operations that run a future of the Rust API |
 //! | `work.rs` | worker loops and their runs |
 
 mod claims;
 pub(crate) mod commit;
 pub(crate) mod encode;
-pub(crate) mod jobs;
 pub(crate) mod read;
+pub(crate) mod tasks;
 pub(crate) mod work;
 
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! Converts the C structs of operations on topics and procs into calls to `ring_core` and
-//! asynchronous jobs.
+//! asynchronous tasks.
 
 #![expect(unsafe_code, reason = "reads the host's views")]
 
@@ -19,7 +19,7 @@ use ring_core::shard::topic::id::is_subscription;
 use ring_core::shard::topic::options::Backoff;
 use ring_core::time;
 
-use super::jobs::{Job, Reading};
+use super::tasks::{Reading, TopicTask};
 use super::work::WorkOp;
 use super::{Call, Ending, commit};
 use crate::error::Fault;
@@ -72,7 +72,7 @@ pub(crate) unsafe fn read(op: &ring_op_t, args: &Args<'_>) -> Result<Command, Fa
     // SAFETY: the caller passes readable views and arrays in `op`.
     let procs = unsafe { read_procs(op)? };
     let (limit, has_headers) = (op.limit, op.more_flags & RING_WITH_HEADERS != 0);
-    let job = match op.op {
+    let task = match op.op {
         RING_OP_COMMIT | RING_OP_ACK => {
             // SAFETY: the caller passes readable views and arrays in `op`.
             let mut call = unsafe { commit::read(op, topic, key)? };
@@ -90,22 +90,24 @@ pub(crate) unsafe fn read(op: &ring_op_t, args: &Args<'_>) -> Result<Command, Fa
             let end = bound(text(op.value, "value")?, RING_SKIP_END)?;
             let bounds = (bound(key, RING_SKIP_START)?, end);
             let reading = Reading::Range { bounds, reverse: op.flags != 0 };
-            Job::Read { reading, limit, has_headers }
+            TopicTask::Read { reading, limit, has_headers }
         }
         RING_OP_TAIL => {
-            Job::Read { reading: Reading::Tail(parse(or_first(key))?), limit, has_headers }
+            TopicTask::Read { reading: Reading::Tail(parse(or_first(key))?), limit, has_headers }
         }
         RING_OP_TOPICS if topic.is_empty() => {
-            Job::Topics { has_scheduled: args.is_on(RING_ARG_SCHEDULED) }
+            TopicTask::Topics { has_scheduled: args.is_on(RING_ARG_SCHEDULED) }
         }
         RING_OP_WORK => return WorkOp::start(single(procs)?, limit, args).map(Command::Work),
-        RING_OP_PROC_APPLY => Job::Apply(single(procs)?),
-        RING_OP_GC if topic.is_empty() => Job::Gc(prune(op)),
-        RING_OP_PROC_INSPECT if topic.is_empty() => Job::Find(key.to_owned()),
-        RING_OP_PROCS => Job::Procs,
-        RING_OP_WAIT_FOR_PROCS => Job::Wait(procs.into_iter().map(|(proc, _)| proc.name).collect()),
+        RING_OP_PROC_APPLY => TopicTask::Apply(single(procs)?),
+        RING_OP_GC if topic.is_empty() => TopicTask::Gc(prune(op)),
+        RING_OP_PROC_INSPECT if topic.is_empty() => TopicTask::Find(key.to_owned()),
+        RING_OP_PROCS => TopicTask::Procs,
+        RING_OP_WAIT_FOR_PROCS => {
+            TopicTask::Wait(procs.into_iter().map(|(proc, _)| proc.name).collect())
+        }
         RING_OP_SUBSCRIBE => match creation(procs, false)? {
-            (topic, name, create) if name.is_empty() => Job::Subscribe(topic, create),
+            (topic, name, create) if name.is_empty() => TopicTask::Subscribe(topic, create),
             _ => return Err(Fault::invalid("a subscription has no name: libring generates it")),
         },
         RING_OP_TOPIC_DELETE if op.flags != 0 => return Ok(Command::Loop(Loop::DeleteTopic)),
@@ -138,7 +140,7 @@ pub(crate) unsafe fn read(op: &ring_op_t, args: &Args<'_>) -> Result<Command, Fa
         }
         _ => return Ok(Command::Topic(Box::new(call(op, (topic, key), procs, args)?))),
     };
-    Ok(Command::Job(Box::new(job)))
+    Ok(Command::TopicTask(Box::new(task)))
 }
 
 /// Returns the transaction operation that acks the claim with this token.

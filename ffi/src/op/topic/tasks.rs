@@ -25,7 +25,7 @@ use crate::queue::sink::Sink;
 use crate::queue::{Event, Queue};
 
 /// An operation on topics or procs that needs a full node.
-pub(crate) enum Job {
+pub(crate) enum TopicTask {
     Read {
         reading: Reading,
         /// The maximum number of records; 0 means all.
@@ -61,7 +61,7 @@ struct Reader {
     has_headers: bool,
 }
 
-impl Job {
+impl TopicTask {
     /// The operation's name for error messages. `topic` is its `partition` field.
     pub(crate) fn operation(&self, topic: &str) -> Operation {
         match self {
@@ -83,17 +83,17 @@ impl Job {
 }
 
 impl Handle {
-    pub(crate) fn begin_job(
+    pub(crate) fn begin_topic_task(
         self: &Arc<Self>,
         (tag, topic, timeout): (u64, &str, Option<Duration>),
-        job: Job,
+        task: TopicTask,
         sink: Sink,
     ) -> Result<u64, Fault> {
         let (node, about) = (self.node.clone(), (tag, timeout));
         let deadline = timeout.unwrap_or(self.deadline);
         let topic = node.topic(topic).with_deadline(deadline);
-        match job {
-            Job::Read { reading, limit, has_headers } => {
+        match task {
+            TopicTask::Read { reading, limit, has_headers } => {
                 let (handle, queue) = (Arc::clone(self), sink.queue()?);
                 let resumes = timeout.is_none();
                 self.begin_lasting(tag, sink, false, |id| async move {
@@ -101,24 +101,26 @@ impl Handle {
                     reader.read(topic, reading, limit).await.map(|()| (0, Bytes::new()))
                 })
             }
-            Job::Wait(names) => self.begin_lasting(tag, sink, false, |_| async move {
+            TopicTask::Wait(names) => self.begin_lasting(tag, sink, false, |_| async move {
                 let names: Vec<String> = names.iter().map(|name| text(name)).collect();
                 let names: Vec<&str> = names.iter().map(String::as_str).collect();
                 node.wait_for_procs(&names, timeout.unwrap_or(NO_LIMIT)).await?;
                 Ok((0, Bytes::new()))
             }),
-            Job::Apply((proc, given)) => self.begin_counting(about, sink, true, async move {
+            TopicTask::Apply((proc, given)) => self.begin_counting(about, sink, true, async move {
                 let topic = node.topic(&text(&proc.topic)).with_deadline(deadline);
                 let found =
                     topic.proc_with(&text(&proc.name), given.into()).apply_options().await?;
                 Ok((0, found.map(|proc| diagnosis_json(&proc, None)).unwrap_or_default()))
             }),
-            Job::Topics { has_scheduled } => self.begin_counting(about, sink, false, async move {
-                let mut topics = node.topic_statuses().await?;
-                topics.retain(|topic| has_scheduled || !topic.is_only_scheduled());
-                Ok(list(&topics, |topic| topic_json(topic, has_scheduled)))
-            }),
-            Job::Procs => self.begin_counting(about, sink, false, async move {
+            TopicTask::Topics { has_scheduled } => {
+                self.begin_counting(about, sink, false, async move {
+                    let mut topics = node.topic_statuses().await?;
+                    topics.retain(|topic| has_scheduled || !topic.is_only_scheduled());
+                    Ok(list(&topics, |topic| topic_json(topic, has_scheduled)))
+                })
+            }
+            TopicTask::Procs => self.begin_counting(about, sink, false, async move {
                 let is_all = topic.name().is_empty();
                 let procs = if is_all {
                     node.proc_statuses().await?
@@ -127,14 +129,16 @@ impl Handle {
                 };
                 Ok(list(&procs, proc_json))
             }),
-            Job::Find(name) => self.begin_counting(about, sink, false, async move {
+            TopicTask::Find(name) => self.begin_counting(about, sink, false, async move {
                 let (proc, failure) = node.find_proc(&name).await?.diagnose().await?;
                 Ok((proc.info.lag, diagnosis_json(&proc, failure.as_ref())))
             }),
-            Job::Gc(prune) => self.begin_counting(about, sink, true, async move {
+            TopicTask::Gc(prune) => self.begin_counting(about, sink, true, async move {
                 Ok((node.gc(prune).await?, Bytes::new()))
             }),
-            Job::Subscribe(topic, create) => self.begin_subscription(about, (topic, create), sink),
+            TopicTask::Subscribe(topic, create) => {
+                self.begin_subscription(about, (topic, create), sink)
+            }
         }
     }
 
