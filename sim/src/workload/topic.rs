@@ -5,7 +5,7 @@
 //! | `t0`, `t1`, `t2` | a two-stage pipeline with competing workers; also plain commits |
 //! | `t2`, `t3`, `t4` | procs and subscriptions of all kinds are created and destroyed |
 //! | `t5` | dead letters |
-//! | others | features of protocol version 6: see `topic/jobs.rs` and `topic/queues.rs` |
+//! | others | features of protocol version 6: see `topic/workers.rs` and `topic/producers.rs` |
 //!
 //! All clients except the pipeline's workers act in bursts on one topic, which produces many lock
 //! conflicts with few calls.
@@ -37,10 +37,10 @@ use crate::world::call::{Ask, Ended, Pending};
 use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 
-mod jobs;
 mod procs;
-mod queues;
+mod producers;
 mod sharing;
+mod workers;
 
 /// A topic client, which calls any running node.
 pub(crate) struct TopicUser {
@@ -119,8 +119,9 @@ impl Scene {
             ["jobs", "done.v1", "q:1", "q2", "held", "idle"]
                 .map(|name| Bytes::from(format!("{{{}}}{name}", pick(queues, &partitions))));
         let timeout = 8 * round_trip + Duration::from_millis(100 + queues.below(900));
-        let options = jobs::job_options(timeout, pick(queues, &[2, 5, 100]), dead_letters.clone());
-        let jobs = jobs::source(&jobs, String::from("jobs"));
+        let options =
+            workers::job_options(timeout, pick(queues, &[2, 5, 100]), dead_letters.clone());
+        let jobs = workers::source(&jobs, String::from("jobs"));
         stages.extend((plan.workload.queue_users > 0).then(|| (jobs.clone(), done)));
         Self {
             stages,

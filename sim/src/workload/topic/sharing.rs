@@ -9,7 +9,7 @@ use ring_core::ids::len_usize;
 use ring_core::shard::topic::command::{Dedupe, ProcOp, TopicCommand};
 
 use super::TopicUser;
-use super::jobs::{claim_request, source, with};
+use super::workers::{claim_request, source, with};
 use crate::workload::pick;
 use crate::world::clock::Nanos;
 

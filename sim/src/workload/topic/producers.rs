@@ -18,7 +18,7 @@ use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
 use ring_core::shard::transaction::command::Op;
 
 use super::TopicUser;
-use super::jobs::{claim_request, source, with};
+use super::workers::{claim_request, source, with};
 use crate::lock;
 use crate::workload::pick;
 use crate::world::call::Ended;
