@@ -82,7 +82,7 @@ from libring._errors import (
 from libring._events import Event, EventKind, Events
 from libring._health import Health
 from libring._limits import Limits
-from libring._native.jobs import Progress
+from libring._native.backups import Progress
 from libring._native.streams import Stream
 from libring._native.values import Body, Data
 from libring._node import (
@@ -153,10 +153,11 @@ Record = Log
 RecordId = LogId
 Records = Logs
 
-# Pickles written by 0.2.0 name these modules.
+# Pickles written by earlier releases name these modules.
 for _old, _new in {
-    "_jobs": "_native.jobs",
+    "_jobs": "_native.backups",
     "_logs": "_topic.records",
+    "_native.jobs": "_native.backups",
     "_procs": "_topic.procs",
     "_semaphores": "_semaphore.semaphores",
     "_topics": "_topic.topics",

@@ -8,8 +8,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, Literal, Required, TypedDict, Unpack
 
+from libring._native.backups import Job, OnProgress, Path, to_path
 from libring._native.core import Core, RawEvent
-from libring._native.jobs import Job, OnProgress, Path, to_path
 from libring._native.values import to_count, to_known, to_text
 from libring._ring import lib
 

@@ -14,9 +14,9 @@ from libring._backups import BackupSummary, backup_job
 from libring._errors import InvalidArgument, RingError, error_of
 from libring._events import Broadcaster, Events
 from libring._health import STOPPING, Health, check_health
+from libring._native.backups import OnProgress, Path
 from libring._native.core import CAUSES, Answer, Core, RawEvent, new_error
 from libring._native.exit import opening, stop_abandoned, unwatch, watch
-from libring._native.jobs import OnProgress, Path
 from libring._native.streams import wake
 from libring._native.subjects import describe
 from libring._native.values import (

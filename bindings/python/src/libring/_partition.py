@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from libring._backups import partition_job
 from libring._errors import Compacted, Interrupted, error_of
+from libring._native.backups import OnProgress, Path
 from libring._native.core import REFUSED, Answer, Calls, Feed, RawEvent
-from libring._native.jobs import OnProgress, Path
 from libring._native.subjects import describe
 from libring._native.values import (
     NO_OPTIONS,

@@ -14,7 +14,7 @@ from typing import Any, TypeAlias, TypeVar, Unpack, overload
 
 import libring
 from libring._backups import BackupSummary, backup_job
-from libring._native.jobs import OnProgress, Path
+from libring._native.backups import OnProgress, Path
 from libring._native.simulated import refuse_if_simulated
 from libring._native.values import Data, Duration, Json, to_count, to_view
 from libring._node import check_handler, slot

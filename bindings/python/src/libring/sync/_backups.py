@@ -15,7 +15,7 @@ from libring._backups import (
     recover_job,
     restore_job,
 )
-from libring._native.jobs import OnProgress, Path
+from libring._native.backups import OnProgress, Path
 
 
 def check_backup(file: Path, *, progress: OnProgress = None) -> BackupSummary:

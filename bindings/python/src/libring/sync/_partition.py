@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import libring
 from libring._backups import partition_job
-from libring._native.jobs import OnProgress, Path
+from libring._native.backups import OnProgress, Path
 from libring._native.values import Data, Duration
 from libring._partition import Change, Item
 from libring._ring import lib

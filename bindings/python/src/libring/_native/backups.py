@@ -1,4 +1,4 @@
-"""Library jobs, each with its own completion queue: backup, restore and recovery."""
+"""Backups, restores and recoveries, each with its own completion queue."""
 
 from __future__ import annotations
 
