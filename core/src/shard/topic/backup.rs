@@ -4,8 +4,8 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::deliveries::{Retry, Row};
 use super::id::is_subscription;
-use super::queue::{Retry, Row};
 use super::shared::names;
 use super::{Extras, Head, TopicRecord, Topics};
 use crate::encoding::encode;
@@ -17,11 +17,11 @@ impl Topics {
     /// may have seen. If a proc is shared, its claimed records become due for redelivery at `now`.
     pub(in crate::shard) fn end_claims(&mut self, raise: impl Fn(&mut u64), now: u64) {
         for both in self.procs.keys().cloned().collect::<Vec<Bytes>>() {
-            for (number, claim) in self.queues.claims_of(&both, 0).collect::<Vec<_>>() {
-                self.queues.take_claim(&(both.clone(), number));
-                self.queues.put_retry((both.clone(), claim.first), claim.returned(now));
+            for (number, claim) in self.deliveries.claims_of(&both, 0).collect::<Vec<_>>() {
+                self.deliveries.take_claim(&(both.clone(), number));
+                self.deliveries.put_retry((both.clone(), claim.first), claim.returned(now));
             }
-            self.queues.drop_unacked(&both); // Redundant once `Proc::floor` is raised.
+            self.deliveries.drop_unacked(&both); // Redundant once `Proc::floor` is raised.
             if let Some(proc) = self.take_proc(&both).and_then(|proc| proc.end_claims(&raise)) {
                 self.put_proc(both, proc);
             }
@@ -41,7 +41,7 @@ impl TopicRecord {
             Self::Head(topic, _) => (topic, Some("topics")),
             Self::Proc(both, _) => (names(both).0, Some("procs")),
             Self::Name(name, _) => (name, Some("names of procs")),
-            Self::Queue((both, _), _) | Self::Summary(both, _) => (names(both).0, None),
+            Self::Delivery((both, _), _) | Self::Summary(both, _) => (names(both).0, None),
             Self::Cron((both, _), _) => (names(both).0, Some("schedules")),
         }
     }
@@ -59,9 +59,11 @@ impl TopicRecord {
                 },
                 ..*head
             }),
-            Self::Queue(_, Row::Retry(retry)) => encode(&Retry { due: moved(retry.due), ..*retry }),
-            Self::Queue(_, Row::Claim(claim)) => encode(claim),
-            Self::Queue(_, Row::Unacked(order)) => encode(order),
+            Self::Delivery(_, Row::Retry(retry)) => {
+                encode(&Retry { due: moved(retry.due), ..*retry })
+            }
+            Self::Delivery(_, Row::Claim(claim)) => encode(claim),
+            Self::Delivery(_, Row::Unacked(order)) => encode(order),
             Self::Summary(_, queue) => encode(&queue.moved(moved)),
             Self::Cron(_, cron) => encode(cron),
             Self::Proc(_, proc) => encode(proc),
@@ -87,7 +89,7 @@ impl TopicRecord {
             }
             Self::Head(..)
             | Self::Name(..)
-            | Self::Queue(..)
+            | Self::Delivery(..)
             | Self::Summary(..)
             | Self::Cron(..) => None,
         }

@@ -9,12 +9,12 @@ use bytes::Bytes;
 use super::Topics;
 use super::blocks::Blocks;
 use super::command::CLAIMS_MAX;
+use super::deliveries::Open;
 use super::id::ClaimId;
 use super::job::query::JobAnswer;
 use super::job::read_copy;
 use super::proc::Proc;
 use super::query::{OpenClaim, RecordPage, Timeouts, TopicAnswer};
-use super::queue::Open;
 use super::shared::is_dead;
 use crate::ids::len_usize;
 use crate::store::{StoreError, View};
@@ -33,7 +33,7 @@ impl Topics {
     ) -> Result<(Vec<(OpenClaim, Timeouts)>, u64), StoreError> {
         let end = first.number.saturating_add(count.min(CLAIMS_MAX).into());
         let is_its = first.proc == proc.next_claim().proc;
-        let open = self.queues.claims_of(both, first.number);
+        let open = self.deliveries.claims_of(both, first.number);
         let open: Vec<(u64, Open)> =
             open.take_while(|&(number, _)| is_its && number < end).collect();
         let mut claims = Vec::new();
@@ -88,7 +88,7 @@ impl Topics {
         if let Err(error) = self.check_claim(both, proc, id) {
             return Ok(TopicAnswer::Refused(error));
         }
-        let (first, count, failures) = match self.queues.claim(&(both.clone(), id.number)) {
+        let (first, count, failures) = match self.deliveries.claim(&(both.clone(), id.number)) {
             Some(claim) => (claim.first, claim.count, claim.attempts),
             None => (proc.next, proc.claimed(), proc.reclaims),
         };

@@ -141,7 +141,7 @@ impl Topics {
         }
         all.sort_by_key(|&(lag, ..)| Reverse(lag));
         let is_troubled = |(_, both, proc): &&(u64, &Bytes, &Proc)| {
-            let load = self.queues.load(both);
+            let load = self.deliveries.load(both);
             proc.is_disabled || is_stalled(load.pending, load.retrying)
         };
         let lagging = all.iter().take_while(|(lag, ..)| *lag > 0).take(limit);
@@ -157,7 +157,7 @@ impl Topics {
         self.procs_of(topic).fold(
             (ProcCounts::default(), 0, end),
             |(all, behind, oldest), (both, proc)| {
-                let (lag, load) = (self.lag(both, proc, end), self.queues.load(both));
+                let (lag, load) = (self.lag(both, proc, end), self.deliveries.load(both));
                 let counts = ProcCounts {
                     procs: 1,
                     disabled: proc.is_disabled.into(),

@@ -17,7 +17,7 @@
 //! | [`job`] | queues: shared procs with keys, priorities, delays and schedules |
 //! | `blocks` | the storage of records, in blocks |
 //! | `proc` | the state of one proc and its transitions |
-//! | `queue`, `shared` | the claims and retries of shared procs: their storage; their transitions |
+//! | `deliveries`, `shared` | the claims and retries of shared procs: storage; transitions |
 //! | `apply` | appends and removes records, and deletes topics |
 //! | `dormant` | the heads of deleted topics, which only the store holds |
 //! | `schedule`, `dedupe` | scheduled records; deduplication keys |
@@ -39,10 +39,10 @@ mod blocks;
 mod claims;
 mod counts;
 mod dedupe;
+mod deliveries;
 mod dormant;
 mod ops;
 mod proc;
-mod queue;
 mod read;
 mod schedule;
 mod shared;
@@ -70,10 +70,10 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use self::command::{PERIOD_MIN, Retention};
 use self::counts::Tally;
+use self::deliveries::{Deliveries, Row, RowKey};
 use self::id::{ScheduleId, is_proc, is_topic};
 use self::job::{Cron, CronKey, Jobs, Queue};
 use self::proc::Proc;
-use self::queue::{Queues, Row, RowKey};
 use super::allowance::SpaceNews;
 use super::key::{self, TOPIC};
 use super::records::{Records, decode};
@@ -100,7 +100,7 @@ pub(super) struct Topics {
     /// by the wall-clock time of their first scheduled record.
     dedupes_due: BTreeSet<(u64, Bytes)>,
     schedules_due: BTreeSet<(u64, Bytes)>,
-    queues: Queues,
+    deliveries: Deliveries,
     pub(super) jobs: Jobs,
     /// The worker takes this value after an apply.
     pub(super) space: SpaceNews,
@@ -191,7 +191,7 @@ pub(super) enum TopicRecord {
     Head(Bytes, Head),
     Proc(Bytes, Proc),
     Name(Bytes, Bytes),
-    Queue(RowKey, Row),
+    Delivery(RowKey, Row),
     Summary(Bytes, Box<Queue>),
     Cron(CronKey, Cron),
 }
@@ -209,7 +209,7 @@ impl Topics {
                 self.procs.restore(both, proc);
             }
             TopicRecord::Name(name, topic) => self.names.restore(name, topic),
-            TopicRecord::Queue(key, row) => self.queues.restore(key, row),
+            TopicRecord::Delivery(key, row) => self.deliveries.restore(key, row),
             TopicRecord::Summary(both, queue) => self.jobs.restore_queue(both, queue),
             TopicRecord::Cron(key, cron) => self.jobs.restore_cron(key, cron),
         }
@@ -221,7 +221,7 @@ impl Topics {
         self.heads.write(&mut put);
         self.procs.write(&mut put);
         self.names.write(&mut put);
-        self.queues.write(&mut put);
+        self.deliveries.write(&mut put);
         self.jobs.write(&mut put);
     }
 
@@ -236,14 +236,14 @@ impl Topics {
         let all = [&self.heads_due, &self.procs_due, &self.dedupes_due];
         let firsts = all.into_iter().filter_map(|due| due.first()).map(|&(at, _)| at);
         let recount = self.tally.as_ref().and_then(Tally::due);
-        firsts.chain(self.queues.due(now)).chain(recount).chain(self.jobs.due()).min()
+        firsts.chain(self.deliveries.due(now)).chain(recount).chain(self.jobs.due()).min()
     }
 
     /// Whether any claims, retention policies, deduplication keys or queues are overdue at `now`.
     /// One entry handles only a bounded number of them, so another entry is then needed.
     pub(super) fn is_behind(&self, now: u64) -> bool {
         let is_overdue = |due: &BTreeSet<(u64, Bytes)>| due.first().is_some_and(|it| it.0 <= now);
-        self.queues.first_overdue(now).is_some()
+        self.deliveries.first_overdue(now).is_some()
             || is_overdue(&self.dedupes_due)
             || is_overdue(&self.heads_due)
             || self.jobs.due().is_some_and(|due| due <= now)
@@ -261,7 +261,7 @@ impl Topics {
         assert_eq!(self.dedupes_due, rebuilt.dedupes_due, "the order of deduplication keys");
         assert_eq!(self.schedules_due, rebuilt.schedules_due, "the order of schedules");
         assert_eq!(self.early, rebuilt.early, "the procs that wait for their offset");
-        self.queues.check_derived();
+        self.deliveries.check_derived();
         self.jobs.check_derived();
     }
 
@@ -270,7 +270,7 @@ impl Topics {
         assert!(self.heads.encodes_like(&stored.heads), "the stored topics");
         assert!(self.procs.encodes_like(&stored.procs), "the stored procs");
         assert_eq!(*self.names, *stored.names, "the stored names of procs");
-        self.queues.check_stored(&stored.queues);
+        self.deliveries.check_stored(&stored.deliveries);
         self.jobs.check_stored(&stored.jobs);
     }
 
@@ -338,13 +338,13 @@ impl Topics {
     /// The `seq` of a proc's first unfinished record. It ignores the jobs that have rows.
     fn oldest(&self, both: &[u8], proc: &Proc) -> u64 {
         let ranged = self.jobs.queue(both).and_then(Queue::first_ranged);
-        self.queues.oldest(both).into_iter().chain(ranged).min().unwrap_or(proc.next)
+        self.deliveries.oldest(both).into_iter().chain(ranged).min().unwrap_or(proc.next)
     }
 
     /// The number of a proc's unfinished records. `end` is the topic's next `seq`.
     fn lag(&self, both: &[u8], proc: &Proc, end: u64) -> u64 {
         let backlog = self.jobs.queue(both).map_or(0, Queue::backlog);
-        end.saturating_sub(proc.next) + self.queues.load(both).total() + backlog
+        end.saturating_sub(proc.next) + self.deliveries.load(both).total() + backlog
     }
 
     /// Removes a proc from all tables. `put_proc` reinserts it.
@@ -416,7 +416,7 @@ impl TopicRecord {
         };
         if let Some(row) = row {
             let key: RowKey = decode(name)?;
-            return (is_both(&key.0) && row.is_sound(key.1)).then_some(Self::Queue(key, row));
+            return (is_both(&key.0) && row.is_sound(key.1)).then_some(Self::Delivery(key, row));
         }
         if *kind == CRON {
             let (key, cron): (CronKey, Cron) = (decode(name)?, decode(value)?);

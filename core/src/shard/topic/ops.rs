@@ -288,7 +288,7 @@ impl<V: View> Applier<'_, V> {
             self.end_shared_claim((both.clone(), id.number), &mut proc, ending, false)?;
         } else if *op == ProcOp::Destroy {
             topics.drop_work(both);
-            topics.queues.drop_unacked(both);
+            topics.deliveries.drop_unacked(both);
             self.destroy_queue(both);
         } else if let ProcOp::Seek(offset) = *op {
             topics.drop_work(both);

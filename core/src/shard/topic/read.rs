@@ -321,7 +321,7 @@ fn status(
     both: &Bytes,
     proc: &Proc,
 ) -> Result<ProcStatus, StoreError> {
-    let (info, load) = (state.topics.info(both, proc), state.topics.queues.load(both));
+    let (info, load) = (state.topics.info(both, proc), state.topics.deliveries.load(both));
     let (topic, pending) = (&info.topic, &mut Pending::default());
     let oldest = match state.topics.head(topic).kept().contains(&info.next)
         && !state.topics.is_paused(both)

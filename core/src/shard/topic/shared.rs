@@ -10,12 +10,12 @@ use super::Topics;
 use super::command::{
     CLAIM_RECORDS_MAX, CLAIMS_MAX, Ending, Grant, OnMaxReclaims, ProcStep, TopicError, TopicOutcome,
 };
+use super::deliveries::{Open, Retry, RowKey, Trailer};
 use super::id::{ClaimId, is_proc, is_topic};
 use super::ops::{POSTPONED, claim_lock, claims_lock};
 use super::options::UNFINISHED_MAX;
 use super::proc::Proc;
 use super::query::Idle;
-use super::queue::{Open, Retry, RowKey, Trailer};
 use crate::caps::Cap;
 use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::command::Outcome;
@@ -48,9 +48,9 @@ impl Topics {
             return proc.open_claim(id).map(|_| ());
         }
         let key = (both.clone(), id.number);
-        if self.queues.claim(&key).is_some() {
+        if self.deliveries.claim(&key).is_some() {
             Ok(())
-        } else if id.number <= proc.floor() || self.queues.is_unacked(&key) {
+        } else if id.number <= proc.floor() || self.deliveries.is_unacked(&key) {
             Err(TopicError::Fenced)
         } else {
             Err(TopicError::Acked)
@@ -66,25 +66,25 @@ impl Topics {
         if let Some(queue) = self.jobs.queue(both) {
             return (!self.has_job((both, queue), proc, now)).then_some(Idle::Nothing);
         }
-        let has_retry = self.queues.due_retry(both, now).is_some();
+        let has_retry = self.deliveries.due_retry(both, now).is_some();
         let has_new = proc.next < end && self.room_for_new(both) > 0;
         (self.room(both, proc) == 0 || !(has_retry || has_new)).then_some(Idle::Nothing)
     }
 
     /// Wakes the consumers of each proc with a retry that became due between `before` and `now`.
     pub(in crate::shard) fn wake_retries(&mut self, before: u64, now: u64) {
-        let due = self.queues.retries_due_after(before).take_while(|(at, _)| *at <= now);
+        let due = self.deliveries.retries_due_after(before).take_while(|(at, _)| *at <= now);
         self.woken.extend(due.map(|(_, (both, _))| split(both)));
     }
 
     /// Ends the open claims of a proc without an ack, and drops its retries.
     pub(super) fn drop_work(&mut self, both: &Bytes) {
         let was_full = self.is_full();
-        for (number, _) in self.queues.claims_of(both, 0).collect::<Vec<_>>() {
-            self.queues.take_claim(&(both.clone(), number));
-            self.queues.note_unacked((both.clone(), number));
+        for (number, _) in self.deliveries.claims_of(both, 0).collect::<Vec<_>>() {
+            self.deliveries.take_claim(&(both.clone(), number));
+            self.deliveries.note_unacked((both.clone(), number));
         }
-        self.queues.drop_retries(both);
+        self.deliveries.drop_retries(both);
         self.wake_if_freed(was_full);
     }
 
@@ -92,7 +92,7 @@ impl Topics {
     /// procs. A proc's *floor* is the highest claim number whose outcome it may have forgotten. All
     /// procs must be in `procs`.
     pub(super) fn raise_floors(&mut self) {
-        while let Some((both, number)) = self.queues.forget_unacked(&self.caps) {
+        while let Some((both, number)) = self.deliveries.forget_unacked(&self.caps) {
             if let Some(proc) = self.take_proc(&both) {
                 self.put_proc(both, proc.with_floor(number));
             }
@@ -102,10 +102,10 @@ impl Topics {
     /// Removes one record from the retry with this key.
     pub(super) fn remove_from_retry(&mut self, key: RowKey, seq: u64) {
         let was_full = self.is_full();
-        let Some(retry) = self.queues.take_retry(&key) else { return };
+        let Some(retry) = self.deliveries.take_retry(&key) else { return };
         for part in [key.1..seq, seq + 1..key.1 + u64::from(retry.count)] {
             if let Ok(count @ 1..) = u32::try_from(part.end - part.start) {
-                self.queues.put_retry((key.0.clone(), part.start), Retry { count, ..retry });
+                self.deliveries.put_retry((key.0.clone(), part.start), Retry { count, ..retry });
             }
         }
         self.wake_if_freed(was_full);
@@ -122,7 +122,7 @@ impl Topics {
         is_timeout: bool,
     ) {
         let was_full = self.is_full();
-        let Some(claim) = self.queues.take_claim(&key) else { return };
+        let Some(claim) = self.deliveries.take_claim(&key) else { return };
         let retry = match ending {
             Ending::Ack | Ending::Bury => None,
             Ending::Return => Some(claim.returned(now)),
@@ -136,26 +136,26 @@ impl Topics {
             }
         };
         if let Some(retry) = retry {
-            self.queues.put_retry((key.0.clone(), claim.first), retry);
+            self.deliveries.put_retry((key.0.clone(), claim.first), retry);
         }
         if ending != Ending::Ack {
-            self.queues.note_unacked(key);
+            self.deliveries.note_unacked(key);
         }
         self.wake_if_freed(was_full);
     }
 
     /// The number of further records that a proc's open claims may hold.
     pub(super) fn room(&self, both: &[u8], proc: &Proc) -> u64 {
-        u64::from(proc.max_pending()).saturating_sub(self.queues.load(both).pending)
+        u64::from(proc.max_pending()).saturating_sub(self.deliveries.load(both).pending)
     }
 
     /// The number of new records that a proc may add to its claims and retries. A proc without
     /// claims or retries may always add one record, so that the backlog of other procs cannot
     /// starve it.
     pub(super) fn room_for_new(&self, both: &[u8]) -> u64 {
-        let own = self.queues.load(both).total();
+        let own = self.deliveries.load(both).total();
         let shard_max = self.caps.get(Cap::ShardRecords, SHARD_RECORDS_MAX);
-        let in_shard = shard_max.saturating_sub(self.queues.records());
+        let in_shard = shard_max.saturating_sub(self.deliveries.records());
         let own_max = self.caps.get(Cap::ProcRecords, u64::from(UNFINISHED_MAX));
         self.caps.note(Cap::ProcRecords, own >= own_max);
         own_max.saturating_sub(own).min(in_shard).max((own == 0).into())
@@ -166,7 +166,7 @@ impl Topics {
     }
 
     fn is_full(&self) -> bool {
-        self.caps.is_reached(Cap::ShardRecords, self.queues.records(), SHARD_RECORDS_MAX)
+        self.caps.is_reached(Cap::ShardRecords, self.deliveries.records(), SHARD_RECORDS_MAX)
     }
 
     /// Wakes the consumers of all shared procs if the shard has just fallen below
@@ -216,13 +216,13 @@ impl<V: View> Applier<'_, V> {
     pub(in crate::shard) fn expire_claims(&mut self) -> Result<(), Stop> {
         let now = self.state.meta.stamp;
         for _ in 0..self.state.caps.get(Cap::ClaimTimeouts, TIMEOUTS_MAX) {
-            let Some(key) = self.state.topics.queues.first_overdue(now).cloned() else {
+            let Some(key) = self.state.topics.deliveries.first_overdue(now).cloned() else {
                 return Ok(());
             };
             let (topic, _) = names(&key.0);
             note(&mut self.trail, &key);
             let Some(mut proc) = self.state.topics.take_proc(&key.0) else {
-                self.state.topics.queues.take_claim(&key); // Only a faulty snapshot has such a row.
+                self.state.topics.deliveries.take_claim(&key); // Only a faulty snapshot has such a row.
                 continue;
             };
             // Postpone the timeout of a locked claim, because the transaction that acks the claim
@@ -236,7 +236,7 @@ impl<V: View> Applier<'_, V> {
             self.keep_proc(topic, self.state.topics.head(topic), key.0.clone(), Some(proc));
         }
         let State { topics, caps, .. } = &*self.state;
-        caps.note(Cap::ClaimTimeouts, topics.queues.first_overdue(now).is_some());
+        caps.note(Cap::ClaimTimeouts, topics.deliveries.first_overdue(now).is_some());
         Ok(())
     }
 
@@ -258,7 +258,7 @@ impl<V: View> Applier<'_, V> {
         {
             let topics = &mut self.state.topics;
             let most = topics.room(both, proc).min(count.min(CLAIM_RECORDS_MAX).into());
-            let (seqs, attempts, timeouts) = match topics.queues.due_retry(both, now) {
+            let (seqs, attempts, timeouts) = match topics.deliveries.due_retry(both, now) {
                 Some(first) => self.take_retry((both.clone(), first), most),
                 None => {
                     let most = most.min(topics.room_for_new(both));
@@ -277,7 +277,7 @@ impl<V: View> Applier<'_, V> {
                 trailer: Trailer { timeouts, has_row: false },
             };
             note(&mut self.trail, &claim);
-            self.state.topics.queues.put_claim((both.clone(), proc.issue(self.wall_ms)), claim);
+            self.state.topics.deliveries.put_claim((both.clone(), proc.issue(self.wall_ms)), claim);
             grant.claims += 1;
         }
         Ok(grant)
@@ -286,13 +286,13 @@ impl<V: View> Applier<'_, V> {
     /// Removes up to `most` records from the start of a retry. Returns their `seq`s, and their
     /// numbers of failed attempts and of timeouts.
     fn take_retry(&mut self, key: RowKey, most: u64) -> (Range<u64>, u32, u32) {
-        let queues = &mut self.state.topics.queues;
-        let retry = queues.take_retry(&key).expect("a due retry exists");
+        let deliveries = &mut self.state.topics.deliveries;
+        let retry = deliveries.take_retry(&key).expect("a due retry exists");
         let most = if retry.is_split { 1 } else { u32::try_from(most).unwrap_or(u32::MAX) };
         let (both, first) = key;
         let end = first + u64::from(retry.count.min(most));
         if retry.count > most {
-            queues.put_retry((both, end), Retry { count: retry.count - most, ..retry });
+            deliveries.put_retry((both, end), Retry { count: retry.count - most, ..retry });
         }
         (first..end, retry.attempts, retry.timeouts)
     }
@@ -327,7 +327,7 @@ impl<V: View> Applier<'_, V> {
         holder: u64,
         from: u64,
     ) -> Result<TopicOutcome, Stop> {
-        let held = self.state.topics.queues.claims_of(both, from);
+        let held = self.state.topics.deliveries.claims_of(both, from);
         let held = held.filter(|(_, claim)| claim.holder == holder);
         for key in held.map(|(number, _)| (both.clone(), number)).collect::<Vec<RowKey>>() {
             if !self.is_claim_locked(&key, proc) {
@@ -350,9 +350,9 @@ impl<V: View> Applier<'_, V> {
 
     /// Delays the timeout of a shared claim to at least `until`.
     fn postpone(&mut self, key: RowKey, until: u64) {
-        let queues = &mut self.state.topics.queues;
-        if let Some(claim) = queues.take_claim(&key) {
-            queues.put_claim(key, Open { ends: claim.ends.max(until), ..claim });
+        let deliveries = &mut self.state.topics.deliveries;
+        if let Some(claim) = deliveries.take_claim(&key) {
+            deliveries.put_claim(key, Open { ends: claim.ends.max(until), ..claim });
         }
     }
 

@@ -20,7 +20,7 @@ impl Topics {
         let proc = self.procs.get(&both[..]).filter(|proc| proc.is_shared())?;
         self.shared_idle(&both, proc, end, now).is_none().then(|| {
             let unclaimed =
-                self.lag(&both, proc, end).saturating_sub(self.queues.load(&both).pending);
+                self.lag(&both, proc, end).saturating_sub(self.deliveries.load(&both).pending);
             Supply {
                 next_claim: proc.next_claim(),
                 claims_max: unclaimed.min(self.room(&both, proc)),

@@ -195,7 +195,7 @@ impl<V: View> Applier<'_, V> {
         let Some((both, proc)) = topics.procs.get_key_value(&key::name(topic, name)[..]) else {
             return false;
         };
-        let claim = topics.queues.claim_of_record(both, seq);
+        let claim = topics.deliveries.claim_of_record(both, seq);
         claim.is_some_and(|(number, _)| self.is_claim_locked(&(both.clone(), number), proc))
     }
 
@@ -268,7 +268,7 @@ impl<V: View> Editor<'_, '_, V> {
 
     pub(super) fn locate(&mut self, seq: u64) -> Result<Option<Place>, StoreError> {
         self.write_rows();
-        let held = self.applier.state.topics.queues.held(self.both, seq);
+        let held = self.applier.state.topics.deliveries.held(self.both, seq);
         let (next, end) = (self.proc.next, self.applier.state.topics.head(self.topic).next);
         let first_ranged = self.queue.first_ranged();
         self.rows().locate(seq, next..end, held, first_ranged)

@@ -101,14 +101,15 @@ impl<V: View> Reader<'_, V> {
         assert_eq!(round.first_range.as_ref(), ranges.first(), "the first range");
         let mut plain: Vec<u64> = ranges.into_iter().flatten().collect();
         assert_eq!(round.ranged, len_u64(plain.len()), "5: ranges");
-        let claims = self.state.topics.queues.claims_of(self.both, 0);
+        let claims = self.state.topics.deliveries.claims_of(self.both, 0);
         let running: BTreeSet<u64> = claims
             .filter(|(_, claim)| claim.trailer.has_row)
             .map(|(_, claim)| claim.first)
             .collect();
         let rows = jobs.iter().filter(|(_, job)| job.state == JobState::Running);
         assert!(rows.map(|(seq, _)| seq).eq(&running), "1: the claims of job rows");
-        let held = self.state.topics.queues.held_from(self.both, 0).flat_map(|held| held.seqs());
+        let held =
+            self.state.topics.deliveries.held_from(self.both, 0).flat_map(|held| held.seqs());
         plain.extend(held.filter(|seq| !running.contains(seq)));
         assert!(plain.iter().all(|seq| *seq >= self.head.first), "a plain job has no record");
         let all: BTreeSet<u64> = plain.iter().chain(jobs.keys()).copied().collect();

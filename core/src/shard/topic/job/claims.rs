@@ -13,10 +13,10 @@ use crate::caps::Cap;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::topic::Topics;
 use crate::shard::topic::command::{Ending, Grant};
+use crate::shard::topic::deliveries::{Open, RowKey, Trailer};
 use crate::shard::topic::ops::POSTPONED;
 use crate::shard::topic::proc::Proc;
 use crate::shard::topic::query::LastFailure;
-use crate::shard::topic::queue::{Open, RowKey, Trailer};
 use crate::shard::topic::shared::{is_dead, names};
 use crate::store::{StoreError, View};
 
@@ -35,7 +35,7 @@ impl Topics {
         let is_in_log = !queue.round.is_behind && proc.next < self.head(names(both).0).next;
         let has_new =
             (is_in_log || queue.round.first_range.is_some()) && self.room_for_new(both) > 0;
-        let has_plain = has_new || self.queues.due_retry(both, now).is_some();
+        let has_plain = has_new || self.deliveries.due_retry(both, now).is_some();
         queue.next_source(has_plain).filter(|_| self.room(both, proc) > 0)
     }
 }
@@ -86,7 +86,7 @@ impl<V: View> Applier<'_, V> {
     /// Returns the claimed jobs of all queues without counting an attempt, for a restore.
     pub(in crate::shard) fn return_jobs(&mut self) -> Result<(), Stop> {
         for both in self.state.topics.jobs.queues.keys().cloned().collect::<Vec<Bytes>>() {
-            let open: Vec<_> = self.state.topics.queues.claims_of(&both, 0).collect();
+            let open: Vec<_> = self.state.topics.deliveries.claims_of(&both, 0).collect();
             self.edit_queue(&both, |editor| {
                 Ok(open.iter().try_for_each(|(number, _)| editor.end(*number, Ending::Return))?)
             })?;
@@ -196,7 +196,7 @@ impl<V: View> Editor<'_, '_, V> {
 
     fn start_plain(&mut self, holder: u64, count: u32) -> Result<(), Stop> {
         let state = &*self.applier.state;
-        let has_retry = state.topics.queues.due_retry(self.both, state.meta.stamp).is_some();
+        let has_retry = state.topics.deliveries.due_retry(self.both, state.meta.stamp).is_some();
         let Some(range) = self.queue.round.first_range.clone().filter(|_| !has_retry) else {
             return self.applier.take(self.both, self.proc, holder, 1, count).map(drop);
         };
@@ -213,7 +213,7 @@ impl<V: View> Editor<'_, '_, V> {
 
     fn open(&mut self, claim: Open) {
         let number = self.proc.issue(self.applier.wall_ms);
-        self.applier.state.topics.queues.put_claim((self.both.clone(), number), claim);
+        self.applier.state.topics.deliveries.put_claim((self.both.clone(), number), claim);
     }
 
     /// Ends a claim by an ack, a return, or a move to the dead-letter topic.
@@ -324,7 +324,7 @@ impl<V: View> Editor<'_, '_, V> {
     }
 
     fn claim(&self, number: u64) -> Option<Open> {
-        self.applier.state.topics.queues.claim(&(self.both.clone(), number))
+        self.applier.state.topics.deliveries.claim(&(self.both.clone(), number))
     }
 }
 

@@ -6,8 +6,8 @@ use crate::shard::apply::{Applier, Stop};
 use crate::shard::command::Outcome;
 use crate::shard::key;
 use crate::shard::topic::command::TopicOutcome;
+use crate::shard::topic::deliveries::Retry;
 use crate::shard::topic::id::ClaimId;
-use crate::shard::topic::queue::Retry;
 use crate::store::View;
 
 impl<V: View> Applier<'_, V> {
@@ -28,13 +28,13 @@ impl<V: View> Applier<'_, V> {
         if self.is_claim_locked(&key, proc) {
             return Ok(Outcome::Skipped);
         }
-        let claim = self.state.topics.queues.claim(&key).expect("the claim is open");
+        let claim = self.state.topics.deliveries.claim(&key).expect("the claim is open");
         let mut proc = self.state.topics.take_proc(&both).expect("the proc exists");
         self.release_claim(key, &mut proc)?;
         let retry_key = (both.clone(), claim.first);
-        if let Some(retry) = self.state.topics.queues.take_retry(&retry_key) {
+        if let Some(retry) = self.state.topics.deliveries.take_retry(&retry_key) {
             let due = self.state.meta.stamp.saturating_add(delay);
-            self.state.topics.queues.put_retry(retry_key, Retry { due, ..retry });
+            self.state.topics.deliveries.put_retry(retry_key, Retry { due, ..retry });
         } else if delay > 0 {
             self.edit(&both, &mut proc, |editor| {
                 let job = editor.existing_job(claim.first)?;

@@ -20,10 +20,10 @@ use crate::shard::state::State;
 use crate::shard::topic::Head;
 use crate::shard::topic::blocks::Blocks;
 use crate::shard::topic::command::TopicError;
+use crate::shard::topic::deliveries::Held;
 use crate::shard::topic::id::{LogId, is_proc, is_topic};
 use crate::shard::topic::proc::Proc;
 use crate::shard::topic::query::{LISTED_MAX, OpenClaim, Timeouts, TopicAnswer};
-use crate::shard::topic::queue::Held;
 use crate::shard::topic::shared::names;
 use crate::store::{StoreError, View};
 
@@ -95,7 +95,7 @@ pub(in crate::shard::topic) fn granted(
     let mut rows = Reader::new(state, (view, pending), (both, proc, queue)).rows;
     let mut has_last_attempt = false;
     let claims = claims.into_iter().map(|(claim, mut timeouts)| {
-        let open = state.topics.queues.claim(&(both.clone(), claim.number));
+        let open = state.topics.deliveries.claim(&(both.clone(), claim.number));
         let row = open.filter(|open| open.trailer.has_row).map(|open| open.first.to_be_bytes());
         let job = row.map(|seq| rows.existing::<Job>(Table::Jobs, &seq)).transpose()?;
         let is_last = queue.attempts(proc).is_some_and(|most| claim.attempts >= most - 1);
@@ -168,7 +168,7 @@ impl<'a, V: View> Reader<'a, V> {
     /// Reads a job with its record.
     pub(super) fn job(&mut self, seq: u64) -> Result<Option<JobRecord>, StoreError> {
         let (log, held) =
-            (self.proc.next..self.head.next, self.state.topics.queues.held(self.both, seq));
+            (self.proc.next..self.head.next, self.state.topics.deliveries.held(self.both, seq));
         let Some(place) = self.rows.locate(seq, log, held, self.queue.first_ranged())? else {
             return Ok(None);
         };
@@ -219,7 +219,7 @@ impl<'a, V: View> Reader<'a, V> {
     }
 
     fn status(&mut self) -> Result<QueueStatus, StoreError> {
-        let (queue, load) = (self.queue, self.state.topics.queues.load(self.both));
+        let (queue, load) = (self.queue, self.state.topics.deliveries.load(self.both));
         let plain =
             self.head.next.saturating_sub(self.proc.next) + queue.round.ranged + load.retrying;
         let (rows, (name, proc)) = (queue.round.rows, names(self.both));
@@ -269,7 +269,7 @@ impl<'a, V: View> Reader<'a, V> {
                 row.is_none()
             })?;
         }
-        let held = self.state.topics.queues.held_from(self.both, self.head.first).next();
+        let held = self.state.topics.deliveries.held_from(self.both, self.head.first).next();
         let all = [row, held.map(|it| it.first), self.queue.first_ranged(), Some(self.proc.next)];
         let oldest = all.into_iter().flatten().min().filter(|seq| self.head.kept().contains(seq));
         oldest.map(|seq| Ok(self.rows.blocks.mark(seq)?.id)).transpose()
@@ -284,7 +284,7 @@ impl<'a, V: View> Reader<'a, V> {
         for (_, seq) in round.keyless.firsts() {
             all.push(self.rows.existing::<Job>(Table::Jobs, &seq.to_be_bytes())?.since_ms);
         }
-        let retry = self.state.topics.queues.due_retry(self.both, self.state.meta.stamp);
+        let retry = self.state.topics.deliveries.due_retry(self.both, self.state.meta.stamp);
         let next =
             Some(self.proc.next).filter(|next| *next >= self.head.extras.jobs.attributed_end);
         let plain = [retry, self.queue.first_ranged(), next].into_iter().flatten().min();

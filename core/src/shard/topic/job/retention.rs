@@ -95,7 +95,7 @@ impl Topics {
 
     /// Whether a job below the proc's `next` may depend on a record in the log.
     fn holds_records(&self, both: &[u8], queue: &Queue) -> bool {
-        queue.has_rows_in_log() || queue.round.ranged + self.queues.load(both).total() > 0
+        queue.has_rows_in_log() || queue.round.ranged + self.deliveries.load(both).total() > 0
     }
 }
 
@@ -124,7 +124,7 @@ impl<V: View> Editor<'_, '_, V> {
     }
 
     fn passable(&mut self, end: u64) -> Passable {
-        let held = self.applier.state.topics.queues.load(self.both).total();
+        let held = self.applier.state.topics.deliveries.load(self.both).total();
         let round = &self.queue.round;
         let active = (self.queue.backlog() + held).saturating_sub(round.extras.active_copies);
         let plain = round.ranged + held.saturating_sub(round.rows.running);
@@ -153,7 +153,7 @@ impl<V: View> Editor<'_, '_, V> {
         let stamp = self.applier.state.meta.stamp;
         let mut rows_left = (self.applier.budget.rows / 2).max(1);
         loop {
-            let held = self.applier.state.topics.queues.held_from(self.both, seqs.start).next();
+            let held = self.applier.state.topics.deliveries.held_from(self.both, seqs.start).next();
             let firsts = held.map(|held| held.first).into_iter().chain(self.queue.first_ranged());
             let Some(seq) = firsts.min().filter(|seq| seqs.contains(seq)) else { return Ok(None) };
             if let Some(barrier) = passable.barrier(seq) {
@@ -178,8 +178,8 @@ impl<V: View> Editor<'_, '_, V> {
     fn give_row(&mut self, seq: u64) -> Result<Option<Barrier>, StoreError> {
         let stamp = self.applier.state.meta.stamp;
         let topics = &mut self.applier.state.topics;
-        let claim = topics.queues.claim_of_record(self.both, seq);
-        let retry = topics.queues.retry(&(self.both.clone(), seq));
+        let claim = topics.deliveries.claim_of_record(self.both, seq);
+        let retry = topics.deliveries.retry(&(self.both.clone(), seq));
         let due = retry.map(|retry| retry.due).filter(|due| *due > stamp);
         if due.is_some() || claim.is_some_and(|(_, claim)| claim.count > 1) {
             return Ok(Some(Barrier { seq, ends: due }));
@@ -190,8 +190,8 @@ impl<V: View> Editor<'_, '_, V> {
         let mut job = Job::new(JobState::Waiting, JobDetails::default());
         if let Some((number, mut claim)) = claim {
             claim.trailer.has_row = true;
-            topics.queues.take_claim(&(self.both.clone(), number));
-            topics.queues.put_claim((self.both.clone(), number), claim);
+            topics.deliveries.take_claim(&(self.both.clone(), number));
+            topics.deliveries.put_claim((self.both.clone(), number), claim);
             job = Job::of_plain(JobState::Running, claim.attempts, claim.trailer.timeouts);
         } else if let Some(retry) = retry {
             topics.remove_from_retry((self.both.clone(), seq), seq);

@@ -29,7 +29,7 @@ pub(super) type RowKey = (Bytes, u64);
 
 /// The rows of all shared procs of one group.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Queues {
+pub(super) struct Deliveries {
     /// The open claims, by number.
     claims: Records<TOPIC, CLAIM, RowKey, Open>,
     /// The records that wait to be delivered again, by their first `seq`.
@@ -119,7 +119,7 @@ struct Index {
     load: Load,
 }
 
-impl Queues {
+impl Deliveries {
     /// Loads a row from the store.
     pub(super) fn restore(&mut self, key: RowKey, row: Row) {
         match row {
