@@ -177,10 +177,10 @@ pub(super) fn data(prefix: &[u8; PREFIX], name: &[u8], key: &[u8]) -> Option<Vec
 
 /// Splits a data suffix into name and key.
 pub(super) fn split_data(suffix: &[u8]) -> Option<(&[u8], &[u8])> {
-    let [DATA, both @ ..] = suffix else {
+    let [DATA, joined @ ..] = suffix else {
         return None;
     };
-    split_name(both)
+    split_name(joined)
 }
 
 /// The suffix of a semaphore. An empty name gives the suffix of the last token issued.
@@ -209,8 +209,8 @@ pub(super) fn name(partition: &[u8], key: &[u8]) -> Vec<u8> {
 }
 
 /// Splits the output of [`name`].
-pub(super) fn split_name(both: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (len, rest) = both.split_first()?;
+pub(super) fn split_name(joined: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (len, rest) = joined.split_first()?;
     rest.split_at_checked(usize::from(*len)).filter(|(name, _)| !name.is_empty())
 }
 
@@ -252,13 +252,13 @@ pub(super) fn end_begin(end: End) -> [u8; 9] {
 
 /// Splits the suffix of an expiry row.
 pub(super) fn split_end(suffix: &[u8]) -> Option<(End, &[u8])> {
-    let (begin, both) = suffix.split_first_chunk::<9>()?;
+    let (begin, joined) = suffix.split_first_chunk::<9>()?;
     let number = u64::from_be_bytes(begin[1..].try_into().ok()?);
-    split_name(both)?;
+    split_name(joined)?;
     match begin[0] {
-        END => Some((End::At(number), both)),
-        BOUND => Some((End::With(Token(number)), both)),
-        WALL_END => Some((End::Wall(number), both)),
+        END => Some((End::At(number), joined)),
+        BOUND => Some((End::With(Token(number)), joined)),
+        WALL_END => Some((End::Wall(number), joined)),
         _ => None,
     }
 }
@@ -324,9 +324,9 @@ mod tests {
         assert_eq!(pointer_group(&pointer(GroupId(7))), Some(GroupId(7)));
         assert_eq!(holder_token(&holder(Token(9))), Some(Token(9)));
         for end in [End::At(9), End::With(Token(9)), End::Wall(9)] {
-            let both = name(b"name", b"key");
-            let suffix = [&end_begin(end)[..], &both].concat();
-            assert_eq!(split_end(&suffix), Some((end, &both[..])));
+            let joined = name(b"name", b"key");
+            let suffix = [&end_begin(end)[..], &joined].concat();
+            assert_eq!(split_end(&suffix), Some((end, &joined[..])));
         }
         assert_eq!(
             split_value(&[&value_begin(Revision(4))[..], b"v"].concat()),

@@ -212,9 +212,9 @@ impl Piece {
 impl<'a> Found<'a> {
     fn of(suffix: &'a [u8], value: &'a [u8], stamp: u64) -> Option<Self> {
         match suffix.split_first()? {
-            (&key::DATA, both) => {
+            (&key::DATA, joined) => {
                 let ((partition, key), (revision, value)) =
-                    (key::split_name(both)?, key::split_value(value)?);
+                    (key::split_name(joined)?, key::split_value(value)?);
                 Some(Self::Key { partition, key, value, revision })
             }
             (&key::SEMAPHORE, name @ [_, ..]) => {
@@ -222,8 +222,8 @@ impl<'a> Found<'a> {
             }
             (&key::TOPIC, _) => TopicRecord::decode(suffix, value)?.found(),
             _ => {
-                let (end, both) = key::split_end(suffix)?;
-                let (partition, key) = key::split_name(both)?;
+                let (end, joined) = key::split_end(suffix)?;
+                let (partition, key) = key::split_name(joined)?;
                 let left = match end {
                     End::At(at) => at.saturating_sub(stamp),
                     End::With(_) => 0,

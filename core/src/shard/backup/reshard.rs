@@ -167,9 +167,9 @@ impl Placer {
             [key::SEMAPHORE | key::DORMANT, name @ ..] => {
                 put(home_shard(name, self.shards), suffix, value)
             }
-            [key::BLOCK, both @ ..] => {
+            [key::BLOCK, joined @ ..] => {
                 let block = topic::moved_block(value, |time| moved_or_nearest(time, stamp))?;
-                put(home_shard(key::split_name(both)?.0, self.shards), suffix, &block);
+                put(home_shard(key::split_name(joined)?.0, self.shards), suffix, &block);
             }
             [key::SCHEDULE | key::ATTRIBUTES | key::JOB, ..] => {
                 put(home_shard(key::split_generation(suffix)?.0, self.shards), suffix, value);
@@ -181,12 +181,12 @@ impl Placer {
                 put(shard, &suffix, &value);
             }
             [key::END | key::BOUND | key::WALL_END, ..] => {
-                let (end, both) = key::split_end(suffix)?;
+                let (end, joined) = key::split_end(suffix)?;
                 // An ephemeral key keeps its expiry row, so that the restore can recognize the key
                 // and remove it.
                 let end = if let End::At(at) = end { End::At(moved(at, stamp)?) } else { end };
-                let suffix = [&key::end_begin(end)[..], both].concat();
-                put(shard_of(key::split_name(both)?.0, self.shards), &suffix, value);
+                let suffix = [&key::end_begin(end)[..], joined].concat();
+                put(shard_of(key::split_name(joined)?.0, self.shards), &suffix, value);
             }
             // No shard has a prepared transaction when its snapshot is taken, so commit decisions
             // can be dropped.

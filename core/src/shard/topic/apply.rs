@@ -11,7 +11,7 @@ use super::command::{
 };
 use super::headers::are_headers;
 use super::id::{LogId, is_subscription, is_topic};
-use super::shared::names;
+use super::proc_key::ProcKey;
 use super::{Extras, Head, JobExtras, Topics};
 use crate::caps::Cap;
 use crate::ids::len_u64;
@@ -213,10 +213,11 @@ impl<V: View> Applier<'_, V> {
         let Retention { excess, interval } = retention;
         let (head, now) = (self.state.topics.head(topic), self.state.meta.stamp);
         let topics = &self.state.topics;
-        let needed = topics.procs_of(topic).map(|(both, proc)| match topics.jobs.queue(both) {
-            Some(_) if self.is_revised() => proc.next, // `pass_jobs` protects the earlier jobs.
-            Some(_) | None => topics.oldest(both, proc),
-        });
+        let needed =
+            topics.procs_of(topic).map(|(proc_key, proc)| match topics.jobs.queue(proc_key) {
+                Some(_) if self.is_revised() => proc.next, // `pass_jobs` protects the earlier jobs.
+                Some(_) | None => topics.oldest(proc_key, proc),
+            });
         let needed = needed.min();
         if needed == Some(head.first) {
             return Ok(None);
@@ -259,7 +260,8 @@ impl Topics {
     /// finished any. Creating a proc schedules the policy again.
     fn effective_retention(&self, topic: &[u8]) -> Option<Retention> {
         let head = self.head(topic);
-        let has_proc = || self.procs_of(topic).any(|(both, _)| !is_subscription(names(both).1));
+        let has_proc =
+            || self.procs_of(topic).any(|(proc_key, _)| !is_subscription(proc_key.proc()));
         head.retention.filter(|_| !head.extras.jobs.removes_only_finished || has_proc())
     }
 
@@ -305,12 +307,15 @@ impl Topics {
     /// Advances the procs whose starting offset lay beyond the end of the topic (see
     /// `Proc::is_early`). Call it after the records `first..end` were appended.
     fn move_early_procs(&mut self, topic: &[u8], first: LogId, end: u64) {
-        let begin = Bytes::from(key::name(topic, &[]));
-        let early = self.early.range(begin.clone()..).take_while(|both| both.starts_with(&begin));
-        for both in early.cloned().collect::<Vec<Bytes>>() {
-            let mut proc = self.take_proc(&both).expect("a proc in `early` exists");
+        let begin = ProcKey::prefix(topic);
+        let early = self
+            .early
+            .range::<ProcKey, _>(&begin..)
+            .take_while(|proc_key| proc_key.starts_with(&begin));
+        for proc_key in early.cloned().collect::<Vec<ProcKey>>() {
+            let mut proc = self.take_proc(&proc_key).expect("a proc in `early` exists");
             proc.pass_over(first, end);
-            self.put_proc(both, proc);
+            self.put_proc(proc_key, proc);
         }
     }
 }

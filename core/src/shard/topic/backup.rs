@@ -6,24 +6,23 @@ use bytes::Bytes;
 
 use super::deliveries::{Retry, Row};
 use super::id::is_subscription;
-use super::shared::names;
+use super::proc_key::ProcKey;
 use super::{Extras, Head, TopicRecord, Topics};
 use crate::encoding::encode;
 use crate::shard::backup::Found;
-use crate::shard::key;
 
 impl Topics {
     /// Ends all claims and subscriptions. `raise` moves a counter above every value that callers
     /// may have seen. If a proc is shared, its claimed records become due for redelivery at `now`.
     pub(in crate::shard) fn end_claims(&mut self, raise: impl Fn(&mut u64), now: u64) {
-        for both in self.procs.keys().cloned().collect::<Vec<Bytes>>() {
-            for (number, claim) in self.deliveries.claims_of(&both, 0).collect::<Vec<_>>() {
-                self.deliveries.take_claim(&(both.clone(), number));
-                self.deliveries.put_retry((both.clone(), claim.first), claim.returned(now));
+        for proc_key in self.procs.keys().cloned().collect::<Vec<ProcKey>>() {
+            for (number, claim) in self.deliveries.claims_of(&proc_key, 0).collect::<Vec<_>>() {
+                self.deliveries.take_claim(&(proc_key.clone(), number));
+                self.deliveries.put_retry((proc_key.clone(), claim.first), claim.returned(now));
             }
-            self.deliveries.drop_unacked(&both); // Redundant once `Proc::floor` is raised.
-            if let Some(proc) = self.take_proc(&both).and_then(|proc| proc.end_claims(&raise)) {
-                self.put_proc(both, proc);
+            self.deliveries.drop_unacked(&proc_key); // Redundant once `Proc::floor` is raised.
+            if let Some(proc) = self.take_proc(&proc_key).and_then(|proc| proc.end_claims(&raise)) {
+                self.put_proc(proc_key, proc);
             }
         }
         for (topic, mut head) in (*self.heads).clone() {
@@ -39,10 +38,12 @@ impl TopicRecord {
     pub(in crate::shard) fn home(&self) -> (&[u8], Option<&'static str>) {
         match self {
             Self::Head(topic, _) => (topic, Some("topics")),
-            Self::Proc(both, _) => (names(both).0, Some("procs")),
+            Self::Proc(proc_key, _) => (proc_key.topic(), Some("procs")),
             Self::Name(name, _) => (name, Some("names of procs")),
-            Self::Delivery((both, _), _) | Self::Summary(both, _) => (names(both).0, None),
-            Self::Cron((both, _), _) => (names(both).0, Some("schedules")),
+            Self::Delivery((proc_key, _), _) | Self::Summary(proc_key, _) => {
+                (proc_key.topic(), None)
+            }
+            Self::Cron((proc_key, _), _) => (proc_key.topic(), Some("schedules")),
         }
     }
 
@@ -83,9 +84,9 @@ impl TopicRecord {
                 let (logs, bytes) = (head.next - head.first, head.bytes - head.removed_bytes);
                 Some(Found::Topic { name, logs, bytes })
             }
-            Self::Proc(both, _) => {
-                let (topic, name) = key::split_name(&both).filter(|n| !is_subscription(n.1))?;
-                Some(Found::Proc { name: both.slice_ref(name), topic: both.slice_ref(topic) })
+            Self::Proc(proc_key, _) => {
+                let (topic, name) = proc_key.to_names();
+                (!is_subscription(&name)).then_some(Found::Proc { name, topic })
             }
             Self::Head(..)
             | Self::Name(..)

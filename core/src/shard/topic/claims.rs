@@ -4,8 +4,6 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use bytes::Bytes;
-
 use super::Topics;
 use super::blocks::Blocks;
 use super::command::CLAIMS_MAX;
@@ -14,6 +12,7 @@ use super::id::ClaimId;
 use super::job::query::JobAnswer;
 use super::job::read_copy;
 use super::proc::Proc;
+use super::proc_key::ProcKey;
 use super::query::{OpenClaim, RecordPage, Timeouts, TopicAnswer};
 use super::shared::is_dead;
 use crate::ids::len_usize;
@@ -27,13 +26,13 @@ impl Topics {
     pub(super) fn read_claims(
         &self,
         blocks: &mut Blocks<'_, impl View>,
-        (both, proc): (&Bytes, &Proc),
+        (proc_key, proc): (&ProcKey, &Proc),
         (first, count): (ClaimId, u32),
         (mut logs_max, mut bytes_max): (u64, usize),
     ) -> Result<(Vec<(OpenClaim, Timeouts)>, u64), StoreError> {
         let end = first.number.saturating_add(count.min(CLAIMS_MAX).into());
         let is_its = first.proc == proc.next_claim().proc;
-        let open = self.deliveries.claims_of(both, first.number);
+        let open = self.deliveries.claims_of(proc_key, first.number);
         let open: Vec<(u64, Open)> =
             open.take_while(|&(number, _)| is_its && number < end).collect();
         let mut claims = Vec::new();
@@ -50,7 +49,7 @@ impl Topics {
             }
             let mut page = self.read_claimed(
                 blocks,
-                both,
+                proc_key,
                 own.start..all.min(own.start + logs_max),
                 bytes_max,
             )?;
@@ -82,19 +81,19 @@ impl Topics {
     pub(super) fn read_last_attempt(
         &self,
         blocks: &mut Blocks<'_, impl View>,
-        (both, proc): (&Bytes, &Proc),
+        (proc_key, proc): (&ProcKey, &Proc),
         id: ClaimId,
     ) -> Result<TopicAnswer, StoreError> {
-        if let Err(error) = self.check_claim(both, proc, id) {
+        if let Err(error) = self.check_claim(proc_key, proc, id) {
             return Ok(TopicAnswer::Refused(error));
         }
-        let (first, count, failures) = match self.deliveries.claim(&(both.clone(), id.number)) {
+        let (first, count, failures) = match self.deliveries.claim(&(proc_key.clone(), id.number)) {
             Some(claim) => (claim.first, claim.count, claim.attempts),
             None => (proc.next, proc.claimed(), proc.reclaims),
         };
         let (mut claims, attempts) = (Vec::new(), failures.saturating_add(1));
         if count == 1 && is_dead(proc, attempts) {
-            let page = self.read_claimed(blocks, both, first..first + 1, usize::MAX)?;
+            let page = self.read_claimed(blocks, proc_key, first..first + 1, usize::MAX)?;
             let dead_letter = proc.dead_letter_topic().cloned();
             claims.push(OpenClaim { number: id.number, attempts, dead_letter, page });
         }
@@ -105,12 +104,12 @@ impl Topics {
     fn read_claimed(
         &self,
         blocks: &mut Blocks<'_, impl View>,
-        both: &[u8],
+        proc_key: &ProcKey,
         seqs: Range<u64>,
         bytes_max: usize,
     ) -> Result<RecordPage, StoreError> {
         let is_copied = seqs.start < self.head(blocks.topic).first;
-        let Some(queue) = self.jobs.queue(both).filter(|_| is_copied) else {
+        let Some(queue) = self.jobs.queue(proc_key).filter(|_| is_copied) else {
             return blocks.read(seqs, false, bytes_max);
         };
         let (mut page, (log, headers)) =

@@ -11,6 +11,7 @@ use super::Topics;
 use super::blocks::Blocks;
 use super::options::UNFINISHED_MAX;
 use super::proc::Proc;
+use super::proc_key::ProcKey;
 use crate::shard::key;
 use crate::shard::pending::Pending;
 use crate::store::{StoreError, View};
@@ -116,7 +117,7 @@ impl Topics {
 
     /// Returns up to `limit` procs that are disabled or stalled, and the `limit` procs with the
     /// largest lags. Also returns the numbers of disabled and of lagging procs.
-    pub(super) fn worst_procs(&self, limit: usize) -> (Vec<(&Bytes, &Proc)>, u32, u32) {
+    pub(super) fn worst_procs(&self, limit: usize) -> (Vec<(&ProcKey, &Proc)>, u32, u32) {
         let Some(tally) = &self.tally else { return self.worst_of(self.heads.keys(), limit) };
         let lagging = tally.by_lag.iter().rev().take_while(|(lag, _)| *lag > 0);
         let lagging = lagging.map(|(_, topic)| topic).take(limit);
@@ -128,25 +129,26 @@ impl Topics {
         &self,
         topics: impl Iterator<Item = &'a Bytes>,
         limit: usize,
-    ) -> (Vec<(&Bytes, &Proc)>, u32, u32) {
+    ) -> (Vec<(&ProcKey, &Proc)>, u32, u32) {
         let (mut all, mut disabled, mut behind) = (Vec::new(), 0, 0);
         for topic in topics {
             let end = self.head(topic).next;
-            for (both, proc) in self.procs_of(topic) {
-                let lag = self.lag(both, proc, end);
+            for (proc_key, proc) in self.procs_of(topic) {
+                let lag = self.lag(proc_key, proc, end);
                 (disabled, behind) =
                     (disabled + u32::from(proc.is_disabled), behind + u32::from(lag > 0));
-                all.push((lag, both, proc));
+                all.push((lag, proc_key, proc));
             }
         }
         all.sort_by_key(|&(lag, ..)| Reverse(lag));
-        let is_troubled = |(_, both, proc): &&(u64, &Bytes, &Proc)| {
-            let load = self.deliveries.load(both);
+        let is_troubled = |(_, proc_key, proc): &&(u64, &ProcKey, &Proc)| {
+            let load = self.deliveries.load(proc_key);
             proc.is_disabled || is_stalled(load.pending, load.retrying)
         };
         let lagging = all.iter().take_while(|(lag, ..)| *lag > 0).take(limit);
         let worst = all.iter().filter(is_troubled).take(limit).chain(lagging);
-        let worst: BTreeMap<&Bytes, &Proc> = worst.map(|&(_, both, proc)| (both, proc)).collect();
+        let worst: BTreeMap<&ProcKey, &Proc> =
+            worst.map(|&(_, proc_key, proc)| (proc_key, proc)).collect();
         (worst.into_iter().collect(), disabled, behind)
     }
 
@@ -156,8 +158,9 @@ impl Topics {
         let core::ops::Range { start, end } = self.head(topic).kept();
         self.procs_of(topic).fold(
             (ProcCounts::default(), 0, end),
-            |(all, behind, oldest), (both, proc)| {
-                let (lag, load) = (self.lag(both, proc, end), self.deliveries.load(both));
+            |(all, behind, oldest), (proc_key, proc)| {
+                let lag = self.lag(proc_key, proc, end);
+                let load = self.deliveries.load(proc_key);
                 let counts = ProcCounts {
                     procs: 1,
                     disabled: proc.is_disabled.into(),
@@ -167,7 +170,7 @@ impl Topics {
                     retries: load.retrying,
                     oldest_ms: None,
                 };
-                let own = if self.is_paused(both) { end } else { self.oldest(both, proc) };
+                let own = if self.is_paused(proc_key) { end } else { self.oldest(proc_key, proc) };
                 // A running job whose record is only a copy must not hide the other procs' records.
                 let own = if own < start { end } else { own };
                 (all.plus(counts), behind + u32::from(lag > 0), oldest.min(own))

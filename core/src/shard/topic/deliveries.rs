@@ -14,10 +14,10 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::{Range, RangeInclusive};
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::command::CLAIM_RECORDS_MAX;
+use super::proc_key::ProcKey;
 use super::{CLAIM, RETRY, UNACKED, is_default, or_default};
 use crate::caps::{Cap, Caps};
 use crate::shard::key::TOPIC;
@@ -25,7 +25,7 @@ use crate::shard::records::Records;
 use crate::shard::state::COUNTER_MAX;
 
 /// A proc's key in `Topics::procs`, and a claim number or a `seq`.
-pub(super) type RowKey = (Bytes, u64);
+pub(super) type RowKey = (ProcKey, u64);
 
 /// The rows of all shared procs of one group.
 #[derive(Clone, Debug, Default)]
@@ -41,7 +41,7 @@ pub(super) struct Deliveries {
     claims_due: BTreeSet<(u64, RowKey)>,
     retries_due: BTreeSet<(u64, RowKey)>,
     /// The index of each proc that has claims or retries.
-    indexes: BTreeMap<Bytes, Index>,
+    indexes: BTreeMap<ProcKey, Index>,
     /// The number of records in all claims and retries.
     records: u64,
 }
@@ -155,7 +155,7 @@ impl Deliveries {
 
     /// Iterates over the retries that are due after `time`, earliest first.
     pub(super) fn retries_due_after(&self, time: u64) -> impl Iterator<Item = &(u64, RowKey)> {
-        self.retries_due.range((time.saturating_add(1), (Bytes::new(), 0))..)
+        self.retries_due.range((time.saturating_add(1), (ProcKey::MIN, 0))..)
     }
 
     /// Returns a claim that has timed out at `now`.
@@ -168,31 +168,35 @@ impl Deliveries {
         self.records
     }
 
-    pub(super) fn load(&self, both: &[u8]) -> Load {
-        self.indexes.get(both).map(|index| index.load).unwrap_or_default()
+    pub(super) fn load(&self, proc_key: &ProcKey) -> Load {
+        self.indexes.get(proc_key).map(|index| index.load).unwrap_or_default()
     }
 
     /// The least `seq` in a proc's claims and retries.
-    pub(super) fn oldest(&self, both: &[u8]) -> Option<u64> {
-        self.indexes.get(both)?.firsts.keys().next().copied()
+    pub(super) fn oldest(&self, proc_key: &ProcKey) -> Option<u64> {
+        self.indexes.get(proc_key)?.firsts.keys().next().copied()
     }
 
     /// The proc's claim or retry that contains a record.
-    pub(super) fn held(&self, both: &[u8], seq: u64) -> Option<Held> {
-        self.held_from(both, seq).next().filter(|held| held.first <= seq)
+    pub(super) fn held(&self, proc_key: &ProcKey, seq: u64) -> Option<Held> {
+        self.held_from(proc_key, seq).next().filter(|held| held.first <= seq)
     }
 
     /// Iterates over a proc's claims and retries that contain `seq` or later records.
-    pub(super) fn held_from(&self, both: &[u8], seq: u64) -> impl Iterator<Item = Held> + use<'_> {
-        self.indexes.get(both).into_iter().flat_map(move |Index { firsts, .. }| {
+    pub(super) fn held_from(
+        &self,
+        proc_key: &ProcKey,
+        seq: u64,
+    ) -> impl Iterator<Item = Held> + use<'_> {
+        self.indexes.get(proc_key).into_iter().flat_map(move |Index { firsts, .. }| {
             let before = firsts.range(..seq).next_back().filter(|(_, it)| it.seqs().contains(&seq));
             before.into_iter().chain(firsts.range(seq..)).map(|(_, held)| *held)
         })
     }
 
     /// The first `seq` of the proc's earliest retry, if that retry is due at `now`.
-    pub(super) fn due_retry(&self, both: &[u8], now: u64) -> Option<u64> {
-        let &(due, first) = self.indexes.get(both)?.retries.first()?;
+    pub(super) fn due_retry(&self, proc_key: &ProcKey, now: u64) -> Option<u64> {
+        let &(due, first) = self.indexes.get(proc_key)?.retries.first()?;
         (due <= now).then_some(first)
     }
 
@@ -201,9 +205,9 @@ impl Deliveries {
     }
 
     /// The proc's open claim that contains a record, and its number.
-    pub(super) fn claim_of_record(&self, both: &Bytes, seq: u64) -> Option<(u64, Open)> {
-        let held = self.held(both, seq).filter(|held| held.is_claimed)?;
-        self.claims_of(both, 0).find(|(_, claim)| claim.first == held.first)
+    pub(super) fn claim_of_record(&self, proc_key: &ProcKey, seq: u64) -> Option<(u64, Open)> {
+        let held = self.held(proc_key, seq).filter(|held| held.is_claimed)?;
+        self.claims_of(proc_key, 0).find(|(_, claim)| claim.first == held.first)
     }
 
     pub(super) fn retry(&self, key: &RowKey) -> Option<Retry> {
@@ -211,8 +215,12 @@ impl Deliveries {
     }
 
     /// Iterates over a proc's open claims, starting at the claim number `from`.
-    pub(super) fn claims_of(&self, both: &Bytes, from: u64) -> impl Iterator<Item = (u64, Open)> {
-        self.claims.range(rows(both, from)).map(|(&(_, number), &claim)| (number, claim))
+    pub(super) fn claims_of(
+        &self,
+        proc_key: &ProcKey,
+        from: u64,
+    ) -> impl Iterator<Item = (u64, Open)> {
+        self.claims.range(rows(proc_key, from)).map(|(&(_, number), &claim)| (number, claim))
     }
 
     pub(super) fn put_claim(&mut self, key: RowKey, claim: Open) {
@@ -270,17 +278,17 @@ impl Deliveries {
     }
 
     /// Removes all retries of a proc.
-    pub(super) fn drop_retries(&mut self, both: &Bytes) {
+    pub(super) fn drop_retries(&mut self, proc_key: &ProcKey) {
         let keys: Vec<RowKey> =
-            self.retries.range(rows(both, 0)).map(|(key, _)| key.clone()).collect();
+            self.retries.range(rows(proc_key, 0)).map(|(key, _)| key.clone()).collect();
         for key in keys {
             self.take_retry(&key);
         }
     }
 
     /// Removes a proc's rows from `unacked`.
-    pub(super) fn drop_unacked(&mut self, both: &Bytes) {
-        let all = self.unacked.range(rows(both, 0)).map(|(key, &order)| (order, key.clone()));
+    pub(super) fn drop_unacked(&mut self, proc_key: &ProcKey) {
+        let all = self.unacked.range(rows(proc_key, 0)).map(|(key, &order)| (order, key.clone()));
         for entry in all.collect::<Vec<_>>() {
             self.unacked.remove(&entry.1);
             self.unacked_order.remove(&entry);
@@ -327,11 +335,11 @@ impl Deliveries {
         self.records += u64::from(retry.count);
     }
 
-    fn unindex(&mut self, both: &[u8], count: u32, remove: impl FnOnce(&mut Index)) {
-        let index = self.indexes.get_mut(both).expect("a proc with rows has an index");
+    fn unindex(&mut self, proc_key: &ProcKey, count: u32, remove: impl FnOnce(&mut Index)) {
+        let index = self.indexes.get_mut(proc_key).expect("a proc with rows has an index");
         remove(index);
         if index.load.total() == 0 {
-            self.indexes.remove(both);
+            self.indexes.remove(proc_key);
         }
         self.records -= u64::from(count);
     }
@@ -374,8 +382,8 @@ impl Load {
     }
 }
 
-fn rows(both: &Bytes, from: u64) -> RangeInclusive<RowKey> {
-    (both.clone(), from)..=(both.clone(), u64::MAX)
+fn rows(proc_key: &ProcKey, from: u64) -> RangeInclusive<RowKey> {
+    (proc_key.clone(), from)..=(proc_key.clone(), u64::MAX)
 }
 
 /// The maximum number of rows in `unacked`, over all procs of a shard.

@@ -16,7 +16,7 @@
 //! | [`headers`], [`options`] | the headers of a record; the options of a proc |
 //! | [`job`] | queues: shared procs with keys, priorities, delays and schedules |
 //! | `blocks` | the storage of records, in blocks |
-//! | `proc` | the state of one proc and its transitions |
+//! | `proc`, `proc_key` | the state of one proc and its transitions; its key in the tables |
 //! | `deliveries`, `shared` | the claims and retries of shared procs: storage; transitions |
 //! | `apply` | appends and removes records, and deletes topics |
 //! | `dormant` | the heads of deleted topics, which only the store holds |
@@ -43,6 +43,7 @@ mod deliveries;
 mod dormant;
 mod ops;
 mod proc;
+mod proc_key;
 mod read;
 mod schedule;
 mod shared;
@@ -63,7 +64,7 @@ use crate::caps::Caps;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use core::ops::{Bound, Range};
+use core::ops::Range;
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -74,8 +75,9 @@ use self::deliveries::{Deliveries, Row, RowKey};
 use self::id::{ScheduleId, is_proc, is_topic};
 use self::job::{Cron, CronKey, Jobs, Queue};
 use self::proc::Proc;
+use self::proc_key::ProcKey;
 use super::allowance::SpaceNews;
-use super::key::{self, TOPIC};
+use super::key::TOPIC;
 use super::records::{Records, decode};
 use super::state::COUNTER_MAX;
 
@@ -87,15 +89,13 @@ pub(super) struct Topics {
     dormant: BTreeMap<Bytes, (Head, bool)>,
     /// Whether the current entry's version moves dormant heads out of `heads`.
     pub(super) evicts_dormant: bool,
-    /// The procs. Each key is a topic name and a proc name, joined by [`key::name`]. Variables that
-    /// hold such a key are named `both`.
-    procs: Records<TOPIC, PROC, Bytes, Proc>,
+    procs: Records<TOPIC, PROC, ProcKey, Proc>,
     /// The topic of each registered proc name.
     names: Records<TOPIC, NAME, Bytes, Bytes>,
     /// The topics, ordered by when their retention policy is next applied. `procs_due` likewise
     /// orders the procs by their next timeout.
     heads_due: BTreeSet<(u64, Bytes)>,
-    procs_due: BTreeSet<(u64, Bytes)>,
+    procs_due: BTreeSet<(u64, ProcKey)>,
     /// The topics, ordered by the next removal of deduplication keys. `schedules_due` orders them
     /// by the wall-clock time of their first scheduled record.
     dedupes_due: BTreeSet<(u64, Bytes)>,
@@ -108,7 +108,7 @@ pub(super) struct Topics {
     /// records need no entry. Applying an entry never reads it.
     schedules_deferred_ms: u64,
     /// The procs whose starting offset is a timestamp or id that their topic has not reached.
-    early: BTreeSet<Bytes>,
+    early: BTreeSet<ProcKey>,
     /// The topics whose records or procs changed since they were last counted.
     changed: BTreeSet<Bytes>,
     /// The topics and procs whose long polls may end; an empty proc name stands for the whole
@@ -189,10 +189,10 @@ struct JobExtras {
 /// A metadata record of any kind, decoded from the store or from a snapshot.
 pub(super) enum TopicRecord {
     Head(Bytes, Head),
-    Proc(Bytes, Proc),
+    Proc(ProcKey, Proc),
     Name(Bytes, Bytes),
     Delivery(RowKey, Row),
-    Summary(Bytes, Box<Queue>),
+    Summary(ProcKey, Box<Queue>),
     Cron(CronKey, Cron),
 }
 
@@ -204,13 +204,13 @@ impl Topics {
                 self.index_head(&topic, &Head::default(), &head);
                 self.heads.restore(topic, head);
             }
-            TopicRecord::Proc(both, proc) => {
-                self.index(&both, &proc);
-                self.procs.restore(both, proc);
+            TopicRecord::Proc(proc_key, proc) => {
+                self.index(&proc_key, &proc);
+                self.procs.restore(proc_key, proc);
             }
             TopicRecord::Name(name, topic) => self.names.restore(name, topic),
             TopicRecord::Delivery(key, row) => self.deliveries.restore(key, row),
-            TopicRecord::Summary(both, queue) => self.jobs.restore_queue(both, queue),
+            TopicRecord::Summary(proc_key, queue) => self.jobs.restore_queue(proc_key, queue),
             TopicRecord::Cron(key, cron) => self.jobs.restore_cron(key, cron),
         }
     }
@@ -233,8 +233,9 @@ impl Topics {
 
     /// The shard time of the next retention run, timeout, retry or removal of deduplication keys.
     pub(super) fn due(&self, now: u64) -> Option<u64> {
-        let all = [&self.heads_due, &self.procs_due, &self.dedupes_due];
-        let firsts = all.into_iter().filter_map(|due| due.first()).map(|&(at, _)| at);
+        let of_topics = [&self.heads_due, &self.dedupes_due];
+        let firsts = of_topics.into_iter().filter_map(|due| due.first()).map(|&(at, _)| at);
+        let firsts = firsts.chain(self.procs_due.first().map(|&(at, _)| at));
         let recount = self.tally.as_ref().and_then(Tally::due);
         firsts.chain(self.deliveries.due(now)).chain(recount).chain(self.jobs.due()).min()
     }
@@ -255,7 +256,7 @@ impl Topics {
         for (topic, head) in self.heads.iter() {
             rebuilt.index_head(topic, &Head::default(), head);
         }
-        self.procs.iter().for_each(|(both, proc)| rebuilt.index(both, proc));
+        self.procs.iter().for_each(|(proc_key, proc)| rebuilt.index(proc_key, proc));
         assert_eq!(self.heads_due, rebuilt.heads_due, "the order of retention runs");
         assert_eq!(self.procs_due, rebuilt.procs_due, "the order of the timeouts of procs");
         assert_eq!(self.dedupes_due, rebuilt.dedupes_due, "the order of deduplication keys");
@@ -329,43 +330,43 @@ impl Topics {
     }
 
     /// Iterates over the procs of a topic, each with its key.
-    fn procs_of(&self, topic: &[u8]) -> impl Iterator<Item = (&Bytes, &Proc)> {
-        let begin = key::name(topic, &[]);
-        let from = self.procs.range::<[u8], _>((Bound::Included(&begin[..]), Bound::Unbounded));
-        from.take_while(move |(both, _)| both.starts_with(&begin))
+    fn procs_of(&self, topic: &[u8]) -> impl Iterator<Item = (&ProcKey, &Proc)> {
+        let begin = ProcKey::prefix(topic);
+        let from = self.procs.range::<ProcKey, _>(&begin..);
+        from.take_while(move |(proc_key, _)| proc_key.starts_with(&begin))
     }
 
     /// The `seq` of a proc's first unfinished record. It ignores the jobs that have rows.
-    fn oldest(&self, both: &[u8], proc: &Proc) -> u64 {
-        let ranged = self.jobs.queue(both).and_then(Queue::first_ranged);
-        self.deliveries.oldest(both).into_iter().chain(ranged).min().unwrap_or(proc.next)
+    fn oldest(&self, proc_key: &ProcKey, proc: &Proc) -> u64 {
+        let ranged = self.jobs.queue(proc_key).and_then(Queue::first_ranged);
+        self.deliveries.oldest(proc_key).into_iter().chain(ranged).min().unwrap_or(proc.next)
     }
 
     /// The number of a proc's unfinished records. `end` is the topic's next `seq`.
-    fn lag(&self, both: &[u8], proc: &Proc, end: u64) -> u64 {
-        let backlog = self.jobs.queue(both).map_or(0, Queue::backlog);
-        end.saturating_sub(proc.next) + self.deliveries.load(both).total() + backlog
+    fn lag(&self, proc_key: &ProcKey, proc: &Proc, end: u64) -> u64 {
+        let backlog = self.jobs.queue(proc_key).map_or(0, Queue::backlog);
+        end.saturating_sub(proc.next) + self.deliveries.load(proc_key).total() + backlog
     }
 
     /// Removes a proc from all tables. `put_proc` reinserts it.
-    fn take_proc(&mut self, both: &Bytes) -> Option<Proc> {
-        let proc = self.procs.remove(both)?;
-        self.early.remove(both);
+    fn take_proc(&mut self, proc_key: &ProcKey) -> Option<Proc> {
+        let proc = self.procs.remove(proc_key)?;
+        self.early.remove(proc_key);
         if let Some(due) = proc.due() {
-            self.procs_due.remove(&(due, both.clone()));
+            self.procs_due.remove(&(due, proc_key.clone()));
         }
         Some(proc)
     }
 
-    fn put_proc(&mut self, both: Bytes, proc: Proc) {
-        self.index(&both, &proc);
-        self.procs.insert(both, proc);
+    fn put_proc(&mut self, proc_key: ProcKey, proc: Proc) {
+        self.index(&proc_key, &proc);
+        self.procs.insert(proc_key, proc);
     }
 
-    fn index(&mut self, both: &Bytes, proc: &Proc) {
-        self.procs_due.extend(proc.due().map(|due| (due, both.clone())));
+    fn index(&mut self, proc_key: &ProcKey, proc: &Proc) {
+        self.procs_due.extend(proc.due().map(|due| (due, proc_key.clone())));
         if proc.is_early {
-            self.early.insert(both.clone());
+            self.early.insert(proc_key.clone());
         }
     }
 }
@@ -405,9 +406,6 @@ impl TopicRecord {
     /// Returns `None` if the pair is damaged.
     pub(super) fn decode(suffix: &[u8], value: &[u8]) -> Option<Self> {
         let [TOPIC, kind, name @ ..] = suffix else { return None };
-        let is_both = |both: &[u8]| {
-            key::split_name(both).is_some_and(|(topic, name)| is_topic(topic) && is_proc(name))
-        };
         let row = match *kind {
             CLAIM => Some(Row::Claim(decode(value)?)),
             RETRY => Some(Row::Retry(decode(value)?)),
@@ -416,20 +414,19 @@ impl TopicRecord {
         };
         if let Some(row) = row {
             let key: RowKey = decode(name)?;
-            return (is_both(&key.0) && row.is_sound(key.1)).then_some(Self::Delivery(key, row));
+            return (key.0.is_sound() && row.is_sound(key.1)).then_some(Self::Delivery(key, row));
         }
         if *kind == CRON {
             let (key, cron): (CronKey, Cron) = (decode(name)?, decode(value)?);
-            return (is_both(&key.0) && cron.is_sound(&key.1)).then_some(Self::Cron(key, cron));
+            return (key.0.is_sound() && cron.is_sound(&key.1)).then_some(Self::Cron(key, cron));
         }
-        let name: Bytes = decode(name)?;
+        let proc_key = || decode(name).filter(ProcKey::is_sound);
+        let name_if = |is_valid: fn(&[u8]) -> bool| decode::<Bytes>(name).filter(|it| is_valid(it));
         Some(match *kind {
-            HEAD if is_topic(&name) => Self::Head(name, decode(value).filter(Head::is_sound)?),
-            PROC if is_both(&name) => Self::Proc(name, decode(value).filter(Proc::is_sound)?),
-            QUEUE if is_both(&name) => {
-                Self::Summary(name, decode(value).filter(Queue::is_sound)?.into())
-            }
-            NAME if is_proc(&name) => Self::Name(name, decode(value)?),
+            HEAD => Self::Head(name_if(is_topic)?, decode(value).filter(Head::is_sound)?),
+            PROC => Self::Proc(proc_key()?, decode(value).filter(Proc::is_sound)?),
+            QUEUE => Self::Summary(proc_key()?, decode(value).filter(Queue::is_sound)?.into()),
+            NAME => Self::Name(name_if(is_proc)?, decode(value)?),
             _ => return None,
         })
     }

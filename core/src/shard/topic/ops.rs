@@ -11,11 +11,11 @@ use super::headers::ERROR_BYTES_MAX;
 use super::id::{ClaimId, LogId, Offset, Position, is_proc, is_subscription, is_topic};
 use super::job::command::{problem_of_jobs, problem_of_names};
 use super::proc::{Clocks, Proc, owned};
+use super::proc_key::ProcKey;
 use super::{Head, RECORDS_MAX, Topics};
 use crate::ids::{Revision, len_u64};
 use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::backup::first_number;
-use crate::shard::key;
 use crate::shard::transaction::Span;
 use crate::shard::transaction::command::Op;
 use crate::shard::ttl::LIFE_MAX;
@@ -150,8 +150,9 @@ impl Topics {
             TopicOp::Append { .. } | TopicOp::Publish { .. } => self.has_room_for(topic),
             TopicOp::Add { name, .. } => return self.check_queue(topic, name, true),
             TopicOp::Proc { name, op } => {
-                if let Some((both, proc)) = self.procs.get_key_value(&key::name(topic, name)[..]) {
-                    return self.allows_change(both, proc, op, self.head(topic).next);
+                if let Some((proc_key, proc)) = self.procs.get_key_value(&ProcKey::new(topic, name))
+                {
+                    return self.allows_change(proc_key, proc, op, self.head(topic).next);
                 }
                 check_creation(topic, op)?;
                 self.procs.len() < RECORDS_MAX && self.has_room_for(topic)
@@ -168,16 +169,16 @@ impl Topics {
     /// Checks a change of an existing proc. `end` is the topic's next `seq`.
     fn allows_change(
         &self,
-        both: &Bytes,
+        proc_key: &ProcKey,
         proc: &Proc,
         op: &ProcOp<&[u8]>,
         end: u64,
     ) -> Result<(), TopicError> {
         if let ProcOp::End { id, .. } = *op {
-            return self.check_claim(both, proc, id);
+            return self.check_claim(proc_key, proc, id);
         }
         if let ProcOp::Seek(offset) = *op
-            && self.jobs.queue(both).is_some_and(|queue| queue.loses_job(offset))
+            && self.jobs.queue(proc_key).is_some_and(|queue| queue.loses_job(offset))
         {
             return Err(TopicError::Collected);
         }
@@ -236,16 +237,16 @@ impl<V: View> Applier<'_, V> {
     pub(in crate::shard) fn expire_procs(&mut self) {
         let now = self.state.meta.stamp;
         let due = self.state.topics.procs_due.iter().take_while(|&&(at, _)| at <= now);
-        for (_, both) in due.cloned().collect::<Vec<_>>() {
-            let (topic, name) = key::split_name(&both).expect("the names were checked");
-            let proc = self.state.topics.take_proc(&both).expect("a proc that is due exists");
+        for (_, proc_key) in due.cloned().collect::<Vec<_>>() {
+            let (topic, name) = proc_key.names();
+            let proc = self.state.topics.take_proc(&proc_key).expect("a proc that is due exists");
             // Postpone the timeout of a locked proc, because the transaction that acks its claim
             // may have committed already.
             let proc = match self.state.transactions.locks.writer(&proc_lock(topic, name)) {
                 Some(_) => Some(proc.postpone(now.saturating_add(POSTPONED))),
                 None => proc.time_out(now, self.state.meta.version),
             };
-            self.keep_proc(topic, self.state.topics.head(topic), both.clone(), proc);
+            self.keep_proc(topic, self.state.topics.head(topic), proc_key.clone(), proc);
         }
     }
 
@@ -255,11 +256,13 @@ impl<V: View> Applier<'_, V> {
         name: &[u8],
         op: &ProcOp<&[u8]>,
     ) -> Result<(), Stop> {
-        let both = Bytes::from(key::name(topic, name));
+        let proc_key = ProcKey::new(topic, name);
         let mut head = self.state.topics.head(topic);
-        let proc = match self.state.topics.take_proc(&both) {
-            Some(proc) if self.state.topics.allows_change(&both, &proc, op, head.next).is_ok() => {
-                self.change_existing((topic, &both), &head, proc, op)?
+        let proc = match self.state.topics.take_proc(&proc_key) {
+            Some(proc)
+                if self.state.topics.allows_change(&proc_key, &proc, op, head.next).is_ok() =>
+            {
+                self.change_existing((topic, &proc_key), &head, proc, op)?
             }
             None if check_creation(topic, op).is_ok() => {
                 head.procs_made = head.procs_made.max(first_number(self.state.meta.revision)) + 1;
@@ -268,14 +271,14 @@ impl<V: View> Applier<'_, V> {
             // An earlier operation of the same transaction has ended the claim.
             unchanged => unchanged,
         };
-        self.keep_proc(topic, head, both, proc);
+        self.keep_proc(topic, head, proc_key, proc);
         Ok(())
     }
 
     /// Applies an allowed change. Returns `None` if the proc is destroyed.
     fn change_existing(
         &mut self,
-        (topic, both): (&[u8], &Bytes),
+        (topic, proc_key): (&[u8], &ProcKey),
         head: &Head,
         mut proc: Proc,
         op: &ProcOp<&[u8]>,
@@ -285,19 +288,19 @@ impl<V: View> Applier<'_, V> {
             && id.is_shared()
         {
             note(&mut self.trail, &(id, ending));
-            self.end_shared_claim((both.clone(), id.number), &mut proc, ending, false)?;
+            self.end_shared_claim((proc_key.clone(), id.number), &mut proc, ending, false)?;
         } else if *op == ProcOp::Destroy {
-            topics.drop_work(both);
-            topics.deliveries.drop_unacked(both);
-            self.destroy_queue(both);
+            topics.drop_work(proc_key);
+            topics.deliveries.drop_unacked(proc_key);
+            self.destroy_queue(proc_key);
         } else if let ProcOp::Seek(offset) = *op {
-            topics.drop_work(both);
+            topics.drop_work(proc_key);
             proc.next = match offset {
                 Offset::All => head.first,
                 Offset::Live => head.next,
                 Offset::After(position) => self.blocks(topic).seek(head.kept(), position, true)?,
             };
-            self.reset_queue(both, &mut proc, offset)?;
+            self.reset_queue(proc_key, &mut proc, offset)?;
         }
         Ok(proc.change(op, now))
     }
@@ -345,13 +348,13 @@ impl<V: View> Applier<'_, V> {
         &mut self,
         topic: &[u8],
         mut head: Head,
-        both: Bytes,
+        proc_key: ProcKey,
         proc: Option<Proc>,
     ) {
         note(&mut self.trail, &proc);
-        self.state.topics.wake_proc(&both);
+        self.state.topics.wake_proc(&proc_key);
         if let Some(proc) = proc {
-            self.state.topics.put_proc(both, proc);
+            self.state.topics.put_proc(proc_key, proc);
         }
         self.state.topics.raise_floors();
         head.arm(self.state.meta.stamp);

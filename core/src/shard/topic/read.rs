@@ -13,11 +13,11 @@ use super::id::{LogId, Position};
 use super::job::{self, Queue};
 use super::ops::{claims_lock, end_lock, name_lock, proc_lock};
 use super::proc::Proc;
+use super::proc_key::ProcKey;
 use super::query::{
     Idle, LISTED_MAX, Offer, ProcInfo, ProcStatus, RecordPage, ScheduleInfo, TopicAnswer,
     TopicInfo, TopicQuery, TopicStatus,
 };
-use super::shared::names;
 use super::{Head, Topics};
 use crate::caps::Cap;
 use crate::ids::{len_u64, len_usize};
@@ -85,7 +85,8 @@ pub(in crate::shard) fn answer(
         TopicQuery::WorstProcs { limit } => {
             let (worst, disabled, behind) =
                 topics.worst_procs(len_usize(limit.into()).min(LISTED_MAX / 2));
-            let procs = worst.into_iter().map(|(both, proc)| status(state, view, both, proc));
+            let procs =
+                worst.into_iter().map(|(proc_key, proc)| status(state, view, proc_key, proc));
             TopicAnswer::Worst { procs: procs.collect::<Result<_, _>>()?, disabled, behind }
         }
         TopicQuery::Job { ref name, ref query } => {
@@ -100,11 +101,11 @@ pub(in crate::shard) fn answer(
         }
         TopicQuery::Procs { ref after } => {
             let procs = topics.procs_after(topic, after);
-            TopicAnswer::Procs(procs.map(|(both, proc)| topics.info(both, proc)).collect())
+            TopicAnswer::Procs(procs.map(|(proc_key, proc)| topics.info(proc_key, proc)).collect())
         }
         TopicQuery::InspectAll { ref after } => {
             let procs = topics.procs_after(topic, after);
-            let all = procs.map(|(both, proc)| status(state, view, both, proc));
+            let all = procs.map(|(proc_key, proc)| status(state, view, proc_key, proc));
             TopicAnswer::Statuses(all.collect::<Result<_, _>>()?)
         }
         TopicQuery::Next { count, .. } | TopicQuery::Poll { count, .. } => {
@@ -127,18 +128,19 @@ fn answer_proc(
     limits: PageLimits,
 ) -> Result<TopicAnswer, StoreError> {
     let (topics, end) = (&state.topics, state.topics.head(blocks.topic).next);
-    let Some((both, proc)) = topics.asked_proc(blocks.topic, query) else {
+    let Some((proc_key, proc)) = topics.asked_proc(blocks.topic, query) else {
         return Ok(TopicAnswer::Refused(TopicError::NoProc));
     };
     let is_poll = matches!(query, TopicQuery::Poll { .. });
     if let TopicQuery::Claims { first, claims, .. } | TopicQuery::Granted { first, claims, .. } =
         *query
     {
-        let (claims, next) = topics.read_claims(blocks, (both, proc), (first, claims), limits)?;
+        let (claims, next) =
+            topics.read_claims(blocks, (proc_key, proc), (first, claims), limits)?;
         if matches!(query, TopicQuery::Granted { .. }) {
-            return match topics.jobs.queue(both) {
+            return match topics.jobs.queue(proc_key) {
                 Some(queue) => {
-                    job::granted(state, blocks.view, (both, proc, queue), (claims, next))
+                    job::granted(state, blocks.view, (proc_key, proc, queue), (claims, next))
                 }
                 None => Ok(granted(proc, claims, next)),
             };
@@ -147,16 +149,16 @@ fn answer_proc(
         return Ok(TopicAnswer::Claims { claims, next });
     }
     if let TopicQuery::LastAttempt { id, .. } = *query {
-        return topics.read_last_attempt(blocks, (both, proc), id);
+        return topics.read_last_attempt(blocks, (proc_key, proc), id);
     }
-    let idle = topics.idle(both, proc, end, state.meta.stamp);
+    let idle = topics.idle(proc_key, proc, end, state.meta.stamp);
     Ok(match (query, idle) {
-        (TopicQuery::Proc { .. }, _) => TopicAnswer::Proc(topics.info(both, proc)),
+        (TopicQuery::Proc { .. }, _) => TopicAnswer::Proc(topics.info(proc_key, proc)),
         (TopicQuery::Inspect { .. }, _) => {
-            TopicAnswer::Status(status(state, blocks.view, both, proc)?)
+            TopicAnswer::Status(status(state, blocks.view, proc_key, proc)?)
         }
         (TopicQuery::Diagnose { .. }, _) => {
-            TopicAnswer::Diagnosis(status(state, blocks.view, both, proc)?, proc.last_failure())
+            TopicAnswer::Diagnosis(status(state, blocks.view, proc_key, proc)?, proc.last_failure())
         }
         _ if proc.is_shared() && is_poll => TopicAnswer::Shared(idle),
         _ if proc.is_shared() => TopicAnswer::Refused(TopicError::NameTaken),
@@ -170,8 +172,8 @@ fn answer_proc(
 pub(in crate::shard) fn locks_of(state: &State, topic: &[u8], query: &TopicQuery) -> Vec<Vec<u8>> {
     let (topics, end) = (&state.topics, state.topics.head(topic).next);
     let proc = topics.asked_proc(topic, query);
-    let has_jobs = |both| topics.jobs.queue(both).map_or(0, Queue::backlog) > 0;
-    let has_logs = proc.is_some_and(|(both, proc)| proc.next < end || has_jobs(both));
+    let has_jobs = |proc_key| topics.jobs.queue(proc_key).map_or(0, Queue::backlog) > 0;
+    let has_logs = proc.is_some_and(|(proc_key, proc)| proc.next < end || has_jobs(proc_key));
     let shared = proc.filter(|(_, proc)| proc.is_shared());
     match query {
         TopicQuery::Job { query, .. } if query.is_of_shard() => Vec::new(),
@@ -203,13 +205,13 @@ pub(in crate::shard) fn locks_of(state: &State, topic: &[u8], query: &TopicQuery
         // A poll waits for an ack in a prepared transaction only if that ack would let the proc
         // hand out more records. It always waits for a prepared `Destroy`, which would block the
         // `Take` that follows the poll.
-        TopicQuery::Poll { name, .. } if let Some((both, proc)) = shared => {
+        TopicQuery::Poll { name, .. } if let Some((proc_key, proc)) = shared => {
             let claims = claims_lock(topic, name);
-            match topics.shared_idle(both, proc, end, state.meta.stamp) {
+            match topics.shared_idle(proc_key, proc, end, state.meta.stamp) {
                 _ if state.transactions.locks.writer(&claims).is_some() => Vec::from([claims]),
                 None => Vec::new(),
-                Some(_) if has_logs || topics.room(both, proc) == 0 => {
-                    let adds = topics.jobs.queue(both).map(|_| end_lock(topic));
+                Some(_) if has_logs || topics.room(proc_key, proc) == 0 => {
+                    let adds = topics.jobs.queue(proc_key).map(|_| end_lock(topic));
                     [claims, proc_lock(topic, name)].into_iter().chain(adds).collect()
                 }
                 Some(_) => Vec::from([end_lock(topic)]),
@@ -247,18 +249,18 @@ impl Topics {
             (TopicQuery::Next { .. }, Some((_, proc))) if proc.is_shared() => false,
             (
                 TopicQuery::Next { known, .. } | TopicQuery::Poll { known, .. },
-                Some((both, proc)),
-            ) => known.is_some() && self.idle(both, proc, end, now) == *known,
-            (TopicQuery::Proc { waits: true, .. }, Some((both, proc))) => {
-                !self.info(both, proc).is_done()
+                Some((proc_key, proc)),
+            ) => known.is_some() && self.idle(proc_key, proc, end, now) == *known,
+            (TopicQuery::Proc { waits: true, .. }, Some((proc_key, proc))) => {
+                !self.info(proc_key, proc).is_done()
             }
             _ => false,
         }
     }
 
     /// Returns why a proc has no records to deliver, or `None` if it has records.
-    fn idle(&self, both: &[u8], proc: &Proc, end: u64, now: u64) -> Option<Idle> {
-        if proc.is_shared() { self.shared_idle(both, proc, end, now) } else { proc.idle(end) }
+    fn idle(&self, proc_key: &ProcKey, proc: &Proc, end: u64, now: u64) -> Option<Idle> {
+        if proc.is_shared() { self.shared_idle(proc_key, proc, end, now) } else { proc.idle(end) }
     }
 
     fn find(&self, name: &[u8]) -> TopicAnswer {
@@ -266,27 +268,28 @@ impl Topics {
         topic.map_or(TopicAnswer::Refused(TopicError::NoProc), TopicAnswer::Found)
     }
 
-    pub(super) fn is_paused(&self, both: &[u8]) -> bool {
-        self.jobs.queue(both).is_some_and(|queue| queue.is_paused)
+    pub(super) fn is_paused(&self, proc_key: &ProcKey) -> bool {
+        self.jobs.queue(proc_key).is_some_and(|queue| queue.is_paused)
     }
 
     /// Looks up the queried proc. The names come from a peer and may have any length.
-    fn asked_proc(&self, topic: &[u8], query: &TopicQuery) -> Option<(&Bytes, &Proc)> {
+    fn asked_proc(&self, topic: &[u8], query: &TopicQuery) -> Option<(&ProcKey, &Proc)> {
         self.heads.get(topic)?;
-        self.procs.get_key_value(&key::name(topic, query.proc())[..])
+        self.procs.get_key_value(&ProcKey::new(topic, query.proc()))
     }
 
     /// Iterates over one page of the shard's procs.
-    fn procs_after(&self, topic: &[u8], name: &[u8]) -> impl Iterator<Item = (&Bytes, &Proc)> {
-        let after = (topic.len() <= key::NAME_MAX).then(|| Bytes::from(key::name(topic, name)));
+    fn procs_after(&self, topic: &[u8], name: &[u8]) -> impl Iterator<Item = (&ProcKey, &Proc)> {
+        let after = (topic.len() <= key::NAME_MAX).then(|| ProcKey::new(topic, name));
         let later = after.map(|after| self.procs.range((Bound::Excluded(after), Bound::Unbounded)));
         self.caps.take(Cap::ListedTopics, later.into_iter().flatten(), LISTED_MAX)
     }
 
-    fn info(&self, both: &Bytes, proc: &Proc) -> ProcInfo {
-        let (topic, name) = names(both);
-        let (next, lag) = (self.oldest(both, proc), self.lag(both, proc, self.head(topic).next));
-        proc.info(both.slice_ref(topic), both.slice_ref(name), next, lag)
+    fn info(&self, proc_key: &ProcKey, proc: &Proc) -> ProcInfo {
+        let (topic, name) = proc_key.to_names();
+        let next = self.oldest(proc_key, proc);
+        let lag = self.lag(proc_key, proc, self.head(&topic).next);
+        proc.info(topic, name, next, lag)
     }
 }
 
@@ -318,13 +321,14 @@ impl Head {
 fn status(
     state: &State,
     view: &impl View,
-    both: &Bytes,
+    proc_key: &ProcKey,
     proc: &Proc,
 ) -> Result<ProcStatus, StoreError> {
-    let (info, load) = (state.topics.info(both, proc), state.topics.deliveries.load(both));
+    let info = state.topics.info(proc_key, proc);
+    let load = state.topics.deliveries.load(proc_key);
     let (topic, pending) = (&info.topic, &mut Pending::default());
     let oldest = match state.topics.head(topic).kept().contains(&info.next)
-        && !state.topics.is_paused(both)
+        && !state.topics.is_paused(proc_key)
     {
         true => Some(Blocks { prefix: &state.prefix, topic, view, pending }.mark(info.next)?.id),
         false => None,

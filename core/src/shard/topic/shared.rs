@@ -4,8 +4,6 @@
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use bytes::Bytes;
-
 use super::Topics;
 use super::command::{
     CLAIM_RECORDS_MAX, CLAIMS_MAX, Ending, Grant, OnMaxReclaims, ProcStep, TopicError, TopicOutcome,
@@ -15,11 +13,11 @@ use super::id::{ClaimId, is_proc, is_topic};
 use super::ops::{POSTPONED, claim_lock, claims_lock};
 use super::options::UNFINISHED_MAX;
 use super::proc::Proc;
+use super::proc_key::ProcKey;
 use super::query::Idle;
 use crate::caps::Cap;
 use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::command::Outcome;
-use crate::shard::key;
 use crate::shard::state::State;
 use crate::shard::ttl::LIFE_MAX;
 use crate::store::View;
@@ -39,7 +37,7 @@ impl Topics {
     /// Checks that a claim of a serial or a shared proc is open.
     pub(super) fn check_claim(
         &self,
-        both: &Bytes,
+        proc_key: &ProcKey,
         proc: &Proc,
         id: ClaimId,
     ) -> Result<(), TopicError> {
@@ -47,7 +45,7 @@ impl Topics {
         if !proc.is_shared() {
             return proc.open_claim(id).map(|_| ());
         }
-        let key = (both.clone(), id.number);
+        let key = (proc_key.clone(), id.number);
         if self.deliveries.claim(&key).is_some() {
             Ok(())
         } else if id.number <= proc.floor() || self.deliveries.is_unacked(&key) {
@@ -59,32 +57,38 @@ impl Topics {
 
     /// Returns why a shared proc has nothing to grant at `now`, or `None` if it has records to
     /// grant. `end` is the topic's next `seq`.
-    pub(super) fn shared_idle(&self, both: &[u8], proc: &Proc, end: u64, now: u64) -> Option<Idle> {
+    pub(super) fn shared_idle(
+        &self,
+        proc_key: &ProcKey,
+        proc: &Proc,
+        end: u64,
+        now: u64,
+    ) -> Option<Idle> {
         if proc.is_disabled {
             return Some(Idle::Disabled);
         }
-        if let Some(queue) = self.jobs.queue(both) {
-            return (!self.has_job((both, queue), proc, now)).then_some(Idle::Nothing);
+        if let Some(queue) = self.jobs.queue(proc_key) {
+            return (!self.has_job((proc_key, queue), proc, now)).then_some(Idle::Nothing);
         }
-        let has_retry = self.deliveries.due_retry(both, now).is_some();
-        let has_new = proc.next < end && self.room_for_new(both) > 0;
-        (self.room(both, proc) == 0 || !(has_retry || has_new)).then_some(Idle::Nothing)
+        let has_retry = self.deliveries.due_retry(proc_key, now).is_some();
+        let has_new = proc.next < end && self.room_for_new(proc_key) > 0;
+        (self.room(proc_key, proc) == 0 || !(has_retry || has_new)).then_some(Idle::Nothing)
     }
 
     /// Wakes the consumers of each proc with a retry that became due between `before` and `now`.
     pub(in crate::shard) fn wake_retries(&mut self, before: u64, now: u64) {
         let due = self.deliveries.retries_due_after(before).take_while(|(at, _)| *at <= now);
-        self.woken.extend(due.map(|(_, (both, _))| split(both)));
+        self.woken.extend(due.map(|(_, (proc_key, _))| proc_key.to_names()));
     }
 
     /// Ends the open claims of a proc without an ack, and drops its retries.
-    pub(super) fn drop_work(&mut self, both: &Bytes) {
+    pub(super) fn drop_work(&mut self, proc_key: &ProcKey) {
         let was_full = self.is_full();
-        for (number, _) in self.deliveries.claims_of(both, 0).collect::<Vec<_>>() {
-            self.deliveries.take_claim(&(both.clone(), number));
-            self.deliveries.note_unacked((both.clone(), number));
+        for (number, _) in self.deliveries.claims_of(proc_key, 0).collect::<Vec<_>>() {
+            self.deliveries.take_claim(&(proc_key.clone(), number));
+            self.deliveries.note_unacked((proc_key.clone(), number));
         }
-        self.deliveries.drop_retries(both);
+        self.deliveries.drop_retries(proc_key);
         self.wake_if_freed(was_full);
     }
 
@@ -92,9 +96,9 @@ impl Topics {
     /// procs. A proc's *floor* is the highest claim number whose outcome it may have forgotten. All
     /// procs must be in `procs`.
     pub(super) fn raise_floors(&mut self) {
-        while let Some((both, number)) = self.deliveries.forget_unacked(&self.caps) {
-            if let Some(proc) = self.take_proc(&both) {
-                self.put_proc(both, proc.with_floor(number));
+        while let Some((proc_key, number)) = self.deliveries.forget_unacked(&self.caps) {
+            if let Some(proc) = self.take_proc(&proc_key) {
+                self.put_proc(proc_key, proc.with_floor(number));
             }
         }
     }
@@ -145,15 +149,15 @@ impl Topics {
     }
 
     /// The number of further records that a proc's open claims may hold.
-    pub(super) fn room(&self, both: &[u8], proc: &Proc) -> u64 {
-        u64::from(proc.max_pending()).saturating_sub(self.deliveries.load(both).pending)
+    pub(super) fn room(&self, proc_key: &ProcKey, proc: &Proc) -> u64 {
+        u64::from(proc.max_pending()).saturating_sub(self.deliveries.load(proc_key).pending)
     }
 
     /// The number of new records that a proc may add to its claims and retries. A proc without
     /// claims or retries may always add one record, so that the backlog of other procs cannot
     /// starve it.
-    pub(super) fn room_for_new(&self, both: &[u8]) -> u64 {
-        let own = self.deliveries.load(both).total();
+    pub(super) fn room_for_new(&self, proc_key: &ProcKey) -> u64 {
+        let own = self.deliveries.load(proc_key).total();
         let shard_max = self.caps.get(Cap::ShardRecords, SHARD_RECORDS_MAX);
         let in_shard = shard_max.saturating_sub(self.deliveries.records());
         let own_max = self.caps.get(Cap::ProcRecords, u64::from(UNFINISHED_MAX));
@@ -161,8 +165,8 @@ impl Topics {
         own_max.saturating_sub(own).min(in_shard).max((own == 0).into())
     }
 
-    pub(super) fn wake_proc(&mut self, both: &Bytes) {
-        self.woken.insert(split(both));
+    pub(super) fn wake_proc(&mut self, proc_key: &ProcKey) {
+        self.woken.insert(proc_key.to_names());
     }
 
     fn is_full(&self) -> bool {
@@ -174,7 +178,7 @@ impl Topics {
     fn wake_if_freed(&mut self, was_full: bool) {
         if was_full && !self.is_full() {
             let shared = self.procs.iter().filter(|(_, proc)| proc.is_shared());
-            self.woken.extend(shared.map(|(both, _)| split(both)));
+            self.woken.extend(shared.map(|(proc_key, _)| proc_key.to_names()));
         }
     }
 }
@@ -191,24 +195,26 @@ impl<V: View> Applier<'_, V> {
         if !is_release && self.has_writer(|| claims_lock(topic, name)) {
             return Ok(Outcome::Skipped);
         }
-        let both = Bytes::from(key::name(topic, name));
-        let Some(mut proc) = self.state.topics.take_proc(&both) else {
+        let proc_key = ProcKey::new(topic, name);
+        let Some(mut proc) = self.state.topics.take_proc(&proc_key) else {
             return Ok(Outcome::Topic(TopicOutcome::Refused(TopicError::NoProc)));
         };
         let outcome = match step {
-            ProcStep::Extend { id, time } => self.extend(&both, &mut proc, id, time),
+            ProcStep::Extend { id, time } => self.extend(&proc_key, &mut proc, id, time),
             _ if !proc.is_shared() => TopicOutcome::Refused(TopicError::WrongKind),
             ProcStep::Take { .. } if proc.is_disabled => {
                 TopicOutcome::Refused(TopicError::Disabled)
             }
-            ProcStep::Take { holder, claims, count } => {
-                TopicOutcome::Granted(self.take_jobs(&both, &mut proc, (holder, claims, count))?)
-            }
+            ProcStep::Take { holder, claims, count } => TopicOutcome::Granted(self.take_jobs(
+                &proc_key,
+                &mut proc,
+                (holder, claims, count),
+            )?),
             ProcStep::Release { holder, from } => {
-                self.release_held(&both, &mut proc, holder, from)?
+                self.release_held(&proc_key, &mut proc, holder, from)?
             }
         };
-        self.keep_proc(topic, self.state.topics.head(topic), both, Some(proc));
+        self.keep_proc(topic, self.state.topics.head(topic), proc_key, Some(proc));
         Ok(Outcome::Topic(outcome))
     }
 
@@ -219,7 +225,7 @@ impl<V: View> Applier<'_, V> {
             let Some(key) = self.state.topics.deliveries.first_overdue(now).cloned() else {
                 return Ok(());
             };
-            let (topic, _) = names(&key.0);
+            let topic = key.0.topic();
             note(&mut self.trail, &key);
             let Some(mut proc) = self.state.topics.take_proc(&key.0) else {
                 self.state.topics.deliveries.take_claim(&key); // Only a faulty snapshot has such a row.
@@ -244,24 +250,26 @@ impl<V: View> Applier<'_, V> {
     /// then new records.
     pub(super) fn take(
         &mut self,
-        both: &Bytes,
+        proc_key: &ProcKey,
         proc: &mut Proc,
         holder: u64,
         claims: u32,
         count: u32,
     ) -> Result<Grant, Stop> {
-        let (now, (topic, _)) = (self.state.meta.stamp, names(both));
+        let now = self.state.meta.stamp;
+        let topic = proc_key.topic();
         let timeout = proc.rules.reclaim_timeout.unwrap_or(u64::MAX);
         let mut grant = Grant { first: proc.next_claim(), claims: 0, timeout };
         let end = self.state.topics.head(topic).next;
-        while grant.claims < claims && self.state.topics.shared_idle(both, proc, end, now).is_none()
+        while grant.claims < claims
+            && self.state.topics.shared_idle(proc_key, proc, end, now).is_none()
         {
             let topics = &mut self.state.topics;
-            let most = topics.room(both, proc).min(count.min(CLAIM_RECORDS_MAX).into());
-            let (seqs, attempts, timeouts) = match topics.deliveries.due_retry(both, now) {
-                Some(first) => self.take_retry((both.clone(), first), most),
+            let most = topics.room(proc_key, proc).min(count.min(CLAIM_RECORDS_MAX).into());
+            let (seqs, attempts, timeouts) = match topics.deliveries.due_retry(proc_key, now) {
+                Some(first) => self.take_retry((proc_key.clone(), first), most),
                 None => {
-                    let most = most.min(topics.room_for_new(both));
+                    let most = most.min(topics.room_for_new(proc_key));
                     let seqs = self.fitting(topic, proc.next..end.min(proc.next + most))?;
                     proc.next = seqs.end;
                     (seqs, 0, 0)
@@ -277,7 +285,10 @@ impl<V: View> Applier<'_, V> {
                 trailer: Trailer { timeouts, has_row: false },
             };
             note(&mut self.trail, &claim);
-            self.state.topics.deliveries.put_claim((both.clone(), proc.issue(self.wall_ms)), claim);
+            self.state
+                .topics
+                .deliveries
+                .put_claim((proc_key.clone(), proc.issue(self.wall_ms)), claim);
             grant.claims += 1;
         }
         Ok(grant)
@@ -289,10 +300,10 @@ impl<V: View> Applier<'_, V> {
         let deliveries = &mut self.state.topics.deliveries;
         let retry = deliveries.take_retry(&key).expect("a due retry exists");
         let most = if retry.is_split { 1 } else { u32::try_from(most).unwrap_or(u32::MAX) };
-        let (both, first) = key;
+        let (proc_key, first) = key;
         let end = first + u64::from(retry.count.min(most));
         if retry.count > most {
-            deliveries.put_retry((both, end), Retry { count: retry.count - most, ..retry });
+            deliveries.put_retry((proc_key, end), Retry { count: retry.count - most, ..retry });
         }
         (first..end, retry.attempts, retry.timeouts)
     }
@@ -322,14 +333,14 @@ impl<V: View> Applier<'_, V> {
     /// a failed attempt.
     fn release_held(
         &mut self,
-        both: &Bytes,
+        proc_key: &ProcKey,
         proc: &mut Proc,
         holder: u64,
         from: u64,
     ) -> Result<TopicOutcome, Stop> {
-        let held = self.state.topics.deliveries.claims_of(both, from);
+        let held = self.state.topics.deliveries.claims_of(proc_key, from);
         let held = held.filter(|(_, claim)| claim.holder == holder);
-        for key in held.map(|(number, _)| (both.clone(), number)).collect::<Vec<RowKey>>() {
+        for key in held.map(|(number, _)| (proc_key.clone(), number)).collect::<Vec<RowKey>>() {
             if !self.is_claim_locked(&key, proc) {
                 note(&mut self.trail, &key.1);
                 self.release_claim(key, proc)?;
@@ -338,13 +349,19 @@ impl<V: View> Applier<'_, V> {
         Ok(TopicOutcome::Done)
     }
 
-    fn extend(&mut self, both: &Bytes, proc: &mut Proc, id: ClaimId, time: u64) -> TopicOutcome {
-        if let Err(error) = self.state.topics.check_claim(both, proc, id) {
+    fn extend(
+        &mut self,
+        proc_key: &ProcKey,
+        proc: &mut Proc,
+        id: ClaimId,
+        time: u64,
+    ) -> TopicOutcome {
+        if let Err(error) = self.state.topics.check_claim(proc_key, proc, id) {
             return TopicOutcome::Refused(error);
         }
         let until = self.state.meta.stamp.saturating_add(time);
         proc.extend(until);
-        self.postpone((both.clone(), id.number), until);
+        self.postpone((proc_key.clone(), id.number), until);
         TopicOutcome::Done
     }
 
@@ -356,8 +373,8 @@ impl<V: View> Applier<'_, V> {
         }
     }
 
-    pub(super) fn is_claim_locked(&self, (both, number): &RowKey, proc: &Proc) -> bool {
-        let (topic, name) = names(both);
+    pub(super) fn is_claim_locked(&self, (proc_key, number): &RowKey, proc: &Proc) -> bool {
+        let (topic, name) = proc_key.names();
         self.has_writer(|| {
             claim_lock(topic, name, ClaimId { number: *number, ..proc.next_claim() })
         })
@@ -392,17 +409,6 @@ fn after_failure(claim: Open, proc: &Proc, delay: Option<u64>, now: u64) -> Retr
 pub(super) fn is_dead(proc: &Proc, attempts: u32) -> bool {
     matches!(proc.rules.on_max_reclaims, OnMaxReclaims::DeadLetter(_))
         && attempts >= proc.rules.max_reclaims.max(1)
-}
-
-/// Like `names`, without copying.
-fn split(both: &Bytes) -> (Bytes, Bytes) {
-    let (topic, name) = names(both);
-    (both.slice_ref(topic), both.slice_ref(name))
-}
-
-/// Splits a proc's key into the names of its topic and of the proc.
-pub(super) fn names(both: &[u8]) -> (&[u8], &[u8]) {
-    key::split_name(both).expect("the names were checked")
 }
 
 /// The maximum size in bytes of a shared proc's claim, unless the claim has only one record.

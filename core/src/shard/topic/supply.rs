@@ -2,7 +2,7 @@
 
 use super::Topics;
 use super::id::ClaimId;
-use crate::shard::key;
+use super::proc_key::ProcKey;
 
 /// The state of a shared proc that has records to grant.
 #[derive(Clone, Copy, Debug)]
@@ -16,14 +16,15 @@ impl Topics {
     /// Returns `None` unless the proc is shared, and would grant a claim at the shard time `now`.
     pub(in crate::shard) fn supply(&self, topic: &[u8], name: &[u8], now: u64) -> Option<Supply> {
         let end = self.heads.get(topic)?.next;
-        let both = key::name(topic, name);
-        let proc = self.procs.get(&both[..]).filter(|proc| proc.is_shared())?;
-        self.shared_idle(&both, proc, end, now).is_none().then(|| {
-            let unclaimed =
-                self.lag(&both, proc, end).saturating_sub(self.deliveries.load(&both).pending);
+        let proc_key = ProcKey::new(topic, name);
+        let proc = self.procs.get(&proc_key).filter(|proc| proc.is_shared())?;
+        self.shared_idle(&proc_key, proc, end, now).is_none().then(|| {
+            let unclaimed = self
+                .lag(&proc_key, proc, end)
+                .saturating_sub(self.deliveries.load(&proc_key).pending);
             Supply {
                 next_claim: proc.next_claim(),
-                claims_max: unclaimed.min(self.room(&both, proc)),
+                claims_max: unclaimed.min(self.room(&proc_key, proc)),
             }
         })
     }

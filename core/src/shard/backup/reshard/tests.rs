@@ -39,10 +39,11 @@ fn backup() -> Vec<Piece> {
         let mut pairs =
             vec![(vec![key::META], meta.encode()), (key::semaphore(&[]), encode(&Token(token)))];
         for name in partitions().filter(|name| shard_of(name.as_bytes(), 4).0 == shard) {
-            let both = key::name(name.as_bytes(), b"k");
+            let joined = key::name(name.as_bytes(), b"k");
             let end = key::end_begin(End::At(stamp + 7 * SECOND));
-            pairs.push(([&[key::DATA], &both[..]].concat(), key::value_begin(Revision(1)).into()));
-            pairs.push(([&end[..], &both].concat(), Vec::new()));
+            pairs
+                .push(([&[key::DATA], &joined[..]].concat(), key::value_begin(Revision(1)).into()));
+            pairs.push(([&end[..], &joined].concat(), Vec::new()));
         }
         piece(shard, stamp, pairs)
     };

@@ -15,15 +15,14 @@ use super::rows::{Override, Table};
 use super::summary::Queue;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::command::Outcome;
-use crate::shard::key;
 use crate::shard::topic::command::{
     Dedupe, Excess, OnMaxReclaims, ProcOp, Receipt, Retention, TopicError, TopicOutcome,
 };
 use crate::shard::topic::id::{ClaimId, LogId};
 use crate::shard::topic::ops::{end_lock, proc_lock};
 use crate::shard::topic::options::{Backoff, GivenOptions};
+use crate::shard::topic::proc_key::ProcKey;
 use crate::shard::topic::query::LastFailure;
-use crate::shard::topic::shared::names;
 use crate::shard::topic::{RECORDS_MAX, Topics};
 use crate::store::{StoreError, View};
 use crate::time::nanos;
@@ -36,7 +35,7 @@ impl Topics {
         name: &[u8],
         creates: bool,
     ) -> Result<(), TopicError> {
-        match self.procs.get(&key::name(topic, name)[..]) {
+        match self.procs.get(&ProcKey::new(topic, name)) {
             Some(proc) if proc.is_shared() => Ok(()),
             Some(_) => Err(TopicError::WrongKind),
             None if !creates => Err(TopicError::NoProc),
@@ -76,45 +75,53 @@ impl<V: View> Applier<'_, V> {
         if let JobCommand::Defer { id, delay } = *command {
             return self.defer(topic, name, id, delay);
         }
-        let both = self.open_queue(topic, name)?;
+        let proc_key = self.open_queue(topic, name)?;
         let copy = Bytes::copy_from_slice;
         let outcome = match command {
             JobCommand::Add { jobs, dedupe } => {
-                Some(TopicOutcome::Published(self.add_once(&both, jobs, dedupe.as_ref())?))
+                Some(TopicOutcome::Published(self.add_once(&proc_key, jobs, dedupe.as_ref())?))
             }
-            JobCommand::Configure { settings, paused, .. } => self.edit_queue(&both, |editor| {
-                editor.configure(settings, *paused);
-                Ok(TopicOutcome::Done)
-            })?,
+            JobCommand::Configure { settings, paused, .. } => {
+                self.edit_queue(&proc_key, |editor| {
+                    editor.configure(settings, *paused);
+                    Ok(TopicOutcome::Done)
+                })?
+            }
             JobCommand::Finish { id, failure, error } => {
                 let error = LastFailure::Error(copy(error));
-                self.edit_queue(&both, |editor| editor.finish(*id, *failure, error))?.flatten()
+                self.edit_queue(&proc_key, |editor| editor.finish(*id, *failure, error))?.flatten()
             }
             JobCommand::Defer { .. } => unreachable!("it was applied above"),
-            JobCommand::Retry(id) => self.edit_queue(&both, |editor| editor.retry(*id))?.flatten(),
-            JobCommand::Remove(id) => {
-                self.edit_queue(&both, |editor| editor.remove(*id))?.flatten()
+            JobCommand::Retry(id) => {
+                self.edit_queue(&proc_key, |editor| editor.retry(*id))?.flatten()
             }
-            JobCommand::SetKey { key, settings, paused } => self.edit_queue(&both, |editor| {
-                editor.change_override(&copy(key), |old| old.with(*settings, *paused))?;
-                Ok(TopicOutcome::Done)
-            })?,
-            JobCommand::ResetKey(key) => self.edit_queue(&both, |editor| {
+            JobCommand::Remove(id) => {
+                self.edit_queue(&proc_key, |editor| editor.remove(*id))?.flatten()
+            }
+            JobCommand::SetKey { key, settings, paused } => {
+                self.edit_queue(&proc_key, |editor| {
+                    editor.change_override(&copy(key), |old| old.with(*settings, *paused))?;
+                    Ok(TopicOutcome::Done)
+                })?
+            }
+            JobCommand::ResetKey(key) => self.edit_queue(&proc_key, |editor| {
                 Ok(TopicOutcome::Changed(
                     editor.change_override(&copy(key), |_| Override::default())?,
                 ))
             })?,
             JobCommand::SetCron { name, spec, body } => {
-                Some(self.set_cron((both, copy(name)), spec, body)?)
+                Some(self.set_cron((proc_key, copy(name)), spec, body)?)
             }
-            JobCommand::RemoveCron(name) => Some(self.remove_cron(&(both, copy(name)))?),
-            JobCommand::PlanCron { name, step } => Some(self.plan_cron((both, copy(name)), *step)),
-            JobCommand::Fire { name, step } => Some(self.fire((both, copy(name)), *step, 0)?),
+            JobCommand::RemoveCron(name) => Some(self.remove_cron(&(proc_key, copy(name)))?),
+            JobCommand::PlanCron { name, step } => {
+                Some(self.plan_cron((proc_key, copy(name)), *step))
+            }
+            JobCommand::Fire { name, step } => Some(self.fire((proc_key, copy(name)), *step, 0)?),
             JobCommand::FireLate { name, step, missed } => {
-                Some(self.fire((both, copy(name)), *step, *missed)?)
+                Some(self.fire((proc_key, copy(name)), *step, *missed)?)
             }
             JobCommand::RewindCron { name, step } => {
-                Some(self.rewind_cron((both, copy(name)), *step))
+                Some(self.rewind_cron((proc_key, copy(name)), *step))
             }
         };
         Ok(outcome.map_or(Outcome::Skipped, Outcome::Topic))
@@ -127,20 +134,20 @@ impl<V: View> Applier<'_, V> {
         ms: u64,
         jobs: &[NewJob<&[u8]>],
     ) -> Result<(), Stop> {
-        let both = self.open_queue(topic, name)?;
-        self.add(&both, ms, jobs, None).map(drop)
+        let proc_key = self.open_queue(topic, name)?;
+        self.add(&proc_key, ms, jobs, None).map(drop)
     }
 
     /// Appends jobs, and indexes as many attribute rows as it writes, so that the queue never falls
     /// further behind. Other queues of the topic catch up in the background.
     pub(super) fn add(
         &mut self,
-        both: &Bytes,
+        proc_key: &ProcKey,
         ms: u64,
         jobs: &[NewJob<&[u8]>],
         schedule: Option<(Bytes, u64)>,
     ) -> Result<LogId, Stop> {
-        let (topic, _) = names(both);
+        let topic = proc_key.topic();
         let (bodies, headers): (Vec<&[u8]>, Vec<&[u8]>) =
             jobs.iter().map(|job| (job.body, job.headers)).unzip();
         let first = self.append(topic, ms, &bodies, &headers);
@@ -159,7 +166,7 @@ impl<V: View> Applier<'_, V> {
         let mut head = self.state.topics.head(topic);
         head.extras.jobs.attributed_end = last + 1;
         self.state.topics.set_head(topic, head);
-        self.edit_queue(both, |editor| {
+        self.edit_queue(proc_key, |editor| {
             attributed
                 .iter()
                 .for_each(|(seq, details)| editor.rows().put_attributes(*seq, details));
@@ -171,8 +178,8 @@ impl<V: View> Applier<'_, V> {
             Ok(own.try_for_each(|(seq, details)| editor.index_job(seq, details))?)
         })?;
         let others = self.state.topics.jobs.queues_of(topic);
-        let others = others.filter(|(other, queue)| *other != both && !queue.round.is_behind);
-        for other in others.map(|(other, _)| other.clone()).collect::<Vec<Bytes>>() {
+        let others = others.filter(|(other, queue)| *other != proc_key && !queue.round.is_behind);
+        for other in others.map(|(other, _)| other.clone()).collect::<Vec<ProcKey>>() {
             self.edit_queue(&other, |_| Ok(()))?;
         }
         Ok(first)
@@ -192,20 +199,20 @@ impl<V: View> Applier<'_, V> {
         if seq >= topics.head(topic).next {
             return self.has_writer(|| end_lock(topic));
         }
-        let Some((both, proc)) = topics.procs.get_key_value(&key::name(topic, name)[..]) else {
+        let Some((proc_key, proc)) = topics.procs.get_key_value(&ProcKey::new(topic, name)) else {
             return false;
         };
-        let claim = topics.deliveries.claim_of_record(both, seq);
-        claim.is_some_and(|(number, _)| self.is_claim_locked(&(both.clone(), number), proc))
+        let claim = topics.deliveries.claim_of_record(proc_key, seq);
+        claim.is_some_and(|(number, _)| self.is_claim_locked(&(proc_key.clone(), number), proc))
     }
 
     /// Creates the proc unless it exists, and makes it a queue unless it is one. Returns its key.
-    fn open_queue(&mut self, topic: &[u8], name: &[u8]) -> Result<Bytes, Stop> {
-        let both = Bytes::from(key::name(topic, name));
-        if self.state.topics.jobs.queue(&both).is_some() {
-            return Ok(both);
+    fn open_queue(&mut self, topic: &[u8], name: &[u8]) -> Result<ProcKey, Stop> {
+        let proc_key = ProcKey::new(topic, name);
+        if self.state.topics.jobs.queue(&proc_key).is_some() {
+            return Ok(proc_key);
         }
-        let is_new = !self.state.topics.procs.contains_key(&both);
+        let is_new = !self.state.topics.procs.contains_key(&proc_key);
         if is_new {
             let on_max_reclaims = Some(OnMaxReclaims::Continue);
             let options =
@@ -222,28 +229,28 @@ impl<V: View> Applier<'_, V> {
         }
         let queue = Queue::new(self.next_serial(topic), self.state.meta.stamp);
         let queue = Box::new(Queue { limits_attempts: is_new, ..queue });
-        self.state.topics.jobs.put_queue(both.clone(), queue);
+        self.state.topics.jobs.put_queue(proc_key.clone(), queue);
         let start = self.take_destroyed_end(topic, name)?.filter(|_| is_new);
-        self.edit_queue(&both, |editor| {
+        self.edit_queue(&proc_key, |editor| {
             editor.proc.next = editor.proc.next.max(start.unwrap_or(0));
             Ok(())
         })?;
-        Ok(both)
+        Ok(proc_key)
     }
 
     fn add_once(
         &mut self,
-        both: &Bytes,
+        proc_key: &ProcKey,
         jobs: &[NewJob<&[u8]>],
         dedupe: Option<&Dedupe<&[u8]>>,
     ) -> Result<Receipt, Stop> {
-        let (topic, _) = names(both);
+        let topic = proc_key.topic();
         if let Some(dedupe) = dedupe
             && let Some(receipt) = self.duplicate(topic, dedupe.key)?
         {
             return Ok(receipt);
         }
-        let first = self.add(both, self.wall_ms, jobs, None)?;
+        let first = self.add(proc_key, self.wall_ms, jobs, None)?;
         let count = u32::try_from(jobs.len()).expect("at most `JOBS_MAX`");
         let receipt = Receipt { first, count, is_scheduled: false, is_duplicate: false };
         dedupe.into_iter().for_each(|dedupe| self.remember(topic, dedupe, receipt));
@@ -268,7 +275,7 @@ impl<V: View> Editor<'_, '_, V> {
 
     pub(super) fn locate(&mut self, seq: u64) -> Result<Option<Place>, StoreError> {
         self.write_rows();
-        let held = self.applier.state.topics.deliveries.held(self.both, seq);
+        let held = self.applier.state.topics.deliveries.held(self.proc_key, seq);
         let (next, end) = (self.proc.next, self.applier.state.topics.head(self.topic).next);
         let first_ranged = self.queue.first_ranged();
         self.rows().locate(seq, next..end, held, first_ranged)
@@ -310,10 +317,10 @@ impl<V: View> Editor<'_, '_, V> {
         failure: JobFailure,
         error: LastFailure,
     ) -> Result<Option<TopicOutcome>, Stop> {
-        if let Err(error) = self.applier.state.topics.check_claim(self.both, self.proc, id) {
+        if let Err(error) = self.applier.state.topics.check_claim(self.proc_key, self.proc, id) {
             return Ok(Some(TopicOutcome::Refused(error)));
         }
-        if self.applier.is_claim_locked(&(self.both.clone(), id.number), self.proc) {
+        if self.applier.is_claim_locked(&(self.proc_key.clone(), id.number), self.proc) {
             return Ok(None);
         }
         self.fail(id.number, failure, Some(error))?;
@@ -345,7 +352,7 @@ impl<V: View> Editor<'_, '_, V> {
             Some(Place::Range(range)) => self.split_range(range, id.seq)?,
             Some(Place::Row(job)) => self.move_job(id.seq, Some(*job), None)?,
             Some(Place::Held(held)) => {
-                let key = (self.both.clone(), held.first);
+                let key = (self.proc_key.clone(), held.first);
                 self.applier.state.topics.remove_from_retry(key, id.seq);
             }
         }

@@ -10,6 +10,7 @@ use super::editor::Editor;
 use super::rows::{Job, Key, Table, number, timed_subject};
 use crate::caps::Cap;
 use crate::shard::apply::{Applier, Stop};
+use crate::shard::topic::proc_key::ProcKey;
 use crate::store::{StoreError, View};
 
 #[derive(Clone, Copy)]
@@ -40,14 +41,15 @@ impl<V: View> Applier<'_, V> {
         for (all, now) in
             [(&jobs.work_due, self.state.meta.stamp), (&jobs.delays_due, self.wall_ms)]
         {
-            let all = all.range(..(now.saturating_add(1), Bytes::new())).map(|(_, both)| both);
+            let all =
+                all.range(..(now.saturating_add(1), ProcKey::MIN)).map(|(_, proc_key)| proc_key);
             due.extend(all.clone().take(half).chain(all.rev().take(half)).cloned());
         }
         let rows = caps.get(Cap::ScheduledRecords, ROWS_MAX) / due.len().max(1);
         let mut lacks_room = false;
-        for both in &due {
+        for proc_key in &due {
             let before = self.pending.bytes();
-            lacks_room |= self.edit_queue(both, |editor| Ok(editor.run(rows)?))? == Some(true);
+            lacks_room |= self.edit_queue(proc_key, |editor| Ok(editor.run(rows)?))? == Some(true);
             let written = self.pending.bytes() - before;
             self.budget.for_queues.spend(written, &mut self.state.topics.space);
         }

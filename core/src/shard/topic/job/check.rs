@@ -18,7 +18,7 @@ use crate::store::{StoreError, View};
 impl Jobs {
     pub(in crate::shard::topic) fn check_derived(&self) {
         let mut rebuilt = Self::default();
-        self.queues.iter().for_each(|(both, queue)| rebuilt.index(both, queue));
+        self.queues.iter().for_each(|(proc_key, queue)| rebuilt.index(proc_key, queue));
         assert_eq!(self.work_due, rebuilt.work_due, "the order of the work of queues");
         assert_eq!(self.delays_due, rebuilt.delays_due, "the order of the delays of queues");
         let crons = self.crons.iter().map(|(key, cron)| (cron.timing.due_ms(), key.clone()));
@@ -34,9 +34,10 @@ impl Jobs {
 impl State {
     /// The group must have no pending writes.
     pub(in crate::shard) fn check_jobs(&self, view: &impl View) -> Result<(), StoreError> {
-        for (both, queue) in self.topics.jobs.queues.iter() {
-            let (pending, proc) = (&mut Pending::default(), &self.topics.procs[both]);
-            let mut reader = Reader::new(self, (view, pending), (both, proc, queue));
+        for (proc_key, queue) in self.topics.jobs.queues.iter() {
+            let pending = &mut Pending::default();
+            let proc = &self.topics.procs[proc_key];
+            let mut reader = Reader::new(self, (view, pending), (proc_key, proc, queue));
             let jobs = reader.by_seq(Table::Jobs)?;
             reader.check_rows(&jobs)?;
             reader.check_copies(&jobs)?;
@@ -101,7 +102,7 @@ impl<V: View> Reader<'_, V> {
         assert_eq!(round.first_range.as_ref(), ranges.first(), "the first range");
         let mut plain: Vec<u64> = ranges.into_iter().flatten().collect();
         assert_eq!(round.ranged, len_u64(plain.len()), "5: ranges");
-        let claims = self.state.topics.deliveries.claims_of(self.both, 0);
+        let claims = self.state.topics.deliveries.claims_of(self.proc_key, 0);
         let running: BTreeSet<u64> = claims
             .filter(|(_, claim)| claim.trailer.has_row)
             .map(|(_, claim)| claim.first)
@@ -109,7 +110,7 @@ impl<V: View> Reader<'_, V> {
         let rows = jobs.iter().filter(|(_, job)| job.state == JobState::Running);
         assert!(rows.map(|(seq, _)| seq).eq(&running), "1: the claims of job rows");
         let held =
-            self.state.topics.deliveries.held_from(self.both, 0).flat_map(|held| held.seqs());
+            self.state.topics.deliveries.held_from(self.proc_key, 0).flat_map(|held| held.seqs());
         plain.extend(held.filter(|seq| !running.contains(seq)));
         assert!(plain.iter().all(|seq| *seq >= self.head.first), "a plain job has no record");
         let all: BTreeSet<u64> = plain.iter().chain(jobs.keys()).copied().collect();

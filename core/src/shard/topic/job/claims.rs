@@ -16,27 +16,33 @@ use crate::shard::topic::command::{Ending, Grant};
 use crate::shard::topic::deliveries::{Open, RowKey, Trailer};
 use crate::shard::topic::ops::POSTPONED;
 use crate::shard::topic::proc::Proc;
+use crate::shard::topic::proc_key::ProcKey;
 use crate::shard::topic::query::LastFailure;
-use crate::shard::topic::shared::{is_dead, names};
+use crate::shard::topic::shared::is_dead;
 use crate::store::{StoreError, View};
 
 impl Topics {
     /// Whether a queue would grant a claim at the shard time `now`.
     pub(in crate::shard::topic) fn has_job(
         &self,
-        queue: (&[u8], &Queue),
+        queue: (&ProcKey, &Queue),
         proc: &Proc,
         now: u64,
     ) -> bool {
         self.next_source(queue, proc, now).is_some()
     }
 
-    fn next_source(&self, (both, queue): (&[u8], &Queue), proc: &Proc, now: u64) -> Option<Source> {
-        let is_in_log = !queue.round.is_behind && proc.next < self.head(names(both).0).next;
+    fn next_source(
+        &self,
+        (proc_key, queue): (&ProcKey, &Queue),
+        proc: &Proc,
+        now: u64,
+    ) -> Option<Source> {
+        let is_in_log = !queue.round.is_behind && proc.next < self.head(proc_key.topic()).next;
         let has_new =
-            (is_in_log || queue.round.first_range.is_some()) && self.room_for_new(both) > 0;
-        let has_plain = has_new || self.deliveries.due_retry(both, now).is_some();
-        queue.next_source(has_plain).filter(|_| self.room(both, proc) > 0)
+            (is_in_log || queue.round.first_range.is_some()) && self.room_for_new(proc_key) > 0;
+        let has_plain = has_new || self.deliveries.due_retry(proc_key, now).is_some();
+        queue.next_source(has_plain).filter(|_| self.room(proc_key, proc) > 0)
     }
 }
 
@@ -44,12 +50,12 @@ impl<V: View> Applier<'_, V> {
     /// Applies a `Take` to a shared proc that may be a queue.
     pub(in crate::shard::topic) fn take_jobs(
         &mut self,
-        both: &Bytes,
+        proc_key: &ProcKey,
         proc: &mut Proc,
         (holder, claims, count): (u64, u32, u32),
     ) -> Result<Grant, Stop> {
-        let grant = self.edit(both, proc, |editor| editor.take(holder, claims, count))?;
-        grant.map_or_else(|| self.take(both, proc, holder, claims, count), Ok)
+        let grant = self.edit(proc_key, proc, |editor| editor.take(holder, claims, count))?;
+        grant.map_or_else(|| self.take(proc_key, proc, holder, claims, count), Ok)
     }
 
     /// Ends an open claim of a shared proc that may be a queue.
@@ -85,9 +91,9 @@ impl<V: View> Applier<'_, V> {
 
     /// Returns the claimed jobs of all queues without counting an attempt, for a restore.
     pub(in crate::shard) fn return_jobs(&mut self) -> Result<(), Stop> {
-        for both in self.state.topics.jobs.queues.keys().cloned().collect::<Vec<Bytes>>() {
-            let open: Vec<_> = self.state.topics.deliveries.claims_of(&both, 0).collect();
-            self.edit_queue(&both, |editor| {
+        for proc_key in self.state.topics.jobs.queues.keys().cloned().collect::<Vec<ProcKey>>() {
+            let open: Vec<_> = self.state.topics.deliveries.claims_of(&proc_key, 0).collect();
+            self.edit_queue(&proc_key, |editor| {
                 Ok(open.iter().try_for_each(|(number, _)| editor.end(*number, Ending::Return))?)
             })?;
         }
@@ -100,7 +106,7 @@ impl<V: View> Editor<'_, '_, V> {
         let is_single = self.queue.keep_completed > 0 || self.queue.rate.is_some();
         let count = if is_single { 1 } else { count };
         if self.queue.grants_from_log() {
-            return self.applier.take(self.both, self.proc, holder, claims, count);
+            return self.applier.take(self.proc_key, self.proc, holder, claims, count);
         }
         let timeout = self.proc.rules.reclaim_timeout.unwrap_or(u64::MAX);
         let mut grant = Grant { first: self.proc.next_claim(), claims: 0, timeout };
@@ -109,7 +115,7 @@ impl<V: View> Editor<'_, '_, V> {
         while grant.claims < claims
             && skips > 0
             && let Some(source) =
-                self.applier.state.topics.next_source((self.both, self.queue), self.proc, stamp)
+                self.applier.state.topics.next_source((self.proc_key, self.queue), self.proc, stamp)
         {
             let claim = self.metered_claim();
             match source {
@@ -196,9 +202,10 @@ impl<V: View> Editor<'_, '_, V> {
 
     fn start_plain(&mut self, holder: u64, count: u32) -> Result<(), Stop> {
         let state = &*self.applier.state;
-        let has_retry = state.topics.deliveries.due_retry(self.both, state.meta.stamp).is_some();
+        let has_retry =
+            state.topics.deliveries.due_retry(self.proc_key, state.meta.stamp).is_some();
         let Some(range) = self.queue.round.first_range.clone().filter(|_| !has_retry) else {
-            return self.applier.take(self.both, self.proc, holder, 1, count).map(drop);
+            return self.applier.take(self.proc_key, self.proc, holder, 1, count).map(drop);
         };
         self.open(self.claim_of(range.start, holder));
         Ok(self.split_range(range.clone(), range.start)?)
@@ -213,7 +220,7 @@ impl<V: View> Editor<'_, '_, V> {
 
     fn open(&mut self, claim: Open) {
         let number = self.proc.issue(self.applier.wall_ms);
-        self.applier.state.topics.deliveries.put_claim((self.both.clone(), number), claim);
+        self.applier.state.topics.deliveries.put_claim((self.proc_key.clone(), number), claim);
     }
 
     /// Ends a claim by an ack, a return, or a move to the dead-letter topic.
@@ -319,12 +326,13 @@ impl<V: View> Editor<'_, '_, V> {
     }
 
     fn close(&mut self, number: u64, ending: Ending, is_timeout: bool) {
-        let (key, state) = ((self.both.clone(), number), &mut *self.applier.state);
+        let key = (self.proc_key.clone(), number);
+        let state = &mut *self.applier.state;
         state.topics.end_claim(key, self.proc, ending, state.meta.stamp, is_timeout);
     }
 
     fn claim(&self, number: u64) -> Option<Open> {
-        self.applier.state.topics.deliveries.claim(&(self.both.clone(), number))
+        self.applier.state.topics.deliveries.claim(&(self.proc_key.clone(), number))
     }
 }
 

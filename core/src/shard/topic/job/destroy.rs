@@ -5,8 +5,6 @@
 //! which of its records are finished. The first step therefore stores the topic's end, and the next
 //! queue of that name starts there.
 
-use bytes::Bytes;
-
 use super::Jobs;
 use super::rows::{Rows, Space, Table};
 use crate::shard::apply::Applier;
@@ -14,19 +12,19 @@ use crate::shard::pending::Pending;
 use crate::shard::state::State;
 use crate::shard::topic::Head;
 use crate::shard::topic::blocks::Blocks;
-use crate::shard::topic::shared::names;
+use crate::shard::topic::proc_key::ProcKey;
 use crate::store::{StoreError, View};
 
 impl<V: View> Applier<'_, V> {
     /// Removes a queue, if the destroyed proc is one.
-    pub(in crate::shard::topic) fn destroy_queue(&mut self, both: &Bytes) {
-        let (topic, name) = names(both);
+    pub(in crate::shard::topic) fn destroy_queue(&mut self, proc_key: &ProcKey) {
+        let (topic, name) = proc_key.names();
         let head = self.state.topics.head(topic);
-        let is_queue = self.state.topics.jobs.queue(both).is_some();
+        let is_queue = self.state.topics.jobs.queue(proc_key).is_some();
         if self.is_revised() && is_queue && !head.is_dormant() {
             self.topic_rows(topic).put(Table::Destroyed, name, Some(&head.next));
         }
-        self.state.topics.jobs.destroy(topic, both);
+        self.state.topics.jobs.destroy(topic, proc_key);
     }
 
     /// Returns and forgets the end of the last queue of this name.
@@ -61,9 +59,9 @@ impl Jobs {
 pub(super) fn has_left_topic(
     state: &State,
     view: &impl View,
-    both: &[u8],
+    proc_key: &ProcKey,
 ) -> Result<bool, StoreError> {
-    let (topic, name) = names(both);
+    let (topic, name) = proc_key.names();
     let pending = &mut Pending::default();
     let head = state.find_head(view, pending, topic)?;
     let blocks = Blocks { prefix: &state.prefix, topic, view, pending };

@@ -16,13 +16,13 @@ use super::rows::{Job, Key, Override, Ready, Rows, Table, timed_subject};
 use super::summary::Queue;
 use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::topic::proc::Proc;
-use crate::shard::topic::shared::names;
+use crate::shard::topic::proc_key::ProcKey;
 use crate::store::{StoreError, View};
 
 /// A queue and its proc, taken out of their tables for one command.
 pub(super) struct Editor<'e, 'a, V> {
     pub(super) applier: &'e mut Applier<'a, V>,
-    pub(super) both: &'e Bytes,
+    pub(super) proc_key: &'e ProcKey,
     pub(super) topic: &'e [u8],
     pub(super) proc: &'e mut Proc,
     pub(super) queue: &'e mut Queue,
@@ -42,37 +42,38 @@ impl<'a, V: View> Applier<'a, V> {
     /// Changes a queue whose proc the caller has taken. Returns `None` if the proc is no queue.
     pub(super) fn edit<T>(
         &mut self,
-        both: &Bytes,
+        proc_key: &ProcKey,
         proc: &mut Proc,
         change: impl FnOnce(&mut Editor<'_, 'a, V>) -> Result<T, Stop>,
     ) -> Result<Option<T>, Stop> {
-        let Some(mut queue) = self.state.topics.jobs.take_queue(both) else { return Ok(None) };
-        let (now, (topic, _)) = (queue.time(self.state.meta.stamp), names(both));
+        let Some(mut queue) = self.state.topics.jobs.take_queue(proc_key) else { return Ok(None) };
+        let now = queue.time(self.state.meta.stamp);
+        let topic = proc_key.topic();
         let (jobs, keys) = Default::default();
         let mut editor =
-            Editor { applier: self, both, topic, proc, queue: &mut queue, now, jobs, keys };
+            Editor { applier: self, proc_key, topic, proc, queue: &mut queue, now, jobs, keys };
         let result = change(&mut editor)?;
         editor.write_rows();
         queue.round.is_behind =
             proc.next < self.state.topics.head(topic).extras.jobs.attributed_end;
         note(&mut self.trail, &queue);
-        self.state.topics.jobs.put_queue(both.clone(), queue);
+        self.state.topics.jobs.put_queue(proc_key.clone(), queue);
         Ok(Some(result))
     }
 
     /// As `edit`, for a proc that is in its table. It wakes the queue's workers.
     pub(super) fn edit_queue<T>(
         &mut self,
-        both: &Bytes,
+        proc_key: &ProcKey,
         change: impl FnOnce(&mut Editor<'_, 'a, V>) -> Result<T, Stop>,
     ) -> Result<Option<T>, Stop> {
-        let (topic, _) = names(both);
-        let Some(mut proc) = self.state.topics.take_proc(both) else {
-            self.state.topics.jobs.destroy(topic, both); // Only a faulty snapshot has such a queue.
+        let topic = proc_key.topic();
+        let Some(mut proc) = self.state.topics.take_proc(proc_key) else {
+            self.state.topics.jobs.destroy(topic, proc_key); // Only a faulty snapshot has such a queue.
             return Ok(None);
         };
-        let result = self.edit(both, &mut proc, change)?;
-        self.keep_proc(topic, self.state.topics.head(topic), both.clone(), Some(proc));
+        let result = self.edit(proc_key, &mut proc, change)?;
+        self.keep_proc(topic, self.state.topics.head(topic), proc_key.clone(), Some(proc));
         Ok(result)
     }
 }

@@ -179,7 +179,7 @@ impl<V: View> Reader<'_, V> {
             ends.extend(seqs.next());
         };
         let (round, is_running) = (&self.queue.round, state == Some(JobState::Running));
-        let held = self.state.topics.deliveries.held_from(self.both, from);
+        let held = self.state.topics.deliveries.held_from(self.proc_key, from);
         let held = held.filter(|held| state.is_none() || held.is_claimed == is_running);
         merge(&mut held.flat_map(|held| held.seqs()).filter(|seq| *seq >= from));
         let (mut after_ranges, mut after_rows) = (None, None);

@@ -65,7 +65,6 @@ pub(super) use summary::Queue;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use core::ops::Bound;
 
 use bytes::Bytes;
 
@@ -74,23 +73,24 @@ use super::{CRON, QUEUE};
 use crate::shard::allowance::{DEFERRAL_MS, SpaceNews};
 use crate::shard::key::{self, TOPIC};
 use crate::shard::records::Records;
+use crate::shard::topic::proc_key::ProcKey;
 
 /// The entry version that revised the rules of queues, as `docs/internals/jobs.md` lists.
 pub(crate) const REVISED: u8 = 8;
 
 /// A queue's key in `Topics::procs`, and the name of one of its schedules.
-pub(super) type CronKey = (Bytes, Bytes);
+pub(super) type CronKey = (ProcKey, Bytes);
 
 /// The queues and schedules of one group.
 #[derive(Clone, Debug, Default)]
 pub(in crate::shard) struct Jobs {
     /// The summaries, under the keys of their procs.
-    queues: Records<TOPIC, QUEUE, Bytes, Box<Queue>>,
+    queues: Records<TOPIC, QUEUE, ProcKey, Box<Queue>>,
     crons: Records<TOPIC, CRON, CronKey, Cron>,
     /// The queues, ordered by the shard time of their next background work. `delays_due` orders
     /// them by the wall-clock time of their first delay.
-    work_due: BTreeSet<(u64, Bytes)>,
-    delays_due: BTreeSet<(u64, Bytes)>,
+    work_due: BTreeSet<(u64, ProcKey)>,
+    delays_due: BTreeSet<(u64, ProcKey)>,
     crons_due: BTreeSet<(u64, CronKey)>,
     cron_changes: u64,
     /// If the last entry lacked room for background work: the shard time, and the wall-clock time,
@@ -163,13 +163,13 @@ impl Jobs {
         self.deferred_ms = 0;
     }
 
-    pub(super) fn queue(&self, both: &[u8]) -> Option<&Queue> {
-        self.queues.get(both).map(|queue| &**queue)
+    pub(super) fn queue(&self, proc_key: &ProcKey) -> Option<&Queue> {
+        self.queues.get(proc_key).map(|queue| &**queue)
     }
 
-    pub(super) fn restore_queue(&mut self, both: Bytes, queue: Box<Queue>) {
-        self.index(&both, &queue);
-        self.queues.restore(both, queue);
+    pub(super) fn restore_queue(&mut self, proc_key: ProcKey, queue: Box<Queue>) {
+        self.index(&proc_key, &queue);
+        self.queues.restore(proc_key, queue);
     }
 
     pub(super) fn restore_cron(&mut self, key: CronKey, cron: Cron) {
@@ -184,11 +184,12 @@ impl Jobs {
     }
 
     /// Removes a queue with its schedules and rows, if the proc is one.
-    pub(super) fn destroy(&mut self, topic: &[u8], both: &Bytes) {
-        let Some(queue) = self.take_queue(both) else { return };
+    pub(super) fn destroy(&mut self, topic: &[u8], proc_key: &ProcKey) {
+        let Some(queue) = self.take_queue(proc_key) else { return };
         self.drop_rows(topic, Space { round: 0, ..queue.space });
         self.drop_rows(topic, queue.space);
-        for key in self.crons_of(both, Bytes::new()).map(|(key, _)| key.clone()).collect::<Vec<_>>()
+        for key in
+            self.crons_of(proc_key, Bytes::new()).map(|(key, _)| key.clone()).collect::<Vec<_>>()
         {
             self.take_cron(&key);
         }
@@ -213,36 +214,39 @@ impl Jobs {
         self.garbage.push((begin.clone(), key::after(&begin)));
     }
 
-    fn queues_of(&self, topic: &[u8]) -> impl Iterator<Item = (&Bytes, &Queue)> {
-        let begin = key::name(topic, &[]);
-        let from = self.queues.range::<[u8], _>((Bound::Included(&begin[..]), Bound::Unbounded));
-        from.take_while(move |(both, _)| both.starts_with(&begin)).map(|(both, it)| (both, &**it))
+    fn queues_of(&self, topic: &[u8]) -> impl Iterator<Item = (&ProcKey, &Queue)> {
+        let begin = ProcKey::prefix(topic);
+        let from = self.queues.range::<ProcKey, _>(&begin..);
+        from.take_while(move |(proc_key, _)| proc_key.starts_with(&begin))
+            .map(|(proc_key, it)| (proc_key, &**it))
     }
 
-    fn crons_of(&self, both: &Bytes, from: Bytes) -> impl Iterator<Item = (&CronKey, &Cron)> {
-        self.crons.range((both.clone(), from)..).take_while(move |((its, _), _)| its == both)
+    fn crons_of(&self, proc_key: &ProcKey, from: Bytes) -> impl Iterator<Item = (&CronKey, &Cron)> {
+        self.crons
+            .range((proc_key.clone(), from)..)
+            .take_while(move |((its, _), _)| its == proc_key)
     }
 
     /// Removes a summary from all tables. `put_queue` reinserts it.
-    fn take_queue(&mut self, both: &Bytes) -> Option<Box<Queue>> {
-        let queue = self.queues.remove(both)?;
+    fn take_queue(&mut self, proc_key: &ProcKey) -> Option<Box<Queue>> {
+        let queue = self.queues.remove(proc_key)?;
         if let Some(at) = queue.due() {
-            self.work_due.remove(&(at, both.clone()));
+            self.work_due.remove(&(at, proc_key.clone()));
         }
         if let Some(ms) = queue.wall_due() {
-            self.delays_due.remove(&(ms, both.clone()));
+            self.delays_due.remove(&(ms, proc_key.clone()));
         }
         Some(queue)
     }
 
-    fn put_queue(&mut self, both: Bytes, queue: Box<Queue>) {
-        self.index(&both, &queue);
-        self.queues.insert(both, queue);
+    fn put_queue(&mut self, proc_key: ProcKey, queue: Box<Queue>) {
+        self.index(&proc_key, &queue);
+        self.queues.insert(proc_key, queue);
     }
 
-    fn index(&mut self, both: &Bytes, queue: &Queue) {
-        self.work_due.extend(queue.due().map(|at| (at, both.clone())));
-        self.delays_due.extend(queue.wall_due().map(|ms| (ms, both.clone())));
+    fn index(&mut self, proc_key: &ProcKey, queue: &Queue) {
+        self.work_due.extend(queue.due().map(|at| (at, proc_key.clone())));
+        self.delays_due.extend(queue.wall_due().map(|ms| (ms, proc_key.clone())));
     }
 
     fn take_cron(&mut self, key: &CronKey) -> Option<Cron> {

@@ -14,7 +14,6 @@ use super::query::{
 use super::rows::{Job, Key, Record, Rows, Table, number};
 use super::summary::Queue;
 use crate::caps::Cap;
-use crate::shard::key;
 use crate::shard::pending::Pending;
 use crate::shard::state::State;
 use crate::shard::topic::Head;
@@ -23,14 +22,14 @@ use crate::shard::topic::command::TopicError;
 use crate::shard::topic::deliveries::Held;
 use crate::shard::topic::id::{LogId, is_proc, is_topic};
 use crate::shard::topic::proc::Proc;
+use crate::shard::topic::proc_key::ProcKey;
 use crate::shard::topic::query::{LISTED_MAX, OpenClaim, Timeouts, TopicAnswer};
-use crate::shard::topic::shared::names;
 use crate::store::{StoreError, View};
 
 /// One queue, for a query.
 pub(super) struct Reader<'a, V> {
     pub(super) state: &'a State,
-    pub(super) both: &'a Bytes,
+    pub(super) proc_key: &'a ProcKey,
     pub(super) proc: &'a Proc,
     pub(super) queue: &'a Queue,
     pub(super) head: Head,
@@ -55,19 +54,24 @@ pub(in crate::shard::topic) fn answer(
     query: &JobQuery,
     bytes_max: usize,
 ) -> Result<TopicAnswer, StoreError> {
-    let both = (is_topic(topic) && is_proc(name)).then(|| Bytes::from(key::name(topic, name)));
+    let proc_key = (is_topic(topic) && is_proc(name)).then(|| ProcKey::new(topic, name));
     let (topics, pending, new) = (&state.topics, &mut Pending::default(), Queue::new(0, 0));
-    let answer = match (query, both.as_ref().and_then(|both| topics.procs.get_key_value(both))) {
+    let answer = match (
+        query,
+        proc_key.as_ref().and_then(|proc_key| topics.procs.get_key_value(proc_key)),
+    ) {
         (JobQuery::Queues, _) => {
-            let (queues, has_more) = queues(state, view, both, |reader| reader.status())?;
+            let (queues, has_more) = queues(state, view, proc_key, |reader| reader.status())?;
             JobAnswer::Queues { queues, has_more }
         }
         (JobQuery::MeasureAll, _) => {
-            let (queues, has_more) = queues(state, view, both, |reader| reader.measure())?;
+            let (queues, has_more) = queues(state, view, proc_key, |reader| reader.measure())?;
             JobAnswer::Measured { queues, has_more }
         }
         (JobQuery::Remains, None)
-            if both.as_ref().map_or(Ok(false), |both| has_left_topic(state, view, both))? =>
+            if proc_key
+                .as_ref()
+                .map_or(Ok(false), |proc_key| has_left_topic(state, view, proc_key))? =>
         {
             JobAnswer::LeftTopic
         }
@@ -76,9 +80,9 @@ pub(in crate::shard::topic) fn answer(
         (_, Some((_, proc))) if !proc.is_shared() => {
             return Ok(TopicAnswer::Refused(TopicError::WrongKind));
         }
-        (_, Some((both, proc))) => {
-            let queue = topics.jobs.queue(both).unwrap_or(&new);
-            Reader::new(state, (view, pending), (both, proc, queue)).answer(query, bytes_max)?
+        (_, Some((proc_key, proc))) => {
+            let queue = topics.jobs.queue(proc_key).unwrap_or(&new);
+            Reader::new(state, (view, pending), (proc_key, proc, queue)).answer(query, bytes_max)?
         }
     };
     Ok(TopicAnswer::Job(Box::new(answer)))
@@ -88,14 +92,14 @@ pub(in crate::shard::topic) fn answer(
 pub(in crate::shard::topic) fn granted(
     state: &State,
     view: &impl View,
-    (both, proc, queue): (&Bytes, &Proc, &Queue),
+    (proc_key, proc, queue): (&ProcKey, &Proc, &Queue),
     (claims, next): (Vec<(OpenClaim, Timeouts)>, u64),
 ) -> Result<TopicAnswer, StoreError> {
     let pending = &mut Pending::default();
-    let mut rows = Reader::new(state, (view, pending), (both, proc, queue)).rows;
+    let mut rows = Reader::new(state, (view, pending), (proc_key, proc, queue)).rows;
     let mut has_last_attempt = false;
     let claims = claims.into_iter().map(|(claim, mut timeouts)| {
-        let open = state.topics.deliveries.claim(&(both.clone(), claim.number));
+        let open = state.topics.deliveries.claim(&(proc_key.clone(), claim.number));
         let row = open.filter(|open| open.trailer.has_row).map(|open| open.first.to_be_bytes());
         let job = row.map(|seq| rows.existing::<Job>(Table::Jobs, &seq)).transpose()?;
         let is_last = queue.attempts(proc).is_some_and(|most| claim.attempts >= most - 1);
@@ -122,13 +126,14 @@ pub(in crate::shard::topic) fn read_copy(
 fn queues<V: View, T>(
     state: &State,
     view: &V,
-    after: Option<Bytes>,
+    after: Option<ProcKey>,
     read: impl Fn(&mut Reader<'_, V>) -> Result<T, StoreError>,
 ) -> Result<(Vec<T>, bool), StoreError> {
     let from = after.map_or(Bound::Unbounded, Bound::Excluded);
     let all = state.topics.jobs.queues.range((from, Bound::Unbounded));
-    let mut all =
-        all.filter_map(|(both, queue)| Some((both, state.topics.procs.get(both)?, &**queue)));
+    let mut all = all.filter_map(|(proc_key, queue)| {
+        Some((proc_key, state.topics.procs.get(proc_key)?, &**queue))
+    });
     let page = all.by_ref().take(state.caps.get(Cap::ListedTopics, LISTED_MAX));
     let status = |queue| read(&mut Reader::new(state, (view, &mut Pending::default()), queue));
     let queues = page.map(status).collect::<Result<_, _>>()?;
@@ -138,7 +143,7 @@ fn queues<V: View, T>(
 fn due(state: &State, after: Option<&DueSchedule>, until_ms: u64) -> JobAnswer {
     let jobs = &state.topics.jobs;
     let from = after.filter(|it| is_topic(&it.topic)).map_or(Bound::Unbounded, |it| {
-        let key = (Bytes::from(key::name(&it.topic, &it.proc)), it.name.clone());
+        let key = (ProcKey::new(&it.topic, &it.proc), it.name.clone());
         Bound::Excluded((it.timing.due_ms(), key))
     });
     let mut all = jobs.crons_due.range((from, Bound::Unbounded)).peekable();
@@ -146,7 +151,7 @@ fn due(state: &State, after: Option<&DueSchedule>, until_ms: u64) -> JobAnswer {
     while schedules.len() < state.caps.get(Cap::ListedTopics, LISTED_MAX)
         && let Some((_, key)) = all.next_if(|(ms, _)| *ms <= until_ms)
     {
-        let [topic, proc] = <[&[u8]; 2]>::from(names(&key.0)).map(|name| key.0.slice_ref(name));
+        let (topic, proc) = key.0.to_names();
         let timing = jobs.crons[key].timing.clone();
         schedules.push(DueSchedule { topic, proc, name: key.1.clone(), timing });
     }
@@ -157,18 +162,18 @@ impl<'a, V: View> Reader<'a, V> {
     pub(super) fn new(
         state: &'a State,
         (view, pending): (&'a V, &'a mut Pending),
-        (both, proc, queue): (&'a Bytes, &'a Proc, &'a Queue),
+        (proc_key, proc, queue): (&'a ProcKey, &'a Proc, &'a Queue),
     ) -> Self {
-        let (topic, _) = names(both);
+        let topic = proc_key.topic();
         let blocks = Blocks { prefix: &state.prefix, topic, view, pending };
         let (head, rows) = (state.topics.head(topic), Rows { blocks, space: queue.space });
-        Self { state, both, proc, queue, head, rows }
+        Self { state, proc_key, proc, queue, head, rows }
     }
 
     /// Reads a job with its record.
     pub(super) fn job(&mut self, seq: u64) -> Result<Option<JobRecord>, StoreError> {
-        let (log, held) =
-            (self.proc.next..self.head.next, self.state.topics.deliveries.held(self.both, seq));
+        let log = self.proc.next..self.head.next;
+        let held = self.state.topics.deliveries.held(self.proc_key, seq);
         let Some(place) = self.rows.locate(seq, log, held, self.queue.first_ranged())? else {
             return Ok(None);
         };
@@ -219,17 +224,19 @@ impl<'a, V: View> Reader<'a, V> {
     }
 
     fn status(&mut self) -> Result<QueueStatus, StoreError> {
-        let (queue, load) = (self.queue, self.state.topics.deliveries.load(self.both));
+        let queue = self.queue;
+        let load = self.state.topics.deliveries.load(self.proc_key);
         let plain =
             self.head.next.saturating_sub(self.proc.next) + queue.round.ranged + load.retrying;
-        let (rows, (name, proc)) = (queue.round.rows, names(self.both));
+        let rows = queue.round.rows;
+        let (name, proc) = self.proc_key.to_names();
         let mut schedules = 0;
-        let crons = self.state.topics.jobs.crons_of(self.both, Bytes::new());
+        let crons = self.state.topics.jobs.crons_of(self.proc_key, Bytes::new());
         let occurrences = crons.map(|(_, cron)| cron.timing.due.unwrap_or(cron.timing.after).ms);
         let next_occurrence_ms = occurrences.inspect(|_| schedules += 1).min();
         Ok(QueueStatus {
-            name: self.both.slice_ref(name),
-            proc: self.both.slice_ref(proc),
+            name,
+            proc,
             options: queue.options(self.proc),
             is_paused: queue.is_paused,
             counts: JobCounts { waiting: rows.waiting + plain, running: load.pending, ..rows },
@@ -269,7 +276,7 @@ impl<'a, V: View> Reader<'a, V> {
                 row.is_none()
             })?;
         }
-        let held = self.state.topics.deliveries.held_from(self.both, self.head.first).next();
+        let held = self.state.topics.deliveries.held_from(self.proc_key, self.head.first).next();
         let all = [row, held.map(|it| it.first), self.queue.first_ranged(), Some(self.proc.next)];
         let oldest = all.into_iter().flatten().min().filter(|seq| self.head.kept().contains(seq));
         oldest.map(|seq| Ok(self.rows.blocks.mark(seq)?.id)).transpose()
@@ -284,7 +291,7 @@ impl<'a, V: View> Reader<'a, V> {
         for (_, seq) in round.keyless.firsts() {
             all.push(self.rows.existing::<Job>(Table::Jobs, &seq.to_be_bytes())?.since_ms);
         }
-        let retry = self.state.topics.deliveries.due_retry(self.both, self.state.meta.stamp);
+        let retry = self.state.topics.deliveries.due_retry(self.proc_key, self.state.meta.stamp);
         let next =
             Some(self.proc.next).filter(|next| *next >= self.head.extras.jobs.attributed_end);
         let plain = [retry, self.queue.first_ranged(), next].into_iter().flatten().min();
@@ -296,7 +303,7 @@ impl<'a, V: View> Reader<'a, V> {
 
     fn schedules(&mut self, from: &Bytes, bytes_max: usize) -> Result<JobAnswer, StoreError> {
         let (mut schedules, mut bytes) = (Vec::new(), 0);
-        for ((_, name), cron) in self.state.topics.jobs.crons_of(self.both, from.clone()) {
+        for ((_, name), cron) in self.state.topics.jobs.crons_of(self.proc_key, from.clone()) {
             if schedules.len() >= self.state.caps.get(Cap::ListedTopics, LISTED_MAX)
                 || bytes > bytes_max
             {

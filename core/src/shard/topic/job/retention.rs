@@ -17,7 +17,7 @@ use crate::caps::Cap;
 use crate::ids::len_u64;
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::topic::ops::{POSTPONED, proc_lock};
-use crate::shard::topic::shared::names;
+use crate::shard::topic::proc_key::ProcKey;
 use crate::shard::topic::{Head, Topics};
 use crate::store::{StoreError, View};
 
@@ -57,21 +57,22 @@ impl<V: View> Applier<'_, V> {
         mut seqs: Range<u64>,
     ) -> Result<Option<Barrier>, Stop> {
         let topics = &self.state.topics;
-        let queues = topics.jobs.queues_of(topic).filter(|(both, queue)| match self.is_revised() {
-            true => topics.holds_records(both, queue),
-            false => queue.has_rows_in_log(),
-        });
+        let queues =
+            topics.jobs.queues_of(topic).filter(|(proc_key, queue)| match self.is_revised() {
+                true => topics.holds_records(proc_key, queue),
+                false => queue.has_rows_in_log(),
+            });
         let end = seqs.end;
         let (mut barrier, mut copies) = (None, Vec::new());
-        for both in queues.map(|(both, _)| both.clone()).collect::<Vec<Bytes>>() {
-            let found = self.edit_queue(&both, |editor| Ok(editor.pass(seqs.clone(), end)?))?;
+        for proc_key in queues.map(|(proc_key, _)| proc_key.clone()).collect::<Vec<ProcKey>>() {
+            let found = self.edit_queue(&proc_key, |editor| Ok(editor.pass(seqs.clone(), end)?))?;
             let Some((its_copies, its_barrier)) = found else { continue };
             barrier = its_barrier.or(barrier);
             seqs.end = barrier.map_or(seqs.end, |barrier: Barrier| barrier.seq);
-            copies.push((both, its_copies));
+            copies.push((proc_key, its_copies));
         }
-        for (both, copies) in copies {
-            self.edit_queue(&both, |editor| {
+        for (proc_key, copies) in copies {
+            self.edit_queue(&proc_key, |editor| {
                 let passed = copies.into_iter().filter(|(_, (log, _))| log.id.seq < seqs.end);
                 passed.for_each(|(job, record)| editor.put_copy(job, &record));
                 Ok(())
@@ -94,8 +95,8 @@ impl Topics {
     }
 
     /// Whether a job below the proc's `next` may depend on a record in the log.
-    fn holds_records(&self, both: &[u8], queue: &Queue) -> bool {
-        queue.has_rows_in_log() || queue.round.ranged + self.deliveries.load(both).total() > 0
+    fn holds_records(&self, proc_key: &ProcKey, queue: &Queue) -> bool {
+        queue.has_rows_in_log() || queue.round.ranged + self.deliveries.load(proc_key).total() > 0
     }
 }
 
@@ -124,7 +125,7 @@ impl<V: View> Editor<'_, '_, V> {
     }
 
     fn passable(&mut self, end: u64) -> Passable {
-        let held = self.applier.state.topics.deliveries.load(self.both).total();
+        let held = self.applier.state.topics.deliveries.load(self.proc_key).total();
         let round = &self.queue.round;
         let active = (self.queue.backlog() + held).saturating_sub(round.extras.active_copies);
         let plain = round.ranged + held.saturating_sub(round.rows.running);
@@ -153,7 +154,8 @@ impl<V: View> Editor<'_, '_, V> {
         let stamp = self.applier.state.meta.stamp;
         let mut rows_left = (self.applier.budget.rows / 2).max(1);
         loop {
-            let held = self.applier.state.topics.deliveries.held_from(self.both, seqs.start).next();
+            let held =
+                self.applier.state.topics.deliveries.held_from(self.proc_key, seqs.start).next();
             let firsts = held.map(|held| held.first).into_iter().chain(self.queue.first_ranged());
             let Some(seq) = firsts.min().filter(|seq| seqs.contains(seq)) else { return Ok(None) };
             if let Some(barrier) = passable.barrier(seq) {
@@ -178,8 +180,8 @@ impl<V: View> Editor<'_, '_, V> {
     fn give_row(&mut self, seq: u64) -> Result<Option<Barrier>, StoreError> {
         let stamp = self.applier.state.meta.stamp;
         let topics = &mut self.applier.state.topics;
-        let claim = topics.deliveries.claim_of_record(self.both, seq);
-        let retry = topics.deliveries.retry(&(self.both.clone(), seq));
+        let claim = topics.deliveries.claim_of_record(self.proc_key, seq);
+        let retry = topics.deliveries.retry(&(self.proc_key.clone(), seq));
         let due = retry.map(|retry| retry.due).filter(|due| *due > stamp);
         if due.is_some() || claim.is_some_and(|(_, claim)| claim.count > 1) {
             return Ok(Some(Barrier { seq, ends: due }));
@@ -190,11 +192,11 @@ impl<V: View> Editor<'_, '_, V> {
         let mut job = Job::new(JobState::Waiting, JobDetails::default());
         if let Some((number, mut claim)) = claim {
             claim.trailer.has_row = true;
-            topics.deliveries.take_claim(&(self.both.clone(), number));
-            topics.deliveries.put_claim((self.both.clone(), number), claim);
+            topics.deliveries.take_claim(&(self.proc_key.clone(), number));
+            topics.deliveries.put_claim((self.proc_key.clone(), number), claim);
             job = Job::of_plain(JobState::Running, claim.attempts, claim.trailer.timeouts);
         } else if let Some(retry) = retry {
-            topics.remove_from_retry((self.both.clone(), seq), seq);
+            topics.remove_from_retry((self.proc_key.clone(), seq), seq);
             job = Job::of_plain(JobState::Waiting, retry.attempts, retry.timeouts);
         } else if let Some(range) = self.queue.round.first_range.clone() {
             self.split_range(range, seq)?;
@@ -230,7 +232,7 @@ impl<V: View> Editor<'_, '_, V> {
         let (now, origin) = (self.now, self.queue.origin);
         let hold_time = self.hold_time();
         // A prepared seek was allowed for the copies that existed then.
-        let is_locked = self.applier.has_writer(|| proc_lock(self.topic, names(self.both).1));
+        let is_locked = self.applier.has_writer(|| proc_lock(self.topic, self.proc_key.proc()));
         let bounds = [from, to].map(u64::to_be_bytes);
         self.rows().visit(Table::Jobs, (&bounds[0], Some(&bounds[1])), |seq, job: Job| {
             let seq = number(seq);

@@ -412,8 +412,8 @@ pub(in crate::shard) fn is_job_row(suffix: &[u8], value: &[u8]) -> bool {
     let is_key = |key: &[u8]| problem_of_key(key).is_none();
     let are_details =
         |it: &JobDetails| problem_of_options(it.key.as_deref(), it.priority).is_none();
-    if let [key::ATTRIBUTES, both @ ..] = suffix {
-        return key::split_name(both).is_some_and(|(topic, seq)| is_topic(topic) && is_seq(seq))
+    if let [key::ATTRIBUTES, joined @ ..] = suffix {
+        return key::split_name(joined).is_some_and(|(topic, seq)| is_topic(topic) && is_seq(seq))
             && decode(value).is_some_and(|details| are_details(&details));
     }
     let Some((topic, _, [table, subject @ ..])) = Space::split(suffix) else { return false };

@@ -12,7 +12,6 @@ use crate::shard::apply::{Applier, Stop, note};
 use crate::shard::state::COUNTER_MAX;
 use crate::shard::topic::command::{TopicError, TopicOutcome};
 use crate::shard::topic::id::LogId;
-use crate::shard::topic::shared::names;
 use crate::shard::topic::{RECORDS_MAX, or_default};
 use crate::store::View;
 
@@ -54,7 +53,8 @@ impl<V: View> Applier<'_, V> {
         body: &[u8],
     ) -> Result<TopicOutcome, Stop> {
         let CronSpec { rule, key: job_key, priority, overlap } = spec.clone();
-        let (crons, (topic, _)) = (&self.state.topics.jobs.crons, names(&key.0));
+        let crons = &self.state.topics.jobs.crons;
+        let topic = key.0.topic();
         let cron = match crons.get(&key).cloned() {
             Some(mut cron) => {
                 if cron.timing.rule != rule {
@@ -109,7 +109,7 @@ impl<V: View> Applier<'_, V> {
         }
         cron.timing.after = after;
         cron.timing.due = end.is_none().then_some(step.due);
-        cron.timing.revision = self.next_serial(names(&key.0).0);
+        cron.timing.revision = self.next_serial(key.0.topic());
         self.keep_cron(key, cron);
         TopicOutcome::Changed(true)
     }
@@ -163,7 +163,7 @@ impl<V: View> Applier<'_, V> {
 
     fn advance_cron(&mut self, key: CronKey, mut cron: Cron, step: CronStep) -> TopicOutcome {
         let before = cron.timing.after;
-        cron.timing.advance(step, self.next_serial(names(&key.0).0), self.wall_ms);
+        cron.timing.advance(step, self.next_serial(key.0.topic()), self.wall_ms);
         if cron.timing.after < before {
             // A job that ran over a day early is no substitute for the one at the right time.
             cron.fired = Fired::default();
@@ -182,8 +182,12 @@ impl<V: View> Applier<'_, V> {
         self.state.topics.jobs.put_cron(key, cron);
     }
 
-    fn put_template(&mut self, (both, name): &CronKey, body: Option<Bytes>) -> Result<(), Stop> {
-        let written = self.edit_queue(both, |editor| {
+    fn put_template(
+        &mut self,
+        (proc_key, name): &CronKey,
+        body: Option<Bytes>,
+    ) -> Result<(), Stop> {
+        let written = self.edit_queue(proc_key, |editor| {
             editor.rows().put(Table::Templates, name, body.as_ref());
             Ok(())
         });

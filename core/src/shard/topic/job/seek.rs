@@ -14,6 +14,7 @@ use super::summary::{Queue, Round};
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::topic::id::{LogId, Offset, Position};
 use crate::shard::topic::proc::Proc;
+use crate::shard::topic::proc_key::ProcKey;
 use crate::store::{StoreError, View};
 
 impl Queue {
@@ -32,11 +33,11 @@ impl<V: View> Applier<'_, V> {
     /// Starts a new round after a seek has moved the proc, if the proc is a queue.
     pub(in crate::shard::topic) fn reset_queue(
         &mut self,
-        both: &Bytes,
+        proc_key: &ProcKey,
         proc: &mut Proc,
         offset: Offset,
     ) -> Result<(), Stop> {
-        self.edit(both, proc, |editor| Ok(editor.reset(offset)?)).map(drop)
+        self.edit(proc_key, proc, |editor| Ok(editor.reset(offset)?)).map(drop)
     }
 }
 
