@@ -137,3 +137,7 @@ def test_a_pickle_of_0_2_0_loads() -> None:
         b"(I5\nI7\ntp3\ntp4\nRp5\n."
     )
     assert pickle.loads(stored) == libring.LogId(5, 7)
+
+
+def test_a_pickle_of_0_4_0_loads() -> None:
+    assert pickle.loads(b"clibring._native.jobs\nProgress\n.") is libring.Progress
