@@ -4,9 +4,10 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::{Action, KeyLife};
 use crate::ids::GroupId;
 use crate::shard::command::Expect;
-use crate::shard::kv::command::KeyCommand;
+use crate::shard::kv::command::{Expiry, KeyCommand};
 
 /// An operation on the keys of the call's partition, or a listing of partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -68,6 +69,19 @@ impl KeyAction {
             Self::Ttl { key } | Self::Partitions { from: key, .. } => key.len(),
             Self::GetMany { keys } => keys.iter().map(Bytes::len).sum(),
             Self::Keys { from, to, .. } => from.len() + to.as_ref().map_or(0, Bytes::len),
+        }
+    }
+}
+
+/// Returns the oldest form of put that has this expiry, so that it also works in older clusters.
+#[must_use]
+pub fn put_action(key: Bytes, value: Bytes, expiry: Expiry) -> Action {
+    match expiry {
+        Expiry::Never => Action::Put { key, value },
+        Expiry::After(time) => Action::PutLiving { key, value, life: KeyLife::For(time) },
+        Expiry::WhileUp => Action::PutLiving { key, value, life: KeyLife::WithNode },
+        Expiry::Keep | Expiry::At(_) | Expiry::Lease(_) => {
+            Action::Key(KeyAction::Write(KeyCommand::Put { key, value, expiry }))
         }
     }
 }

@@ -3,7 +3,7 @@
 mod kv;
 mod topic;
 
-pub use kv::KeyAction;
+pub use kv::{KeyAction, put_action};
 pub use topic::{AHEAD_RUN_TIME, ClaimRequest, Claimed, Delivery, Source, TopicAction};
 
 pub use crate::shard::topic::options::GivenOptions;
