@@ -3,9 +3,8 @@
 #![expect(unsafe_code, reason = "reads the host's views")]
 
 use bytes::{BufMut, Bytes};
-use libring::{
-    Action, Change, Expect, Expiry, KeyAction, KeyCommand, KeyLife, Revision, Ttl, Write,
-};
+use libring::{Action, Change, Expect, Expiry, KeyAction, KeyCommand, Revision, Ttl, Write};
+use ring_core::call::put_action;
 use ring_core::ids::len_u64;
 use ring_core::shard::kv::query::MANY_KEYS_MAX;
 use ring_core::time::nanos;
@@ -33,7 +32,7 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<Action, Fault> {
     let expiry = |ttl_ns| unsafe { WriteOptions::read(op, 1) }?.of_single(op, ttl_ns);
     Ok(match op.op {
         // For a put, a negative TTL means no TTL, as in release 0.2.0.
-        RING_OP_PUT => put(key()?, value()?, expiry(op.lease_ns.max(0))?),
+        RING_OP_PUT => put_action(key()?, value()?, expiry(op.lease_ns.max(0))?),
         RING_OP_DELETE => Action::Delete { key: key()? },
         RING_OP_CAS => {
             let expect = match op.flags & RING_IF_VALUE {
@@ -87,17 +86,6 @@ pub(crate) fn values(event: Event, values: &[Option<(Bytes, Revision)>]) -> Even
         data.put_slice(value);
     }
     Event { a: len_u64(values.len()), data: data.into(), ..event }
-}
-
-fn put(key: Bytes, value: Bytes, expiry: Expiry) -> Action {
-    match expiry {
-        Expiry::Never => Action::Put { key, value },
-        Expiry::After(time) => Action::PutLiving { key, value, life: KeyLife::For(time) },
-        Expiry::WhileUp => Action::PutLiving { key, value, life: KeyLife::WithNode },
-        Expiry::Keep | Expiry::At(_) | Expiry::Lease(_) => {
-            write(KeyCommand::Put { key, value, expiry })
-        }
-    }
 }
 
 fn batch(writes: Vec<Write<Bytes>>) -> Action {

@@ -46,6 +46,7 @@ use libring::{
     Range, Revision, Standing, Way, slot_of,
 };
 use ring_core::ids::len_u64;
+use ring_core::reader::{ScanReader, WatchReader};
 use ring_core::request::{HEADERS_MAX, STREAMS_MAX};
 use ring_core::shard::command::WATCH_WAIT;
 use serde_json::{Value, json};
@@ -54,7 +55,7 @@ use self::args::Args;
 use self::loops::Loop;
 use self::request::handler::{HandlerSpec, Reply};
 use self::request::{Awaited, OutgoingRequest, Parts, To};
-use self::scan::{Changes, Pages, Paging};
+use self::scan::{PAGE_KEYS, Paging};
 use self::semaphore::Hold;
 use self::table::Row;
 use self::topic::work::WorkOp;
@@ -444,7 +445,7 @@ unsafe fn read_own(op: &ring_op_t) -> Result<Command, Fault> {
         RING_OP_WATCH => {
             let (from, to) = range(op.flags, copy(op.key, "key")?, copy(op.value, "value")?)?;
             let after = (op.flags & RING_AFTER != 0).then_some(Revision(op.expect));
-            Ok(Command::Pages(Paging::Watch(Changes::new(from, to, after))))
+            Ok(Command::Pages(Paging::Watch(WatchReader::new(from, to, after))))
         }
         RING_OP_REQUEST => {
             // SAFETY: the caller passes readable views and arrays in `op`.
@@ -491,7 +492,7 @@ fn scan(
     let reverse = op.flags & RING_REVERSE != 0;
     let limit = Some(op.limit).filter(|limit| *limit != 0);
     let (from, to) = range(op.flags, key, value)?;
-    let pages = Pages::new(from, to, reverse, limit, consistency);
+    let pages = ScanReader::new(from, to, reverse, limit, consistency, PAGE_KEYS);
     Ok(Command::Pages(Paging::Scan(pages)))
 }
 

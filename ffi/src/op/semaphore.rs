@@ -11,15 +11,16 @@ use libring::{
     Action, Error, Holder, Kind, Reply, RequestId, SemaphoreAction, SemaphoreAnswer,
     SemaphoreError, SemaphoreInfo, SemaphoreOutcome, Token, Want,
 };
+use ring_core::reader::LeaderReader;
 use serde_json::{Value, json};
 
 use super::scan::Paging;
 use super::{Command, nanos};
 use crate::error::Fault;
 use crate::header::types::{
-    RING_BY_HAND, RING_EV_DONE, RING_EV_ELECTED, RING_EXCLUSIVE, RING_LEAD, RING_OP_ACQUIRE,
-    RING_OP_CREATE, RING_OP_DESTROY, RING_OP_HOLDERS, RING_OP_OBSERVE, RING_OP_RELEASE,
-    RING_OP_RENEW, RING_SHARED, RING_TRY, ring_op_t,
+    RING_BY_HAND, RING_EV_DONE, RING_EXCLUSIVE, RING_LEAD, RING_OP_ACQUIRE, RING_OP_CREATE,
+    RING_OP_DESTROY, RING_OP_HOLDERS, RING_OP_OBSERVE, RING_OP_RELEASE, RING_OP_RENEW, RING_SHARED,
+    RING_TRY, ring_op_t,
 };
 use crate::node::Handle;
 use crate::node::event::failed;
@@ -100,7 +101,7 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<Command, Fault> {
         }
         RING_OP_CREATE => SemaphoreAction::Create { permits: permits()? },
         RING_OP_DESTROY => SemaphoreAction::Destroy,
-        RING_OP_OBSERVE => return Ok(Command::Pages(Paging::Election(Following::default()))),
+        RING_OP_OBSERVE => return Ok(Command::Pages(Paging::Election(LeaderReader::default()))),
         RING_OP_HOLDERS if op.partition.len == 0 => return Ok(Command::Contended),
         RING_OP_HOLDERS => SemaphoreAction::Read,
         unknown => return Err(Fault::invalid(format!("unknown op {unknown}"))),
@@ -269,54 +270,6 @@ fn json_of(info: &SemaphoreInfo) -> Value {
         "waiting": info.waiting,
         "holders": info.holders.iter().map(holder).collect::<Vec<_>>(),
     })
-}
-
-/// An observer of an election's leader.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Following {
-    /// The leader's token that was last reported to the host: `None` before the first report,
-    /// `Some(None)` for no leader.
-    known: Option<Option<Token>>,
-}
-
-impl Following {
-    pub(crate) fn action(&self) -> Action {
-        Action::Semaphore(SemaphoreAction::Leader { known: self.known })
-    }
-
-    /// Adds an event to `out` if the leader has changed. Returns false if the operation has ended.
-    pub(crate) fn on_answer(
-        &mut self,
-        tag: u64,
-        id: u64,
-        answer: Result<Reply, Error>,
-        out: &mut Vec<Event>,
-    ) -> bool {
-        let event = Event { tag, id, ..Event::default() };
-        let answer = match answer {
-            Ok(Reply::SemaphoreAnswer(answer)) => *answer,
-            other => {
-                let fault = match other {
-                    Ok(_) => Fault::panicked("a reply of the wrong kind"),
-                    Err(error) => error.into(),
-                };
-                out.push(failed(tag, id, &fault));
-                return false;
-            }
-        };
-        let SemaphoreAnswer::Leader(leader) = answer else {
-            out.push(found(event, &answer));
-            return false;
-        };
-        let token = leader.as_ref().map(|leader| leader.token);
-        if self.known != Some(token) {
-            self.known = Some(token);
-            let data = leader.map_or_else(Bytes::new, |leader| leader.value);
-            let a = token.map_or(0, |token| token.0);
-            out.push(Event { tag, id, kind: RING_EV_ELECTED, a, data, ..Event::default() });
-        }
-        true
-    }
 }
 
 /// The default duration of a lease.

@@ -1,4 +1,4 @@
-use libring::Revision;
+use libring::{Consistency, CursorId, Revision};
 use ring_core::shard::command::Page;
 
 use super::*;
@@ -10,8 +10,9 @@ fn page(keys: &[&'static str], cursor: Option<u64>) -> Result<Reply, Error> {
     Ok(Reply::Page { page, cursor: cursor.map(CursorId), age: None })
 }
 
-fn all(limit: Option<u64>, reverse: bool) -> Pages {
-    Pages::new(Bytes::new(), None, reverse, limit, Consistency::Linearizable)
+fn all(limit: Option<u64>, reverse: bool) -> Paging {
+    let consistency = Consistency::Linearizable;
+    Paging::Scan(ScanReader::new(Bytes::new(), None, reverse, limit, consistency, PAGE_KEYS))
 }
 
 #[test]
