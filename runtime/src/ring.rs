@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_core::Stream;
 use ring_core::ids::MemberId;
 use ring_core::node::Awaited;
 use ring_core::ring::{Placement, TrackId, slot_of};
@@ -15,6 +16,7 @@ use crate::shared::inbox::Item;
 pub use crate::shared::tracks::Tracked;
 use crate::shared::tracks::{Queue, Tracking};
 use crate::sys::coop::on_any_executor;
+use crate::sys::stream::unfold;
 
 /// The hash ring of the members that this node considers alive. Nodes that agree on the live
 /// members agree on ownership; they may disagree while a change propagates. None of these calls
@@ -115,6 +117,19 @@ fn closed() -> Error {
 }
 
 /// A tracked key. Dropping it stops the tracking.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// let mut track = node.track("room-7").await?;
+///
+/// node.close().await?;
+/// assert_eq!(track.next().await, Some(libring::Tracked::Left { to: None }));
+/// # Ok(())
+/// # }
+/// ```
 pub struct Track {
     id: TrackId,
     awaited: Awaited,
@@ -141,6 +156,11 @@ impl Track {
             more.await;
         }
         None
+    }
+
+    /// Converts the notifications to a [`Stream`].
+    pub fn into_stream(self) -> impl Stream<Item = Tracked> + Send + Unpin + 'static {
+        unfold(self, |mut track| async move { (track.next().await, track) })
     }
 }
 

@@ -6,21 +6,24 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_core::Stream;
 use ring_core::call::{Action, Failure, Reply, SemaphoreAction};
 use ring_core::error::Refused;
 use ring_core::ids::{RequestId, Token};
-use ring_core::shard::command::WATCH_WAIT;
+use ring_core::reader::LeaderReader;
 use ring_core::shard::semaphore::command::{
     Holder, Kind, SemaphoreAnswer, SemaphoreInfo, SemaphoreOutcome, Want,
 };
 use tokio::sync::oneshot;
 
 use crate::error::{Error, SemaphoreError};
+use crate::node::fetch::Fetch;
 use crate::node::{Inner, Node};
 use crate::shared::Shared;
 use crate::shared::calls::wrong;
 use crate::shared::leases::Held;
 use crate::sys::coop::on_any_executor;
+use crate::sys::stream::try_unfold;
 
 /// A distributed counting semaphore. It has a fixed number of permits and serves waiters in FIFO
 /// order. Cheap to clone.
@@ -96,10 +99,27 @@ pub struct Leader {
 }
 
 /// A stream of the leader changes of an election.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// let election = node.election("scheduler");
+/// let mut observer = election.observe();
+/// assert_eq!(observer.next().await?, None);
+///
+/// let lease = election.elect("ada").await?;
+/// let leader = observer.next().await?.expect("just elected");
+/// assert_eq!(leader.token, lease.token());
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct Observer {
     place: Place,
-    known: Option<Option<Token>>,
+    reader: LeaderReader,
+    fetch: Fetch,
 }
 
 impl Node {
@@ -378,7 +398,11 @@ impl Election {
     /// Observes leader changes. The first result is the current leader.
     #[must_use]
     pub fn observe(&self) -> Observer {
-        Observer { place: self.place.clone(), known: None }
+        Observer {
+            place: self.place.clone(),
+            reader: LeaderReader::default(),
+            fetch: Fetch::default(),
+        }
     }
 
     /// Returns the leader and the number of candidates.
@@ -399,28 +423,23 @@ impl Observer {
     /// The node has stopped, the call is not permitted, or another cluster has replaced this node's
     /// cluster.
     pub async fn next(&mut self) -> Result<Option<Leader>, Error> {
+        let Place { node, name, .. } = &self.place;
+        let deadline = node.shared.options.deadline;
         loop {
-            let action = SemaphoreAction::Leader { known: self.known };
-            let deadline = self.place.node.shared.options.deadline.saturating_add(WATCH_WAIT);
-            let reply = match self.place.call_within(action, deadline).await {
-                Ok(reply) => reply,
-                Err(error) => {
-                    self.place.node.before_retry(error).await?;
-                    continue;
-                }
-            };
-            let Reply::SemaphoreAnswer(answer) = reply else { return refused(&reply) };
-            let SemaphoreAnswer::Leader(leader) = *answer else {
-                return Err(Failure::Malformed.into());
-            };
-            let token = leader.as_ref().map(|leader| leader.token);
-            if self.known != Some(token) {
-                self.known = Some(token);
+            let reply = self.fetch.reply(node, name, deadline, &self.reader).await?;
+            if let Some(leader) = self.reader.on_reply(reply).or_else(|other| refused(&other))? {
                 let to_leader =
                     |Holder { holder, token, value, .. }| Leader { value, token, holder };
                 return Ok(leader.map(to_leader));
             }
         }
+    }
+
+    /// Converts the observer to a [`Stream`], which ends after its first error.
+    pub fn into_stream(
+        self,
+    ) -> impl Stream<Item = Result<Option<Leader>, Error>> + Send + Unpin + 'static {
+        try_unfold(self, |mut observer| async move { (Some(observer.next().await), observer) })
     }
 }
 

@@ -26,6 +26,7 @@ mod operator;
 mod outage;
 mod public_paths;
 mod queues;
+mod readers;
 mod requests;
 mod reshard;
 mod ring;

@@ -70,14 +70,16 @@ impl fmt::Debug for Diagnostics {
 }
 
 impl Inner {
-    /// Pauses before a long-running read repeats its call, or returns the error if it is not
+    /// Returns the pause before a long-running read repeats its call, or the error if it is not
     /// transient.
-    pub(crate) async fn before_retry(&self, error: Error) -> Result<(), Error> {
+    pub(crate) fn retry_pause(
+        &self,
+        error: Error,
+    ) -> Result<impl Future<Output = ()> + use<>, Error> {
         if !self.shared.is_transient(&error) {
             return Err(error);
         }
-        self.alarm(Diagnostics::RETRY_PAUSE).await;
-        Ok(())
+        Ok(self.alarm(Diagnostics::RETRY_PAUSE))
     }
 }
 

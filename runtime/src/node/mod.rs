@@ -9,6 +9,7 @@
 //! | `view`, `metrics`, `diagnostics` | the membership view, metrics, causes of failed calls |
 //! | `activity`, `commit_timer` | latencies and throughput; the timing of commits |
 //! | `placements` | the placements of the hash ring that clients share |
+//! | `fetch` | the call in flight of a scan, a watch or another reader |
 //! | `http` | the HTTP endpoint for metrics |
 //! | `replication`, `compaction` | changing the replica count; disk usage and manual compaction |
 //! | `submit` | the callback interface for language bindings |
@@ -21,6 +22,7 @@ mod connection;
 mod datagrams;
 pub(crate) mod diagnostics;
 mod engine;
+pub(crate) mod fetch;
 mod http;
 pub(crate) mod metrics;
 mod placements;

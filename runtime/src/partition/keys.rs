@@ -5,7 +5,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use ring_core::call::{Action, KeyAction, KeyLife, Reply};
+use ring_core::call::{Action, KeyAction, Reply, put_action};
 use ring_core::error::Refused;
 use ring_core::ids::{Revision, len_u64};
 use ring_core::shard::command::{Change, Expect};
@@ -31,17 +31,7 @@ impl Partition {
         value: impl Into<Bytes>,
         expiry: Expiry,
     ) -> Result<Revision, Error> {
-        let (key, value) = (key.into(), value.into());
-        // A TTL and an ephemeral key use actions that older clusters also support.
-        self.write(match expiry {
-            Expiry::Never => Action::Put { key, value },
-            Expiry::After(time) => Action::PutLiving { key, value, life: KeyLife::For(time) },
-            Expiry::WhileUp => Action::PutLiving { key, value, life: KeyLife::WithNode },
-            Expiry::Keep | Expiry::At(_) | Expiry::Lease(_) => {
-                action(KeyCommand::Put { key, value, expiry })
-            }
-        })
-        .await
+        self.write(put_action(key.into(), value.into(), expiry)).await
     }
 
     /// Sets a key that expires at `time`, by the wall clock of the shard's leader. Unlike a TTL,

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::call::{Action, Consistency, Reply};
-use ring_core::error::Refused;
 use ring_core::ids::{GroupId, LogIndex, MemberId, Revision, Term};
 use ring_core::shard::command::{Change, Expect};
 use ring_core::shard::kv::command::Expiry;
@@ -125,10 +124,6 @@ impl Partition {
 
     pub(crate) fn shared(&self) -> &Arc<crate::shared::Shared> {
         self.node.shared()
-    }
-
-    pub(crate) fn node(&self) -> &Inner {
-        &self.node
     }
 
     pub(crate) fn requests(&self) -> &Requests {
@@ -282,9 +277,9 @@ impl Partition {
     /// Watches a range of keys for changes, starting now.
     ///
     /// # Errors
-    /// See [`Partition`]; [`Refused::Invalid`] for a range that is reversed or limited.
+    /// See [`Partition`]; [`Error::Refused`] for a range that is reversed or limited.
     pub async fn watch(&self, range: Range) -> Result<Watch, Error> {
-        let mut watch = self.watch_after(range, Revision(0))?;
+        let mut watch = Watch::new(self.clone(), range, None)?;
         watch.begin_now().await?;
         Ok(watch)
     }
@@ -293,13 +288,9 @@ impl Partition {
     /// watch of this partition.
     ///
     /// # Errors
-    /// [`Refused::Invalid`] for a range that is reversed or limited.
+    /// [`Error::Refused`] for a range that is reversed or limited.
     pub fn watch_after(&self, range: Range, revision: Revision) -> Result<Watch, Error> {
-        if range.reverse || range.limit.is_some() {
-            let what = "a watch of a range that is reversed or limited";
-            return Err(Refused::Invalid { what }.into());
-        }
-        Ok(Watch::new(self.clone(), range.from, range.to, revision))
+        Watch::new(self.clone(), range, Some(revision))
     }
 
     /// Returns the partition's placement and statistics. This counts the keys, which is slow on a

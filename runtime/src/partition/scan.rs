@@ -4,14 +4,16 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::call::{Action, Consistency, Failure, Reply};
-use ring_core::ids::{CursorId, Revision, len_u64};
-use tokio::sync::oneshot;
+use futures_core::Stream;
+use ring_core::call::{Consistency, Failure};
+use ring_core::ids::{Revision, len_u64};
+use ring_core::reader::ScanReader;
 
 use super::Partition;
 use crate::error::{Error, ScanError};
-use crate::shared::calls::{Answer, wrong};
-use crate::sys::coop::on_any_executor;
+use crate::node::fetch::Fetch;
+use crate::shared::calls::wrong;
+use crate::sys::stream::try_unfold;
 
 /// A key-value pair returned by a scan.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -25,13 +27,15 @@ pub struct Item {
 }
 
 /// The keys that a scan reads. The default is all keys.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Debug, Eq, Default)]
 pub struct Range {
     pub(crate) from: Bytes,
     pub(crate) to: Option<Bytes>,
     pub(crate) reverse: bool,
     pub(crate) limit: Option<u64>,
     consistency: Consistency,
+    /// `from` and `to` select only among the keys with this prefix.
+    prefix: Bytes,
 }
 
 impl Range {
@@ -44,9 +48,8 @@ impl Range {
     /// The keys that begin with `prefix`.
     #[must_use]
     pub fn prefix(prefix: impl Into<Bytes>) -> Self {
-        let from = prefix.into();
-        let to = Self::after_prefix(&from);
-        Self { from, to, ..Self::default() }
+        let prefix: Bytes = prefix.into();
+        Self { from: prefix.clone(), to: Self::after_prefix(&prefix), prefix, ..Self::default() }
     }
 
     /// Returns the smallest key greater than all keys that begin with `prefix`, or `None` if there
@@ -59,16 +62,18 @@ impl Range {
         Some(next.into())
     }
 
-    /// Starts the range at `key` (inclusive).
+    /// Starts the range at `key` (inclusive), but not before its prefix.
     #[must_use]
     pub fn from(self, key: impl Into<Bytes>) -> Self {
-        Self { from: key.into(), ..self }
+        Self { from: key.into().max(self.prefix.clone()), ..self }
     }
 
-    /// Ends the range at `key` (exclusive).
+    /// Ends the range at `key` (exclusive), but not after its prefix.
     #[must_use]
     pub fn to(self, key: impl Into<Bytes>) -> Self {
-        Self { to: Some(key.into()), ..self }
+        let key: Bytes = key.into();
+        let end = Self::after_prefix(&self.prefix).filter(|end| *end < key);
+        Self { to: end.or(Some(key)), ..self }
     }
 
     /// Reads the range in descending order.
@@ -90,48 +95,52 @@ impl Range {
     }
 }
 
+/// Ranges with the same bounds and options are equal, whether or not a prefix gave the bounds.
+impl PartialEq for Range {
+    fn eq(&self, other: &Self) -> bool {
+        let Self { from, to, reverse, limit, consistency, prefix: _ } = self;
+        *from == other.from
+            && *to == other.to
+            && *reverse == other.reverse
+            && *limit == other.limit
+            && *consistency == other.consistency
+    }
+}
+
 /// A scan in progress, which fetches one page at a time. [`Scan::next`] is cancel safe: dropping
 /// its future loses no key.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// let files = node.partition("files");
+/// files.put("ada/notes", "1843").await?;
+/// files.put("bob/notes", "1978").await?;
+///
+/// let mut scan = files.scan(libring::Range::prefix("ada/"));
+/// while let Some(item) = scan.next().await? {
+///     assert_eq!(item.value, "1843");
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct Scan {
     partition: Partition,
-    range: Range,
-    /// The number of keys returned so far.
-    seen: u64,
-    /// The last key returned.
-    last: Option<Bytes>,
+    reader: ScanReader,
+    fetch: Fetch,
     /// Items fetched but not yet returned.
-    page: VecDeque<Item>,
-    more: More,
-    /// The page request in flight.
-    waiting: Option<oneshot::Receiver<Answer>>,
-    restarts: u32,
-    revision: Option<Revision>,
-    staleness: Option<Duration>,
-}
-
-/// How a scan continues after the current page.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum More {
-    Begin,
-    Cursor(CursorId),
-    End,
+    page: VecDeque<(Bytes, Bytes, Revision)>,
 }
 
 impl Scan {
     pub(crate) fn new(partition: Partition, range: Range) -> Self {
-        Self {
-            partition,
-            range,
-            seen: 0,
-            last: None,
-            page: VecDeque::new(),
-            more: More::Begin,
-            waiting: None,
-            restarts: 0,
-            revision: None,
-            staleness: None,
-        }
+        let Range { from, to, reverse, limit, consistency, prefix: _ } = range;
+        let page_keys = len_u64(partition.shared().options.limits.scan_keys);
+        let reader = ScanReader::new(from, to, reverse, limit, consistency, page_keys);
+        Self { partition, reader, fetch: Fetch::default(), page: VecDeque::new() }
     }
 
     /// Returns the next key, or `None` at the end of the range.
@@ -139,30 +148,27 @@ impl Scan {
     /// # Errors
     /// [`ScanError::Interrupted`] if the snapshot is gone. Any error ends the scan.
     pub async fn next(&mut self) -> Result<Option<Item>, ScanError> {
-        loop {
-            if self.range.limit.is_some_and(|limit| self.seen >= limit) {
+        while self.page.is_empty() && !self.reader.is_done() {
+            let fetched = self.fetch_page().await;
+            if fetched.is_err() || self.reader.is_done() {
                 self.close();
-                return Ok(None);
             }
-            if let Some(item) = self.page.pop_front() {
-                self.seen += 1;
-                self.last = Some(item.key.clone());
-                return Ok(Some(item));
-            }
-            if self.more == More::End {
-                return Ok(None);
-            }
-            if let Err(error) = self.fetch().await {
-                self.more = More::End;
-                return Err(error);
-            }
+            fetched?;
         }
+        Ok(self.page.pop_front().map(|(key, value, revision)| Item { key, value, revision }))
+    }
+
+    /// Converts the scan to a [`Stream`], which ends after its first error.
+    pub fn into_stream(
+        self,
+    ) -> impl Stream<Item = Result<Item, ScanError>> + Send + Unpin + 'static {
+        try_unfold(self, |mut scan| async move { (scan.next().await.transpose(), scan) })
     }
 
     /// The revision of the scan's snapshot, or `None` before the first page.
     #[must_use]
     pub fn revision(&self) -> Option<Revision> {
-        self.revision
+        self.reader.revision()
     }
 
     /// The staleness bound of a scan with [`Consistency::Local`], as in
@@ -170,81 +176,29 @@ impl Scan {
     /// unknown.
     #[must_use]
     pub fn staleness(&self) -> Option<Duration> {
-        self.staleness
+        self.reader.staleness()
     }
 
-    async fn fetch(&mut self) -> Result<(), ScanError> {
-        if self.waiting.is_none() {
-            self.waiting = Some(self.ask().map_err(ScanError::Call)?);
-        }
-        let waiting = self.waiting.as_mut().expect("set above");
-        let answer =
-            on_any_executor(waiting).await.unwrap_or(Err(Failure::Closed { maybe: false }.into()));
-        self.waiting = None;
-        match answer {
-            Ok(Reply::Page { page, cursor, age }) => {
-                if self.more == More::Begin {
-                    self.staleness = age;
-                }
-                self.revision = Some(page.revision);
-                self.more = match cursor {
-                    Some(cursor) if page.more => More::Cursor(cursor),
-                    Some(_) | None => More::End,
-                };
-                let items = page.items.into_iter();
-                self.page.extend(items.map(|(key, value, revision)| Item { key, value, revision }));
+    async fn fetch_page(&mut self) -> Result<(), ScanError> {
+        let Partition { node, name, deadline } = &self.partition;
+        match self.fetch.reply(node, name, *deadline, &self.reader).await {
+            Ok(reply) => {
+                let items = self.reader.on_reply(reply).or_else(|other| wrong(&other));
+                self.page = items.map_err(ScanError::Call)?.into();
                 Ok(())
             }
-            Ok(other) => wrong(&other).map_err(ScanError::Call),
-            Err(Error::Failed(Failure::Interrupted)) => self.interrupted(),
+            Err(Error::Failed(Failure::Interrupted)) if self.reader.on_interrupted() => Ok(()),
+            Err(error @ Error::Failed(Failure::Interrupted)) => match self.reader.resume_key() {
+                Some(resume) => Err(ScanError::Interrupted { resume }),
+                None => Err(ScanError::Call(error)),
+            },
             Err(error) => Err(ScanError::Call(error)),
         }
     }
 
-    /// Restarts a scan that has returned no key yet. Otherwise fails with the key at which to
-    /// resume.
-    fn interrupted(&mut self) -> Result<(), ScanError> {
-        let Some(last) = &self.last else {
-            self.restarts += 1;
-            self.more = More::Begin;
-            return if self.restarts <= RESTARTS {
-                Ok(())
-            } else {
-                Err(ScanError::Call(Failure::Interrupted.into()))
-            };
-        };
-        let resume = if self.range.reverse {
-            last.clone()
-        } else {
-            // Resume at the smallest key that is greater than the last key returned.
-            let mut next = last.to_vec();
-            next.push(0);
-            next.into()
-        };
-        Err(ScanError::Interrupted { resume })
-    }
-
-    fn ask(&self) -> Result<oneshot::Receiver<Answer>, Error> {
-        let page = len_u64(self.partition.shared().options.limits.scan_keys);
-        let left = self.range.limit.map_or(page, |limit| page.min(limit - self.seen));
-        let limit = u32::try_from(left).unwrap_or(u32::MAX);
-        let action = match self.more {
-            More::Cursor(cursor) => Action::ScanNext { cursor, limit },
-            More::Begin | More::End => Action::Scan {
-                from: self.range.from.clone(),
-                to: self.range.to.clone(),
-                reverse: self.range.reverse,
-                limit,
-                consistency: self.range.consistency,
-            },
-        };
-        self.partition.ask(action)
-    }
-
-    /// Releases the snapshot.
+    /// Ends the scan, and releases its snapshot.
     fn close(&mut self) {
-        if let More::Cursor(cursor) = std::mem::replace(&mut self.more, More::End) {
-            let action = Action::ScanClose { cursor };
+        if let Some(action) = self.reader.close() {
             // Best effort: if the call fails, the snapshot expires after its idle timeout.
             let _: Result<_, Error> = self.partition.ask(action);
         }
@@ -256,9 +210,6 @@ impl Drop for Scan {
         self.close();
     }
 }
-
-/// The maximum number of restarts of a scan that has returned no key.
-const RESTARTS: u32 = 3;
 
 #[cfg(test)]
 mod tests {

@@ -3,16 +3,19 @@
 use std::collections::VecDeque;
 use std::fmt;
 
-use bytes::Bytes;
-use ring_core::call::{Action, Failure, Reply};
+use futures_core::Stream;
+use ring_core::call::{Failure, Reply};
+use ring_core::error::Refused;
 use ring_core::ids::Revision;
-use ring_core::shard::command::{Changed, WATCH_WAIT};
-use tokio::sync::oneshot;
+use ring_core::reader::WatchReader;
+use ring_core::shard::command::Changed;
 
 use super::Partition;
+use super::scan::Range;
 use crate::error::Error;
-use crate::shared::calls::{Answer, wrong};
-use crate::sys::coop::on_any_executor;
+use crate::node::fetch::Fetch;
+use crate::shared::calls::wrong;
+use crate::sys::stream::try_unfold;
 
 /// A stream of the changes to a key range, in commit order, without gaps or duplicates.
 /// [`Watch::next`] is cancel safe: dropping its future loses no change.
@@ -24,21 +27,29 @@ use crate::sys::coop::on_any_executor;
 /// range, then start a new watch after the scan's revision.
 ///
 /// A watch waits through an outage of any length, and then resumes at its previous position.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// let users = node.partition("users");
+/// let mut watch = users.watch(libring::Range::all()).await?;
+///
+/// users.put("ada", "countess").await?;
+/// assert_eq!(watch.next().await?.key, "ada");
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct Watch {
     partition: Partition,
-    from: Bytes,
-    to: Option<Bytes>,
-    /// All changes up to this revision have been fetched.
-    fetched: Revision,
+    reader: WatchReader,
+    fetch: Fetch,
     /// All changes up to this revision have been returned.
     seen: Revision,
     /// Changes fetched but not yet returned.
     page: VecDeque<Changed>,
-    /// The page request in flight.
-    waiting: Option<oneshot::Receiver<Answer>>,
-    /// Whether a replica has responded to this watch.
-    is_open: bool,
 }
 
 /// The error that ends a watch.
@@ -74,23 +85,18 @@ impl fmt::Display for WatchError {
 impl std::error::Error for WatchError {}
 
 impl Watch {
-    pub(crate) fn new(
+    pub(super) fn new(
         partition: Partition,
-        from: Bytes,
-        to: Option<Bytes>,
-        revision: Revision,
-    ) -> Self {
-        let (fetched, seen) = (revision, revision);
-        Self {
-            partition,
-            from,
-            to,
-            fetched,
-            seen,
-            page: VecDeque::new(),
-            waiting: None,
-            is_open: false,
+        range: Range,
+        after: Option<Revision>,
+    ) -> Result<Self, Error> {
+        if range.reverse || range.limit.is_some() {
+            let what = "a watch of a range that is reversed or limited";
+            return Err(Refused::Invalid { what }.into());
         }
+        let reader = WatchReader::new(range.from, range.to, after);
+        let seen = after.unwrap_or_default();
+        Ok(Self { partition, reader, fetch: Fetch::default(), seen, page: VecDeque::new() })
     }
 
     /// The revision up to which all changes have been returned. To resume from this point, start a
@@ -112,22 +118,24 @@ impl Watch {
                 match self.page.front() {
                     Some(next) if next.revision == changed.revision => {}
                     Some(_) => self.seen = changed.revision,
-                    None => self.seen = self.fetched,
+                    None => self.on_page_end(),
                 }
                 return Ok(changed);
             }
-            match self.fetch(Some(self.fetched)).await {
-                Err(WatchError::Call(error)) => {
-                    self.partition.node().before_retry(error).await.map_err(WatchError::Call)?;
-                }
-                fetched => fetched?,
-            }
+            self.fetch_page().await?;
         }
+    }
+
+    /// Converts the watch to a [`Stream`], which ends after its first error.
+    pub fn into_stream(
+        self,
+    ) -> impl Stream<Item = Result<Changed, WatchError>> + Send + Unpin + 'static {
+        try_unfold(self, |mut watch| async move { (Some(watch.next().await), watch) })
     }
 
     /// Starts at the current revision, skipping earlier changes.
     pub(crate) async fn begin_now(&mut self) -> Result<(), Error> {
-        match self.fetch(None).await {
+        match self.fetch_page().await {
             Ok(()) => Ok(()),
             Err(WatchError::Call(error)) => Err(error),
             // Impossible with a correct replica, because no past revision was requested.
@@ -135,36 +143,19 @@ impl Watch {
         }
     }
 
-    async fn fetch(&mut self, after: Option<Revision>) -> Result<(), WatchError> {
-        if self.waiting.is_none() {
-            let (from, to) = (self.from.clone(), self.to.clone());
-            let action =
-                Action::Watch { from, to, after, limit: if self.is_open { PAGE } else { 0 } };
-            // A replica holds the query for up to `WATCH_WAIT` while nothing changes.
-            let wait = WATCH_WAIT * u32::from(after.is_some());
-            let partition =
-                self.partition.with_deadline(self.partition.deadline().saturating_add(wait));
-            self.waiting = Some(partition.ask(action).map_err(WatchError::Call)?);
+    async fn fetch_page(&mut self) -> Result<(), WatchError> {
+        let Partition { node, name, deadline } = &self.partition;
+        let reply = self.fetch.reply(node, name, *deadline, &self.reader).await;
+        match self.reader.on_reply(reply.map_err(WatchError::Call)?).map_err(|other| *other) {
+            Ok(changes) if changes.is_empty() => self.on_page_end(),
+            Ok(changes) => self.page = changes.into(),
+            Err(Reply::Compacted { first }) => return Err(WatchError::Compacted { first }),
+            Err(other) => return wrong(&other).map_err(WatchError::Call),
         }
-        let waiting = self.waiting.as_mut().expect("set above");
-        let answer =
-            on_any_executor(waiting).await.unwrap_or(Err(Failure::Closed { maybe: false }.into()));
-        self.waiting = None;
-        match answer {
-            Ok(Reply::Changes { changes, upto }) => {
-                (self.fetched, self.is_open) = (upto, true);
-                if changes.is_empty() {
-                    self.seen = upto;
-                }
-                self.page.extend(changes);
-                Ok(())
-            }
-            Ok(Reply::Compacted { first }) => Err(WatchError::Compacted { first }),
-            Ok(other) => wrong(&other).map_err(WatchError::Call),
-            Err(error) => Err(WatchError::Call(error)),
-        }
+        Ok(())
+    }
+
+    fn on_page_end(&mut self) {
+        self.seen = self.reader.revision().unwrap_or(self.seen);
     }
 }
-
-/// The maximum number of changes in one response.
-const PAGE: u32 = 1024;

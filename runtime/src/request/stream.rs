@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use futures_core::Stream;
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::request::{Broken, Half, STREAM_WINDOW, StreamId, Way};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -15,6 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::shared::inbox::Inbox;
 use crate::shared::request_command::RequestCommand;
 use crate::shared::stream_state::{Ends, Reading, Writing};
+use crate::sys::stream::try_unfold;
 
 /// Stream ends that the application has not yet taken. Dropping this value cancels the streams.
 #[derive(Debug, Default)]
@@ -88,6 +90,31 @@ impl Open {
 
 /// The reading end of a stream. It buffers at most [`STREAM_WINDOW`] bytes, after which the writer
 /// waits. Dropping it before the end of the stream notifies the writer.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// use libring::{HandlerError, Incoming, Request, Way};
+///
+/// node.handle("download", |mut request: Incoming| async move {
+///     let mut file = request.writer("file").ok_or(HandlerError::new(1, "no stream"))?;
+///     file.write("contents").await?;
+///     file.finish().await?;
+///     Ok::<_, HandlerError>("done")
+/// })?;
+///
+/// let mut call = node.call("ada", Request::new("download").stream("file", Way::Down))?;
+/// let mut file = call.reader("file").expect("the request opens it");
+/// let mut contents = Vec::new();
+/// while let Some(chunk) = file.next().await? {
+///     contents.extend(chunk);
+/// }
+/// assert_eq!(contents, b"contents");
+/// # Ok(())
+/// # }
+/// ```
 pub struct StreamReader {
     stream: StreamId,
     inbox: Arc<Inbox>,
@@ -100,12 +127,17 @@ pub struct StreamReader {
 }
 
 impl StreamReader {
-    /// Returns the next chunk as it arrived, or `None` at the end of the stream.
+    /// Returns the next chunk as it arrived, or `None` at the end of the stream. Cancel safe.
     ///
     /// # Errors
     /// [`Broken`] if the stream broke before its end.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Broken> {
         poll_fn(|cx| self.poll_next(cx)).await
+    }
+
+    /// Converts the reader to a [`Stream`], which ends after its first error.
+    pub fn into_stream(self) -> impl Stream<Item = Result<Bytes, Broken>> + Send + Unpin + 'static {
+        try_unfold(self, |mut reader| async move { (reader.next().await.transpose(), reader) })
     }
 
     /// Resolves when the stream is broken, even if unread bytes remain.

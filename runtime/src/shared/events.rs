@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use futures_core::Stream;
 use ring_core::event::{Event, Halt, Peer};
 use ring_core::ids::MemberId;
 use ring_core::registry::Table;
@@ -19,6 +20,7 @@ use crate::logger::log_event;
 use crate::security::{NoticeSource, Notices};
 use crate::sys::coop::on_any_executor;
 use crate::sys::locks::{Mutex, MutexGuard};
+use crate::sys::stream::unfold;
 use crate::sys::time;
 use crate::sys::watched::Watched;
 
@@ -257,6 +259,24 @@ impl Publisher {
 
 /// A stream of a node's events, starting at its creation. The buffer is bounded: a slow reader
 /// misses the oldest events.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// let mut events = node.events();
+/// let printer = tokio::spawn(async move {
+///     while let Some(event) = events.next().await {
+///         println!("{event:?}");
+///     }
+/// });
+///
+/// node.close().await?;
+/// printer.await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct Events {
     receiver: Option<broadcast::Receiver<Event>>,
@@ -268,7 +288,7 @@ impl Events {
         Self { receiver: publisher.subscribe(), missed: 0 }
     }
 
-    /// Waits for the next event. Returns `None` once the node has stopped.
+    /// Waits for the next event. Returns `None` once the node has stopped. Cancel safe.
     pub async fn next(&mut self) -> Option<Event> {
         loop {
             match on_any_executor(self.receiver.as_mut()?.recv()).await {
@@ -277,6 +297,11 @@ impl Events {
                 Err(broadcast::error::RecvError::Closed) => self.receiver = None,
             }
         }
+    }
+
+    /// Converts the reader to a [`Stream`].
+    pub fn into_stream(self) -> impl Stream<Item = Event> + Send + Unpin + 'static {
+        unfold(self, |mut events| async move { (events.next().await, events) })
     }
 
     /// The number of events dropped because they were not read in time.

@@ -9,6 +9,7 @@
 //! | `locks` | mutexes and condition variables, optionally fork-safe |
 //! | `mailbox` | a multi-producer queue that its consumer drains in batches |
 //! | `coop` | awaiting tokio's channels on any executor |
+//! | `stream` | the conversion of readers to streams |
 //! | `node_thread` | the marker of threads that belong to a node |
 //! | `panics` | containment of panics |
 //! | `platform` | everything that differs between operating systems |
@@ -24,6 +25,7 @@ pub(crate) mod mailbox;
 pub(crate) mod node_thread;
 pub(crate) mod panics;
 pub(crate) mod platform;
+pub(crate) mod stream;
 pub(crate) mod time;
 pub(crate) mod watched;
 pub(crate) mod world;

@@ -212,7 +212,7 @@ impl Node {
         loop {
             match wait(end).await {
                 Err(error) if !self.time_until(end).is_zero() => {
-                    self.inner.before_retry(error).await?
+                    self.inner.retry_pause(error)?.await
                 }
                 result => return result,
             }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_core::Stream;
 use ring_core::call::{
     Action, ClaimRequest, Claimed, Delivery, GivenOptions, Reply, Source, TopicAction,
 };
@@ -28,8 +29,10 @@ use super::{
 };
 use crate::error::Error;
 use crate::node::Node;
+use crate::node::fetch::RetryPause;
 use crate::shared::calls::{Answer, wrong};
 use crate::sys::coop::on_any_executor;
+use crate::sys::stream::try_unfold;
 use crate::transaction::Transaction;
 
 /// A durable consumer of a topic. It tracks which records have been acked. A serial proc delivers
@@ -68,15 +71,37 @@ pub struct Claim {
 
 /// An anonymous proc that lasts as long as this value. If the process dies or is disconnected, the
 /// proc expires after 60 s.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// let orders = node.topic("orders");
+/// let subscription = orders.subscribe(libring::Offset::Live, 10).await?;
+///
+/// orders.commit("tea").await?;
+/// let claim = subscription.next().await?;
+/// assert_eq!(claim.records()[0].body, "tea");
+/// claim.ack().await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 #[must_use = "a subscription ends when it is dropped"]
 pub struct Subscription {
     proc: Proc,
     count: u32,
-    /// The claim call in flight. It is kept when the future returned by `next` is dropped, so that
-    /// a busy `select!` loop still makes progress.
-    claiming: Mutex<Option<Claiming>>,
+    polling: Mutex<Polling>,
     is_cancelled: bool,
+}
+
+/// What a subscription waits for. It is kept when the future returned by `next` is dropped, so that
+/// a busy `select!` loop still makes progress.
+#[derive(Debug, Default)]
+struct Polling {
+    call: Option<Claiming>,
+    pause: RetryPause,
 }
 
 /// A claim call in flight. Dropping it cancels the call and returns its claim to the proc.
@@ -143,7 +168,7 @@ impl Topic {
     ) -> Result<Subscription, Error> {
         let proc = self.existing_proc(&self.node.new_subscription());
         let subscription =
-            Subscription { proc, count, claiming: Mutex::default(), is_cancelled: false };
+            Subscription { proc, count, polling: Mutex::default(), is_cancelled: false };
         let op = ProcOp::Create { offset: options.offset, rules: options.into(), updates: false };
         subscription.proc.change(op).await?;
         Ok(subscription)
@@ -613,27 +638,36 @@ impl Subscription {
     ///
     /// [`Logs::next`]: crate::Logs::next
     pub async fn next(&self) -> Result<Claim, Error> {
+        let mut polling = on_any_executor(self.polling.lock()).await;
         loop {
-            match self.claim().await {
-                Ok(claim) => return Ok(claim),
-                Err(error) => self.proc.topic.node.inner.before_retry(error).await?,
+            polling.pause.elapsed().await;
+            match self.claim(&mut polling.call).await {
+                Ok(Some(claim)) if claim.left() != Some(Duration::ZERO) => return Ok(claim),
+                Ok(_) => {}
+                Err(error) => polling.pause.begin(&self.proc.topic.node.inner, error)?,
             }
         }
     }
 
-    async fn claim(&self) -> Result<Claim, Error> {
-        let (node, procs) = (&self.proc.topic.node, slice::from_ref(&self.proc));
-        let mut claiming = on_any_executor(self.claiming.lock()).await;
-        loop {
-            let call = claiming.take().map(Ok).unwrap_or_else(|| {
-                node.claim(procs, self.count, LONG_WAIT, Claimer::Any { ahead: 0 })
-            })?;
-            let claimed = claiming.insert(call).answer().await;
-            *claiming = None;
-            if let Some(claim) = claimed?.filter(|claim| claim.left() != Some(Duration::ZERO)) {
-                return Ok(claim);
-            }
-        }
+    /// Converts the subscription to a [`Stream`], which ends after its first error. Dropping the
+    /// stream removes the subscription, so ack its last claim first.
+    pub fn into_stream(self) -> impl Stream<Item = Result<Claim, Error>> + Send + Unpin + 'static {
+        try_unfold(
+            self,
+            |subscription| async move { (Some(subscription.next().await), subscription) },
+        )
+    }
+
+    async fn claim(&self, claiming: &mut Option<Claiming>) -> Result<Option<Claim>, Error> {
+        let node = &self.proc.topic.node;
+        let procs = slice::from_ref(&self.proc);
+        let call = match claiming.take() {
+            Some(call) => call,
+            None => node.claim(procs, self.count, LONG_WAIT, Claimer::Any { ahead: 0 })?,
+        };
+        let claimed = claiming.insert(call).answer().await;
+        *claiming = None;
+        claimed
     }
 
     /// The subscription's proc, which can be inspected, disabled or resumed.

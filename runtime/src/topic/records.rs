@@ -1,21 +1,21 @@
 //! Paged reads of a topic's records. A *range* has fixed bounds, and a *tail* follows new records.
 
 use std::collections::VecDeque;
-use std::ops::{Bound, Range, RangeBounds};
+use std::ops::RangeBounds;
 
-use ring_core::call::{Action, TopicAction};
-use ring_core::error::Refused;
-use ring_core::shard::command::WATCH_WAIT;
+use futures_core::Stream;
+use ring_core::ids::len_u64;
+use ring_core::reader::RecordReader;
 use ring_core::shard::topic::command::TopicError;
 use ring_core::shard::topic::headers::Headers;
 use ring_core::shard::topic::id::{Offset, Position};
-use ring_core::shard::topic::query::{Log, RecordPage, TopicAnswer, TopicQuery};
-use tokio::sync::oneshot;
+use ring_core::shard::topic::query::Log;
 
-use super::{Topic, answer_in, wrong_answer};
+use super::{Topic, accepted};
 use crate::error::Error;
-use crate::shared::calls::Answer;
-use crate::sys::coop::on_any_executor;
+use crate::node::fetch::Fetch;
+use crate::shared::calls::wrong;
+use crate::sys::stream::try_unfold;
 
 /// A record of a topic. This is an alias of [`Log`].
 pub type Record = Log;
@@ -28,31 +28,32 @@ pub type Records = Logs;
 
 /// A stream of one topic's records, in order and without duplicates. It buffers one page at a time.
 /// [`Logs::next`] is cancel safe: dropping its future loses no record.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// let orders = node.topic("orders");
+/// orders.commit("tea").await?;
+/// let mut tail = orders.tail(libring::Offset::Live).await?;
+///
+/// orders.commit("milk").await?;
+/// assert_eq!(tail.next().await?.expect("a tail has no end").body, "milk");
+/// assert_eq!(orders.range(..).collect().await?.len(), 2);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 #[must_use = "nothing is read before `next`"]
 pub struct Logs {
     topic: Topic,
-    rest: Rest,
-    reverse: bool,
-    /// Whether a fetch is repeated after a transient error.
-    resumes: bool,
+    reader: RecordReader,
+    fetch: Fetch,
     /// The number of records that may still be returned.
     left: u64,
-    /// The number of times that the topic was deleted before this tail began, if known.
-    generation: Option<u64>,
+    /// Records fetched but not yet returned.
     page: VecDeque<(Log, Headers)>,
-    waiting: Option<oneshot::Receiver<Answer>>,
-}
-
-/// The records not yet fetched.
-#[derive(Debug)]
-enum Rest {
-    Between(Bound<Position>, Bound<Position>),
-    /// The remaining sequence numbers of a range, fixed by its first page.
-    Seqs(Range<u64>),
-    /// The rest of a tail: all records that come after the offset and have at least this sequence
-    /// number. The offset may lie in the future.
-    Tail(u64, Offset),
 }
 
 impl Topic {
@@ -60,12 +61,12 @@ impl Topic {
     /// committed before its first read. `..` selects all records, and a range that ends before it
     /// begins is empty.
     pub fn range(&self, bounds: impl RangeBounds<Position>) -> Logs {
-        self.logs(Rest::Between(bounds.start_bound().cloned(), bounds.end_bound().cloned()))
+        self.between(bounds, false)
     }
 
     /// Reads the same records as [`Topic::range`] with the same bounds, newest first.
     pub fn revrange(&self, bounds: impl RangeBounds<Position>) -> Logs {
-        Logs { reverse: true, ..self.range(bounds) }
+        self.between(bounds, true)
     }
 
     /// Follows the topic from `offset`, including future records. The topic need not exist yet.
@@ -75,71 +76,37 @@ impl Topic {
     /// # Errors
     /// See [`Topic`].
     pub async fn tail(&self, offset: Offset) -> Result<Logs, Error> {
-        let generation = self.generation().await?;
-        let kept = match self.info().await {
-            Ok(info) => (info.last.seq + 1).saturating_sub(info.length)..info.last.seq + 1,
-            Err(Error::Topic(TopicError::NoTopic)) => 0..0,
-            Err(error) => return Err(error),
-        };
-        let from = match offset {
-            Offset::All => kept.start,
-            Offset::After(Position::Seq(seq)) => seq.saturating_add(1),
-            Offset::After(Position::Id(id))
-                if id.seq < kept.start && id.ms <= self.first_ms().await? =>
-            {
-                id.seq + 1
-            }
-            Offset::After(time) if !kept.is_empty() => {
-                let mut later = self.range((Bound::Excluded(time), Bound::Unbounded)).limit(1);
-                later.next().await?.map_or(kept.end, |log| log.id.seq)
-            }
-            Offset::Live | Offset::After(_) => kept.end,
-        };
-        Ok(Logs { resumes: true, generation, ..self.logs(Rest::Tail(from, offset)) })
-    }
-
-    /// The number of times that the topic was deleted, or `None` if it does not exist.
-    async fn generation(&self) -> Result<Option<u64>, Error> {
-        let (from, to) = (Bound::Unbounded, Bound::Excluded(Position::Seq(0)));
-        let empty = TopicQuery::Page { from, to, reverse: false, limit: 1 };
-        match self.ask(empty).await.map(TopicAnswer::since_6) {
-            Ok(TopicAnswer::Records { generation, .. }) => Ok(Some(generation)),
-            Ok(answer) => wrong_answer(answer),
-            Err(Error::Topic(TopicError::NoTopic)) => Ok(None),
-            Err(error) => Err(error),
+        let mut tail = self.logs(RecordReader::tail(offset));
+        while tail.reader.is_opening() {
+            tail.fetch_page().await?;
         }
+        Ok(tail)
     }
 
-    /// The timestamp (`ms`) in the id of the oldest retained record.
-    async fn first_ms(&self) -> Result<u64, Error> {
-        Ok(self.range(..).limit(1).next().await?.map_or(u64::MAX, |log| log.id.ms))
+    fn between(&self, bounds: impl RangeBounds<Position>, reverse: bool) -> Logs {
+        let from = bounds.start_bound().cloned();
+        let to = bounds.end_bound().cloned();
+        self.logs(RecordReader::range(from, to, reverse))
     }
 
-    fn logs(&self, rest: Rest) -> Logs {
-        let (topic, page) = (self.clone(), VecDeque::new());
-        Logs {
-            topic,
-            rest,
-            reverse: false,
-            resumes: false,
-            left: u64::MAX,
-            generation: None,
-            page,
-            waiting: None,
-        }
+    fn logs(&self, reader: RecordReader) -> Logs {
+        let topic = self.clone();
+        Logs { topic, reader, fetch: Fetch::default(), left: u64::MAX, page: VecDeque::new() }
     }
 }
 
 impl Logs {
     /// Limits the number of records returned.
-    pub fn limit(self, left: u64) -> Self {
+    pub fn limit(mut self, left: u64) -> Self {
+        self.reader.set_limit(left.saturating_sub(len_u64(self.page.len())));
         Self { left, ..self }
     }
 
     /// Makes a tail report an outage as an error after the topic's deadline, as a range does,
     /// instead of waiting through it.
-    pub fn without_retry(self) -> Self {
-        Self { resumes: false, ..self }
+    pub fn without_retry(mut self) -> Self {
+        self.reader.disable_retries();
+        self
     }
 
     /// Returns the next record, or `None` at the end. A tail waits for new records.
@@ -162,11 +129,10 @@ impl Logs {
                 self.left -= 1;
                 return Ok(Some(record));
             }
-            let Some(query) = self.query() else { break };
-            match self.fetch(query).await {
-                Err(error) if self.resumes => self.topic.node.inner.before_retry(error).await?,
-                fetched => fetched?,
+            if self.reader.is_done() {
+                break;
             }
+            self.fetch_page().await?;
         }
         Ok(None)
     }
@@ -189,74 +155,25 @@ impl Logs {
         Ok(all)
     }
 
-    fn query(&self) -> Option<TopicQuery> {
-        let limit = u32::try_from(self.left).unwrap_or(u32::MAX);
-        let at = |seq| Bound::Included(Position::Seq(seq));
-        let (from, to) = match self.rest {
-            Rest::Between(from, to) => (from, to),
-            Rest::Seqs(ref seqs) => (at(seqs.start), at(seqs.clone().next_back()?)),
-            Rest::Tail(from, _) => {
-                return Some(TopicQuery::Follow { from, limit, generation: self.generation });
-            }
-        };
-        Some(TopicQuery::Page { from, to, reverse: self.reverse, limit })
+    /// Converts the reader to a [`Stream`], which ends after its first error.
+    pub fn into_stream(self) -> impl Stream<Item = Result<Log, Error>> + Send + Unpin + 'static {
+        try_unfold(self, |mut records| async move { (records.next().await.transpose(), records) })
     }
 
-    async fn fetch(&mut self, query: TopicQuery) -> Result<(), Error> {
+    /// Like [`Logs::into_stream`], with the headers of each record.
+    pub fn into_stream_with_headers(
+        self,
+    ) -> impl Stream<Item = Result<(Log, Headers), Error>> + Send + Unpin + 'static {
+        try_unfold(self, |mut records| async move {
+            (records.next_with_headers().await.transpose(), records)
+        })
+    }
+
+    async fn fetch_page(&mut self) -> Result<(), Error> {
         let Topic { node, name, deadline } = &self.topic;
-        let waiting = match self.waiting.take() {
-            Some(waiting) => waiting,
-            None => {
-                let deadline = deadline.saturating_add(WATCH_WAIT * u32::from(query.may_wait()));
-                let action = Action::Topic(TopicAction::Ask { query, shard: None });
-                node.inner.shared.calls.call(name, action, deadline)?
-            }
-        };
-        let reply = on_any_executor(self.waiting.insert(waiting)).await;
-        self.waiting = None;
-        let answer = answer_in(reply.unwrap_or(Err(Refused::Halted.into()))?)?.since_6();
-        if answer == TopicAnswer::Again {
-            return Ok(());
-        }
-        let TopicAnswer::Records { page, rest, generation } = answer else {
-            return wrong_answer(answer);
-        };
-        if let Rest::Tail(0, offset @ (Offset::All | Offset::Live)) = self.rest
-            && self.generation.is_none()
-            && generation > 0
-        {
-            // The tail began after the topic had been deleted. Sequence numbers continue after a
-            // deletion, so the next record's `seq` is not 0.
-            self.rest = Rest::Tail(page.logs.first().map_or(rest.start, |log| log.id.seq), offset);
-        }
-        self.generation = Some(generation);
-        if self.take_page(page, rest) { Ok(()) } else { Err(TopicError::Collected.into()) }
-    }
-
-    /// Buffers a fetched page. Returns false if records are missing before it.
-    fn take_page(&mut self, page: RecordPage, mut rest: Range<u64>) -> bool {
-        let first = page.logs.first().map(|log| log.id.seq);
-        self.page = page.into_records().collect();
-        let due = match self.rest {
-            Rest::Between(..) => first,
-            Rest::Seqs(ref seqs) if self.reverse => {
-                // Records pruned in the meantime are reported when the read reaches them.
-                rest.start = if first.is_none() { rest.end } else { seqs.start };
-                Some(seqs.end - 1)
-            }
-            Rest::Seqs(ref seqs) => Some(seqs.start),
-            // A query that carries no `generation` (the topic's deletion count) returns at once,
-            // even if there is no new record.
-            Rest::Tail(from, _) if first.is_none() && rest.start <= from => return true,
-            Rest::Tail(from, _) => Some(from),
-        };
-        self.rest = match self.rest {
-            Rest::Between(..) | Rest::Seqs(_) => Rest::Seqs(rest),
-            Rest::Tail(_, offset) => {
-                self.page.retain(|(log, _)| offset.takes(log.id));
-                Rest::Tail(rest.start, offset)
-            }
-        };
-        first == due
+        let reply = self.fetch.reply(&node.inner, name, *deadline, &self.reader).await?;
+        let batch = self.reader.on_reply(reply).or_else(|other| wrong(&accepted(*other)?))?;
+        self.page = batch.records.into();
+        if batch.follows_gap { Err(TopicError::Collected.into()) } else { Ok(()) }
     }
 }

@@ -29,7 +29,7 @@ pub(super) async fn list(
     Hex(prefix): Hex,
     from: Option<Hex>,
 ) -> Result<Value, Stop> {
-    let from = from.map(|Hex(from)| from).unwrap_or_default().max(prefix.clone());
+    let from = from.map(|Hex(from)| from).unwrap_or_default();
     let range = Range::prefix(prefix).from(from).limit(len_u64(PAGE_ROWS + 1));
     let mut scan = node.partition(partition).scan(range);
     let failed = |error| {

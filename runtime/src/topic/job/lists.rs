@@ -5,9 +5,11 @@ use std::marker::PhantomData;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use futures_core::Stream;
 use ring_core::call::{Action, Reply, TopicAction};
 use ring_core::error::Refused;
 use ring_core::ids::GroupId;
+use ring_core::reader::Reader;
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::command::TopicOutcome;
 use ring_core::shard::topic::headers::Headers;
@@ -23,8 +25,10 @@ use super::{Payload, Queue, job_answer, unexpected};
 use crate::error::Error;
 use crate::error::input::InvalidInput;
 use crate::node::Node;
+use crate::node::fetch::Fetch;
 use crate::sys::coop::on_any_executor;
-use crate::topic::{accepted, unless_gone};
+use crate::sys::stream::try_unfold;
+use crate::topic::{Topic, accepted, answer_in, unless_gone};
 
 /// A job as its queue has stored it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,14 +89,36 @@ pub struct KeyPage {
 }
 
 /// The jobs that match a filter.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let options = libring::Options { data: libring::Data::Memory, ..Default::default() };
+/// # let node = libring::Node::open(options).await?;
+/// use libring::{JobFilter, JobState};
+///
+/// let mails = node.queue::<String>("mails");
+/// mails.add("welcome".into()).await?;
+///
+/// let mut waiting = mails.jobs(JobFilter::new().state(JobState::Waiting));
+/// while let Some(job) = waiting.next().await? {
+///     assert_eq!(job.payload, "welcome");
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 #[must_use = "nothing is read before `next`"]
 pub struct Jobs<T: Payload = Bytes> {
     queue: Queue<T>,
     filter: JobFilter,
+    fetch: Fetch,
     page: VecDeque<JobInfo<T>>,
     next: Option<JobCursor>,
 }
+
+/// The query for the next page of [`Jobs`].
+struct PageQuery(TopicQuery);
 
 impl Node {
     /// Lists all queues, sorted by name.
@@ -133,6 +159,7 @@ impl<T: Payload> Queue<T> {
         Jobs {
             queue: self.clone(),
             filter,
+            fetch: Fetch::default(),
             page: VecDeque::new(),
             next: Some(JobCursor::default()),
         }
@@ -148,8 +175,7 @@ impl<T: Payload> Queue<T> {
         from: JobCursor,
         limit: u32,
     ) -> Result<JobPage<T>, Error> {
-        let JobFilter { state, key } = filter.clone();
-        Ok(self.page(JobQuery::Jobs { state, key, from, until: None, limit }).await?.0)
+        Ok(self.page(filter.query(from, limit)).await?.0)
     }
 
     /// Lists the keys that have waiting, running or retrying jobs, overrides, or a pause.
@@ -218,26 +244,39 @@ impl<T: Payload> Queue<T> {
 
     /// Also returns the queue's clock.
     async fn page(&self, query: JobQuery) -> Result<(JobPage<T>, u64), Error> {
-        match self.query(query).await? {
-            Some(JobAnswer::Jobs { jobs, next, now }) => {
-                Ok((JobPage { jobs: jobs.into_iter().map(JobInfo::new).collect(), next }, now))
-            }
-            other => other.map_or(Ok((JobPage { jobs: Vec::new(), next: None }, 0)), unexpected),
-        }
+        page_in(self.query(query).await?)
     }
 }
 
 impl<T: Payload> Jobs<T> {
-    /// Returns the next job, or `None` at the end. After an error, the call can be repeated.
+    /// Returns the next job, or `None` at the end. After an error, the call can be repeated. It is
+    /// cancel safe.
     ///
     /// # Errors
     /// See [`Queue`].
     pub async fn next(&mut self) -> Result<Option<JobInfo<T>>, Error> {
         while let Some(from) = self.next.filter(|_| self.page.is_empty()) {
-            let page = self.queue.job_page(&self.filter, from, u32::MAX).await?;
+            let query = self.filter.query(from, u32::MAX);
+            let reader = PageQuery(TopicQuery::Job { name: self.queue.proc.clone(), query });
+            let Topic { node, name, deadline } = &self.queue.topic;
+            let reply = self.fetch.reply(&node.inner, name, *deadline, &reader).await?;
+            let (page, _) = page_in(unless_gone(answer_in(reply))?.map(job_answer).transpose()?)?;
             (self.page, self.next) = (page.jobs.into(), page.next);
         }
         Ok(self.page.pop_front())
+    }
+
+    /// Converts the list to a [`Stream`], which ends after its first error.
+    pub fn into_stream(
+        self,
+    ) -> impl Stream<Item = Result<JobInfo<T>, Error>> + Send + Unpin + 'static {
+        try_unfold(self, |mut jobs| async move { (jobs.next().await.transpose(), jobs) })
+    }
+}
+
+impl Reader for PageQuery {
+    fn action(&self) -> Action {
+        Action::Topic(TopicAction::Ask { query: self.0.clone(), shard: None })
     }
 }
 
@@ -255,6 +294,10 @@ impl JobFilter {
     /// Selects the jobs of one key.
     pub fn key(self, key: impl Into<Bytes>) -> Self {
         Self { key: Some(key.into()), ..self }
+    }
+
+    fn query(&self, from: JobCursor, limit: u32) -> JobQuery {
+        JobQuery::Jobs { state: self.state, key: self.key.clone(), from, until: None, limit }
     }
 }
 
@@ -288,6 +331,16 @@ impl<T: Payload> JobInfo<T> {
 
 pub(super) fn system_time(ms: u64) -> SystemTime {
     UNIX_EPOCH + Duration::from_millis(ms)
+}
+
+/// Returns a page and the queue's clock. A missing queue has no jobs.
+fn page_in<T: Payload>(answer: Option<JobAnswer>) -> Result<(JobPage<T>, u64), Error> {
+    match answer {
+        Some(JobAnswer::Jobs { jobs, next, now }) => {
+            Ok((JobPage { jobs: jobs.into_iter().map(JobInfo::new).collect(), next }, now))
+        }
+        other => other.map_or(Ok((JobPage { jobs: Vec::new(), next: None }, 0)), unexpected),
+    }
 }
 
 fn queues_after(name: Bytes) -> TopicQuery {
