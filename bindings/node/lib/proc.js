@@ -11,7 +11,6 @@ const { toCamel } = require('./json.js');
 const { BACKGROUND } = require('./origin.js');
 const { CHANGEABLE, OFFSET, flattenProc, merge } = require('./rules.js');
 const { warnOnce } = require('./warn.js');
-const { sleep } = require('./simulated.js');
 
 const { RING_OK, RING_NOT_FOUND, RING_OP_CLAIM, RING_SKIP_DISABLED, RING_WITH_HEADERS } = constants;
 
@@ -39,10 +38,8 @@ const DESTROY = { op: constants.RING_OP_PROC_DESTROY, flags: 0, read: nothing };
 const PROCS = { op: constants.RING_OP_PROCS, flags: 0, read: infoOf };
 const WAIT = { op: constants.RING_OP_WAIT_FOR_PROCS, flags: 0, read: nothing };
 
-/** Codes of transient errors, caused by an outage or by load. */
-const TRANSIENT = ['RING_AGAIN', 'RING_TIMEOUT', 'RING_OUTCOME_UNKNOWN', 'RING_LOCKED'];
-/** In milliseconds: the duration of a long poll for records, and the pause after a failed poll. */
-const [LONG_WAIT, PAUSE] = [30_000, 20];
+/** The duration of a long poll for records, in milliseconds. */
+const LONG_WAIT = 30_000;
 const QUEUE_FIELDS = 'shared backoff pending retries oldest oldestAt oldestAge lastError'
   .split(' ');
 
@@ -97,7 +94,13 @@ class Proc {
     const calls = proc.#calls;
     const operation = claiming(calls, RING_SKIP_DISABLED);
     const options = { signal, [BACKGROUND]: true };
-    const more = { procs: proc.#fields, limit: count, wait: LONG_WAIT };
+    /** @type {import('./calls.js').More} */
+    const more = {
+      procs: proc.#fields,
+      limit: count,
+      wait: LONG_WAIT,
+      args: [[constants.RING_ARG_SKIP_TRANSIENT, true]],
+    };
     while (!signal.aborted) {
       try {
         const claim = await calls.run(operation, options, undefined, undefined, undefined, more);
@@ -105,8 +108,7 @@ class Proc {
         // The claim was already in the completion queue when the caller aborted.
         await claim?.giveBack().catch(nothing);
       } catch (error) {
-        if (isTransient(error)) await sleep(PAUSE);
-        else if (!signal.aborted) throw error;
+        if (!signal.aborted) throw error;
       }
     }
     return undefined;
@@ -284,11 +286,6 @@ async function findProc(calls, name, options) {
 async function waitForProcs(calls, names, options) {
   const procs = [names].flat().flatMap((name) => flattenProc('', check.name('names', name)));
   await calls.run(WAIT, options, undefined, undefined, undefined, { procs });
-}
-
-/** Whether the same call may succeed later. @param {unknown} error */
-function isTransient(error) {
-  return error instanceof RingError && TRANSIENT.includes(error.code);
 }
 
 exports.PROCS = PROCS;

@@ -234,3 +234,22 @@ test('runs leave no descriptor', async () => {
   });
   assert.ok(count() <= before);
 });
+
+test('a subscription outlasts a full call table and an outage', () =>
+  simulate(async (sim) => {
+    const join = sim.cluster(1, { shards: 1 });
+    const node = await open({ client: true, join, timeout: 2000, limits: { calls: 16 } });
+    const subscription = await node.topic('t').subscribe();
+    sim.crash('m1');
+    const gets = Array.from({ length: 32 }, () => node.partition('p').get('k'));
+    const next = subscription.next();
+    await assert.rejects(Promise.all(gets), { code: 'RING_AGAIN' });
+    await sleep(40_000); // longer than one long poll
+
+    sim.restart('m1');
+    await node.topic('t').commit('after', { timeout: 30_000 });
+    assert.equal((await next).done, false);
+
+    await subscription.proc.destroy();
+    await assert.rejects(subscription.next(), { code: 'RING_NO_PROC' });
+  }));

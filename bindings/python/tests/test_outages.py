@@ -9,6 +9,7 @@ import pytest
 from helpers import find_ports, one
 
 import libring
+from libring.simulation import Sim, simulate
 
 
 async def test_errors_keep_the_text_of_the_library() -> None:
@@ -45,3 +46,26 @@ async def test_streams_outlast_an_outage_that_fails_calls(tmp_path: Path) -> Non
             await member.topic("t").commit("after")
             change, log, leader = await streams
             assert (change.key, log.text(), leader and leader.value) == (b"ada", "after", b"me")
+
+
+def test_a_subscription_outlasts_a_full_call_table_and_an_outage() -> None:
+    async def scenario(sim: Sim) -> None:
+        join = sim.cluster(1, shards=1)
+        async with libring.open(client=True, join=join, timeout=2, limits={"calls": 16}) as node:
+            subscription = await node.topic("t").subscribe()
+            sim.crash("m1")
+            gets = [node.partition("p").get("k") for _ in range(32)]
+            burst = asyncio.gather(*gets, return_exceptions=True)
+            claim = asyncio.ensure_future(anext(subscription))
+            assert any(isinstance(error, libring.RingBusy) for error in await burst)
+            await asyncio.sleep(35)  # longer than one long poll
+
+            sim.restart("m1")
+            await node.topic("t").commit("after", timeout=30)
+            assert (await claim).logs[0].body == b"after"
+
+            await subscription.proc.destroy()
+            with pytest.raises(libring.NoProc):
+                await anext(subscription)
+
+    simulate(scenario, seeds=1)

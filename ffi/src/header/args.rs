@@ -62,6 +62,9 @@ pub const RING_ARG_CANCELLED: u32 = 17;
 /// RING_OP_WORK, a switch for hosts that kill their handlers: after RING_ARG_MAX_RUN_TIME, the
 /// claim stays open until RING_OP_RUN_FINISH, whose outcome then applies, or for at most 1 minute.
 pub const RING_ARG_WAIT_FOR_CANCELLED: u32 = 18;
+/// RING_OP_CLAIM, a switch for hosts that claim in a loop: a transient error, such as an outage or
+/// too many operations, becomes RING_NOT_FOUND after a pause of 100 ms. Not in a sans-IO member.
+pub const RING_ARG_SKIP_TRANSIENT: u32 = 44;
 
 /// The result is in `a` and `b` of DONE, if there is one.
 pub const RING_RESULT_NUMBERS: u32 = 1;

@@ -109,7 +109,7 @@ pub const RING_OP_SUBSCRIBE: u16 = 36;
 /// Options that are set also apply to an existing proc. DONE: see ring_event_claim() and
 /// ring_logs(). RING_NOT_FOUND: there was nothing to claim. Other errors: RING_DISABLED,
 /// RING_NO_PROC, RING_NAME_TAKEN. After a failure the host holds no claim. Freeing a queue releases
-/// the claims whose events were not drained.
+/// the claims whose events were not drained. Argument: RING_ARG_SKIP_TRANSIENT.
 pub const RING_OP_CLAIM: u16 = 37;
 /// Acks the claim with token `key` and commits `logs`, if any, atomically. DONE is as for
 /// RING_OP_COMMIT. The operation is idempotent, and so safe to retry after RING_OUTCOME_UNKNOWN:

@@ -296,6 +296,10 @@ impl Machine {
         call: topic::Call,
         timeout: Duration,
     ) -> Result<u64, Fault> {
+        if call.ending.skips_transient() {
+            let text = "a sans-IO member does not support RING_ARG_SKIP_TRANSIENT: open a node";
+            return Err(Fault::new(status::RING_UNSUPPORTED, text));
+        }
         let timeout = timeout.saturating_add(call.wait().unwrap_or_default());
         let request = self.call(&call.topic, call.action, timeout).map_err(refused)?;
         self.ops.insert(

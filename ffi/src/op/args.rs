@@ -153,6 +153,7 @@ const KINDS: &[(u32, &str, Kind)] = kinds![
     RING_ARG_SCHEDULED: Switch,
     RING_ARG_CANCELLED: Switch,
     RING_ARG_WAIT_FOR_CANCELLED: Switch,
+    RING_ARG_SKIP_TRANSIENT: Switch,
     RING_ARG_KEY: Bytes,
     RING_ARG_PRIORITY: Number,
     RING_ARG_STATE: Bytes,

@@ -214,7 +214,8 @@ const ROWS: &[Row] = &[
         .fields(&[Procs, ProcOptions]),
     row!(RING_OP_CLAIM, "claim", "from proc", RING_RESULT_PACKED)
         .more_flags(RING_SKIP_DISABLED | RING_WITH_HEADERS)
-        .fields(&[Procs, ProcOptions, Ahead, Wait]),
+        .fields(&[Procs, ProcOptions, Ahead, Wait])
+        .args(&[RING_ARG_SKIP_TRANSIENT]),
     row!(RING_OP_ACK, "ack", "of claim", RING_RESULT_PACKED).fields(&[WriteOptions, Logs]),
     row!(RING_OP_RECLAIM, "reclaim", "of claim", RING_RESULT_NUMBERS)
         .more_flags(RING_DELAYED)

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use libring::simulation::embedding;
-use libring::{Action, Error, ProcOp, Reply, RequestId};
+use libring::{Diagnostics, Error, ProcOp, Reply, RequestId};
 
 use super::{Call, encode};
 use crate::error::Fault;
@@ -31,23 +31,36 @@ struct Undo {
 impl Handle {
     pub(super) fn begin_claim(
         self: &Arc<Self>,
-        (tag, deadline): (u64, Duration),
-        (action, has_headers): (Action, bool),
+        tag: u64,
+        deadline: Duration,
+        Call { action, ending, .. }: Call,
         sink: Sink,
     ) -> Result<u64, Fault> {
         let (id, this, call) =
             (self.pending.new_op(0), Arc::clone(self), Arc::new(OnceLock::new()));
         self.pending.add_op(id, Entry { tag, sink, op_kind: OpKind::Claim(Arc::clone(&call)) });
-        let callback =
-            move |_, answer| this.safely(|| this.on_claimed((tag, id), answer, has_headers));
-        let begun = self.node.submit("", action, Some(deadline), callback);
-        if let Ok(request) = begun {
-            call.get_or_init(|| request);
-            if !self.pending.has_op(id) {
-                self.node.abandon(request); // cancelled before the request id was stored
+        let has_headers = ending.has_headers();
+        let skips_transient = ending.skips_transient();
+        let is_skipped = move |handle: &Self, error: &Error| {
+            skips_transient && handle.node.diagnostics().is_transient(error)
+        };
+        let callback = move |_, answer| {
+            this.safely(|| match answer {
+                Err(error) if is_skipped(&this, &error) => this.skip_claim(tag, id),
+                answer => this.on_claimed((tag, id), answer, has_headers),
+            });
+        };
+        match self.node.submit("", action, Some(deadline), callback) {
+            Ok(request) => {
+                call.get_or_init(|| request);
+                if !self.pending.has_op(id) {
+                    self.node.abandon(request); // cancelled before the request id was stored
+                }
             }
+            Err(error) if is_skipped(self, &error) => self.skip_claim(tag, id),
+            Err(error) => return self.on_submitted(id, Err(error)),
         }
-        self.on_submitted(id, begun)
+        self.on_submitted(id, Ok(()))
     }
 
     pub(super) fn begin_subscription(
@@ -68,14 +81,20 @@ impl Handle {
                 _ => this.hand_over(event, None),
             }
         };
-        self.on_submitted(id, self.node.submit(&call.topic, call.action, timeout, callback))
+        let begun = self.node.submit(&call.topic, call.action, timeout, callback);
+        self.on_submitted(id, begun.map(drop))
     }
 
-    fn on_submitted(
-        self: &Arc<Self>,
-        id: u64,
-        begun: Result<RequestId, Error>,
-    ) -> Result<u64, Fault> {
+    /// Ends a claim without records, after a pause that keeps the host's loop from spinning.
+    fn skip_claim(self: &Arc<Self>, tag: u64, id: u64) {
+        let this = Arc::clone(self);
+        self.spawn(async move {
+            embedding::sleep(Diagnostics::RETRY_PAUSE).await;
+            this.hand_over(this.event_of(tag, id, Ok(Reply::Claimed(None))), None);
+        });
+    }
+
+    fn on_submitted(self: &Arc<Self>, id: u64, begun: Result<(), Error>) -> Result<u64, Fault> {
         // If the operation was cancelled meanwhile, its completion event has been emitted, so this
         // function must not also return an error.
         if let Err(error) = begun

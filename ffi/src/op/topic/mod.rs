@@ -55,8 +55,11 @@ pub(crate) enum Ending {
     /// An extension of a claim, with the time in nanoseconds for which the claim is sure to stay
     /// open.
     Extension(u64),
-    /// A claim with RING_WITH_HEADERS.
-    WithHeaders,
+    /// A claim with its RING_WITH_HEADERS and RING_ARG_SKIP_TRANSIENT.
+    Claim {
+        has_headers: bool,
+        skips_transient: bool,
+    },
     /// A commit to several topics, or a commit with an ack.
     Commit(Appends),
     /// A transaction. For each of core's operations except appends, the vector holds the index of
@@ -118,7 +121,12 @@ impl Ending {
 
     /// Whether the host has requested the headers of claimed records.
     pub(crate) fn has_headers(&self) -> bool {
-        matches!(self, Self::WithHeaders)
+        matches!(self, Self::Claim { has_headers: true, .. })
+    }
+
+    /// Whether a claim reports a transient error as if there were no records.
+    pub(crate) fn skips_transient(&self) -> bool {
+        matches!(self, Self::Claim { skips_transient: true, .. })
     }
 
     /// Converts the reply for the host, so that `Appended` has the id of every record.
@@ -151,11 +159,7 @@ impl Handle {
     ) -> Result<u64, Fault> {
         if let Some(wait) = call.wait() {
             let deadline = timeout.unwrap_or(self.deadline).saturating_add(wait);
-            return self.begin_claim(
-                (tag, deadline),
-                (call.action, call.ending.has_headers()),
-                sink,
-            );
+            return self.begin_claim(tag, deadline, call, sink);
         }
         let (this, Call { topic, action, ending }) = (Arc::clone(self), call);
         let end = move |request: RequestId, answer, is_cancelled_duplicate: bool| {

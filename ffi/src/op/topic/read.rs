@@ -125,7 +125,8 @@ pub(crate) unsafe fn read(op: &ring_op_t, args: &Args<'_>) -> Result<Command, Fa
                 skips_disabled: op.more_flags & RING_SKIP_DISABLED != 0,
             };
             let action = TopicAction::ClaimWith { wish: request, given, ahead: op.ahead };
-            let ending = if has_headers { Ending::WithHeaders } else { Ending::Plain };
+            let skips_transient = args.is_on(RING_ARG_SKIP_TRANSIENT);
+            let ending = Ending::Claim { has_headers, skips_transient };
             let call = Call { ending, ..Call::new(topic.as_bytes(), action) };
             return Ok(Command::Topic(Box::new(call)));
         }

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from itertools import islice, repeat
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeAlias, Unpack
 
-from libring._errors import Locked, NotFound, OutcomeUnknown, RingBusy, RingTimeout, error_of
+from libring._errors import NotFound, error_of
 from libring._native.core import IGNORED_TAG, Answer, Calls, RawEvent
 from libring._native.fields import Fields
 from libring._native.values import (
@@ -410,8 +410,6 @@ LOG_HEAD: Final = struct.Struct("=QQQQ")
 # A dead letter keeps the first 1 KiB of an error, so a longer text need not be sent.
 ERROR_LENGTH_MAX: Final = 1024
 CAUSES_MAX: Final = 8
-# Transient errors, caused by an outage or by load.
-TRANSIENT: Final = (RingBusy, RingTimeout, OutcomeUnknown, Locked)
 # Seconds that one long poll for records waits.
 LONG_WAIT: Final = 30
 # Seconds for which a closing node tries to end its claims and subscriptions.

@@ -6,8 +6,8 @@ from collections.abc import Generator
 from contextlib import suppress
 from typing import Any
 
-from libring._errors import NoProc, RingError, RingTimeout, error_of
-from libring._native.values import to_count
+from libring._errors import NoProc, RingError, error_of
+from libring._native.values import Arg, to_count
 from libring._ring import lib
 from libring._topic.proc_options import ProcOptions, to_fields
 from libring._topic.procs import (
@@ -16,6 +16,7 @@ from libring._topic.procs import (
     Claim,
     Link,
     Proc,
+    claim_op,
     new_op,
 )
 
@@ -67,14 +68,13 @@ class Subscription:
     async def __anext__(self) -> Claim:
         await self.__aenter__()
         while not self._is_over:
+            op = claim_op([self.proc], lib.RING_SKIP_DISABLED, self._count, LONG_WAIT, None)
+            op.args(Arg(lib.RING_ARG_SKIP_TRANSIENT, 1))
             try:
-                flags = lib.RING_SKIP_DISABLED
-                if claim := await self._link.claim(
-                    [self.proc], flags, self._count, LONG_WAIT, None
-                ):
+                if claim := self._link.to_claim(await self._link.obtain(op)):
                     return claim
-            except RingError as error:
-                if not self._is_over and not isinstance(error, RingTimeout):
+            except RingError:
+                if not self._is_over:
                     raise
         raise StopAsyncIteration
 
